@@ -64,6 +64,7 @@ const fn of_txn(why: &TxnError) -> Codes {
         TxnError::Sealed => BUSY,
         // It was deleted while the request ran.
         TxnError::NoNamespace => codes(404, Code::NotFound),
+        TxnError::NeedsUpgrade(_) => codes(400, Code::FailedPrecondition),
         TxnError::TooLarge(_) => codes(413, Code::ResourceExhausted),
         TxnError::Storage(_) | TxnError::Corrupt(_) => INTERNAL,
     }

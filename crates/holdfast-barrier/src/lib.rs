@@ -62,7 +62,7 @@ pub use rekey::{
 pub use restored::Restored;
 pub use rotate_records::Reencrypted;
 pub use seal::{NodeProgress, NodeSeal, SealConfig, SealError, SealStatus, ShareSeal};
-pub use stored::Stored;
+pub use stored::{Appended, Stored};
 pub use tally::Tally;
 pub use transcript::{Completed, Participant, Transcript, UNSEAL};
 pub use txn::{CommitError, Committed, Freshness, Txn, TxnError};

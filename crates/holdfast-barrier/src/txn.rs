@@ -53,6 +53,11 @@ pub enum TxnError {
     /// The namespace was deleted.
     #[error("the namespace does not exist")]
     NoNamespace,
+    /// A field is set that a member of the cluster could not read.
+    #[error(
+        "the setting \"{0}\" needs a newer data format: upgrade all nodes of the cluster, then try again"
+    )]
+    NeedsUpgrade(&'static str),
 }
 
 /// Where a commit landed.
@@ -182,6 +187,14 @@ impl Txn {
     #[must_use]
     pub fn index(&self) -> u64 {
         self.view.position().index
+    }
+
+    /// The cluster's format. It never goes back, so it is not part of the read set.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn format(&self) -> Result<u32, TxnError> {
+        Ok(self.view.format()?)
     }
 
     /// The machine's clock, milliseconds since the Unix epoch.
@@ -320,9 +333,15 @@ impl Txn {
     /// Creates or replaces a typed value.
     ///
     /// # Errors
-    /// As [`Txn::put`].
+    /// As [`Txn::put`], and when the value sets a field that the cluster's format does not have yet.
     pub fn store<T: Stored>(&mut self, name: &Name, value: &T) -> Result<(), TxnError> {
-        self.put(name, stored::encode(value))
+        let (bytes, needs) = stored::encode(value);
+        if let Some(needs) = needs
+            && self.format()? < needs.format
+        {
+            return Err(TxnError::NeedsUpgrade(needs.field));
+        }
+        self.put(name, bytes)
     }
 
     /// Removes a record; does nothing when it is absent.

@@ -13,6 +13,8 @@ use std::fmt;
 const FIRST: u32 = 1;
 /// Rows that are written from then on are hashed faster; see `digest.rs`.
 pub(crate) const FASTER_DIGEST: u32 = 2;
+/// Records may contain appended fields; see `Stored::APPENDED` in `holdfast-barrier`.
+const APPENDED_FIELDS: u32 = 3;
 
 /// The formats that a version of the software supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,7 +29,7 @@ impl Formats {
     /// Those that this version supports. Always includes the newest format of the version before it.
     pub const SUPPORTED: Self = Self {
         oldest: FIRST,
-        newest: FASTER_DIGEST,
+        newest: APPENDED_FIELDS,
     };
 
     /// Checks that this version can take part in a cluster with this format.
@@ -77,7 +79,7 @@ const fn advice(format: &u32, supported: &Formats) -> &'static str {
 ///
 /// # Errors
 /// If the disk fails or the row is corrupt.
-pub fn cluster_format(view: &dyn View) -> Result<u32, StorageFault> {
+pub fn cluster_format(view: &(impl View + ?Sized)) -> Result<u32, StorageFault> {
     let Some(row) = view.get(&SystemKey::Format.to_bytes())? else {
         return Ok(FIRST);
     };

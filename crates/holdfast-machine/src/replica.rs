@@ -48,6 +48,14 @@ pub trait View: Send + Sync {
         Ok(self.get(key)?.map_or(0, |row| row.written_at))
     }
 
+    /// The cluster's format: see [`crate::cluster_format`].
+    ///
+    /// # Errors
+    /// If the disk fails or the row is corrupt.
+    fn format(&self) -> Result<u32, StorageFault> {
+        crate::format::cluster_format(self)
+    }
+
     /// The rows whose keys begin with `prefix`, starting at `from` (inclusive), in key order, at most `limit`.
     ///
     /// # Errors

@@ -3,12 +3,13 @@
 use super::table::MemoryTable;
 use crate::batch::{Batch, Table as _};
 use crate::command::{Command, Key, Outcome, Transaction};
+use crate::format::{Formats, cluster_format};
 use crate::machine::Machine;
 use crate::replica::{
     AppliedLog, BoxFuture, MemberStatus, Position, ProposeError, Replica, ReplicaStatus, Role,
     StorageFault, Unavailable, View,
 };
-use crate::row::Row;
+use crate::row::{Row, SystemKey};
 use holdfast_types::NodeId;
 use std::future::{poll_fn, ready};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -32,6 +33,14 @@ impl View for MemoryView {
             .get(key)?
             .map(|row| Row::decode(&row))
             .transpose()
+    }
+
+    /// The newest, as in a new cluster, unless a test has written the row.
+    fn format(&self) -> Result<u32, StorageFault> {
+        match self.get(&SystemKey::Format.to_bytes())? {
+            Some(_) => cluster_format(self),
+            None => Ok(Formats::SUPPORTED.newest),
+        }
     }
 
     fn scan(

@@ -266,6 +266,10 @@ struct Head {
 }
 
 impl View for Head {
+    fn format(&self) -> Result<u32, StorageFault> {
+        Ok(holdfast_machine::Formats::SUPPORTED.newest)
+    }
+
     fn position(&self) -> Position {
         self.position
     }
