@@ -3,7 +3,7 @@
 //! Errors name the field and the expected type, never the value.
 
 use crate::call::Fields;
-use crate::field::{Field, FieldKind, Place, Value};
+use crate::field::{Field, FieldKind, Place, Support, Value};
 use crate::refusal::Refusal;
 use crate::route::{Body, Route};
 use holdfast_types::{CanonPath, parse_duration};
@@ -13,11 +13,14 @@ use serde_json::{Map, Value as Json};
 /// [`Place::Authorization`] read it.
 pub const AUTHORIZATION: &str = ":authorization";
 
+/// A warning names this many unknown fields, and counts the others. No route of Vault has as many.
+const UNKNOWN_NAMES_MAX: usize = 128;
+
 /// Decodes path parameters, query and body. Also returns warnings: members of the body that the route does not declare
 /// are the payload if the route accepts one, and otherwise cause a warning.
 ///
 /// # Errors
-/// [`Refusal::Invalid`] when a required field is missing or a field has the wrong type.
+/// [`Refusal::Invalid`] when a required field is missing, a field has the wrong type, or a refused field is set.
 pub fn decode(
     route: &'static Route,
     params: &[(&'static str, String)],
@@ -41,7 +44,11 @@ pub fn decode(
         };
         match raw {
             Some(raw) if !raw.is_null() && !is_unset(field, &raw) => {
-                values.push((field.name, typed(field, raw)?));
+                if matches!(field.support, Support::Refused { .. }) {
+                    refuse_unless_default(field, raw)?;
+                } else {
+                    values.push((field.name, typed(field, raw)?));
+                }
             }
             _ if field.required => return Err(Refusal::field(field.name, "is required")),
             _ => {}
@@ -57,7 +64,10 @@ pub fn decode(
     }
     if route.body == Body::Declared && !body.is_empty() {
         let shorten = |name: &String| name.chars().take(64).collect();
-        let names: Vec<String> = body.keys().take(8).map(shorten).collect();
+        let mut names: Vec<String> = body.keys().take(UNKNOWN_NAMES_MAX).map(shorten).collect();
+        if body.len() > names.len() {
+            names.push(format!("and {} more", body.len() - names.len()));
+        }
         warnings.push(format!(
             "Endpoint ignored these unrecognized parameters: [{}]",
             names.join(" ")
@@ -99,6 +109,21 @@ fn from_query(query: &[(String, String)], name: &str) -> Option<Json> {
 /// Whether a duration or boolean is an empty string. Vault's Go client and hvac send it for fields that are not set.
 fn is_unset(field: &Field, raw: &Json) -> bool {
     matches!(field.kind, FieldKind::Duration | FieldKind::Boolean) && raw.as_str() == Some("")
+}
+
+fn refuse_unless_default(field: &Field, raw: Json) -> Result<(), Refusal> {
+    let is_empty = raw.as_str() == Some("") || raw.as_array().is_some_and(Vec::is_empty);
+    if is_empty || is_default(field, &typed(field, raw)?) {
+        return Ok(());
+    }
+    let why = format!("is not supported; leave it out. {}", field.help);
+    Err(Refusal::field(field.name, &why))
+}
+
+/// Whether an inert or refused field has Vault's default, in any notation.
+pub(crate) fn is_default(field: &Field, value: &Value) -> bool {
+    let default = field.default().and_then(|raw| value_of(field.kind, raw));
+    default.is_some_and(|default| default.to_json() == value.to_json())
 }
 
 fn typed(field: &Field, raw: Json) -> Result<Value, Refusal> {

@@ -20,6 +20,25 @@ pub struct Field {
     pub sensitivity: Sensitivity,
     /// One sentence for help and OpenAPI.
     pub help: &'static str,
+    /// What setting the field does.
+    pub support: Support,
+}
+
+/// What Holdfast does with a field of Vault's API. `default` is Vault's default, as JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Support {
+    /// It has the effect that it has in Vault.
+    Enforced,
+    /// It cannot matter here. It is stored and read back as written: see [`crate::InertFields`].
+    Inert {
+        /// What is read back if it was not written.
+        default: &'static str,
+    },
+    /// It would restrict access or a lifetime, or promise something that Holdfast does not do.
+    Refused {
+        /// The only value that is accepted, besides an empty one. Terraform sends all fields.
+        default: &'static str,
+    },
 }
 
 impl Field {
@@ -34,6 +53,44 @@ impl Field {
             required: false,
             sensitivity: Sensitivity::Sensitive,
             help,
+            support: Support::Enforced,
+        }
+    }
+
+    /// A public field that is [`Support::Inert`]. `why` is a sentence that says why it cannot matter.
+    #[must_use]
+    pub const fn inert(
+        name: &'static str,
+        kind: FieldKind,
+        default: &'static str,
+        why: &'static str,
+    ) -> Self {
+        let mut field = Self::new(name, kind, why).public();
+        field.support = Support::Inert { default };
+        field
+    }
+
+    /// A field that is [`Support::Refused`]. `why` is a sentence that says what is missing, and what to use instead.
+    #[must_use]
+    pub const fn refused(
+        name: &'static str,
+        kind: FieldKind,
+        default: &'static str,
+        why: &'static str,
+    ) -> Self {
+        let mut field = Self::new(name, kind, why);
+        field.support = Support::Refused { default };
+        field
+    }
+
+    /// Vault's default of an inert or refused field.
+    #[must_use]
+    pub fn default(&self) -> Option<Json> {
+        match self.support {
+            Support::Enforced => None,
+            Support::Inert { default } | Support::Refused { default } => {
+                serde_json::from_str(default).ok()
+            }
         }
     }
 

@@ -10,6 +10,7 @@ mod decode;
 mod events;
 mod field;
 mod identity;
+mod inert;
 mod kind;
 mod lease;
 mod login;
@@ -27,9 +28,10 @@ pub use call::{BINARY_BODIES, BINARY_BODY, Call, Client, Fields, Incoming, Inlin
 pub use context::{Caller, Context, Object};
 pub use decode::{AUTHORIZATION, decode, normal_name, value_of};
 pub use events::{Event, Events, MountEvent, News, Notice, Notices, Subscription};
-pub use field::{Field, FieldKind, Place, Sensitivity, Value, join};
+pub use field::{Field, FieldKind, Place, Sensitivity, Support, Value, join};
 pub use holdfast_keys::{KeyModules, NoModules};
 pub use identity::{Alias, Group, Identity};
+pub use inert::InertFields;
 pub use kind::{
     Class, CreateSecret, Job, Kind, Kinds, LeaseHandlers, ListRotations, LoginRole, NextSecrets,
     RenewLogin, ResumeLogin, RotationStatus, SecretAge, StoredSecret, StoredSecrets,
