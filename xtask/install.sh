@@ -90,6 +90,9 @@ servers)
 /usr/bin/amtool prometheus-alertmanager
 /usr/sbin/nft nftables
 /usr/bin/valgrind valgrind
+/usr/sbin/rsyslogd rsyslog
+/usr/bin/curl curl
+/usr/bin/openssl openssl
 END
   [ $# -eq 0 ] || packages "$@"
   ;;
@@ -124,6 +127,22 @@ kubernetes)
   ;;
 cosign)
   conda cosign=3.0.4
+  ;;
+release)
+  # The release that the test of rolling upgrades starts from, built from this clone's history.
+  commit=1ebc6f6b
+  home=$HOLDFAST_CACHE/releases/$commit
+  if [ ! -e "$home/holdfast" ]; then
+    root=$(dirname "$0")/..
+    git -C "$root" cat-file -e "$commit" || fail "this clone lacks commit $commit; run git fetch --unshallow"
+    mkdir -p "$home/source"
+    git -C "$root" archive "$commit" | tar -x -C "$home/source"
+    cd "$home/source"
+    CARGO_TARGET_DIR=$home/build CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false cargo --locked xtask build
+    mv "$home/build/debug/holdfast" "$home/holdfast"
+    rm -r "$home/source" "$home/build"
+  fi
+  echo "$home/holdfast"
   ;;
 etcd)
   # For benchmarks. Unpacked, because installing the packages would start a service.

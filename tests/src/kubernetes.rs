@@ -1,6 +1,6 @@
 //! A real Kubernetes API server with its database, without nodes. Nothing runs in this cluster, but its API is complete.
 
-use crate::clients::client_program;
+use crate::client_program;
 use crate::node::free_tcp_port;
 use crate::process::Process;
 use crate::wait::until;

@@ -13,8 +13,9 @@ mod process;
 mod wait;
 
 pub use browser::{Browser, CHROMEDRIVER};
-pub use clients::{are_installed, client_program, must_succeed};
+pub use clients::must_succeed;
 pub use cluster::{Cluster, Keys, Member, Settings};
+pub use holdfast_skip::{are_installed, client_program, unsupported};
 pub use http::{Http, Response};
 pub use kubernetes::Kubernetes;
 pub use node::{Node, binary, free_tcp_port, free_udp_addresses};

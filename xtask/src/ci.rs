@@ -1,4 +1,4 @@
-//! `cargo xtask ci`: runs the steps in order, stops at the first failure, and prints a summary.
+//! `cargo xtask ci`: runs the steps in order, also after one has failed, and prints a summary.
 //!
 //! Invariant: CI runs the same code as a developer. Each step can run alone.
 
@@ -39,6 +39,9 @@ const STEPS: [Step; 13] = [
     ("chaos", "run real processes under faults", Ci::chaos),
 ];
 
+/// No later step can run without these.
+const PREREQUISITES: [&str; 2] = ["setup", "rocksdb"];
+
 /// Fetching the advisory database takes seconds. If it is unreachable, the attempt does not end by itself.
 const ADVISORIES_LIMIT: Duration = Duration::from_mins(1);
 
@@ -68,24 +71,31 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     args.finish()?;
     let started = Instant::now();
     let mut summary = Vec::new();
-    let mut result = Ok(());
+    let mut failed = Vec::new();
     for (name, _, step) in steps {
         let mut progress = Progress::start(places, name);
         let ended = step(&mut ci, &mut progress);
         summary.push(progress.end(ended.is_ok(), ended.as_deref().unwrap_or_default()));
         if let Err(error) = ended {
-            result = Err(error.context(format!("step `{name}` failed")));
-            break;
+            eprintln!("error: step `{name}` failed: {error:#}");
+            failed.push(name);
+            if PREREQUISITES.contains(&name) {
+                break;
+            }
         }
     }
     if summary.len() > 1 {
         println!("\n{}", summary.join("\n"));
         println!("  total    {:>14}", duration(started.elapsed()));
     }
+    if !ci.count.skipped.is_empty() {
+        println!("\nSkipped:\n  {}", ci.count.skipped.join("\n  "));
+    }
     if ci.count != Count::default() {
         println!("\n{}", ci.count);
     }
-    result
+    ensure!(failed.is_empty(), "failed steps: {}", failed.join(", "));
+    Ok(())
 }
 
 /// The steps that the arguments choose: with `--only` these, with `--from` this and all later ones, else all.

@@ -11,18 +11,17 @@ use crate::places::Places;
 
 const LIMIT: Duration = Duration::from_mins(30);
 
-/// Programs of others that tests use, with the variables by which tests find them. If one cannot be installed, its
-/// tests are skipped.
-const CLIENTS: [(&str, &str); 6] = [
+/// Programs of others that tests use, with the variables by which tests find them. If one cannot be installed, CI
+/// fails; elsewhere its tests are skipped.
+const CLIENTS: [(&str, &str); 7] = [
     ("moto", "HOLDFAST_MOTO"),
     ("hvac", "HOLDFAST_PYTHON"),
     ("go", "HOLDFAST_GO"),
     ("oidc-provider", "HOLDFAST_OIDC_PROVIDER"),
     ("kubernetes", "HOLDFAST_KUBERNETES"),
     ("cosign", "HOLDFAST_COSIGN"),
+    ("release", "HOLDFAST_RELEASE_BIN"),
 ];
-/// Those without which CI fails.
-const REQUIRED_IN_CI: [&str; 2] = ["moto", "hvac"];
 /// Those that unit tests use.
 const FOR_UNIT_TESTS: [&str; 1] = ["moto"];
 
@@ -56,7 +55,7 @@ pub(crate) fn install_clients(
         }
         match install(places, client, progress) {
             Ok(path) => variables.push((variable, path)),
-            Err(error) if ci && REQUIRED_IN_CI.contains(&client) => return Err(error),
+            Err(error) if ci => bail!("cannot install {client}: {error}"),
             Err(error) => eprintln!("  – skipping the tests of {client}: {error}"),
         }
     }

@@ -5,6 +5,7 @@
 //!
 //! Invariants: a step that runs no test fails. After a failure, the remaining binaries still run.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -21,15 +22,18 @@ use crate::places::Places;
 const BINARY_LIMIT: Duration = Duration::from_mins(15);
 
 /// Numbers of tests.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Count {
     pub(crate) passed: u64,
     failed: u64,
-    ignored: u64,
+    /// The tests that could not run here, each with the reason.
+    pub(crate) skipped: Vec<String>,
 }
 
 impl Count {
     /// Adds the numbers from libtest's last lines: `test result: ok. 5 passed; 0 failed; 1 ignored; …`.
+    ///
+    /// libtest counts those that `holdfast-skip` reports as passed. Ignored ones are child processes of other tests.
     pub(crate) fn add(&mut self, output: &str) {
         let results = output
             .lines()
@@ -38,9 +42,14 @@ impl Count {
             match part.trim().split_once(' ') {
                 Some((number, "passed")) => self.passed += number.parse().unwrap_or(0),
                 Some((number, "failed")) => self.failed += number.parse().unwrap_or(0),
-                Some((number, "ignored")) => self.ignored += number.parse().unwrap_or(0),
                 _ => {}
             }
+        }
+        let reports = output.lines();
+        let reports = reports.filter_map(|line| line.strip_prefix("SKIPPED ")?.split_once(": "));
+        for (test, reason) in reports.collect::<BTreeMap<_, _>>() {
+            self.passed = self.passed.saturating_sub(1);
+            self.skipped.push(format!("{test}: {reason}"));
         }
     }
 }
@@ -48,8 +57,8 @@ impl Count {
 impl fmt::Display for Count {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} passed, {} failed", self.passed, self.failed)?;
-        if self.ignored > 0 {
-            write!(f, ", {} skipped", self.ignored)?;
+        if !self.skipped.is_empty() {
+            write!(f, ", {} skipped", self.skipped.len())?;
         }
         Ok(())
     }
@@ -150,7 +159,18 @@ mod tests {
              2 filtered out; finished in 0.02s\n",
         );
         count.add("test result: FAILED. 1 passed; 2 failed; 0 ignored");
-        assert_eq!(count.to_string(), "6 passed, 2 failed, 1 skipped");
+        assert_eq!(count.to_string(), "6 passed, 2 failed");
+    }
+
+    #[test]
+    fn test_that_could_not_run_is_skipped_and_not_passed() {
+        let mut count = Count::default();
+        count.add(
+            "SKIPPED a::b: no slapd\nSKIPPED a::b: no slapd\ntest a::b ... ok\n\
+             test result: ok. 3 passed; 0 failed; 0 ignored",
+        );
+        assert_eq!(count.to_string(), "2 passed, 0 failed, 1 skipped");
+        assert_eq!(count.skipped, ["a::b: no slapd"]);
     }
 
     #[test]

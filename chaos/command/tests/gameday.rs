@@ -292,8 +292,11 @@ async fn unreachable_address_is_reachable_after_abort() {
             .args(["list", "tables"])
             .output()
     };
-    if !are_installed(&["/usr/sbin/nft"]) || !usable().unwrap().status.success() {
+    if !are_installed(&["/usr/sbin/nft"]) {
         return;
+    }
+    if !usable().unwrap().status.success() {
+        return holdfast_tests::unsupported("packet filters need root");
     }
     let cluster = cluster(1).await;
     let provider = TcpListener::bind("127.0.0.77:0").unwrap();

@@ -194,11 +194,10 @@ async fn http_batches_are_repeated_until_accepted() {
     }
 }
 
-/// Runs only where rsyslog is installed.
 #[tokio::test]
 async fn rsyslog_stores_records_unchanged() {
     let server = Path::new("/usr/sbin/rsyslogd");
-    if !server.exists() {
+    if !holdfast_skip::are_installed(&[server]) {
         return;
     }
     let dir = tempfile::tempdir().unwrap();

@@ -33,20 +33,8 @@ fn run(program: &str, home: &Path, arguments: &[&str], input: &[u8]) -> Vec<u8> 
 }
 
 /// Whether a program is there. Without it, its tests are skipped, but not in CI.
-#[expect(
-    clippy::print_stderr,
-    reason = "a skipped test must be visible in the output"
-)]
 fn has(program: &str) -> bool {
-    let found = Path::new("/usr/bin").join(program).exists();
-    if !found {
-        assert!(
-            std::env::var_os("CI").is_none(),
-            "{program} is not installed"
-        );
-        eprintln!("skipped: {program} is not installed");
-    }
-    found
+    holdfast_skip::are_installed(&[Path::new("/usr/bin").join(program)])
 }
 
 /// A key ring of GnuPG. Its agent ends with it.

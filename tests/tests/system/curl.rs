@@ -51,19 +51,6 @@ impl Curl {
     }
 }
 
-#[expect(
-    clippy::print_stderr,
-    reason = "a skipped test must be visible in the output"
-)]
-async fn curl_is_missing() -> bool {
-    let asked = Command::new("curl").arg("--version").output().await;
-    let missing = asked.is_err();
-    if missing {
-        eprintln!("skipped: curl is not installed");
-    }
-    missing
-}
-
 /// Initialises and unseals a cluster with curl only. Returns it with a curl client for a follower that uses the root
 /// token.
 async fn unsealed_with_curl() -> (Cluster, Curl) {
@@ -106,7 +93,7 @@ async fn unsealed_with_curl() -> (Cluster, Curl) {
 
 #[tokio::test]
 async fn curl_can_set_up_a_cluster_and_use_secrets() {
-    if curl_is_missing().await {
+    if !holdfast_tests::are_installed(&["/usr/bin/curl"]) {
         return;
     }
     let (_cluster, curl) = unsealed_with_curl().await;
@@ -140,7 +127,7 @@ async fn curl_can_set_up_a_cluster_and_use_secrets() {
 
 #[tokio::test]
 async fn head_of_health_returns_status_without_body() {
-    if curl_is_missing().await {
+    if !holdfast_tests::are_installed(&["/usr/bin/curl"]) {
         return;
     }
     let cluster = Cluster::uninitialized(1).await;

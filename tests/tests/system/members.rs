@@ -471,9 +471,8 @@ fn give(dir: &Path, user: &str) {
 
 #[tokio::test]
 async fn root_does_not_touch_node_of_another_user() {
-    // Only root can give files to another user.
     if std::fs::metadata("/proc/self").unwrap().uid() != 0 {
-        return;
+        return holdfast_tests::unsupported("only root can give files to another user");
     }
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));

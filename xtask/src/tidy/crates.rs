@@ -14,7 +14,7 @@ const LAYERS: [&str; 7] = [
     "check",
 ];
 /// Tests and tools, with the crates that each can use. The chaos harness also reads the databases of stopped nodes.
-const TOOLS: [(&str, &str); 7] = [
+const TOOLS: [(&str, &str); 8] = [
     ("base2histogram", ""),
     ("benches", "client proto tests"),
     (
@@ -23,7 +23,8 @@ const TOOLS: [(&str, &str); 7] = [
     ),
     ("report", "check"),
     ("shim", ""),
-    ("tests", "client proto"),
+    ("skip", ""),
+    ("tests", "client proto skip"),
     ("xtask", ""),
 ];
 

@@ -37,10 +37,9 @@ fn says(worker: &Worker, word: &str) -> bool {
 }
 
 /// A disk, unless this machine does not support them.
-#[expect(clippy::print_stderr, reason = "skipped tests must be visible")]
 fn disk() -> Option<SmallDisk> {
     if !rustix::process::geteuid().is_root() || !Path::new("/dev/loop-control").exists() {
-        eprintln!("skipped: disk images need root and loop devices");
+        holdfast_tests::unsupported("disk images need root and loop devices");
         return None;
     }
     Some(SmallDisk::create().unwrap())

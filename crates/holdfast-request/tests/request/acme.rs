@@ -290,7 +290,7 @@ async fn replayed_and_redirected_messages_are_refused() {
 async fn web_server_found_by_chosen_resolver_proves_control() {
     let page = Arc::new(Mutex::new(String::new()));
     if !serve_web(Arc::clone(&page)).await {
-        return;
+        return holdfast_skip::unsupported("port 80 is in use, or needs root");
     }
     let cluster = cluster(&dns_server(Arc::default()).await, "not-required").await;
     let mut client = Client::new(&cluster).await;

@@ -30,16 +30,8 @@ impl Drop for Aws {
 
 impl Aws {
     /// `None` if moto is not installed. The test is then skipped, but not in CI.
-    #[expect(
-        clippy::print_stderr,
-        reason = "a skipped test must be visible in the output"
-    )]
     fn start() -> Option<Self> {
-        let Some(program) = std::env::var_os("HOLDFAST_MOTO") else {
-            assert!(std::env::var_os("CI").is_none(), "HOLDFAST_MOTO is not set");
-            eprintln!("skipped: HOLDFAST_MOTO is not set; cargo xtask sets it");
-            return None;
-        };
+        let program = holdfast_skip::client_program("HOLDFAST_MOTO")?;
         let port = free_port();
         let process = Command::new(program)
             .args(["-H", "127.0.0.1", "-p", &port.to_string()])

@@ -36,18 +36,8 @@ fn postgres_programs() -> Option<PathBuf> {
 }
 
 /// Whether a program is there. Tests without it are skipped, but not in CI.
-#[expect(
-    clippy::print_stderr,
-    reason = "a skipped test must be visible in the output"
-)]
 pub(crate) fn is_installed(program: &Path) -> bool {
-    let found = program.exists();
-    if !found {
-        let text = format!("{} is not installed", program.display());
-        assert!(std::env::var_os("CI").is_none(), "{text}");
-        eprintln!("skipped: {text}");
-    }
-    found
+    holdfast_skip::are_installed(&[program])
 }
 
 pub(crate) fn free_port() -> u16 {

@@ -41,14 +41,8 @@ impl Drop for Directory {
 
 impl Directory {
     /// `None` if OpenLDAP is not installed. The test is then skipped, but not in CI.
-    #[expect(
-        clippy::print_stderr,
-        reason = "a skipped test must be visible in the output"
-    )]
     pub(crate) fn start() -> Option<Self> {
-        if !Path::new(SLAPD).exists() {
-            assert!(std::env::var_os("CI").is_none(), "slapd is not installed");
-            eprintln!("skipped: slapd is not installed");
+        if !holdfast_skip::are_installed(&[SLAPD]) {
             return None;
         }
         let files = tempfile::tempdir().unwrap();

@@ -22,14 +22,11 @@ pub(crate) fn text<'a>(data: &'a Map<String, Json>, name: &str) -> &'a str {
 }
 
 /// Runs OpenSSL in a directory. `None` if it is not installed.
-#[expect(clippy::print_stdout, reason = "says what was not checked")]
 fn openssl(directory: &tempfile::TempDir, arguments: &str) -> Option<String> {
     let mut command = Command::new("openssl");
     command.args(arguments.split(' ')).current_dir(directory);
-    let Ok(output) = command.output() else {
-        println!("openssl is not installed; skipped: {arguments}");
-        return None;
-    };
+    let output = holdfast_skip::are_installed(&["/usr/bin/openssl"]).then(|| command.output())?;
+    let output = output.unwrap();
     let shown = [output.stdout, output.stderr].concat();
     let shown = String::from_utf8_lossy(&shown).into_owned();
     assert!(output.status.success(), "{arguments}: {shown}");
