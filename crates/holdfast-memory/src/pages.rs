@@ -10,7 +10,8 @@ use std::ptr::{self, NonNull};
 /// The protection of key pages, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Protection {
-    /// `memfd_secret`: not swapped, not in core dumps, and not mapped in the kernel.
+    /// `memfd_secret`: not swapped, not in core dumps, and not mapped in the kernel. The kernel marks these pages
+    /// unevictable (`mm/secretmem.c`), whether or not it shows the mapping as locked. `mlock` fails for them.
     MemfdSecret,
     /// Locked in memory: not swapped and not in core dumps.
     Locked,
@@ -20,6 +21,7 @@ pub enum Protection {
 
 /// Size of a run: a multiple of all page sizes in use (4, 16 and 64 KiB).
 pub(crate) const RUN_BYTES: usize = 64 * 1024;
+const PAGE_BYTES_MIN: usize = 4 * 1024;
 
 /// A run of zeroed, writable pages, [`RUN_BYTES`] long, valid for the life of the process.
 pub(crate) struct Run {
@@ -75,11 +77,28 @@ fn map_hidden(start: NonNull<u8>) -> bool {
         // SAFETY: `fd` is a descriptor that this function has opened and owns.
         unsafe { libc::ftruncate(fd, length) == 0 }
     });
-    // `mmap` checks the limit of locked memory, so exceeding it fails here and not with a signal at the first access.
-    let mapped = sized && map_at(start, libc::MAP_SHARED, fd);
+    let mapped = sized && map_at(start, libc::MAP_SHARED, fd) && populate(start);
     // SAFETY: this function owns `fd` and does not use it again. The mapping remains without it.
     unsafe { libc::close(fd) };
     mapped
+}
+
+/// Allocates all pages of a run. Returns false if the kernel refuses one.
+///
+/// Newer kernels check `RLIMIT_MEMLOCK` at the first access to a page, not in `mmap`, and count all processes of the
+/// user. They refuse our own access with SIGBUS, but that of a system call with an error.
+fn populate(start: NonNull<u8>) -> bool {
+    (0..RUN_BYTES).step_by(PAGE_BYTES_MIN).all(|offset| {
+        // SAFETY: the byte is inside the run, which is not in use yet. It is written only after the kernel wrote it.
+        unsafe {
+            let byte = start.as_ptr().add(offset);
+            let is_allocated = libc::syscall(libc::SYS_getrandom, byte, 1_usize, 0) == 1;
+            if is_allocated {
+                byte.write(0);
+            }
+            is_allocated
+        }
+    })
 }
 
 /// Maps writable pages at `start`.
@@ -99,6 +118,10 @@ fn lock(start: NonNull<u8>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::env::current_exe;
+    use std::fs::File;
+    use std::os::unix::fs::FileExt as _;
+    use std::process::Command;
 
     #[test]
     fn new_run_is_zeroed_and_writable() {
@@ -124,12 +147,52 @@ mod tests {
         let has = |flag: &str| flags.split_whitespace().any(|known| known == flag);
         assert!(has("dd"), "excluded from core dumps: {flags}");
         assert!(has("dc"), "not copied to child processes: {flags}");
-        if run.protection != Protection::Unlocked {
-            assert!(has("lo"), "locked: {flags}");
+        match run.protection {
+            Protection::MemfdSecret => {
+                let first = entry.lines().next().expect("a first line");
+                assert!(first.contains("secretmem"));
+            }
+            Protection::Locked => assert!(has("lo"), "locked: {flags}"),
+            Protection::Unlocked => {}
         }
-        if run.protection == Protection::MemfdSecret {
-            let first = entry.lines().next().expect("a first line");
-            assert!(first.contains("secretmem"));
+    }
+
+    /// The 64-bit entry with this index in a table of procfs.
+    fn entry(table: &str, index: u64) -> Option<u64> {
+        let (table, mut bytes) = (File::open(table).ok()?, [0; 8]);
+        table.read_exact_at(&mut bytes, index * 8).ok()?;
+        Some(u64::from_ne_bytes(bytes))
+    }
+
+    #[test]
+    fn protected_pages_are_unevictable() {
+        const FRAME_BITS: u64 = (1 << 55) - 1;
+        const KPF_UNEVICTABLE: u64 = 1 << 18;
+        let run = map_run().expect("memory is available");
+        let address = run.start.as_ptr();
+        // SAFETY: `sysconf` only returns a number.
+        let page_bytes = u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap();
+        // This moves the pages from the processor's batch to their lists, and swaps out what it can.
+        // SAFETY: the run is mapped, and the advice does not change its contents.
+        unsafe { libc::madvise(address.cast(), RUN_BYTES, libc::MADV_PAGEOUT) };
+        let mapping = entry("/proc/self/pagemap", address.addr() as u64 / page_bytes);
+        let flags = mapping.and_then(|mapping| entry("/proc/kpageflags", mapping & FRAME_BITS));
+        match flags {
+            Some(flags) if run.protection != Protection::Unlocked => {
+                assert_ne!(flags & KPF_UNEVICTABLE, 0, "{flags:#x}");
+            }
+            _ => holdfast_skip::unsupported("the flags of locked pages need root"),
         }
+    }
+
+    /// In a child process, because the limit applies to all threads.
+    #[test]
+    fn run_beyond_the_limit_of_locked_memory_is_usable() {
+        let script = r#"ulimit -l 16 && exec "$0" new_run_is_zeroed_and_writable"#;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script]).arg(current_exe().unwrap());
+        let output = shell.output().unwrap();
+        let shown = String::from_utf8_lossy(&output.stdout);
+        assert!(shown.contains("1 passed"), "{}: {shown}", output.status);
     }
 }
