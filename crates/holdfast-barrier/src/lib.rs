@@ -19,6 +19,7 @@ mod changes;
 mod ended;
 mod environment;
 mod init;
+mod instance;
 mod keys;
 mod listing;
 mod name;

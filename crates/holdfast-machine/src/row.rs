@@ -51,6 +51,8 @@ pub enum SystemKey {
     EndedBefore,
     /// The format of the state, see [`crate::Formats`]: 4 bytes, big endian.
     Format,
+    /// What tells this cluster from the one whose snapshot it restored, and whether its outgoing work is paused.
+    Instance,
 }
 
 impl SystemKey {
@@ -64,6 +66,7 @@ impl SystemKey {
             Self::SealEpoch => key.extend_from_slice(b"seal-epoch"),
             Self::Recovery => key.extend_from_slice(b"recovery"),
             Self::Format => key.extend_from_slice(b"format"),
+            Self::Instance => key.extend_from_slice(b"instance"),
             Self::Restore => key.extend_from_slice(b"restore"),
             Self::Restored => key.extend_from_slice(b"restored"),
             Self::NextRootKeys => key.extend_from_slice(b"next-root-keys"),

@@ -89,6 +89,7 @@ fn golden_rows_and_keys() {
     golden("key-restore.hex", &SystemKey::Restore.to_bytes());
     golden("key-restored.hex", &SystemKey::Restored.to_bytes());
     golden("key-seal-lifted.hex", &SystemKey::SealLifted.to_bytes());
+    golden("key-instance.hex", &SystemKey::Instance.to_bytes());
     golden("key-format.hex", &SystemKey::Format.to_bytes());
     golden("key-carried.hex", &SystemKey::Carried.to_bytes());
     golden("key-node.hex", &SystemKey::Node(3).to_bytes());

@@ -1,14 +1,17 @@
 //! The format of snapshot files.
 //!
 //! ```text
-//! "holdfast snapshot\n" ‖ format (1)
-//! 1 ‖ length (4) ‖ header, in postcard ‖ recipient for the keys of this state (see `carried.rs`)
+//! "holdfast snapshot\n" ‖ layout (1)
+//! 1 ‖ length (4) ‖ header, in postcard ‖ [format (4) ‖ instance (16)] ‖ recipient (see `carried.rs`)
 //! 2 ‖ length (4) ‖ (length (2) ‖ key ‖ length (4) ‖ row)+            repeated, keys in ascending order
 //! 3 ‖ length (4) ‖ count of records (8) ‖ digest (32) ‖ tag (32)     last
 //! ```
 //! Numbers are big endian. Rows are those of the state: all encrypted records, then the wrapped key ring and the seal
 //! configuration. The digest is the BLAKE3 hash of everything before the last part, so a truncated file is never valid.
 //! The tag is a keyed hash of the digest: the cluster recognises its own snapshots by it.
+//!
+//! Only layout 2 has the part in brackets. It is written from format 3 on, so releases that cannot read such records refuse
+//! the file.
 //!
 //! Each part with rows fits in one transaction. Clients download this in an archive: see `archive.rs`.
 
@@ -21,7 +24,8 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 pub(super) const MAGIC: &[u8] = b"holdfast snapshot\n";
-pub(super) const FORMAT: u8 = 1;
+/// The first cluster format whose snapshots state it.
+const STATED_FROM: u32 = 3;
 
 pub(super) const HEADER: u8 = 1;
 pub(super) const ROWS: u8 = 2;
@@ -52,23 +56,55 @@ pub struct SnapshotHeader {
     pub index: u64,
     /// The cluster's clock at this entry, milliseconds since the Unix epoch.
     pub time_ms: u64,
+    /// The format of the cluster; 0 if it is older than 3 and the header was read from a file.
+    #[serde(skip)]
+    pub(super) format: u32,
+    /// See `instance.rs`.
+    #[serde(skip)]
+    pub(super) instance: [u8; 16],
     /// Empty if a sealed node or an older version wrote the file.
     #[serde(skip)]
     pub(super) recipient: Vec<u8>,
 }
 
 impl SnapshotHeader {
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let header = postcard::to_allocvec(self).expect("plain data that postcard can encode");
-        [&header[..], &self.recipient].concat()
+    /// Whether the cluster was made by restoring a snapshot of another one.
+    #[must_use]
+    pub fn is_of_copy(&self) -> bool {
+        self.instance != [0; 16]
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (header, recipient) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        Some(Self {
-            recipient: recipient.to_vec(),
-            ..header
-        })
+    /// Twelve hexadecimal digits that identify the cluster, and differ between a cluster and its copies.
+    #[must_use]
+    pub fn fingerprint(&self) -> String {
+        let hash = blake3::hash(&[self.cluster.0, self.instance].concat());
+        hash.to_hex().chars().take(12).collect()
+    }
+
+    pub(super) const fn layout(&self) -> u8 {
+        if self.format < STATED_FROM { 1 } else { 2 }
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut bytes = postcard::to_allocvec(self).expect("plain data that postcard can encode");
+        if self.layout() == 2 {
+            bytes.extend(self.format.to_be_bytes());
+            bytes.extend(self.instance);
+        }
+        bytes.extend(&self.recipient);
+        bytes
+    }
+
+    pub(super) fn decode(layout: u8, bytes: &[u8]) -> Option<Self> {
+        let (mut header, mut rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        if layout == 2 {
+            let (format, after) = rest.split_first_chunk()?;
+            let (instance, after) = after.split_first_chunk()?;
+            (header.format, header.instance) = (u32::from_be_bytes(*format), *instance);
+            rest = after;
+        }
+        header.recipient = rest.to_vec();
+        Some(header)
     }
 }
 

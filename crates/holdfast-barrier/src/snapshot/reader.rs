@@ -2,8 +2,8 @@
 
 use super::archive::unpacked;
 use super::format::{
-    BODY_BYTES_MAX, END, END_BYTES, FORMAT, HEADER, MAGIC, PART_ROWS, ROWS, SnapshotEnd,
-    SnapshotError, SnapshotHeader,
+    BODY_BYTES_MAX, END, END_BYTES, HEADER, MAGIC, PART_ROWS, ROWS, SnapshotEnd, SnapshotError,
+    SnapshotHeader,
 };
 use crate::seal::SealConfig;
 use holdfast_machine::{Key, Row, Space, SystemKey, VALUE_BYTES_MAX};
@@ -36,18 +36,18 @@ impl<R: Read> SnapshotReader<R> {
         let mut start = Vec::new();
         let length = MAGIC.len() as u64 + 1;
         source.by_ref().take(length).read_to_end(&mut start)?;
-        match start.strip_prefix(MAGIC) {
-            Some([FORMAT]) => {}
+        let layout = match start.strip_prefix(MAGIC) {
+            Some(&[layout @ (1 | 2)]) => layout,
             Some([_, ..]) => return Err(SnapshotError::Version),
             _ if MAGIC.starts_with(&start) => return Err(SnapshotError::Truncated),
             _ => return Err(SnapshotError::Foreign),
-        }
+        };
         let mut hasher = blake3::Hasher::new();
         hasher.update(&start);
         let (HEADER, body) = read_part(&mut source, &mut hasher)? else {
             return Err(SnapshotError::Damaged("it has no header"));
         };
-        let header = SnapshotHeader::decode(&body);
+        let header = SnapshotHeader::decode(layout, &body);
         let offset = start.len() + PART_HEAD_BYTES + body.len();
         Ok(Self {
             source,

@@ -12,7 +12,7 @@
 //! the old state is on disk, and no record is deleted before.
 //!
 //! Node records, the membership and the cluster's clock are not part of a snapshot and do not change. Records that belong to the
-//! running cluster are carried over (see `carried.rs`).
+//! running cluster are carried over (see `carried.rs`). The snapshot of another cluster pauses outgoing work (see `instance.rs`).
 
 use super::carried::{self, Carry};
 use super::format::{Marks, PART_BYTES, PART_ROWS, SnapshotError, tag, tag_key};
@@ -20,6 +20,7 @@ use super::reader::{Snapshot, SnapshotReader};
 use super::writer::SnapshotWriter;
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
+use crate::instance::Instance;
 use crate::restored::Restored;
 use crate::seal::{SealConfig, ShareSeal, put_seal};
 use crate::txn::TxnError;
@@ -28,7 +29,7 @@ use holdfast_machine::{
     Command, Delete, Key, Malformed, Outcome, ProposeError, Put, Row, Space, StorageFault,
     SystemKey, Transaction, Unavailable, View, Write,
 };
-use holdfast_types::TxnId;
+use holdfast_types::{ClusterId, TxnId};
 use serde::{Deserialize, Serialize};
 use std::io::Read;
 use std::time::Duration;
@@ -60,6 +61,16 @@ pub enum RestoreError {
     /// The state is unchanged.
     #[error("the cluster was sealed, initialized or restored in the meantime; nothing was changed")]
     Changed,
+    /// Some members may be unable to read the snapshot's records. The state is unchanged.
+    #[error(
+        "the snapshot has data format {snapshot}, but this cluster has format {cluster}; nothing was changed. Upgrade all nodes, wait until all are reachable, and restore it again"
+    )]
+    Format {
+        /// The format of the snapshot.
+        snapshot: u32,
+        /// The format of this cluster.
+        cluster: u32,
+    },
     /// Another snapshot is being restored, and its records are partly written.
     #[error("another snapshot was not restored completely; restore that one again first")]
     Other,
@@ -91,6 +102,9 @@ struct Mark {
     snapshots: Vec<[u8; 32]>,
     /// Seal configuration and key ring of the old state, until it was kept.
     old: Option<OldKeys>,
+    /// The cluster of the old state. It follows the other members, where earlier releases ignore it.
+    #[serde(skip)]
+    cluster: Option<ClusterId>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -110,7 +124,10 @@ impl Mark {
     }
 
     fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![MARK_VERSION]).expect("plain data that postcard can encode")
+        let bytes = postcard::to_extend(self, vec![MARK_VERSION]);
+        let mut bytes = bytes.expect("plain data that postcard can encode");
+        bytes.extend(self.cluster.iter().flat_map(|cluster| cluster.0));
+        bytes
     }
 
     fn of(view: &dyn View) -> Result<Option<(Self, u64)>, StorageFault> {
@@ -118,11 +135,12 @@ impl Mark {
             return Ok(None);
         };
         let mark = match row.value.split_first() {
-            Some((&MARK_VERSION, rest)) => postcard::from_bytes(rest).ok(),
+            Some((&MARK_VERSION, rest)) => postcard::take_from_bytes::<Self>(rest).ok(),
             _ => None,
         };
-        let mark =
+        let (mut mark, rest) =
             mark.ok_or_else(|| StorageFault("the restore row does not decode".to_owned()))?;
+        mark.cluster = rest.first_chunk().copied().map(ClusterId);
         Ok(Some((mark, row.written_at)))
     }
 }
@@ -197,7 +215,7 @@ impl Barrier {
         }
         self.delete_records(marked_at).await?;
         self.write_records(snapshot, source, marked_at).await?;
-        self.finish(snapshot, marked_at).await
+        self.finish(snapshot, &mark, marked_at).await
     }
 
     /// Writes the mark. Returns it with the index at which it was written.
@@ -207,6 +225,11 @@ impl Barrier {
         authority: Authority,
     ) -> Result<(Mark, u64), RestoreError> {
         let view = self.replica().view()?;
+        let cluster = view.format()?;
+        if snapshot.header.format > cluster {
+            let snapshot = snapshot.header.format;
+            return Err(RestoreError::Format { snapshot, cluster });
+        }
         if let Some((mark, marked_at)) = Mark::of(&*view)? {
             if !mark.snapshots.contains(&snapshot.end.digest) {
                 return Err(RestoreError::Other);
@@ -220,6 +243,7 @@ impl Barrier {
         let mut mark = Mark {
             snapshots: Vec::new(),
             old: None,
+            cluster: SealConfig::of(&*view)?.map(|config| config.cluster),
         };
         mark.allow(snapshot);
         let mut asserts = Vec::new();
@@ -402,7 +426,12 @@ impl Barrier {
             .await
     }
 
-    async fn finish(&self, snapshot: &Snapshot, marked_at: u64) -> Result<Restored, RestoreError> {
+    async fn finish(
+        &self,
+        snapshot: &Snapshot,
+        mark: &Mark,
+        marked_at: u64,
+    ) -> Result<Restored, RestoreError> {
         let mut salt = [0; 16];
         self.environment().fill(&mut salt);
         let (restored, writes) = {
@@ -421,6 +450,12 @@ impl Barrier {
                 put(SystemKey::Keyring, 0, snapshot.keyring.clone()),
                 Write::Put(put_seal(&*view)?),
             ];
+            let (own, header) = (Instance::of(&*view)?, &snapshot.header);
+            if mark.cluster != Some(header.cluster) || own.id != header.instance {
+                let mut id = [0; 16];
+                self.environment().fill(&mut id);
+                writes.push(own.replace_with_copy(id));
+            }
             // This row leads nodes from older root keys to the newest one, but the snapshot may need an older one.
             let next = SystemKey::NextRootKeys.to_bytes();
             if let Some(row) = view.get(&next)? {
@@ -434,6 +469,18 @@ impl Barrier {
             "a snapshot replaced the state; the cluster is sealed"
         );
         Ok(restored)
+    }
+
+    /// Ends the pause after a restore while the cluster is still sealed.
+    ///
+    /// # Errors
+    /// When the cluster does not accept the write.
+    pub async fn resume_outbound(&self) -> Result<(), RestoreError> {
+        let write = Instance::of(&*self.replica().view()?)?.resume();
+        match write {
+            Some(write) => self.apply(Vec::new(), vec![write]).await.map(drop),
+            None => Ok(()),
+        }
     }
 
     /// Applies a transaction, and proposes it again until its outcome is known. The state machine recognises it.

@@ -1,10 +1,10 @@
 //! Writes a view of the state as a snapshot file, part by part.
 
 use super::format::{
-    END, FORMAT, HEADER, MAGIC, Marks, PART_BYTES, PART_ROWS, ROWS, SnapshotEnd, SnapshotHeader,
-    part, tag,
+    END, HEADER, MAGIC, Marks, PART_BYTES, PART_ROWS, ROWS, SnapshotEnd, SnapshotHeader, part, tag,
 };
 use crate::barrier::{Barrier, BeginError};
+use crate::instance::Instance;
 use crate::seal::SealConfig;
 use crate::txn::Txn;
 use holdfast_machine::{Key, Row, Space, StorageFault, SystemKey, View};
@@ -60,6 +60,7 @@ impl SnapshotWriter {
         let decoded = SealConfig::decode(&config.value)
             .ok_or_else(|| StorageFault("the seal configuration does not decode".to_owned()))?;
         let position = view.position();
+        let (format, instance) = (view.format()?, Instance::of(&*view)?.id);
         Ok(Self {
             view,
             header: SnapshotHeader {
@@ -67,6 +68,8 @@ impl SnapshotWriter {
                 cluster_name: decoded.cluster_name,
                 index: position.index,
                 time_ms: position.time_ms,
+                format,
+                instance,
                 recipient: recipient.unwrap_or_default(),
             },
             keys: [
@@ -91,7 +94,12 @@ impl SnapshotWriter {
             Next::Nothing => return Ok(None),
             Next::Header => {
                 self.next = Next::Records(vec![Space::Record as u8]);
-                [MAGIC, &[FORMAT], &part(HEADER, &self.header.encode())].concat()
+                [
+                    MAGIC,
+                    &[self.header.layout()],
+                    &part(HEADER, &self.header.encode()),
+                ]
+                .concat()
             }
             Next::Records(from) => {
                 let prefix = [Space::Record as u8];
