@@ -288,6 +288,7 @@ pub(crate) fn evaluate(
         client: &Client::default(),
         kinds: &Kinds::new(Vec::new()),
         modules: &no_modules,
+        settings: &holdfast_contract::NodeSettings::DEFAULT,
         lookups: &mut Lookups::default(),
         denies: &|_| false,
     };

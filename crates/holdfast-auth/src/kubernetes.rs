@@ -215,6 +215,10 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "kubernetes_ca_cert contains no valid certificate: logins will fail. Check its line breaks.";
         return Ok(Reply::none().warn(text));
     }
+    if config.local && config.reviewer.is_empty() && !ctx.namespace_path.is_empty() {
+        let text = "without token_reviewer_jwt, each client's token must be allowed to review itself: only the root namespace uses the token and CA certificate of the node's pod, unless the node configuration sets outbound.tenant_pod_token";
+        return Ok(Reply::none().warn(text));
+    }
     Ok(Reply::none())
 }
 

@@ -6,6 +6,7 @@
 //!
 //! Certificates are not verified, because the server may not have a valid one yet.
 
+use crate::outbound::Filter;
 use crate::{dns, tls};
 use reqwest::redirect::{Attempt, Policy};
 use reqwest::{Client, Response, Url};
@@ -38,10 +39,8 @@ async fn read(
         Host::Ipv6(ip) => vec![ip.into()],
     };
     addresses.retain(|ip| !is_link_local(*ip));
-    if addresses.is_empty() {
-        return None;
-    }
     let host = url.host_str()?.to_owned();
+    let addresses = Filter::current().ok()?.keep(&host, addresses).ok()?;
     let client = client(host, ports, &addresses, time)?;
     body(client.get(url).send().await.ok()?).await
 }
@@ -100,6 +99,8 @@ async fn body(mut answer: Response) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::outbound::Asker;
+    use crate::outbound::tests::tenant;
     use rustls::pki_types::PrivateKeyDer;
     use rustls::{ServerConfig, ServerConnection, StreamOwned};
     use std::io::{Read, Write};
@@ -163,7 +164,8 @@ mod tests {
         ] {
             let plain = serve(redirect(&format!("https://{host}:{secure}/x")), None);
             let url = Url::parse(&format!("http://a.example.com:{plain}/x")).unwrap();
-            let found = read(url, ports.to_vec().leak(), resolver, SOON).await;
+            let found = read(url, ports.to_vec().leak(), resolver, SOON);
+            let found = Asker::process().scope(found).await;
             assert_eq!(found.as_deref(), expected, "{host} {ports:?}");
         }
     }
@@ -172,6 +174,24 @@ mod tests {
     async fn endless_redirects_are_given_up() {
         let port = serve(redirect("/"), None);
         let url = Url::parse(&format!("http://127.0.0.1:{port}")).unwrap();
-        assert_eq!(read(url, vec![port].leak(), None, SOON).await, None);
+        let found = read(url, vec![port].leak(), None, SOON);
+        assert_eq!(Asker::process().scope(found).await, None);
+    }
+
+    #[tokio::test]
+    async fn tenant_reads_no_page_on_loopback() {
+        let port = serve(
+            "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n".to_owned(),
+            None,
+        );
+        let url = format!("http://127.0.0.1:{port}");
+        assert!(
+            Asker::process()
+                .scope(page(&url, None, SOON))
+                .await
+                .is_some()
+        );
+        let asker = tenant(serde_json::json!({}));
+        assert_eq!(asker.scope(page(&url, None, SOON)).await, None);
     }
 }

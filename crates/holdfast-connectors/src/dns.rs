@@ -1,6 +1,7 @@
 //! Queries TXT records and addresses (RFC 1035). The operating system's functions find only addresses, and ask only its own
 //! servers.
 
+use crate::outbound::Filter;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -37,6 +38,9 @@ pub enum Error {
     /// The name is not a domain.
     #[error("not a valid domain")]
     Name,
+    /// The asker may not use this server.
+    #[error("this namespace may not use the DNS server")]
+    Server,
     /// No server answered.
     #[error("no DNS server answered")]
     NoAnswer,
@@ -77,7 +81,11 @@ async fn records<T>(
     time: Duration,
 ) -> Result<Vec<T>, Error> {
     let servers = match server {
-        Some(server) => vec![server],
+        Some(server) => {
+            let permitted = Filter::current().and_then(|filter| filter.check(server.ip()));
+            permitted.map_err(|_| Error::Server)?;
+            vec![server]
+        }
         None => system_servers().await,
     };
     let ask = async {
@@ -206,6 +214,8 @@ fn text(mut data: &[u8]) -> Option<String> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::outbound::Asker;
+    use crate::outbound::tests::tenant;
 
     /// An answer with the records, each with a pointer to the name.
     fn answer(query: &[u8], records: &[&[u8]]) -> Vec<u8> {
@@ -243,10 +253,12 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn records_come_from_the_chosen_server() {
         let (server, time) = (Some(server().await), Duration::from_secs(5));
-        let found = texts("example.com", server, time).await;
-        assert_eq!(found.unwrap(), ["abc", "d"]);
-        let found = addresses("example.com", server, time).await;
-        assert_eq!(found, [IpAddr::from([127, 0, 0, 1])]);
+        let found = Asker::process().scope(texts("example.com", server, time));
+        assert_eq!(found.await.unwrap(), ["abc", "d"]);
+        let found = Asker::process().scope(addresses("example.com", server, time));
+        assert_eq!(found.await, [IpAddr::from([127, 0, 0, 1])]);
+        let refused = tenant(serde_json::json!({})).scope(texts("example.com", server, time));
+        assert_eq!(refused.await, Err(Error::Server));
     }
 
     #[test]

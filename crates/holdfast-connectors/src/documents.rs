@@ -4,9 +4,11 @@
 //! new key. Invariants:
 //! - one request at a time for each document;
 //! - a pause after each request for something that a fresh copy lacked: strangers cannot cause a request each;
+//! - a copy or a failure is shared only between askers with the same filter;
 //! - while the other system fails, the last copy is used for up to a day.
 
 use crate::http::{Error, Request};
+use crate::outbound::Filter;
 use parking_lot::Mutex;
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -26,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const DOCUMENTS_MAX: usize = 256;
 
 /// The cache; the last document was used most recently.
-static CACHE: Mutex<Vec<(Document, Arc<Slot>)>> = Mutex::new(Vec::new());
+static CACHE: Mutex<Vec<(Document, Filter, Arc<Slot>)>> = Mutex::new(Vec::new());
 
 /// Where a document is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +65,7 @@ impl Document {
     /// # Errors
     /// When there is no usable copy and the document cannot be fetched.
     pub async fn find<T>(&self, pick: impl Fn(&Json) -> Option<T>) -> Result<Option<T>, Error> {
-        let slot = self.slot();
+        let slot = self.slot(Filter::current()?);
         let found = slot.read(FRESH, &pick);
         if found.is_some() {
             return Ok(found);
@@ -104,17 +106,19 @@ impl Document {
         request.send().await?.successful()?.json()
     }
 
-    fn slot(&self) -> Arc<Slot> {
+    fn slot(&self, filter: Filter) -> Arc<Slot> {
         let mut cache = CACHE.lock();
-        let known = cache.iter().position(|(other, _)| other == self);
+        let known = cache
+            .iter()
+            .position(|(other, by, _)| other == self && *by == filter);
         let found = match known {
             Some(at) => cache.remove(at),
-            None => (self.clone(), Arc::default()),
+            None => (self.clone(), filter, Arc::default()),
         };
         if cache.len() == DOCUMENTS_MAX {
             cache.remove(0);
         }
-        let slot = Arc::clone(&found.1);
+        let slot = Arc::clone(&found.2);
         cache.push(found);
         slot
     }
@@ -144,6 +148,8 @@ impl Attempt {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::outbound::Asker;
+    use crate::outbound::tests::tenant;
     use std::sync::atomic::{AtomicU32, Ordering};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
@@ -171,9 +177,29 @@ mod tests {
         (Document { url, ca_pem }, count)
     }
 
+    async fn find<T>(
+        document: &Document,
+        pick: impl Fn(&Json) -> Option<T>,
+    ) -> Result<Option<T>, Error> {
+        Asker::process().scope(document.find(pick)).await
+    }
+
+    #[tokio::test]
+    async fn tenant_gets_no_copy_that_the_root_namespace_fetched() {
+        let (document, _) = counting(u32::MAX).await;
+        assert_eq!(find(&document, Json::as_u64).await, Ok(Some(1)));
+        let refused = tenant(serde_json::json!({})).scope(document.find(Json::as_u64));
+        assert!(matches!(refused.await, Err(Error::Outbound(_))));
+    }
+
     /// Moves the times of a cached document into the past.
     async fn grow_older(document: &Document, by: Duration) {
-        let slot = document.slot();
+        let slot = document.slot(
+            Asker::process()
+                .scope(async { Filter::current() })
+                .await
+                .unwrap(),
+        );
         if let Some(copy) = slot.copy.lock().as_mut() {
             copy.fetched -= by;
         }
@@ -186,12 +212,12 @@ mod tests {
     async fn missing_keys_cause_few_requests() {
         let (document, count) = counting(u32::MAX).await;
         for _ in 0..50 {
-            let found = document.find(|_| None::<()>).await;
+            let found = find(&document, |_| None::<()>).await;
             assert_eq!(found, Ok(None));
         }
         assert_eq!(count.load(Ordering::SeqCst), 2);
         grow_older(&document, PAUSE).await;
-        let found = document.find(|json| (json == 3).then_some(())).await;
+        let found = find(&document, |json| (json == 3).then_some(())).await;
         assert_eq!(found, Ok(Some(())));
     }
 
@@ -200,14 +226,14 @@ mod tests {
         let (document, _) = counting(u32::MAX).await;
         for number in [1, 2] {
             let pick = |json: &Json| json.as_u64().filter(|found| *found == number);
-            assert_eq!(document.find(pick).await, Ok(Some(number)));
+            assert_eq!(find(&document, pick).await, Ok(Some(number)));
         }
     }
 
     #[tokio::test]
     async fn copy_is_used_while_the_server_fails() {
         let (document, count) = counting(1).await;
-        let read = || document.find(|json| json.as_u64());
+        let read = || find(&document, |json| json.as_u64());
         assert_eq!(read().await, Ok(Some(1)));
         grow_older(&document, FRESH).await;
         for _ in 0..5 {

@@ -1,8 +1,9 @@
 //! Stops work just before it changes another system.
 //!
-//! Connecting and logging in can take many seconds, in which a client's token may be revoked. So each connector calls
-//! [`pass`] before the first request that changes something. Who runs the work can then check again whether the change is
-//! still wanted: see [`until_change`].
+//! Connecting and logging in can take many seconds, in which a client's token may be revoked. So a connector gets its
+//! connection from `outbound::connect` only after [`pass`], and so does every HTTP request with an unsafe method. Who runs the
+//! work can then check again whether the change is still wanted: see [`until_change`]. A connector that waits for long between
+//! connecting and a change passes the gate again.
 
 use std::cell::Cell;
 use std::future::poll_fn;

@@ -7,17 +7,20 @@
 //! - Proxy settings of the environment are ignored. Redirects are followed only if asked for, and never from TLS to
 //!   plain HTTP.
 //! - With own CA certificates, only these are trusted; otherwise those of the operating system.
-//! - Requests with the same TLS settings share connections.
+//! - [`outbound`] judges every address, also after a redirect. Requests with the same TLS settings and the same filter share
+//!   connections.
 //! - Requests that may change something pass the [`gate`]. Connecting takes at most five seconds after it.
 //! - Errors name the host. They contain no path, query, header or body. Only [`Response::accepted`] adds the reason that a
 //!   cloud gives.
 
 use crate::gate;
+use crate::outbound::{self, Filter};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use data_encoding::HEXLOWER;
 use holdfast_keys::Hash;
 use parking_lot::Mutex;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::redirect::{Attempt, Policy};
 use reqwest::{Method, Url};
@@ -42,7 +45,7 @@ const REDIRECTS_MAX: usize = 5;
 const CLIENTS_MAX: usize = 64;
 
 /// Clients with their settings; the last one was used most recently.
-static CLIENTS: Mutex<Vec<(Settings, reqwest::Client)>> = Mutex::new(Vec::new());
+static CLIENTS: Mutex<Vec<(Settings, Filter, reqwest::Client)>> = Mutex::new(Vec::new());
 
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,6 +59,9 @@ pub enum Error {
     /// A header contains characters that are not allowed.
     #[error("a header has characters that are not allowed")]
     Header,
+    /// The asker may not connect there.
+    #[error(transparent)]
+    Outbound(#[from] outbound::Error),
     /// No complete answer.
     #[error("request to {host} failed: {why}")]
     Failed {
@@ -245,11 +251,16 @@ impl Request {
         if !matches!(url.scheme(), "https" | "http") {
             return Err(Error::Url);
         }
-        let failed = |why: reqwest::Error| Error::Failed {
-            host: host.clone(),
-            why: chain(why),
+        let failed = |why: reqwest::Error| match refusal(&why) {
+            Some(refusal) => refusal.into(),
+            None => Error::Failed {
+                host: host.clone(),
+                why: chain(why),
+            },
         };
-        let client = client(&self.settings, &host)?;
+        let filter = Filter::current()?;
+        check_literal(&filter, &url)?;
+        let client = client(&self.settings, filter, &host)?;
         if !self.method.is_safe() {
             gate::pass().await;
         }
@@ -316,7 +327,7 @@ impl Response {
         let text = texts.into_iter().find_map(Json::as_str)?;
         let line = text.lines().next()?.chars();
         let line = line.filter(|c| !c.is_control()).take(REASON_MAX);
-        Some(line.collect())
+        Some(outbound::quote(line.collect()))
     }
 
     /// Parses the body as JSON.
@@ -380,26 +391,33 @@ fn authorities(pem: &str) -> Result<Vec<reqwest::Certificate>, Error> {
 }
 
 /// The client with these settings.
-fn client(settings: &Settings, host: &str) -> Result<reqwest::Client, Error> {
+fn client(settings: &Settings, filter: Filter, host: &str) -> Result<reqwest::Client, Error> {
     let mut clients = CLIENTS.lock();
-    let known = clients.iter().position(|(other, _)| other == settings);
+    let known = clients
+        .iter()
+        .position(|(other, by, _)| other == settings && *by == filter);
     let found = match known {
         Some(at) => clients.remove(at),
-        None => (settings.clone(), build(settings, host)?),
+        None => (
+            settings.clone(),
+            filter.clone(),
+            build(settings, filter, host)?,
+        ),
     };
     if clients.len() == CLIENTS_MAX {
         clients.remove(0);
     }
-    let client = found.1.clone();
+    let client = found.2.clone();
     clients.push(found);
     Ok(client)
 }
 
-fn build(settings: &Settings, host: &str) -> Result<reqwest::Client, Error> {
+fn build(settings: &Settings, filter: Filter, host: &str) -> Result<reqwest::Client, Error> {
     // Fails only when a provider is already installed, which is then used.
     drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
     let redirects = if settings.redirects {
-        Policy::custom(redirect)
+        let filter = filter.clone();
+        Policy::custom(move |attempt| redirect(&filter, attempt))
     } else {
         Policy::none()
     };
@@ -408,6 +426,7 @@ fn build(settings: &Settings, host: &str) -> Result<reqwest::Client, Error> {
         .tls_version_min(reqwest::tls::Version::TLS_1_2)
         .redirect(redirects)
         .no_proxy()
+        .dns_resolver(filter)
         .connect_timeout(CONNECT_TIMEOUT)
         .pool_max_idle_per_host(8)
         .pool_idle_timeout(Duration::from_secs(60))
@@ -426,12 +445,43 @@ fn build(settings: &Settings, host: &str) -> Result<reqwest::Client, Error> {
         })
 }
 
-fn redirect(attempt: Attempt<'_>) -> reqwest::redirect::Action {
+/// The client may finish a connection in another task, so it has the filter itself.
+impl Resolve for Filter {
+    fn resolve(&self, name: Name) -> Resolving {
+        let filter = self.clone();
+        Box::pin(async move {
+            // With port 0, that of the URL is used.
+            let found = filter.addresses(name.as_str(), 0).await?;
+            Ok(Box::new(found.into_iter()) as Addrs)
+        })
+    }
+}
+
+/// The client asks its resolver only for names.
+fn check_literal(filter: &Filter, url: &Url) -> Result<(), outbound::Error> {
+    match url.host() {
+        Some(Host::Ipv4(address)) => filter.check(address.into()),
+        Some(Host::Ipv6(address)) => filter.check(address.into()),
+        Some(Host::Domain(_)) | None => Ok(()),
+    }
+}
+
+/// The refusal of the filter among the causes of an error.
+fn refusal(error: &reqwest::Error) -> Option<outbound::Error> {
+    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    let found = causes.find_map(|cause| cause.downcast_ref::<outbound::Error>())?;
+    // That one is temporary, like other failures.
+    (!matches!(found, outbound::Error::Unresolved(_))).then(|| found.clone())
+}
+
+fn redirect(filter: &Filter, attempt: Attempt<'_>) -> reqwest::redirect::Action {
     let from_tls = attempt.previous().iter().any(|url| url.scheme() == "https");
     if attempt.previous().len() > REDIRECTS_MAX {
         attempt.error("too many redirects")
     } else if from_tls && attempt.url().scheme() != "https" {
         attempt.error("redirect from TLS to plain HTTP")
+    } else if let Err(refusal) = check_literal(filter, attempt.url()) {
+        attempt.error(refusal)
     } else {
         attempt.follow()
     }
@@ -449,86 +499,8 @@ fn chain(error: reqwest::Error) -> String {
         text = next.to_string();
         cause = next.source();
     }
-    text
+    outbound::without_certificate_names(text)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpListener;
-
-    /// Answers one connection with a fixed text; returns its address.
-    async fn answering(text: &'static str) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = format!("http://{}/canary", listener.local_addr().unwrap());
-        tokio::spawn(async move {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let mut buffer = [0; 4096];
-            let _length = stream.read(&mut buffer).await.unwrap();
-            stream.write_all(text.as_bytes()).await.unwrap();
-        });
-        address
-    }
-
-    #[tokio::test]
-    async fn answers_are_limited_and_errors_show_no_path() {
-        let long = answering("HTTP/1.1 200 OK\r\nContent-Length: 11\r\n\r\nhello world").await;
-        let refused = Request::get(&long).answer_bytes_max(10).send().await;
-        let text = refused.err().unwrap().to_string();
-        assert!(text.contains("larger than 10") && !text.contains("canary"));
-        let gone = "http://127.0.0.1:1/canary?canary";
-        let text = Request::get(gone).send().await.err().unwrap().to_string();
-        assert!(
-            text.contains("127.0.0.1") && !text.contains("canary"),
-            "{text}"
-        );
-    }
-
-    #[tokio::test]
-    async fn redirects_are_not_followed_unless_asked_for() {
-        let moved =
-            "HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n";
-        let answer = Request::get(answering(moved).await).send().await;
-        assert_eq!(answer.ok().unwrap().status, 302);
-        let followed = Request::get(answering(moved).await).follow_redirects();
-        assert!(followed.send().await.is_err());
-    }
-
-    #[tokio::test]
-    async fn accepted_reports_first_line_of_reason() {
-        let refused = "HTTP/1.1 403 x\r\nContent-Length: 40\r\n\r\n{\"error\":{\"message\":\"no right\\ncanary\"}}";
-        let answer = Request::get(answering(refused).await)
-            .send()
-            .await
-            .unwrap_or_else(|_| panic!("no answer"));
-        let text = answer.accepted().err().unwrap().to_string();
-        assert_eq!(text, "127.0.0.1 answered with status 403: no right");
-    }
-
-    #[test]
-    fn only_tls_and_loopback_are_protected() {
-        for (url, expected) in [
-            ("https://h/x", true),
-            ("http://127.0.0.1:1", true),
-            ("http://[::1]:1", true),
-            ("http://localhost", true),
-            ("http://127.0.0.1.example", false),
-            ("http://h", false),
-            ("ftp://127.0.0.1", false),
-            ("h", false),
-        ] {
-            assert_eq!(is_protected(url), expected, "{url}");
-        }
-    }
-
-    #[tokio::test]
-    async fn invalid_settings_are_refused() {
-        for url in ["", "ftp://h", "unix:/x", "h:1"] {
-            let refused = Request::get(url).send().await.err();
-            assert_eq!(refused, Some(Error::Url), "{url}");
-        }
-        let refused = Request::get("https://h").trust("no PEM").send().await;
-        assert_eq!(refused.err(), Some(Error::Authority));
-    }
-}
+mod tests;

@@ -9,6 +9,7 @@ pub use secrets::Namespace;
 pub use selector::Selector;
 
 use crate::http::{Error, Request};
+use crate::outbound::Filter;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use url::Url;
@@ -26,7 +27,8 @@ pub struct Cluster {
     pub ca_pem: String,
     /// The token for requests; empty if the reviewed token is used.
     pub token: Zeroizing<String>,
-    /// Use the CA certificate and the token of the pod in which this process runs, if the others are empty.
+    /// Use the CA certificate and the token of the pod in which this process runs, if the others are empty. For tenants
+    /// only with `outbound.tenant_pod_token`.
     pub local: bool,
 }
 
@@ -75,6 +77,12 @@ impl Cluster {
         let (request, by_itself) = self.authorised(request, token).await;
         let answer = request.send().await?;
         if by_itself && matches!(answer.status, 401 | 403) {
+            if self.local && !self.may_use_pod() {
+                tracing::warn!(
+                    setting = "outbound.tenant_pod_token",
+                    "token review refused; a tenant without token_reviewer_jwt does not get the pod's token"
+                );
+            }
             return Ok(None);
         }
         let status = answer.successful()?.json::<Json>()?["status"].take();
@@ -118,9 +126,16 @@ impl Cluster {
         format!("{}{path}", self.host.trim_end_matches('/'))
     }
 
-    /// Whether this is the cluster in which this process runs.
+    fn may_use_pod(&self) -> bool {
+        self.local && Filter::current().is_ok_and(|filter| filter.permits_pod_token())
+    }
+
+    /// Whether this is the cluster in which this process runs, written as `https://HOST[:PORT]`.
     fn is_own(&self) -> bool {
-        let url = Url::parse(&self.host).ok();
+        let is_bare =
+            |url: &Url| url.as_str() == format!("{}/", url.origin().ascii_serialization());
+        let url = Url::parse(self.host.trim_end_matches('/')).ok();
+        let url = url.filter(|url| url.scheme() == "https" && is_bare(url));
         let host = url.as_ref().and_then(Url::host_str).unwrap_or_default();
         let own = std::env::var("KUBERNETES_SERVICE_HOST").unwrap_or_default();
         let names = [
@@ -140,11 +155,11 @@ impl Cluster {
             Zeroizing::new(read.await.unwrap_or_default())
         };
         let (mut ca_pem, mut token) = (self.ca_pem.clone(), self.token.clone());
-        if self.local && ca_pem.is_empty() {
+        if self.may_use_pod() && ca_pem.is_empty() {
             ca_pem = own("ca.crt").await.to_string();
         }
         // Whoever may configure an address must not get the pod's token.
-        if self.local && token.is_empty() && self.is_own() {
+        if self.may_use_pod() && token.is_empty() && self.is_own() {
             token = own("token").await;
         }
         let by_itself = token.trim().is_empty();
@@ -156,9 +171,11 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::outbound::Asker;
+    use crate::outbound::tests::tenant;
 
-    #[test]
-    fn only_the_own_cluster_gets_the_pods_token() {
+    #[tokio::test]
+    async fn only_the_own_cluster_gets_the_pods_token() {
         let cluster = |host: &str| Cluster {
             host: host.to_owned(),
             ca_pem: String::new(),
@@ -170,9 +187,22 @@ mod tests {
             "https://evil.example",
             "https://kubernetes.default.svc.evil.example",
             "https://kubernetes.default.svc@evil.example",
+            "http://kubernetes.default.svc",
+            "https://kubernetes.default.svc/any/path",
+            "https://kubernetes.default.svc?",
+            "https://kubernetes.default.svc#",
             "",
         ] {
             assert!(!cluster(host).is_own(), "{host}");
+        }
+        let own = cluster("https://kubernetes.default.svc:443/");
+        assert!(own.is_own());
+        for (asker, expected) in [
+            (Asker::process(), true),
+            (tenant(json!({})), false),
+            (tenant(json!({ "tenant_pod_token": true })), true),
+        ] {
+            assert_eq!(asker.scope(async { own.may_use_pod() }).await, expected);
         }
     }
 }

@@ -6,17 +6,21 @@
 
 mod changes;
 
+use crate::outbound::{self, Target};
 use crate::tls::{self, Verify};
 use ldap3::adapters::{Adapter, EntriesOnly, PagedResults};
 use ldap3::{
     DerefAliases, Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, SearchEntry,
-    SearchOptions,
+    SearchOptions, StdStream,
 };
 use rustls::{ClientConfig, SupportedProtocolVersion};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use url::Url;
 
 pub use changes::{Attribute, Change, Edit, Passwords};
@@ -36,6 +40,11 @@ pub enum Error {
     /// No server could be reached.
     #[error("cannot connect to the directory: {0}")]
     Connect(String),
+    /// The asker may not connect there. Unlike the cause, the text does not name the host.
+    #[error(
+        "this namespace may not connect to the directory; an operator can allow its address with outbound.allow in the node configuration"
+    )]
+    Outbound,
     /// The certificates or the key for TLS are invalid.
     #[error("invalid certificate or key for connections to the directory")]
     Tls,
@@ -130,14 +139,38 @@ impl Server {
     }
 
     fn settings(&self) -> Result<LdapConnSettings, Error> {
-        let settings = LdapConnSettings::new()
-            .set_conn_timeout(self.connect_timeout.min(CONNECT_TIMEOUT))
-            .set_starttls(self.starttls);
+        let settings = LdapConnSettings::new().set_starttls(self.starttls);
         if self.insecure {
             tls::install_provider();
             return Ok(settings.set_no_tls_verify(true));
         }
         Ok(settings.set_config(Arc::new(self.tls().ok_or(Error::Tls)?)))
+    }
+
+    /// Connects to the server of a URL at one of these addresses.
+    async fn connect(&self, url: &Url, addresses: Vec<SocketAddr>) -> Result<Connection, Error> {
+        let settings = self.settings()?;
+        let opened = async {
+            let stream = TcpStream::connect(&*addresses).await?.into_std()?;
+            let settings = settings.set_std_stream(StdStream::Tcp(stream));
+            LdapConnAsync::from_url_with_settings(settings, url).await
+        };
+        match timeout(self.connect_timeout.min(CONNECT_TIMEOUT), opened).await {
+            Ok(Ok((connection, ldap))) => {
+                let mut driver = JoinSet::new();
+                driver.spawn(connection.drive());
+                Ok(Connection {
+                    ldap,
+                    timeout: self.timeout,
+                    _driver: driver,
+                })
+            }
+            Ok(Err(LdapError::Io { source })) => Err(Error::Connect(
+                outbound::without_certificate_names(source.to_string()),
+            )),
+            Ok(Err(other)) => Err(other.into()),
+            Err(_) => Err(Error::Connect("timed out".to_owned())),
+        }
     }
 
     /// Whether the settings for TLS are valid.
@@ -230,22 +263,21 @@ impl Connection {
     /// When none does, or the settings are invalid.
     pub async fn open(server: &Server) -> Result<Self, Error> {
         let mut failed = Error::Connect("no URL".to_owned());
-        for url in server.urls.iter().filter(|url| is_url(url)) {
-            let opened = LdapConnAsync::with_settings(server.settings()?, url).await;
-            match opened {
-                Ok((connection, ldap)) => {
-                    let mut driver = JoinSet::new();
-                    driver.spawn(connection.drive());
-                    return Ok(Self {
-                        ldap,
-                        timeout: server.timeout,
-                        _driver: driver,
-                    });
+        let urls = server.urls.iter().filter(|url| is_url(url));
+        let urls: Vec<Url> = urls.filter_map(|url| Url::parse(url).ok()).collect();
+        for url in &urls {
+            let usual = if url.scheme() == "ldaps" { 636 } else { 389 };
+            let host = url.host_str().unwrap_or_default();
+            let target = Target::Tcp(host, url.port().unwrap_or(usual));
+            let opened = outbound::connect(target, |addresses| server.connect(url, addresses));
+            failed = match opened.await {
+                Ok(Ok(connection)) => return Ok(connection),
+                Ok(Err(error)) => error,
+                Err(outbound::Error::Unresolved(_)) => {
+                    Error::Connect("cannot resolve its name".to_owned())
                 }
-                Err(LdapError::Io { source }) => failed = Error::Connect(source.to_string()),
-                Err(LdapError::Timeout { .. }) => failed = Error::Connect("timed out".to_owned()),
-                Err(other) => failed = other.into(),
-            }
+                Err(_) => Error::Outbound,
+            };
         }
         Err(failed)
     }

@@ -1,7 +1,7 @@
 //! Clients of other systems: HTTP services, directories, databases.
 //!
 //! Only this crate imports their client libraries. It never sees the barrier. Every call has limits on time and size, and
-//! errors contain no secret.
+//! errors contain no secret. Every connection is subject to [`outbound`].
 
 pub mod acme;
 pub mod aws;
@@ -18,6 +18,7 @@ pub mod jwt;
 pub mod kubernetes;
 pub mod ldap;
 pub mod oidc;
+pub mod outbound;
 pub mod rabbitmq;
 pub mod seal;
 pub mod secret_store;

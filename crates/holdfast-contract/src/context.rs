@@ -8,6 +8,7 @@ use crate::lookup::{Lookup, LookupError, Lookups, Work};
 use crate::mounts::MountEntry;
 use crate::namespaces::Namespace;
 use crate::refusal::Refusal;
+use crate::settings::NodeSettings;
 use holdfast_barrier::{Name, Txn};
 use holdfast_keys::KeyModules;
 use holdfast_types::{Class, NamespaceId};
@@ -66,6 +67,8 @@ pub struct Context<'a> {
     pub kinds: &'a Kinds,
     /// The hardware security modules that this node can use, in lookups.
     pub modules: &'a Arc<dyn KeyModules>,
+    /// What the configuration of this node allows.
+    pub settings: &'a NodeSettings,
     /// The lookups of this request.
     pub lookups: &'a mut Lookups,
     /// Whether the caller's policies deny a path. The path includes the mount path.
@@ -133,6 +136,9 @@ impl Context<'_> {
                 "change of another system outside a lease or job",
             ));
         }
+        if !self.lookups.is_waiting() {
+            self.lookups.asker = Some(self.namespace);
+        }
         match self.lookups.ask(question) {
             None => Err(Refusal::Waiting),
             Some(answer) => answer.map_err(|why| match why {
@@ -164,6 +170,7 @@ impl Context<'_> {
             client: self.client,
             kinds: self.kinds,
             modules: self.modules,
+            settings: self.settings,
             lookups: self.lookups,
             denies: self.denies,
         }

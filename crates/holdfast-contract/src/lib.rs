@@ -23,6 +23,7 @@ mod refusal;
 mod reply;
 mod route;
 mod routing;
+mod settings;
 
 pub use call::{BINARY_BODIES, BINARY_BODY, Call, Client, Fields, Incoming, InlineAuth, network};
 pub use context::{Caller, Context, Object};
@@ -41,7 +42,9 @@ pub use login::{
     Issuer, Lockout, LockoutSettings, Login, TOKEN_FIELDS, TOKEN_POLICIES, TokenSettings,
     TokenType, admits, check_networks, contains_networks,
 };
-pub use lookup::{Answered, BoxFuture, Lookup, LookupError, Lookups, Pause, Waiting, Work};
+pub use lookup::{
+    Answered, BoxFuture, Lookup, LookupError, Lookups, Pause, Purpose, Waiting, Work,
+};
 pub use mounts::{MountEntry, MountTokenType};
 pub use namespaces::Namespace;
 pub use parts::{Parts, Upload};
@@ -55,3 +58,4 @@ pub use route::{
     NodeAction, Operation, Route, Run,
 };
 pub use routing::route_call;
+pub use settings::{Compatibility, NamespaceLimits, NodeSettings};

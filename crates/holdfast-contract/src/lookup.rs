@@ -14,6 +14,7 @@
 //! A client's rights can end while the node connects to another system. So work for a client pauses before it changes
 //! something there, and goes on only if another evaluation asks the same question: see [`Lookups::pause`].
 
+use holdfast_types::NamespaceId;
 use std::any::Any;
 use std::future::Future;
 use std::pin::Pin;
@@ -139,6 +140,18 @@ impl Waiting {
     }
 }
 
+/// Why other systems are called. The rules for outgoing connections make exceptions for revocations.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// Anything but a revocation.
+    #[default]
+    Other,
+    /// To revoke a lease.
+    Revocation,
+    /// To revoke a lease that a release without those rules has issued.
+    OldRevocation,
+}
+
 /// The lookups of one request.
 #[derive(Default)]
 pub struct Lookups {
@@ -152,6 +165,10 @@ pub struct Lookups {
     pub changes: bool,
     /// Whether such work pauses before each change. For requests of clients, whose tokens can be revoked meanwhile.
     pub pauses: bool,
+    /// The namespace that asked the waiting question.
+    pub asker: Option<NamespaceId>,
+    /// What the lookups are for.
+    pub purpose: Purpose,
 }
 
 impl Lookups {

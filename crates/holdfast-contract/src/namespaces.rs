@@ -3,11 +3,13 @@
 //! ```text
 //! path/<segments>      Namespace   the namespace at this path
 //! id/<namespace id>    its path
+//! locker/<id>          who has locked it
 //! removed/<id>         empty: a removed namespace whose data is being deleted
 //! ```
 
 use crate::mounts::{self, MountEntry};
 use crate::refusal::Refusal;
+use crate::settings::NamespaceLimits;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_types::{CanonPath, Class, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -52,6 +54,19 @@ impl Stored for Namespace {
 struct Place(String);
 
 impl Stored for Place {
+    const VERSION: u8 = 1;
+}
+
+/// Who has locked a namespace.
+#[derive(Serialize, Deserialize)]
+struct Locker {
+    /// [`Namespace::lock`]. Earlier releases lock and unlock without changing this record.
+    lock: String,
+    /// The path of the namespace of the locker's token.
+    home: String,
+}
+
+impl Stored for Locker {
     const VERSION: u8 = 1;
 }
 
@@ -150,14 +165,67 @@ pub fn find_mount(
 /// # Errors
 /// [`Refusal::Unavailable`] when it is locked; otherwise as [`at`].
 pub fn check_lock(txn: &mut Txn, namespace: &Namespace) -> Result<(), Refusal> {
+    if is_locked(txn, namespace)? {
+        let text = "API access to this namespace has been locked by an administrator";
+        return Err(Refusal::Unavailable(text.to_owned()));
+    }
+    Ok(())
+}
+
+/// Whether a namespace or one above it is locked.
+///
+/// # Errors
+/// As [`at`].
+pub fn is_locked(txn: &mut Txn, namespace: &Namespace) -> Result<bool, TxnError> {
     for (end, _) in namespace.path.match_indices('/') {
         let above = namespace.path.get(..end).unwrap_or_default();
         if at(txn, above)?.is_some_and(|found| !found.lock.is_empty()) {
-            let text = "API access to this namespace has been locked by an administrator";
-            return Err(Refusal::Unavailable(text.to_owned()));
+            return Ok(true);
         }
     }
-    Ok(())
+    Ok(false)
+}
+
+fn locker_name(namespace: &Namespace) -> Name {
+    registry("locker").with(namespace.id.to_string())
+}
+
+/// Locks a namespace for a caller whose token belongs to the namespace with the path `home`.
+///
+/// # Errors
+/// As [`at`].
+pub fn lock(
+    txn: &mut Txn,
+    namespace: &Namespace,
+    lock: String,
+    home: &str,
+) -> Result<(), TxnError> {
+    let locker = Locker {
+        lock: lock.clone(),
+        home: home.to_owned(),
+    };
+    txn.store(&locker_name(namespace), &locker)?;
+    let locked = Namespace {
+        lock,
+        ..namespace.clone()
+    };
+    replace(txn, &locked)
+}
+
+/// The path of the namespace from which this one was locked; `None` if it has no lock. A lock of an earlier release counts as
+/// that of the root namespace.
+///
+/// # Errors
+/// As [`at`].
+pub fn locked_from(txn: &mut Txn, namespace: &Namespace) -> Result<Option<String>, TxnError> {
+    if namespace.lock.is_empty() {
+        return Ok(None);
+    }
+    let locker = txn.load::<Locker>(&locker_name(namespace))?;
+    let locker = locker.filter(|locker| locker.lock == namespace.lock);
+    Ok(Some(
+        locker.map_or_else(String::new, |locker| locker.home.clone()),
+    ))
 }
 
 /// A namespace and all above it, from the inside out; empty if it was removed.
@@ -208,6 +276,7 @@ pub fn create(
     txn: &mut Txn,
     path: &str,
     custom_metadata: Vec<(String, String)>,
+    limits: NamespaceLimits,
 ) -> Result<Namespace, Refusal> {
     let segments: Vec<&str> = path.split('/').collect();
     let is_valid = |segment: &&str| {
@@ -226,6 +295,14 @@ pub fn create(
     if txn.count_below(&registry("id"), NAMESPACES_MAX)? >= NAMESPACES_MAX {
         let text = format!("a cluster can have at most {NAMESPACES_MAX} namespaces");
         return Err(Refusal::Invalid(text));
+    }
+    let most = limits.max_per_tree;
+    if let Some((top, _)) = path.split_once('/')
+        && txn.count_below(&path_name(top), most)? >= most
+    {
+        return Err(Refusal::Invalid(format!(
+            "{top}/ can have at most {most} namespaces, including itself; an operator can raise namespaces.max_per_tree in the node configuration"
+        )));
     }
     let mut id = [0; 16];
     txn.fill_random(&mut id);
@@ -257,6 +334,7 @@ pub fn replace(txn: &mut Txn, namespace: &Namespace) -> Result<(), TxnError> {
 pub fn remove(txn: &mut Txn, namespace: &Namespace) -> Result<(), TxnError> {
     txn.delete(&path_name(&namespace.path))?;
     txn.delete(&registry("id").with(namespace.id.to_string()))?;
+    txn.delete(&locker_name(namespace))?;
     let entry = removed().with(namespace.id.to_string());
     txn.put(&entry, Zeroizing::new(Vec::new()))
 }

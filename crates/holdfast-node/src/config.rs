@@ -3,7 +3,9 @@
 mod check;
 
 use crate::join::JOINING_FILE;
+use holdfast_connectors::outbound::Rules;
 use holdfast_connectors::seal::Seal;
+use holdfast_request::{Compatibility, NamespaceLimits};
 use holdfast_types::{NodeId, parse_duration};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -37,9 +39,23 @@ pub struct Config {
     /// Traces and the built-in probe.
     #[serde(default)]
     pub telemetry: TelemetrySection,
+    /// Where mounts may connect. Should be the same on all nodes, like the next two sections.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub outbound: Rules,
+    /// Limits of namespaces.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub namespaces: NamespaceLimits,
+    /// Unsafe behaviour of earlier releases.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub compatibility: Compatibility,
     /// Other systems that can unseal this node.
     #[serde(default, rename = "seal", skip_serializing_if = "Vec::is_empty")]
     pub seals: Vec<Seal>,
+}
+
+/// Earlier releases refuse sections that they do not know, so these are written only when they are set.
+fn is_default<T: Default + PartialEq>(section: &T) -> bool {
+    *section == T::default()
 }
 
 /// This node.

@@ -307,6 +307,9 @@ fn configuration(node: &NewNode) -> Config {
         },
         joining: None,
         telemetry: TelemetrySection::default(),
+        outbound: Default::default(),
+        namespaces: Default::default(),
+        compatibility: Default::default(),
         seals: Vec::new(),
     }
 }

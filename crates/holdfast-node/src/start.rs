@@ -16,7 +16,7 @@ use holdfast_consensus::{
     SystemHost, TraceLinks,
 };
 use holdfast_machine::{Replica, Role};
-use holdfast_request::{Core, NodeInfo};
+use holdfast_request::{Core, NodeInfo, NodeSettings};
 use holdfast_store::{OpenError, Options as StoreOptions, Stores};
 use holdfast_transport::{
     BindError as PeerBindError, Identity, IdentityError, QuicTransport, Settings,
@@ -309,6 +309,11 @@ async fn start_node(
     };
     let seals = crate::seals::providers(&config.seals);
     let modules = Arc::new(Modules::of(&config.seals));
+    let settings = NodeSettings {
+        compatibility: config.compatibility,
+        namespaces: config.namespaces,
+    };
+    let outbound = config.outbound.clone();
     let unseal_from_peers = config.cluster.unseal_from_peers;
     let (consensus, transport, expires_at) =
         raft_threads.run(start_consensus(config, port)).await?;
@@ -317,7 +322,8 @@ async fn start_node(
     let core = |barrier: Arc<Barrier>| {
         barrier.use_seals(seals);
         let core = Core::new(barrier, info).with_modules(modules);
-        core.with_traces(follow_client)
+        core.with_settings(settings, outbound)
+            .with_traces(follow_client)
     };
     let mut node = Assembly::above(consensus, &host, environment, core);
     if unseal_from_peers {
@@ -496,6 +502,9 @@ mod tests {
             joining: None,
             snapshots: SnapshotSection::default(),
             telemetry: TelemetrySection::default(),
+            outbound: Default::default(),
+            namespaces: Default::default(),
+            compatibility: Default::default(),
             seals: Vec::new(),
         }
     }

@@ -5,6 +5,7 @@
 
 use crate::config::TelemetrySection;
 use holdfast_connectors::http::Request;
+use holdfast_connectors::outbound::Asker;
 use holdfast_consensus::TraceLinks;
 use opentelemetry::KeyValue;
 use opentelemetry::propagation::TextMapPropagator;
@@ -73,7 +74,10 @@ impl HttpClient for Client {
             }
         }
         let sent = sent.body("application/x-protobuf", request.into_body().to_vec());
-        let answer = self.runtime.spawn(sent.send()).await?;
+        let answer = self
+            .runtime
+            .spawn(Asker::process().scope(sent.send()))
+            .await?;
         self.report(match &answer {
             Ok(answer) if (200..300).contains(&answer.status) => None,
             Ok(answer) => Some(format!("status {}", answer.status)),

@@ -13,7 +13,8 @@ use crate::sys;
 use crate::unusual::Accesses;
 use holdfast_audit::Devices;
 use holdfast_barrier::Barrier;
-use holdfast_contract::{Client, KeyModules, Kind, Kinds, NoModules};
+use holdfast_connectors::outbound::Rules;
+use holdfast_contract::{Client, KeyModules, Kind, Kinds, NoModules, NodeSettings};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -37,6 +38,8 @@ pub struct Core {
     metrics: Metrics,
     kinds: Kinds,
     modules: Arc<dyn KeyModules>,
+    settings: NodeSettings,
+    outbound: Arc<Rules>,
     workers: Workers,
     read_times: ReadTimes,
     accesses: Accesses,
@@ -87,6 +90,8 @@ impl Core {
             metrics: Metrics::new(),
             kinds,
             modules: Arc::new(NoModules),
+            settings: NodeSettings::DEFAULT,
+            outbound: Arc::default(),
             workers: Workers::new(),
             limiter: Limiter::default(),
             observed: Observed::default(),
@@ -104,6 +109,16 @@ impl Core {
     #[must_use]
     pub fn with_modules(self, modules: Arc<dyn KeyModules>) -> Self {
         Self { modules, ..self }
+    }
+
+    /// Applies the node's configuration.
+    #[must_use]
+    pub fn with_settings(self, settings: NodeSettings, outbound: Rules) -> Self {
+        Self {
+            settings,
+            outbound: Arc::new(outbound),
+            ..self
+        }
     }
 
     /// Connects traces of requests with those of their clients.
@@ -139,6 +154,14 @@ impl Core {
 
     pub(crate) const fn modules(&self) -> &Arc<dyn KeyModules> {
         &self.modules
+    }
+
+    pub(crate) const fn settings(&self) -> &NodeSettings {
+        &self.settings
+    }
+
+    pub(crate) const fn outbound(&self) -> &Arc<Rules> {
+        &self.outbound
     }
 
     pub(crate) const fn own_client(&self) -> &Client {

@@ -3,14 +3,15 @@
 use crate::approvals::{self, Approved};
 use crate::core::Core;
 use crate::issue::{self, add_policies};
+use crate::outbound;
 use crate::unusual::Access;
 use crate::wrapping::wrap;
 use holdfast_access::{Acl, Capability, ControlGroup, Inputs, acl_of_caller};
 use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{
-    AUTHORIZATION, Call, Caller, Class, Client, Context, Effect, Fields, FollowUp, Guard, Incoming,
-    Lookups, Matched, MountEntry, Namespace, NodeAction, Operation, Place, Refusal, Reply, Run,
-    Subscription, decode, mounts, namespaces, route_call,
+    AUTHORIZATION, Call, Caller, Class, Client, Compatibility, Context, Effect, Fields, FollowUp,
+    Guard, Incoming, Lookups, Matched, MountEntry, Namespace, NodeAction, Operation, Place,
+    Refusal, Reply, Run, Subscription, Work, decode, mounts, namespaces, route_call,
 };
 use holdfast_identity::Codes;
 use holdfast_lease::LeaseId;
@@ -62,7 +63,11 @@ impl Request {
     }
 
     /// Decodes the parameters.
-    pub(crate) fn decode(&self, matched: &Matched) -> Result<(Fields, Vec<String>), Refusal> {
+    pub(crate) fn decode(
+        &self,
+        matched: &Matched,
+        _compatibility: Compatibility,
+    ) -> Result<(Fields, Vec<String>), Refusal> {
         let mut query = Cow::from(&self.query);
         let mut fields = matched.route.fields.iter();
         if fields.any(|field| field.place == Place::Authorization)
@@ -210,6 +215,10 @@ impl Evaluation<'_> {
         };
         let evaluated = self.handle(&mount, &matched, caller.as_ref());
         let mut evaluated = if self.lookups.is_waiting() {
+            // Other lookups go on during a pause, so that operators can log in. Changes need a linearizable evaluation anyway.
+            if self.lookups.work() == Some(Work::Change) && self.txn.is_linearizable() {
+                outbound::check(self.txn, self.lookups)?;
+            }
             return Err(Refusal::Waiting.into());
         } else {
             evaluated?
@@ -332,6 +341,7 @@ impl Evaluation<'_> {
             client: &self.request.client,
             kinds: self.core.kinds(),
             modules: self.core.modules(),
+            settings: self.core.settings(),
             lookups: self.lookups,
             denies: &denies,
         };
@@ -373,6 +383,7 @@ impl Evaluation<'_> {
             issue::add_identity(auth, identity);
         }
         let next = complete(&mut ctx, &self.request.path, &call, &mut reply)?;
+        outbound::note(&mut ctx, matched.route, call.operation, &reply, &next)?;
         let accesses = self.accesses(caller, &call, &reply, &next);
         if let Some(ttl) = self.request.client.wrap_ttl
             && !matches!(next, Next::CreateLease(_))
@@ -388,7 +399,10 @@ impl Evaluation<'_> {
 
     /// The call of a handler. Invalid parameters must be reported only after the policy check; otherwise there are warnings.
     fn call(&self, matched: &Matched) -> (Call, Result<Vec<String>, Refusal>) {
-        let (fields, decoded) = match self.request.decode(matched) {
+        let (fields, decoded) = match self
+            .request
+            .decode(matched, self.core.settings().compatibility)
+        {
             Ok((fields, warnings)) => (fields, Ok(warnings)),
             Err(refusal) => (Fields::default(), Err(refusal)),
         };

@@ -5,14 +5,14 @@
 //! Leases and jobs may call other systems, so each is a separate task. The number of concurrent tasks is limited.
 //!
 //! Each round examines a limited number of entries, and the next one goes on after them. So what has to wait, such as the
-//! leases of a system that does not answer, delays nothing else.
+//! leases of a system that does not answer, delays nothing else. Work that `outbound` holds back waits in the same way.
 
 use crate::core::Core;
-use crate::{jobs, lockout, removal};
+use crate::{jobs, lockout, outbound, removal};
 use futures::stream::{FuturesUnordered, StreamExt};
 use holdfast_access::{Budget, Revoked, expire_token};
 use holdfast_barrier::{CommitError, Freshness, Name, Txn};
-use holdfast_contract::Refusal;
+use holdfast_contract::{Purpose, Refusal};
 use holdfast_lease::{DueItem, Expiring, LeaseId, due_after, leases, reschedule, unschedule};
 use holdfast_types::{Class, MountId, NamespaceId};
 use std::collections::BTreeSet;
@@ -269,6 +269,8 @@ fn handle_due_entries(
                 }
                 unschedule(txn, namespace, *at_ms, what)?;
             }
+            Expiring::Lease { .. } if outbound::is_held(txn, namespace, Purpose::Revocation)? => {}
+            Expiring::Job { .. } if outbound::is_held(txn, namespace, Purpose::Other)? => {}
             Expiring::Lease { id } => {
                 let id: LeaseId = id.parse()?;
                 let lease = leases::load(txn, namespace, &id)?;

@@ -11,6 +11,7 @@ use crate::core::Core;
 use crate::evaluate::Request;
 use crate::issue;
 use crate::metrics::Revocation;
+use crate::outbound;
 use crate::pipeline::{Flow, PATIENCE};
 use holdfast_access::tokens;
 use holdfast_barrier::{CommitError, Freshness, Tally, Txn};
@@ -226,6 +227,7 @@ impl Core {
             return Ok(());
         };
         if let Some((mount, handlers)) = self.issuer(txn, namespace, id.mount)? {
+            lookups.purpose = outbound::revocation(txn, namespace, &lease)?;
             (handlers.revoke)(&mut self.context(txn, lookups, namespace, &mount), &lease)?;
         }
         if lease.state == LeaseState::Pending {
@@ -275,6 +277,7 @@ impl Core {
             client: self.own_client(),
             kinds: self.kinds(),
             modules: self.modules(),
+            settings: self.settings(),
             lookups,
             denies: &|_| false,
         }
@@ -311,6 +314,7 @@ impl Core {
         let mut txn = self.begin(flow.fresh, flow.left()).await?;
         let done = work(self, &mut txn, &mut flow.lookups);
         if flow.lookups.is_waiting() {
+            outbound::check(&mut txn, &flow.lookups)?;
             let mount = mounts::by_id(&mut txn, namespace, mount)?;
             drop(txn);
             let mount = mount.as_ref().map(|(mount, _)| &**mount);

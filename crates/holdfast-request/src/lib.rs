@@ -28,6 +28,7 @@ mod metrics;
 mod node_actions;
 mod once;
 mod openapi;
+mod outbound;
 mod own_state;
 mod pipeline;
 mod probe;
@@ -46,6 +47,7 @@ mod wrapping;
 
 pub use answer::{Answer, RateState};
 pub use core::{Core, NodeInfo};
+pub use holdfast_contract::{Compatibility, NamespaceLimits, NodeSettings};
 pub use lookups::Shares;
 pub use members::{Authority, CERTIFICATE_LIFETIME, certificate_names};
 pub use metrics::{Busy, Load};

@@ -176,6 +176,9 @@ impl Core {
             shown["removed_from_cluster"] = Json::from(true);
             shown["trouble"] = Json::from(self.barrier().replica().status().trouble);
         }
+        if self.barrier().is_outbound_paused() == Ok(true) {
+            shown["outbound_paused"] = Json::from(true);
+        }
         crate::automatic_seals::show(status, &mut shown);
         shown
     }

@@ -212,7 +212,7 @@ impl Core {
             return Err(Refusal::Invalid(text.to_owned()));
         }
         let done = if matched.route.guard == Guard::Open {
-            let (fields, _) = request.decode(matched)?;
+            let (fields, _) = request.decode(matched, self.settings().compatibility)?;
             "system".clone_into(mount_type);
             self.audit_action(trail, request, matched).await;
             Box::pin(self.act(action, &fields, &request.client)).await
@@ -330,12 +330,18 @@ impl Core {
         client: Option<IpAddr>,
     ) -> Result<(), Refusal> {
         let waiting = flow.lookups.take_waiting();
-        let waiting = waiting.ok_or(Refusal::Internal(
+        let mut waiting = waiting.ok_or(Refusal::Internal(
             "evaluation waits, but there is no lookup",
         ))?;
         let mount = mount.ok_or(Refusal::Internal("lookup without a mount"))?;
         if flow.lookups.count() >= LOOKUPS_MAX {
             return Err(Refusal::Internal("too many lookups"));
+        }
+        // Work that has begun keeps its scope.
+        if waiting.work != Work::Cpu && waiting.begun.is_none() {
+            let asker = flow.lookups.asker.unwrap_or(namespace);
+            let asker = self.asker(asker, flow.lookups.purpose);
+            waiting.run = Box::pin(asker.scope(waiting.run));
         }
         let place = (namespace, mount.id);
         let done = if waiting.work == Work::Change && flow.lookups.pauses {

@@ -5,8 +5,9 @@
 //! answer delays no other.
 
 use crate::core::Core;
+use crate::outbound;
 use futures::stream::{FuturesUnordered, StreamExt};
-use holdfast_contract::{Refusal, mounts};
+use holdfast_contract::{Purpose, Refusal, mounts};
 use holdfast_engines::sync::{self, Due};
 use holdfast_types::NamespaceId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,6 +90,9 @@ impl Core {
         let namespaces = sync::namespaces(&mut begin()?)?;
         let mut found: BTreeMap<Destination, Vec<Due>> = BTreeMap::new();
         for namespace in namespaces {
+            if outbound::is_held(&mut begin()?, namespace, Purpose::Other)? {
+                continue;
+            }
             let due = sync::due(&mut begin()?, namespace);
             let due = due.unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot find changed secrets of a namespace, will retry");

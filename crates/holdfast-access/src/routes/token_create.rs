@@ -185,7 +185,7 @@ fn make(
         String::new()
     };
     let new = NewToken {
-        id: given_id(fields)?,
+        id: given_id(ctx, fields)?,
         batch: preset.batch,
         namespace: ctx.namespace,
         role: preset.role,
@@ -304,10 +304,16 @@ fn check_privileges(
     }
 }
 
-fn given_id(fields: &Fields) -> Result<Option<Zeroizing<String>>, Refusal> {
+fn given_id(ctx: &Context<'_>, fields: &Fields) -> Result<Option<Zeroizing<String>>, Refusal> {
     let Some(id) = fields.text("id").filter(|id| !id.is_empty()) else {
         return Ok(None);
     };
+    // IDs are unique in the cluster, so a tenant could find out which are in use.
+    if !ctx.namespace_path.is_empty() && !ctx.settings.compatibility.token_ids_in_namespaces {
+        return Err(invalid(
+            "token IDs can only be manually specified in the root namespace; an operator can allow them with compatibility.token_ids_in_namespaces in the node configuration",
+        ));
+    }
     if id.starts_with(PREFIX) {
         let text = format!("must not begin with \"{PREFIX}\"");
         return Err(Refusal::field("id", &text));

@@ -1,6 +1,6 @@
 //! Services of AWS with JSON requests: KMS, whose keys encrypt, and Secrets Manager.
 
-use super::{Error, Key, MESSAGE_MAX, signature};
+use super::{Error, Key, signature};
 use crate::http::{self, Request};
 use reqwest::header::HeaderName;
 use serde_json::Value as Json;
@@ -86,10 +86,6 @@ impl Api<'_> {
 }
 
 fn refused(action: &'static str, status: u16, answer: &Json) -> Error {
-    let short = |text: &str| {
-        let plain = text.chars().filter(|c| !c.is_control());
-        plain.take(MESSAGE_MAX).collect::<String>()
-    };
     let code = answer["__type"].as_str().unwrap_or_default();
     // Some services put a namespace before it.
     let code = code.rsplit('#').next().unwrap_or_default();
@@ -99,10 +95,5 @@ fn refused(action: &'static str, status: u16, answer: &Json) -> Error {
         _ if code.contains("Signature") => "the secret key is wrong, or the clock of this node",
         line => line.unwrap_or_default(),
     };
-    Error::Refused {
-        action,
-        status,
-        code: short(code),
-        message: short(message),
-    }
+    Error::refused(action, status, code, message)
 }

@@ -13,6 +13,7 @@ pub use secrets::Secrets;
 pub use sts::{Session, SessionKind};
 
 use crate::http::{self, Request};
+use crate::outbound;
 use reqwest::header::{ACCEPT, HeaderName};
 use std::time::{Duration, SystemTime};
 use time::OffsetDateTime;
@@ -23,6 +24,8 @@ use zeroize::Zeroizing;
 const RETRY_WAIT: Duration = Duration::from_millis(200);
 /// Maximum length of AWS's explanation in an error.
 const MESSAGE_MAX: usize = 300;
+/// Maximum length of the name of an error.
+const CODE_MAX: usize = 60;
 
 /// An access key. Has no `Debug`, because it contains a secret.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -120,6 +123,25 @@ pub enum Error {
 }
 
 impl Error {
+    /// A code that is one word is shown to everyone: callers decide by it.
+    fn refused(action: &'static str, status: u16, code: &str, message: &str) -> Self {
+        let short = |text: &str| {
+            let plain = text.chars().filter(|c| !c.is_control());
+            plain.take(MESSAGE_MAX).collect::<String>()
+        };
+        let is_word = code.len() <= CODE_MAX && code.chars().all(char::is_alphabetic);
+        Self::Refused {
+            action,
+            status,
+            code: match code {
+                "" => format!("status {status}"),
+                code if is_word => code.to_owned(),
+                code => outbound::quote(short(code)),
+            },
+            message: outbound::quote(short(message)),
+        }
+    }
+
     fn is(&self, expected: &str) -> bool {
         matches!(self, Self::Refused { code, .. } if code == expected)
     }
@@ -323,19 +345,14 @@ fn form(action: &str, version: &str, parameters: &Parameters) -> String {
 }
 
 fn refused(action: &'static str, status: u16, text: &str) -> Error {
-    let code = xml::first(text, "Code").unwrap_or_else(|| format!("status {status}"));
+    let code = xml::first(text, "Code").unwrap_or_default();
     let message = match code.as_str() {
         // This explanation repeats the signed headers, which may contain a token.
         "SignatureDoesNotMatch" => "the secret key is wrong".to_owned(),
         _ => xml::first(text, "Message").unwrap_or_default(),
     };
     let line = message.lines().next().unwrap_or_default();
-    Error::Refused {
-        action,
-        status,
-        code: code.chars().take(MESSAGE_MAX).collect(),
-        message: line.chars().take(MESSAGE_MAX).collect(),
-    }
+    Error::refused(action, status, &code, line)
 }
 
 #[cfg(test)]

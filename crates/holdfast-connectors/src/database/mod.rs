@@ -5,10 +5,12 @@
 //! - Errors contain neither passwords nor parts of statements, because clients and administrators can see them.
 
 mod mysql;
+mod pinned;
 mod postgres;
 mod redis;
 mod statement;
 
+use crate::outbound;
 use crate::tls::Verify;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -127,6 +129,9 @@ pub enum Error {
     /// The certificates or the key for TLS are invalid.
     #[error("invalid certificate or key for connections to the database")]
     Tls,
+    /// The asker may not connect there, or the name has no address.
+    #[error("cannot connect to the database: {0}")]
+    Outbound(#[from] outbound::Error),
     /// No connection.
     #[error("cannot connect to the database: {0}")]
     Connect(String),
@@ -213,5 +218,5 @@ fn without_secrets(text: &str, passwords: &[&str]) -> String {
     if passwords.iter().any(quotes) {
         return "its error is not shown, because it contains a password".to_owned();
     }
-    text.chars().take(300).collect()
+    outbound::quote(text.chars().take(300).collect())
 }

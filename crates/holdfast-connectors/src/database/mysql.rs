@@ -130,16 +130,15 @@ async fn connect(server: &Server) -> Result<Conn, Error> {
     let mut failed = Error::Connect("no password".to_owned());
     for (name, password) in accounts {
         let options = options.clone().user(Some(name)).pass(Some(password));
-        match timeout(CONNECT_TIMEOUT, Conn::new(options)).await {
-            Ok(Ok(connection)) => return Ok(connection),
-            Ok(Err(error)) => {
+        match super::pinned::mysql(options).await? {
+            Ok(connection) => return Ok(connection),
+            Err(error) => {
                 let denied = matches!(&error, mysql_async::Error::Server(refused) if refused.code == ACCESS_DENIED);
                 failed = Error::Connect(reason(&error, &[password]));
                 if !denied {
                     break;
                 }
             }
-            Err(_) => return Err(Error::Connect("timed out".to_owned())),
         }
     }
     Err(failed)

@@ -16,7 +16,6 @@ use tokio::time::timeout;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, SimpleQueryMessage};
-use tokio_postgres_rustls::MakeRustlsConnect;
 
 const RENEW: &str = "ALTER ROLE \"{{name}}\" VALID UNTIL '{{expiration}}'";
 const SET_PASSWORD: &str = "ALTER ROLE \"{{name}}\" WITH PASSWORD '{{password}}'";
@@ -116,7 +115,7 @@ async fn connect(
     let mut failed = Error::Timeout;
     for password in passwords {
         config.password(password);
-        match config.connect(MakeRustlsConnect::new(tls.clone())).await {
+        match super::pinned::postgres(&config, &tls).await? {
             Ok((client, connection)) => {
                 driver.spawn(connection);
                 return Ok(client);

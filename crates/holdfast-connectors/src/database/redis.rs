@@ -102,8 +102,7 @@ async fn connect(server: &Server) -> Result<MultiplexedConnection, Error> {
     let mut failed = Error::Connect("no password".to_owned());
     for password in &server.passwords {
         let client = client(server, password)?;
-        let opened = client.get_multiplexed_async_connection_with_config(&config);
-        match opened.await {
+        match super::pinned::redis(&client, config.clone()).await? {
             Ok(connection) => return Ok(connection),
             Err(error) => failed = Error::Connect(reason(&error, &[password])),
         }

@@ -1,6 +1,7 @@
 //! Changes of entries and passwords.
 
 use super::{Connection, Error};
+use crate::gate;
 use ldap3::Mod;
 use ldap3::exop::PasswordModify;
 use std::collections::HashSet;
@@ -103,6 +104,7 @@ impl Connection {
     /// # Errors
     /// When the directory refuses the change or does not answer.
     pub async fn change(&mut self, change: &Change) -> Result<(), Error> {
+        gate::pass().await;
         self.ldap.with_timeout(self.timeout);
         let done = match change {
             Change::Add { dn, attributes } => {
@@ -146,6 +148,7 @@ impl Connection {
         kind: Passwords,
     ) -> Result<(), Error> {
         if kind == Passwords::Standard {
+            gate::pass().await;
             self.ldap.with_timeout(self.timeout);
             let operation = PasswordModify {
                 user_id: Some(dn),

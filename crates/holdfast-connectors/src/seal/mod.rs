@@ -16,6 +16,7 @@ pub use pkcs11::{Modules, Pkcs11, answer_parent};
 pub use tpm::Tpm;
 pub use transit::Transit;
 
+use crate::outbound::Asker;
 use crate::{aws, http};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -149,7 +150,7 @@ impl Seal {
     pub async fn encrypt(&self, cluster: &str, key: &Key) -> Result<Encrypted, Error> {
         let bytes = match self {
             Self::Transit(seal) => return seal.encrypt(cluster, key).await,
-            Self::AwsKms(seal) => seal.encrypt(cluster, key).await,
+            Self::AwsKms(seal) => Asker::process().scope(seal.encrypt(cluster, key)).await,
             Self::Pkcs11(seal) => {
                 let encrypted = seal.wrap(cluster, true, key.as_slice()).await;
                 encrypted.map(|bytes| bytes.to_vec())
@@ -170,7 +171,11 @@ impl Seal {
     pub async fn decrypt(&self, cluster: &str, encrypted: &[u8]) -> Result<Key, Error> {
         let bytes = match self {
             Self::Transit(seal) => seal.decrypt(encrypted).await,
-            Self::AwsKms(seal) => seal.decrypt(cluster, encrypted).await,
+            Self::AwsKms(seal) => {
+                Asker::process()
+                    .scope(seal.decrypt(cluster, encrypted))
+                    .await
+            }
             Self::Pkcs11(seal) => seal.wrap(cluster, false, encrypted).await,
             Self::Tpm(seal) => seal.decrypt(encrypted).await,
             Self::KeyFile(seal) => seal.decrypt(cluster, encrypted),

@@ -2,6 +2,7 @@
 
 use super::{Encrypted, Error, secret};
 use crate::http::{self, Request, Response};
+use crate::outbound::Asker;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::header::HeaderName;
@@ -177,7 +178,11 @@ impl Transit {
             }
             request = request.timeout(TIMEOUT);
             request = request.trust(authority.as_deref().unwrap_or_default());
-            match request.send().await.and_then(Response::successful) {
+            match Asker::process()
+                .scope(request.send())
+                .await
+                .and_then(Response::successful)
+            {
                 Ok(answer) => return Ok(answer),
                 Err(http::Error::Status { host, status }) => {
                     last = refused(host, status).into();

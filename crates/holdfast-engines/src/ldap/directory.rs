@@ -1,7 +1,6 @@
 //! Questions to the directory, and changes there.
 
 use super::config::Config;
-use holdfast_connectors::gate;
 use holdfast_connectors::ldap::{Change, Connection, Error, Search, escape_filter};
 use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Work};
 use std::sync::Arc;
@@ -137,8 +136,6 @@ async fn open(config: &Config) -> Result<Connection, Error> {
     let mut directory = Connection::open(&config.server()).await?;
     for password in config.own_passwords() {
         if directory.bind(&config.bind_name(), password).await? {
-            // What follows may be a change.
-            gate::pass().await;
             return Ok(directory);
         }
     }

@@ -203,6 +203,11 @@ impl Rotation {
             return unavailable("the credential could not be set yet; try again later");
         }
         if self.is_replaced() || self.is_outdated(ctx) {
+            if ctx.txn.is_outbound_paused()? {
+                return unavailable(
+                    "the credential may have been changed after the snapshot; it is rotated when an operator runs `holdfast operator resume`",
+                );
+            }
             if self.is_failing() {
                 return unavailable(
                     "a change of the credential has failed, and it is not certain which one is valid; try again later",

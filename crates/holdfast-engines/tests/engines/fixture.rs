@@ -265,6 +265,7 @@ impl Mounted {
             client: &self.client,
             kinds: &self.kinds,
             modules: &self.modules,
+            settings: &holdfast_contract::NodeSettings::DEFAULT,
             lookups,
             denies,
         }

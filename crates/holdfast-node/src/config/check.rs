@@ -176,6 +176,16 @@ mod tests {
     }
 
     #[test]
+    fn outbound_lists_are_read_and_a_wrong_entry_names_its_line() {
+        assert!(!Config::parse(GOOD).unwrap().to_toml().contains("outbound"));
+        let with =
+            |entry: &str| Config::parse(&format!("{GOOD}\n[outbound]\ndeny = [\"{entry}\"]"));
+        assert!(with("10.0.0.0/8").unwrap().to_toml().contains("10.0.0.0/8"));
+        let error = with("10.0.0.0/33").unwrap_err();
+        assert!(error.contains("line") && error.contains("CIDR"), "{error}");
+    }
+
+    #[test]
     fn unknown_keys_are_rejected_by_name() {
         let error = Config::parse(&GOOD.replace("data_dir", "dta_dir")).unwrap_err();
         assert!(error.contains("dta_dir"), "{error}");

@@ -144,6 +144,7 @@ impl Core {
             client: ctx.client,
             kinds: ctx.kinds,
             modules: ctx.modules,
+            settings: ctx.settings,
             lookups: &mut Lookups::default(),
             denies: ctx.denies,
         };

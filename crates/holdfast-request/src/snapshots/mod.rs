@@ -3,11 +3,13 @@
 mod files;
 mod loaded;
 mod restored;
+mod retention;
 pub(crate) mod schedule;
 mod scheduled;
 mod uploads;
 
 use crate::core::Core;
+use crate::outbound::PAUSED;
 use crate::time_text::rfc3339;
 use bytes::Bytes;
 use files::FileError;
@@ -154,14 +156,23 @@ impl Core {
             .restore(&snapshot, BufReader::new(file), authority, keep)
             .await
             .map_err(|why| self.not_restored(why))?;
+        if self.settings().compatibility.resume_after_restore
+            && let Err(error) = self.barrier().resume_outbound().await
+        {
+            tracing::warn!(%error, "outgoing work not resumed after the restore");
+        }
+        let is_paused = self.barrier().is_outbound_paused();
+        let is_paused = is_paused.map_err(|why| self.fault(&why))?;
         let old_state = kept.exists().then(|| kept.display().to_string());
-        Ok(Reply::json(json!({
+        let reply = Reply::json(json!({
             "index": restored.snapshot_index,
             "time": rfc3339(restored.snapshot_ms),
             "records": snapshot.end.records,
             "node_id": self.barrier().replica().status().node.0,
             "old_state": old_state,
-        })))
+            "outbound_paused": is_paused,
+        }));
+        Ok(if is_paused { reply.warn(PAUSED) } else { reply })
     }
 
     /// Receives the snapshot in the request's body.

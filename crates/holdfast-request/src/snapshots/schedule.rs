@@ -172,7 +172,7 @@ struct StoredBucket {
 /// Results of scheduled snapshots. Times are in milliseconds since the Unix epoch, 0 = never.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Status {
-    created_ms: u64,
+    pub(crate) created_ms: u64,
     next_ms: u64,
     /// When the snapshot that is being saved began.
     running_ms: u64,
@@ -294,6 +294,9 @@ fn names(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
 
 /// The schedule whose next snapshot has been due for the longest time. So one that is always due does not stop the others.
 pub(crate) fn due(txn: &mut Txn) -> Result<Option<(String, Arc<Schedule>)>, TxnError> {
+    if txn.is_outbound_paused()? {
+        return Ok(None);
+    }
     let mut due = Vec::new();
     for name in names(txn)? {
         let next_ms = load_status(txn, &name)?.next_ms;
@@ -521,6 +524,8 @@ fn read_status(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut status = load_status(ctx.txn, call.param("name"))?;
     if schedule.is_paused(ctx.txn) {
         status.error = "paused, because a snapshot was restored: set the schedule again".to_owned();
+    } else if ctx.txn.is_outbound_paused()? {
+        crate::outbound::PAUSED.clone_into(&mut status.error);
     }
     let time = |ms: u64| match ms {
         0 => Json::Null,

@@ -2,25 +2,20 @@
 //!
 //! Each snapshot is read back after it was written. Only then older ones are deleted.
 
+use super::retention::Series;
 use super::schedule::{self, Saved, Schedule};
 use super::{blocking, files};
 use crate::core::Core;
 use bytes::Bytes;
 use holdfast_barrier::snapshot::{Snapshot, SnapshotWriter};
 use holdfast_connectors::aws::s3::{Bucket, PART_BYTES};
-use holdfast_contract::{Refusal, mounts};
+use holdfast_contract::{Purpose, Refusal, mounts};
 use holdfast_types::NamespaceId;
 use std::time::Duration;
-use time::OffsetDateTime;
-use time::macros::format_description;
 use tokio::sync::mpsc;
 
 /// Interval at which schedules are checked.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// End of the names of snapshots.
-const EXTENSION: &str = ".snap";
-/// Length of the time in the names.
-const TIME_LENGTH: usize = "20260102T030405Z".len();
 
 impl Core {
     /// Saves scheduled snapshots while `leads` returns true, and runs all jobs after a restore. Never returns. If two nodes do
@@ -52,13 +47,19 @@ impl Core {
             "" => format!("{}-", schedule.file_prefix),
             folder => format!("{folder}/{}-", schedule.file_prefix),
         };
-        let path = format!("{prefix}{}", file_name(txn.now_ms(), txn.index()));
+        let created_ms = schedule::load_status(&mut txn, &name)?.created_ms;
         drop(txn);
+        let snapshot = self.snapshot()?;
+        let series = Series::new(prefix, snapshot.header(), created_ms);
+        let path = series.newest.clone();
         let start_ms = self.barrier().environment().wall_ms();
         let url = self.url(&schedule, &path);
         self.change_status(&name, |status| status.begin(start_ms, &url))
             .await?;
-        let result = self.save(&schedule, &prefix, &path).await;
+        let asker = self.asker(NamespaceId::ROOT, Purpose::Other);
+        let result = asker
+            .scope(Box::pin(self.save(&schedule, series, snapshot)))
+            .await;
         let result = result.map(|(header, records)| Saved {
             url,
             time_ms: header.time_ms,
@@ -109,27 +110,28 @@ impl Core {
     async fn save(
         &self,
         schedule: &Schedule,
-        prefix: &str,
-        path: &str,
+        series: Series,
+        snapshot: SnapshotWriter,
     ) -> Result<(holdfast_barrier::snapshot::SnapshotHeader, u64), String> {
         let text = |why: Refusal| why.to_string();
-        let snapshot = self.snapshot().map_err(text)?;
         let keep = usize::try_from(schedule.retain).unwrap_or(usize::MAX);
         let saved = if let Some(bucket) = schedule.bucket() {
-            let saved = send(&bucket, path, snapshot).await?;
-            let old = bucket.list(prefix).await.map_err(|why| why.to_string())?;
-            for name in outdated(&old, prefix, path, keep) {
+            let saved = send(&bucket, &series.newest, snapshot).await?;
+            let old = bucket
+                .list(&series.prefix)
+                .await
+                .map_err(|why| why.to_string())?;
+            for name in series.outdated(&old, keep) {
                 bucket.delete(name).await.map_err(|why| why.to_string())?;
             }
             saved
         } else {
             let directory = self.snapshots().directory().map_err(text)?;
-            let (prefix, path) = (prefix.to_owned(), path.to_owned());
             let work = move || {
-                let saved = files::write(&directory.join(&path), snapshot);
+                let saved = files::write(&directory.join(&series.newest), snapshot);
                 let saved = saved.map_err(|why| why.to_string())?;
-                let old = files::list(&directory, &prefix).map_err(|why| why.to_string())?;
-                for name in outdated(&old, &prefix, &path, keep) {
+                let old = files::list(&directory, &series.prefix).map_err(|why| why.to_string())?;
+                for name in series.outdated(&old, keep) {
                     std::fs::remove_file(directory.join(name)).map_err(|why| why.to_string())?;
                 }
                 Ok::<_, String>(saved)
@@ -138,42 +140,6 @@ impl Core {
         };
         Ok((saved.header, saved.end.records))
     }
-}
-
-/// Names contain the cluster's clock, which never goes back, and the log index. The clock of a node can be wrong: a snapshot from
-/// the future would count as the newest for years, and new ones would be deleted.
-fn file_name(ms: u64, index: u64) -> String {
-    let form = format_description!("[year][month][day]T[hour][minute][second]Z");
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
-    let time = time.ok().and_then(|time| time.format(form).ok());
-    format!("{}-{index}{EXTENSION}", time.unwrap_or_default())
-}
-
-/// Time and index in the name of a snapshot. Earlier versions wrote no index.
-fn order<'a>(name: &'a str, prefix: &str) -> Option<(&'a str, u64)> {
-    let name = name.strip_prefix(prefix)?.strip_suffix(EXTENSION)?;
-    let (time, index) = name.split_once('-').unwrap_or((name, "0"));
-    let is_time =
-        time.len() == TIME_LENGTH && time.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    is_time.then_some((time, index.parse().ok()?))
-}
-
-/// The snapshots to delete after `newest` was saved: all but the last `keep`, and unfinished ones. Those that claim to be newer
-/// are of another cluster, or from a time when a clock was wrong. They and other files are never deleted.
-fn outdated<'a>(names: &'a [String], prefix: &str, newest: &str, keep: usize) -> Vec<&'a String> {
-    let mut outdated = Vec::new();
-    let mut finished = Vec::new();
-    for name in names {
-        match order(files::finished(name), prefix) {
-            Some(_) if files::finished(name) != name => outdated.push(name),
-            Some(at) if Some(at) <= order(newest, prefix) => finished.push((at, name)),
-            _ => {}
-        }
-    }
-    finished.sort_unstable();
-    finished.truncate(finished.len().saturating_sub(keep));
-    outdated.extend(finished.into_iter().map(|(_, name)| name));
-    outdated
 }
 
 /// Sends a snapshot to a bucket and reads it back. The file appears only when all of it was sent.
@@ -240,29 +206,4 @@ async fn read_back(bucket: &Bucket, path: &str) -> Result<Snapshot, String> {
         .await
         .map_err(|_| "the task ended early".to_owned())?;
     checked.map_err(|why| why.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_old_snapshots_of_the_schedule_are_deleted() {
-        let newest = "b/x-20260102T000000Z-100.snap";
-        let unfinished = "b/x-20250101T000000Z-1.snap.part";
-        let names = [
-            newest,
-            "b/x-20260102T000000Z-99.snap",
-            "b/x-20260101T000000Z.snap",
-            "b/x-20990101T000000Z-7.snap",
-            unfinished,
-            "b/x-y-20250101T000000Z-1.snap",
-            "b/x-notes-of-a-user.snap",
-        ];
-        let names = names.map(str::to_owned);
-        let old = outdated(&names, "b/x-", newest, 2);
-        assert_eq!(old, [unfinished, "b/x-20260101T000000Z.snap"]);
-        assert_eq!(outdated(&names, "b/x-", newest, 3), [unfinished]);
-        assert_eq!(file_name(0, 5), "19700101T000000Z-5.snap");
-    }
 }

@@ -29,7 +29,7 @@ const FIELDS: &[Field] = &[
 const UNLOCK_KEY: Field = Field::new(
     "unlock_key",
     FieldKind::Text,
-    "The key from the lock's response. Not needed with sudo.",
+    "The key from the lock's response. Not needed with sudo in the namespace of whoever locked, or above it.",
 );
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -204,7 +204,7 @@ fn create(
         let text = format!("{path}/ is in use by a mount");
         return Err(Refusal::field("path", &text));
     }
-    let namespace = namespaces::create(ctx.txn, &path, metadata)?;
+    let namespace = namespaces::create(ctx.txn, &path, metadata, ctx.settings.namespaces)?;
     first_records::write(ctx.txn, namespace.id, ctx.kinds)?;
     holdfast_access::create_namespace_root(ctx.txn, namespace.id)?;
     Ok(namespace)
@@ -221,6 +221,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         );
         return Err(Refusal::Invalid(text));
     }
+    check_locker(ctx, &namespace)?;
     removal::begin_namespace(ctx.txn, &namespace)?;
     let mut reply = Reply::json(json!({ "status": "in-progress" }));
     reply.status = Some(202);
@@ -244,7 +245,10 @@ fn lock_hash(ctx: &Context<'_>, key: &str) -> String {
 
 fn lock(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let namespace = locked_target(ctx, call)?;
-    if !namespace.lock.is_empty() {
+    let home = ctx.caller.ok_or(Refusal::Denied)?.home.path.as_str();
+    // A caller from further up takes the lock over. Otherwise a tenant could lock first and keep the key.
+    let is_below = |from: &str| from != home && from.starts_with(home);
+    if namespaces::locked_from(ctx.txn, &namespace)?.is_some_and(|from| !is_below(&from)) {
         let text = format!("namespace {} is already locked", namespace.path);
         return Err(Refusal::Invalid(text));
     }
@@ -252,12 +256,23 @@ fn lock(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.txn.fill_random(&mut random);
     let key = URL_SAFE_NO_PAD.encode(random);
     let lock = lock_hash(ctx, &key);
-    let locked = Namespace {
-        lock,
-        ..(*namespace).clone()
-    };
-    namespaces::replace(ctx.txn, &locked)?;
+    namespaces::lock(ctx.txn, &namespace, lock, home)?;
     Ok(Reply::json(json!({ "unlock_key": key })))
+}
+
+/// Refuses a caller whose namespace is below the one from which this namespace was locked.
+fn check_locker(ctx: &mut Context<'_>, namespace: &Namespace) -> Result<(), Refusal> {
+    let home = ctx.caller.ok_or(Refusal::Denied)?.home.path.as_str();
+    let from = namespaces::locked_from(ctx.txn, namespace)?;
+    if from.is_none_or(|from| from.starts_with(home))
+        || ctx.settings.compatibility.unlock_from_locked_namespace
+    {
+        return Ok(());
+    }
+    Err(Refusal::Invalid(format!(
+        "namespace {} was locked from a namespace above yours: unlock it with its unlock_key, or ask an administrator there. An operator can allow this with compatibility.unlock_from_locked_namespace in the node configuration",
+        namespace.path
+    )))
 }
 
 fn unlock(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -266,8 +281,11 @@ fn unlock(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let acl = holdfast_access::acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
     let has_sudo = acl.has_sudo(&format!("sys/{}", call.path.as_str()));
-    if lock_hash(ctx, key) != namespace.lock && !has_sudo {
-        return Err(Refusal::field("unlock_key", "is missing or wrong"));
+    if lock_hash(ctx, key) != namespace.lock {
+        if !has_sudo {
+            return Err(Refusal::field("unlock_key", "is missing or wrong"));
+        }
+        check_locker(ctx, &namespace)?;
     }
     let open = Namespace {
         lock: String::new(),

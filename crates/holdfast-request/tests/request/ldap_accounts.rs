@@ -5,6 +5,7 @@ use crate::ldap::Directory;
 use crate::leases::{MINUTE_MS, hours_pass};
 use crate::snapshots::Saved;
 use holdfast_connectors::ldap::{Connection, Search, Server};
+use holdfast_connectors::outbound::Asker;
 use holdfast_contract::{Refusal, Reply};
 use serde_json::{Map, Value as Json, json};
 use std::time::Duration;
@@ -58,7 +59,10 @@ async fn connection(directory: &Directory) -> Connection {
         timeout: Duration::from_secs(5),
         ..Server::default()
     };
-    Connection::open(&server).await.unwrap()
+    Asker::process()
+        .scope(Connection::open(&server))
+        .await
+        .unwrap()
 }
 
 /// Whether the directory accepts a password.

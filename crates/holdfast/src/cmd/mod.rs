@@ -47,6 +47,7 @@ use crate::failure::Failure;
 use crate::output::{Output, print_stderr};
 use crate::session::Session;
 use clap::Subcommand;
+use holdfast_connectors::outbound::Asker;
 use holdfast_memory::{DeathSignal, Hardening};
 use std::process::ExitCode;
 
@@ -257,7 +258,7 @@ async fn run_with(command: Command, session: &Session) -> Result<ExitCode, Failu
         Command::Elevate(command) => command.run(session).await,
         Command::Apply(command) => command.run(session).await,
         Command::Diff(command) => command.run(session).await,
-        Command::Import(command) => command.run(session).await,
+        Command::Import(command) => Asker::process().scope(Box::pin(command.run(session))).await,
         Command::Inventory(command) => command.run(session).await,
         Command::Unusual(command) => command.run(session).await,
         Command::Incident(command) => command.run(session).await,

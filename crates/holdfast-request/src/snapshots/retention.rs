@@ -1,0 +1,119 @@
+//! Names the files of a snapshot schedule, and chooses the ones to delete.
+//!
+//! ```text
+//! PREFIX-20260102T030405Z-INDEX-CLUSTER.snap
+//! ```
+//! The time is the cluster's clock, which never goes back. The clock of a node can be wrong: a snapshot from the future would
+//! count as the newest for years. Clusters may share a prefix, above all a cluster and its restored copy, so each deletes only
+//! the files with its own fingerprint.
+
+use super::files;
+use holdfast_barrier::snapshot::SnapshotHeader;
+use time::OffsetDateTime;
+use time::macros::format_description;
+
+const EXTENSION: &str = ".snap";
+const TIME_LENGTH: usize = "20260102T030405Z".len();
+
+/// The files of one schedule of this cluster.
+pub(super) struct Series {
+    pub(super) prefix: String,
+    /// The name of the snapshot that is being saved.
+    pub(super) newest: String,
+    cluster: String,
+    /// Earlier releases wrote no fingerprint. Such files count from this time on; `None` if they are another cluster's.
+    unmarked_from: Option<String>,
+}
+
+impl Series {
+    /// `created_ms` is when the schedule was first set.
+    pub(super) fn new(prefix: String, newest: &SnapshotHeader, created_ms: u64) -> Self {
+        let cluster = newest.fingerprint();
+        let (time, index) = (time_text(newest.time_ms), newest.index);
+        Self {
+            newest: format!("{prefix}{time}-{index}-{cluster}{EXTENSION}"),
+            prefix,
+            cluster,
+            unmarked_from: (!newest.is_of_copy()).then(|| time_text(created_ms)),
+        }
+    }
+
+    /// Time and index in the name of a snapshot of this series. The first release wrote no index.
+    fn order<'a>(&self, name: &'a str) -> Option<(&'a str, u64)> {
+        let name = name.strip_prefix(&self.prefix)?.strip_suffix(EXTENSION)?;
+        let mut parts = name.splitn(3, '-');
+        let time = parts.next()?;
+        let index = parts.next().unwrap_or("0").parse().ok()?;
+        let is_own = match parts.next() {
+            Some(cluster) => cluster == self.cluster,
+            None => self
+                .unmarked_from
+                .as_deref()
+                .is_some_and(|from| time >= from),
+        };
+        let is_time =
+            time.len() == TIME_LENGTH && time.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        (is_time && is_own).then_some((time, index))
+    }
+
+    /// The snapshots to delete after the newest was saved: all but the last `keep`, and unfinished ones. Those that claim to
+    /// be newer are from a time when a clock was wrong. They and other files are never deleted.
+    pub(super) fn outdated<'a>(&self, names: &'a [String], keep: usize) -> Vec<&'a String> {
+        let mut outdated = Vec::new();
+        let mut finished = Vec::new();
+        for name in names {
+            match self.order(files::finished(name)) {
+                Some(_) if files::finished(name) != name => outdated.push(name),
+                Some(at) if Some(at) <= self.order(&self.newest) => finished.push((at, name)),
+                _ => {}
+            }
+        }
+        finished.sort_unstable();
+        finished.truncate(finished.len().saturating_sub(keep));
+        outdated.extend(finished.into_iter().map(|(_, name)| name));
+        outdated
+    }
+}
+
+fn time_text(ms: u64) -> String {
+    let form = format_description!("[year][month][day]T[hour][minute][second]Z");
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
+    let text = time.ok().and_then(|time| time.format(form).ok());
+    text.unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_old_snapshots_of_this_schedule_and_cluster_are_deleted() {
+        let newest = "b/x-20260102T000000Z-100-aa.snap";
+        let unfinished = "b/x-20250101T000000Z-1-aa.snap.part";
+        let unmarked = "b/x-20260101T000000Z.snap";
+        let names = [
+            newest,
+            "b/x-20260102T000000Z-99-aa.snap",
+            unmarked,
+            "b/x-20990101T000000Z-7-aa.snap",
+            unfinished,
+            "b/x-20250101T000000Z-1-bb.snap",
+            "b/x-20250101T000000Z-1-bb.snap.part",
+            "b/x-20200101T000000Z-1.snap",
+            "b/x-y-20250101T000000Z-1.snap",
+            "b/x-notes-of-a-user.snap",
+        ];
+        let names = names.map(str::to_owned);
+        let mut series = Series {
+            prefix: "b/x-".to_owned(),
+            newest: newest.to_owned(),
+            cluster: "aa".to_owned(),
+            unmarked_from: Some("20240101T000000Z".to_owned()),
+        };
+        assert_eq!(series.outdated(&names, 2), [unfinished, unmarked]);
+        assert_eq!(series.outdated(&names, 3), [unfinished]);
+        series.unmarked_from = None;
+        assert_eq!(series.outdated(&names, 2), [unfinished]);
+        assert_eq!(time_text(0), "19700101T000000Z");
+    }
+}
