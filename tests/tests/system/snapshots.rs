@@ -140,6 +140,28 @@ async fn state_is_restored_into_running_and_new_clusters() {
     new.unseal(1).await;
     let operator = log_in(&new.http(1)).await;
     assert_eq!(value(&operator, "later").await, json!("new"));
+    resume(&new, &operator).await;
+}
+
+/// Checks that a new cluster reports its pause, and ends it.
+async fn resume(cluster: &Cluster, operator: &Http) {
+    let own = operator.get("auth/token/lookup-self").await.body;
+    let run = |args: &[&str]| {
+        let output = Command::new(binary())
+            .args(args)
+            .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
+            .env(
+                "HOLDFAST_TOKEN",
+                own["data"]["id"].as_str().expect("a token"),
+            )
+            .output()
+            .expect("holdfast");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    assert!(run(&["status"]).contains("holdfast operator resume"));
+    assert!(run(&["operator", "check"]).contains("holdfast operator resume"));
+    assert!(run(&["operator", "resume"]).contains("Resumed"));
+    assert!(!run(&["status"]).contains("paused"));
 }
 
 #[tokio::test]

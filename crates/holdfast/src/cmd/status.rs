@@ -46,6 +46,10 @@ pub(crate) async fn run(session: &Session) -> Result<ExitCode, Failure> {
         if let Ok(leader) = session.client.call(Request::get("sys/leader")).await {
             add_labelled(&mut fields, &leader.body.unwrap_or_default(), &LEADER);
         }
+        if seal["outbound_paused"] == true {
+            let text = "paused after a restore; to resume: holdfast operator resume";
+            fields.insert("Outgoing work".to_owned(), text.into());
+        }
         session.out.pairs(&fields)?;
     }
     Ok(if sealed {

@@ -8,6 +8,7 @@ mod members;
 mod members_wait;
 pub(crate) mod recover;
 pub(crate) mod rekey;
+mod resume;
 mod rotate;
 mod snapshot;
 pub(crate) mod unseal;
@@ -41,6 +42,7 @@ pub(crate) enum Operator {
     Check(check::Check),
     StepDown(StepDown),
     Recover(recover::Recover),
+    Resume(resume::Resume),
     /// Save, check and restore snapshots of the whole state. They are encrypted like the state itself.
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
@@ -88,6 +90,7 @@ impl Operator {
             }
             Self::AutoUnseal(command) => command.run(session).await,
             Self::Recover(recover) => recover.run(session).await,
+            Self::Resume(resume) => resume.run(session).await,
             Self::Members(members) => members.run(session).await,
             Self::Check(check) => check.run(session).await,
             Self::Snapshot(command) | Self::Raft(Raft::Snapshot(command)) => {

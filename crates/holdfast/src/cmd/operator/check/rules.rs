@@ -29,6 +29,19 @@ pub(super) fn key_shares(facts: &Facts) -> Checked {
     checked
 }
 
+pub(super) fn backups(facts: &Facts) -> Checked {
+    let mut checked = schedules(facts);
+    if facts.seal["outbound_paused"] == true {
+        checked.add(
+            Weight::Serious,
+            "Outgoing work is paused after a restore",
+            "expired credentials stay valid in other systems, and nothing is rotated, synced or backed up",
+            "holdfast operator resume, when the cluster that saved the snapshot is out of service",
+        );
+    }
+    checked
+}
+
 pub(super) fn audit(facts: &Facts) -> Checked {
     let devices = match &facts.audit {
         Ok(Json::Object(devices)) => devices,
@@ -124,7 +137,7 @@ pub(super) fn leases(facts: &Facts) -> Checked {
     checked
 }
 
-pub(super) fn backups(facts: &Facts) -> Checked {
+fn schedules(facts: &Facts) -> Checked {
     let schedules = match &facts.schedules {
         Ok(schedules) => schedules,
         Err(why) => return Checked::unchecked(why),

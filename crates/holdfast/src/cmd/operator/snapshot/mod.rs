@@ -19,6 +19,10 @@ use std::time::{Duration, Instant};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+const PAUSED: &str = "The state is that of another cluster, so outgoing work is paused: rotations, lease revocation, secrets sync, jobs, and requests that change other systems.
+When the other cluster is out of service, resume it with: holdfast operator resume
+(compatibility.resume_after_restore in the node configuration restores without this pause.)";
+
 #[derive(Subcommand)]
 pub(crate) enum SnapshotCommand {
     /// Save a snapshot to a new file, while the cluster serves requests.
@@ -45,6 +49,8 @@ pub(crate) struct OneFile {
 /// The old state is first saved on the node that restores. Then the cluster is sealed, and the key shares of the snapshot unseal
 /// it. Everything that was issued to clients before, such as tokens, is invalid. If the command fails in between, run it again:
 /// any node can complete it.
+///
+/// The snapshot of another cluster pauses all outgoing work until `holdfast operator resume`.
 #[derive(Args)]
 pub(crate) struct Restore {
     /// The snapshot.
@@ -209,6 +215,10 @@ impl Restore {
             snapshot.seal.active.shares.threshold(),
             snapshot.seal.active.shares.count(),
         ))?;
+        session.out.line("Snapshot schedules are paused until you set them again: holdfast operator snapshot schedule set")?;
+        if data.is_some_and(|data| data["outbound_paused"] == true) {
+            session.out.line(PAUSED)?;
+        }
         if kept.is_some() && !self.force {
             return Ok(());
         }
