@@ -17,7 +17,9 @@ pub use hash::Hash;
 pub use key_type::{KeyType, RsaPadding, Scheme};
 pub use ml_dsa::{MlDsaKey, MlDsaType};
 pub use module::{KeyModules, ModuleAnswer, ModuleError, ModuleRequest, ModuleTask, NoModules};
-pub use pem::{pem, pem_decode};
+pub use pem::{
+    PemBlock, PemError, PemKind, check_ca_pem, pem, pem_block, pem_blocks, pem_normalized,
+};
 pub use private::PrivateKey;
 pub use public::PublicKey;
 

@@ -1,6 +1,6 @@
 //! Private keys.
 
-use crate::pem::{pem, pem_decode};
+use crate::pem::{PemKind, pem, pem_decode};
 use crate::public::{PublicKey, curve_of, prepared};
 use crate::{KeyError, KeyType, RsaPadding, Scheme};
 use aws_lc_rs::encoding::{
@@ -8,7 +8,8 @@ use aws_lc_rs::encoding::{
 };
 use aws_lc_rs::rsa::{
     KeySize, OAEP_SHA1_MGF1SHA1, OAEP_SHA256_MGF1SHA256, OAEP_SHA384_MGF1SHA384,
-    OAEP_SHA512_MGF1SHA512, OaepAlgorithm, OaepPrivateDecryptingKey, PrivateDecryptingKey,
+    OAEP_SHA512_MGF1SHA512, OaepAlgorithm, OaepPrivateDecryptingKey, Pkcs1PrivateDecryptingKey,
+    PrivateDecryptingKey,
 };
 use aws_lc_rs::signature::{
     EcdsaKeyPair, EcdsaSignatureFormat, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaKeyPair,
@@ -136,7 +137,7 @@ impl PrivateKey {
     /// # Errors
     /// When the key is not valid or not of a supported type.
     pub fn from_pem(text: &str) -> Result<Self, KeyError> {
-        Self::from_der(&pem_decode(text, "PRIVATE KEY")?)
+        Self::from_der(&pem_decode(text, PemKind::PrivateKey)?)
     }
 
     fn from_ed25519(pair: &Ed25519KeyPair) -> Result<Self, KeyError> {
@@ -288,6 +289,24 @@ impl PrivateKey {
         let key = OaepPrivateDecryptingKey::new(key).map_err(|_| KeyError::Library)?;
         let mut buffer = Zeroizing::new(vec![0; key.min_output_size()]);
         let plaintext = key.decrypt(oaep(hash)?, ciphertext, &mut buffer, None);
+        let length = plaintext.map_err(|_| KeyError::Cipher)?.len();
+        buffer.truncate(length);
+        Ok(buffer)
+    }
+
+    /// Decrypts with RSAES-PKCS1-v1_5. The error is a padding oracle (Bleichenbacher), so only
+    /// callers that may see the plaintext may learn of it.
+    ///
+    /// # Errors
+    /// When the key is not an RSA key, or the ciphertext is wrong.
+    pub fn decrypt_pkcs1v15(&self, ciphertext: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyError> {
+        if self.key_type.rsa_bits().is_none() {
+            return Err(KeyError::Unsupported);
+        }
+        let key = PrivateDecryptingKey::from_pkcs8(&self.der).map_err(|_| KeyError::Library)?;
+        let key = Pkcs1PrivateDecryptingKey::new(key).map_err(|_| KeyError::Library)?;
+        let mut buffer = Zeroizing::new(vec![0; key.min_output_size()]);
+        let plaintext = key.decrypt(ciphertext, &mut buffer);
         let length = plaintext.map_err(|_| KeyError::Cipher)?.len();
         buffer.truncate(length);
         Ok(buffer)

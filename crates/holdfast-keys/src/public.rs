@@ -1,11 +1,13 @@
 //! Public keys.
 
-use crate::pem::{pem, pem_decode};
+use crate::pem::{PemKind, pem, pem_decode};
 use crate::private::{oaep, rsa_padding};
 use crate::{Hash, KeyError, KeyType, Scheme};
 use aws_lc_rs::digest::{self, Digest};
 use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
-use aws_lc_rs::rsa::{KeySize, OaepPublicEncryptingKey, PublicEncryptingKey};
+use aws_lc_rs::rsa::{
+    KeySize, OaepPublicEncryptingKey, Pkcs1PublicEncryptingKey, PublicEncryptingKey,
+};
 use aws_lc_rs::signature::{
     ED25519, EcdsaCurve, EcdsaSignatureFormat, EcdsaVerificationAlgorithm, ParsedPublicKey,
     RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, RSA_PKCS1_2048_8192_SHA256, RsaParameters,
@@ -75,7 +77,7 @@ impl PublicKey {
     /// # Errors
     /// When the key is not valid or not of a supported type.
     pub fn from_spki_pem(text: &str) -> Result<Self, KeyError> {
-        Self::from_spki_der(&pem_decode(text, "PUBLIC KEY")?)
+        Self::from_spki_der(&pem_decode(text, PemKind::PublicKey)?)
     }
 
     /// Algorithm and size.
@@ -175,6 +177,23 @@ impl PublicKey {
         let key = OaepPublicEncryptingKey::new(key).map_err(|_| KeyError::Library)?;
         let mut buffer = vec![0; key.ciphertext_size()];
         let ciphertext = key.encrypt(oaep(hash)?, plaintext, &mut buffer, Some(label));
+        let length = ciphertext.map_err(|_| KeyError::Cipher)?.len();
+        buffer.truncate(length);
+        Ok(buffer)
+    }
+
+    /// Encrypts with RSAES-PKCS1-v1_5, for systems that lack OAEP.
+    ///
+    /// # Errors
+    /// When the key is not an RSA key, or the plaintext is too long.
+    pub fn encrypt_pkcs1v15(&self, plaintext: &[u8]) -> Result<Vec<u8>, KeyError> {
+        if self.key_type.rsa_bits().is_none() {
+            return Err(KeyError::Unsupported);
+        }
+        let key = PublicEncryptingKey::from_der(&self.der).map_err(|_| KeyError::Library)?;
+        let key = Pkcs1PublicEncryptingKey::new(key).map_err(|_| KeyError::Library)?;
+        let mut buffer = vec![0; key.ciphertext_size()];
+        let ciphertext = key.encrypt(plaintext, &mut buffer);
         let length = ciphertext.map_err(|_| KeyError::Cipher)?.len();
         buffer.truncate(length);
         Ok(buffer)
