@@ -74,14 +74,15 @@ impl LiveTls {
 
 /// Reads the files and builds the TLS configuration.
 fn load(files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
-    let cert_pem = read(&files.cert_file)?;
-    let key_pem = Zeroizing::new(read(&files.key_file)?);
-    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(&cert_pem)
+    let normalized = |bytes: &[u8]| holdfast_keys::pem_normalized(&String::from_utf8_lossy(bytes));
+    let cert_pem = normalized(&read(&files.cert_file)?);
+    let key_pem = normalized(&Zeroizing::new(read(&files.key_file)?));
+    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(cert_pem.as_bytes())
         .collect::<Result<_, _>>()
         .ok()
         .filter(|chain: &Vec<_>| !chain.is_empty())
         .ok_or_else(|| TlsError::Certificate(files.cert_file.clone()))?;
-    let key = PrivateKeyDer::from_pem_slice(&key_pem)
+    let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes())
         .map_err(|_| TlsError::Key(files.key_file.clone()))?;
     let pair = |source| TlsError::Pair {
         cert_file: files.cert_file.clone(),

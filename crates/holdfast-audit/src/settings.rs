@@ -206,7 +206,7 @@ fn file_name(given: &str) -> Result<String, Refusal> {
 
 fn remote(entry: &Entry) -> Result<Remote, Refusal> {
     let option = |name: &str| entry.option(name).unwrap_or_default();
-    let ca_pem = option("ca_cert").to_owned();
+    let ca_pem = holdfast_keys::pem_normalized(option("ca_cert")).to_string();
     if entry.kind == "http" {
         let url = reqwest::Url::parse(option("url"));
         let url = url.map_err(|_| wrong("`url` must be a URL"))?;

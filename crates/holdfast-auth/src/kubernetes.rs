@@ -206,8 +206,11 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "kubernetes_ca_cert must be given when disable_local_ca_jwt is true";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    if !config.pem_keys.iter().all(|key| jwt::is_public_key(key)) {
-        return Err(Refusal::field("pem_keys", "must be public keys as PEM"));
+    jwt::check_public_keys(&config.pem_keys).map_err(|why| Refusal::field("pem_keys", &why))?;
+    // Vault stores any text here. One without a usable certificate gets the warning below.
+    if is_ca_pem(&config.ca_pem) {
+        holdfast_keys::check_ca_pem(&config.ca_pem)
+            .map_err(|why| Refusal::field("kubernetes_ca_cert", &why.to_string()))?;
     }
     let name = config_name(ctx);
     ctx.txn.store(&name, &config)?;

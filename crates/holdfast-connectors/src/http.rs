@@ -382,7 +382,8 @@ pub fn is_ca_pem(text: &str) -> bool {
 }
 
 fn authorities(pem: &str) -> Result<Vec<reqwest::Certificate>, Error> {
-    let found = reqwest::Certificate::from_pem_bundle(pem.as_bytes());
+    let found =
+        reqwest::Certificate::from_pem_bundle(holdfast_keys::pem_normalized(pem).as_bytes());
     let found = found.map_err(|_| Error::Authority)?;
     if found.is_empty() {
         return Err(Error::Authority);

@@ -7,6 +7,7 @@ use crate::documents::Document;
 use crate::http::Error;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_keys::{PemKind, pem_block, pem_normalized};
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk};
 use jsonwebtoken::{Algorithm, DecodingKey, crypto, decode_header};
 use serde_json::{Map, Value as Json};
@@ -72,10 +73,21 @@ pub async fn verify(
     }
 }
 
-/// Whether a text is a supported public key or a certificate with one.
-#[must_use]
-pub fn is_public_key(pem: &str) -> bool {
-    from_pem(pem).is_some()
+/// Checks that each text is one supported public key, or a certificate with one.
+///
+/// # Errors
+/// The number of the first other text, and what is wrong with it.
+pub fn check_public_keys(texts: &[String]) -> Result<(), String> {
+    for (number, text) in (1..).zip(texts) {
+        pem_block(text, &[PemKind::PublicKey, PemKind::Certificate])
+            .map_err(|why| format!("entry {number}: {why}"))?;
+        if from_pem(text).is_none() {
+            return Err(format!(
+                "entry {number} must be an RSA, P-256, P-384 or Ed25519 key"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// The claims of a token whose signature someone else has verified.
@@ -165,6 +177,7 @@ fn from_jwk(json: &Json) -> Option<Key> {
 }
 
 fn from_pem(text: &str) -> Option<Key> {
+    let text = pem_normalized(text);
     let pem = Pem::iter_from_buffer(text.as_bytes()).next()?.ok()?;
     match pem.label.as_str() {
         "RSA PUBLIC KEY" => Some(Key {

@@ -1,5 +1,6 @@
 //! TLS of connections to directories and databases.
 
+use holdfast_keys::pem_normalized;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
@@ -47,7 +48,7 @@ pub(crate) fn client(
         SYSTEM_ROOTS.clone()
     } else {
         let mut roots = RootCertStore::empty();
-        for der in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
+        for der in CertificateDer::pem_slice_iter(pem_normalized(ca_pem).as_bytes()) {
             roots.add(der.ok()?).ok()?;
         }
         roots
@@ -74,6 +75,7 @@ pub(crate) fn client(
     if client_pem.is_empty() {
         return Some(builder.with_no_client_auth());
     }
+    let client_pem = pem_normalized(client_pem);
     let chain = CertificateDer::pem_slice_iter(client_pem.as_bytes());
     let chain = chain.collect::<Result<Vec<_>, _>>().ok()?;
     let key = PrivateKeyDer::from_pem_slice(client_pem.as_bytes()).ok()?;

@@ -14,11 +14,10 @@ use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Refusal, Reply,
     Route, TOKEN_FIELDS, TokenSettings, join,
 };
+use holdfast_keys::{PemKind, pem_block};
 use role::Role;
 
 pub(crate) use role::parse_certificates;
-use rustls_pki_types::CertificateRevocationListDer;
-use rustls_pki_types::pem::PemObject;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -214,8 +213,9 @@ fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn parse_crl(pem: &str) -> Result<Crl, Refusal> {
     let wrong = |text: &str| Refusal::field("crl", text);
     let invalid = || wrong("must be a certificate revocation list in PEM form");
-    let der =
-        CertificateRevocationListDer::from_pem_slice(pem.as_bytes()).map_err(|_| invalid())?;
+    let der = pem_block(pem, &[PemKind::Crl])
+        .map_err(|why| wrong(&why.to_string()))?
+        .der;
     let (_, list) = CertificateRevocationList::from_der(&der).map_err(|_| invalid())?;
     // Entries of an indirect list can belong to other issuers.
     let indirect = list

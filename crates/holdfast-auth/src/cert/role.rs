@@ -4,8 +4,7 @@ use super::certificate::Certificate;
 use super::ocsp;
 use holdfast_barrier::Stored;
 use holdfast_contract::{Field, FieldKind, Fields, Object, Refusal, TokenSettings, join, pattern};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
+use holdfast_keys::{PemKind, pem_blocks};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
@@ -216,18 +215,17 @@ fn texts(fields: &Fields, name: &str) -> Result<Option<Vec<String>>, Refusal> {
 /// The certificates in a field, as DER.
 pub(crate) fn parse_certificates(field: &str, pem: &str) -> Result<Vec<Vec<u8>>, Refusal> {
     let wrong = |text: &str| Refusal::field(field, text);
-    if pem.contains("PRIVATE KEY") {
-        return Err(wrong("must not contain a private key"));
-    }
-    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    let trusted: Vec<Vec<u8>> = parsed
-        .unwrap_or_default()
+    let blocks = pem_blocks(pem, &[PemKind::Certificate]).map_err(|why| wrong(&why.to_string()))?;
+    if let Some(block) = blocks
         .iter()
-        .map(|der| der.to_vec())
-        .collect();
-    if trusted.is_empty() || trusted.iter().any(|der| Certificate::parse(der).is_none()) {
-        return Err(wrong("must contain valid certificates in PEM form"));
+        .find(|block| Certificate::parse(&block.der).is_none())
+    {
+        return Err(wrong(&format!(
+            "PEM block {} is not a valid certificate",
+            block.number
+        )));
     }
+    let trusted: Vec<Vec<u8>> = blocks.iter().map(|block| block.der.to_vec()).collect();
     if trusted.len() > TRUSTED_MAX {
         return Err(wrong(&format!("has more than {TRUSTED_MAX} certificates")));
     }

@@ -5,7 +5,7 @@ use super::lookups::{Check, Discover, Source};
 use crate::requests::texts;
 use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::documents::Document;
-use holdfast_connectors::jwt::{ALGORITHMS, Keys, is_public_key};
+use holdfast_connectors::jwt::{ALGORITHMS, Keys, check_public_keys};
 use holdfast_connectors::oidc::Provider;
 use holdfast_contract::{Call, Context, Field, FieldKind, Method, Refusal, Reply, Route};
 use serde::{Deserialize, Serialize};
@@ -205,9 +205,14 @@ impl Config {
             let text = "exactly one of 'jwt_validation_pubkeys', 'jwks_url' or 'oidc_discovery_url' must be set";
             return Err(Refusal::Invalid(text.to_owned()));
         }
-        if !config.public_keys.iter().all(|key| is_public_key(key)) {
-            let what = "must be RSA, P-256, P-384 or Ed25519 keys as PEM";
-            return Err(Refusal::field("jwt_validation_pubkeys", what));
+        check_public_keys(&config.public_keys)
+            .map_err(|why| Refusal::field("jwt_validation_pubkeys", &why))?;
+        for (field, pem) in [
+            ("oidc_discovery_ca_pem", &config.discovery_ca_pem),
+            ("jwks_ca_pem", &config.jwks_ca_pem),
+        ] {
+            holdfast_keys::check_ca_pem(pem)
+                .map_err(|why| Refusal::field(field, &why.to_string()))?;
         }
         let known = |name: &String| ALGORITHMS.contains(&name.as_str());
         if !config.algorithms.iter().all(known) {

@@ -289,6 +289,8 @@ impl Config {
             let text = "both client_tls_cert and client_tls_key must be set";
             return Err(Refusal::Invalid(text.to_owned()));
         }
+        holdfast_keys::check_ca_pem(&self.certificate)
+            .map_err(|why| Refusal::field("certificate", &why.to_string()))?;
         if !self.server().has_valid_tls() {
             return wrong(
                 "certificate",

@@ -95,13 +95,16 @@ fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>), Error> {
         tls::install_provider();
         let mut ssl = SslOpts::default().with_danger_accept_invalid_certs(insecure);
         if !server.ca_pem.is_empty() {
-            let ca = server.ca_pem.clone().into_bytes();
+            let ca = holdfast_keys::pem_normalized(&server.ca_pem)
+                .as_bytes()
+                .to_vec();
             ssl = ssl
                 .with_disable_built_in_roots(true)
                 .with_root_certs(vec![ca.into()]);
         }
         if !server.client_pem.is_empty() {
-            let pem = || server.client_pem.clone().into_bytes().into();
+            let client_pem = holdfast_keys::pem_normalized(&server.client_pem);
+            let pem = || client_pem.as_bytes().to_vec().into();
             ssl = ssl.with_client_identity(Some(ClientIdentity::new(pem(), pem())));
         }
         options = options.ssl_opts(ssl);

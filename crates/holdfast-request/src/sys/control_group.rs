@@ -265,6 +265,8 @@ fn write_settings(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
             return Err(Refusal::field("webhook_key", &text));
         }
     }
+    holdfast_keys::check_ca_pem(&settings.webhook_ca)
+        .map_err(|why| Refusal::field("webhook_ca", &why.to_string()))?;
     if !settings.webhook_ca.is_empty() && !http::is_ca_pem(&settings.webhook_ca) {
         return Err(Refusal::field("webhook_ca", "is not a PEM certificate"));
     }
