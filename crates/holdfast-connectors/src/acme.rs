@@ -20,10 +20,15 @@ const REDIRECTS_MAX: usize = 10;
 const PAGE_BYTES_MAX: usize = 4096;
 
 /// The page at a URL; `None` if there is none within the time. Finds hosts with the DNS server `resolver`, or as the
-/// operating system does.
-pub async fn page(url: &str, resolver: Option<SocketAddr>, time: Duration) -> Option<Vec<u8>> {
+/// operating system does. Connects only to addresses that `is_allowed` accepts.
+pub async fn page(
+    url: &str,
+    resolver: Option<SocketAddr>,
+    is_allowed: impl Fn(IpAddr) -> bool,
+    time: Duration,
+) -> Option<Vec<u8>> {
     let url = Url::parse(url).ok()?;
-    let page = timeout(time, read(url, &PORTS, resolver, time)).await;
+    let page = timeout(time, read(url, &PORTS, resolver, is_allowed, time)).await;
     page.ok().flatten()
 }
 
@@ -31,6 +36,7 @@ async fn read(
     url: Url,
     ports: &'static [u16],
     resolver: Option<SocketAddr>,
+    is_allowed: impl Fn(IpAddr) -> bool,
     time: Duration,
 ) -> Option<Vec<u8>> {
     let mut addresses = match url.host()? {
@@ -38,7 +44,7 @@ async fn read(
         Host::Ipv4(ip) => vec![ip.into()],
         Host::Ipv6(ip) => vec![ip.into()],
     };
-    addresses.retain(|ip| !is_link_local(*ip));
+    addresses.retain(|ip| !is_link_local(*ip) && is_allowed(*ip));
     let host = url.host_str()?.to_owned();
     let addresses = Filter::current().ok()?.keep(&host, addresses).ok()?;
     let client = client(host, ports, &addresses, time)?;
@@ -164,7 +170,7 @@ mod tests {
         ] {
             let plain = serve(redirect(&format!("https://{host}:{secure}/x")), None);
             let url = Url::parse(&format!("http://a.example.com:{plain}/x")).unwrap();
-            let found = read(url, ports.to_vec().leak(), resolver, SOON);
+            let found = read(url, ports.to_vec().leak(), resolver, |_| true, SOON);
             let found = Asker::process().scope(found).await;
             assert_eq!(found.as_deref(), expected, "{host} {ports:?}");
         }
@@ -174,7 +180,7 @@ mod tests {
     async fn endless_redirects_are_given_up() {
         let port = serve(redirect("/"), None);
         let url = Url::parse(&format!("http://127.0.0.1:{port}")).unwrap();
-        let found = read(url, vec![port].leak(), None, SOON);
+        let found = read(url, vec![port].leak(), None, |_| true, SOON);
         assert_eq!(Asker::process().scope(found).await, None);
     }
 
@@ -187,11 +193,11 @@ mod tests {
         let url = format!("http://127.0.0.1:{port}");
         assert!(
             Asker::process()
-                .scope(page(&url, None, SOON))
+                .scope(page(&url, None, |_| true, SOON))
                 .await
                 .is_some()
         );
         let asker = tenant(serde_json::json!({}));
-        assert_eq!(asker.scope(page(&url, None, SOON)).await, None);
+        assert_eq!(asker.scope(page(&url, None, |_| true, SOON)).await, None);
     }
 }

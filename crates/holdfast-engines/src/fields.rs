@@ -1,6 +1,6 @@
 //! Declarations of fields, and settings whose members are named like the fields.
 
-use holdfast_contract::{Field, FieldKind, Fields, Refusal, Value};
+use holdfast_contract::{Field, FieldKind, Fields, InertFields, Refusal, Reply, Value};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
@@ -20,6 +20,126 @@ pub(crate) const fn public(name: &'static str, kind: FieldKind, help: &'static s
 /// Name of a role, issuer or key.
 pub(crate) const fn in_path(name: &'static str, help: &'static str) -> Field {
     public(name, FieldKind::Text, help).in_path()
+}
+
+/// Go's zero value of a type, as JSON. It is Vault's default of most fields.
+const fn zero(kind: FieldKind) -> &'static str {
+    match kind {
+        FieldKind::Text | FieldKind::Name => "\"\"",
+        FieldKind::Integer | FieldKind::Duration => "0",
+        FieldKind::Boolean => "false",
+        FieldKind::TextList
+        | FieldKind::StatementList
+        | FieldKind::NameList
+        | FieldKind::IntegerList => "[]",
+        FieldKind::TextMap | FieldKind::Object => "{}",
+        FieldKind::Any => "null",
+    }
+}
+
+/// [`Field::inert`] with the zero value as default.
+pub(crate) const fn inert(name: &'static str, kind: FieldKind, why: &'static str) -> Field {
+    Field::inert(name, kind, zero(kind), why)
+}
+
+/// [`Field::refused`] with the zero value as default.
+pub(crate) const fn refused(name: &'static str, kind: FieldKind, why: &'static str) -> Field {
+    Field::refused(name, kind, zero(kind), why)
+}
+
+/// The same fields for a route on which they cannot matter.
+pub(crate) const fn all_inert<const N: usize>(
+    mut fields: [Field; N],
+    why: &'static str,
+) -> [Field; N] {
+    let mut at = 0;
+    while at < N {
+        fields[at] = inert(fields[at].name, fields[at].kind, why);
+        at += 1;
+    }
+    fields
+}
+
+/// Joins constant arrays or slices of fields into one static slice.
+macro_rules! joined {
+    ($($list:expr),+ $(,)?) => {{
+        const ALL: [holdfast_contract::Field; $($list.len() +)+ 0] = $crate::fields::concat(&[$(&$list),+]);
+        &ALL
+    }};
+}
+pub(crate) use joined;
+
+/// See [`joined`], which computes `N`.
+pub(crate) const fn concat<const N: usize>(lists: &[&[Field]]) -> [Field; N] {
+    let mut all = [lists[0][0]; N];
+    let (mut list, mut filled) = (0, 0);
+    while list < lists.len() {
+        let mut at = 0;
+        while at < lists[list].len() {
+            all[filled] = lists[list][at];
+            at += 1;
+            filled += 1;
+        }
+        list += 1;
+    }
+    all
+}
+
+const NO_ROOT_SCHEDULE: &str =
+    "The root credential is not rotated on a schedule; call `rotate-root` regularly.";
+
+/// Vault Enterprise's scheduled rotation of an engine's own credential.
+pub(crate) const ROOT_ROTATION: [Field; 5] = [
+    refused("rotation_period", FieldKind::Duration, NO_ROOT_SCHEDULE),
+    refused("rotation_schedule", FieldKind::Text, NO_ROOT_SCHEDULE),
+    refused("rotation_window", FieldKind::Duration, NO_ROOT_SCHEDULE),
+    refused("rotation_policy", FieldKind::Text, NO_ROOT_SCHEDULE),
+    inert(
+        "disable_automated_rotation",
+        FieldKind::Boolean,
+        "The root credential is never rotated automatically.",
+    ),
+];
+
+pub(crate) const NO_FEDERATION: &str =
+    "Workload identity federation is not available; configure a key or secret.";
+
+/// Vault Enterprise's workload identity federation, for cloud engines.
+pub(crate) const FEDERATION: [Field; 2] = [
+    refused("identity_token_audience", FieldKind::Text, NO_FEDERATION),
+    inert(
+        "identity_token_ttl",
+        FieldKind::Duration,
+        "No identity tokens are issued for this mount.",
+    ),
+];
+
+/// Vault Enterprise's access to a loaded snapshot. The pipeline handles `read_snapshot_id`.
+pub(crate) const SNAPSHOT: [Field; 2] = [
+    public(
+        "read_snapshot_id",
+        FieldKind::Text,
+        "Read from this loaded snapshot; only for key-value secrets.",
+    )
+    .in_query(),
+    refused(
+        "recover_snapshot_id",
+        FieldKind::Text,
+        "Read the value with `read_snapshot_id` and write it again.",
+    )
+    .in_query(),
+];
+
+/// A response with settings, and with the inert and refused fields among `declared`.
+pub(crate) fn shown_with(
+    settings: &impl Serialize,
+    inert: &InertFields,
+    declared: &[Field],
+) -> Result<Reply, Refusal> {
+    let mut data = serde_json::to_value(settings)
+        .map_err(|_| Refusal::Internal("settings have no JSON form"))?;
+    inert.show(declared, &mut data);
+    Ok(Reply::json(data))
 }
 
 /// Replaces the members that a request contains. The members of `settings` must have the types of the fields. Fields with

@@ -2,6 +2,7 @@
 
 use holdfast_connectors::http::{is_ca_pem, is_protected};
 use holdfast_contract::{Fields, Refusal};
+use holdfast_keys::{PemError, check_ca_pem};
 
 /// Maximum length of a text in bytes.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
@@ -50,10 +51,16 @@ pub(crate) fn address(fields: &Fields, field: &str, target: &mut String) -> Resu
 /// Replaces trusted CA certificates if the field is given.
 pub(crate) fn ca_pem(fields: &Fields, field: &str, target: &mut String) -> Result<(), Refusal> {
     text(fields, field, target)?;
+    check_ca_pem(fields.text(field).unwrap_or_default()).map_err(pem_error(field))?;
     if !target.is_empty() && !is_ca_pem(target) {
         return Err(Refusal::field(field, "must contain certificates in PEM"));
     }
     Ok(())
+}
+
+/// Names the field in an error of the PEM reader.
+pub(crate) fn pem_error(field: &str) -> impl Fn(PemError) -> Refusal {
+    move |why| Refusal::field(field, &why.to_string())
 }
 
 /// Replaces the times to live `ttl` and `max_ttl`, in seconds, as far as they are given.

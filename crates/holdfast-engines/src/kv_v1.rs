@@ -2,6 +2,7 @@
 //!
 //! An object's name consists of `object` and the segments of its path, so listing a directory decrypts no object.
 
+use crate::fields::SNAPSHOT;
 use crate::listing::{self, AFTER, LIMIT};
 use crate::object;
 use crate::place::{readable, segments, writable};
@@ -42,6 +43,8 @@ static ROUTES: &[Route] = &[Route::new(
             .in_path(),
         AFTER,
         LIMIT,
+        SNAPSHOT[0],
+        SNAPSHOT[1],
     ],
     &[
         Method::read(read),

@@ -27,6 +27,11 @@ pub(crate) fn children(
     call: &Call,
     name: &Name,
 ) -> Result<Vec<String>, Refusal> {
+    Ok(page(call, all_children(ctx, name)?))
+}
+
+/// All keys directly below a name, sorted.
+pub(crate) fn all_children(ctx: &mut Context<'_>, name: &Name) -> Result<Vec<String>, Refusal> {
     let mut keys = Vec::new();
     for child in ctx.txn.list(name)? {
         if child.folder {
@@ -38,7 +43,7 @@ pub(crate) fn children(
     }
     // Sort again because of the slashes: "a/" sorts after "a-b". Otherwise `after` could skip keys.
     keys.sort_unstable();
-    Ok(page(call, keys))
+    Ok(keys)
 }
 
 /// A page of all keys below a name, at any depth, except those that the caller's policies deny. Policies are checked

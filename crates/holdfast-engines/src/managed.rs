@@ -38,6 +38,8 @@ pub(crate) const MANAGED_KEY_NAME: Field = public(
     FieldKind::Name,
     "Name of a key in a hardware security module. See `sys/managed-keys`.",
 );
+pub(crate) const MANAGED_KEY_ID: Field =
+    crate::fields::refused("managed_key_id", FieldKind::Text, "Use `managed_key_name`.");
 
 /// The routes below `sys/`.
 pub static MANAGED_KEYS: &[Route] = &[

@@ -1,5 +1,6 @@
 //! Random bytes and hashes, for the transit engine and `sys/tools`.
 
+use crate::fields::inert;
 use crate::transit::{base64, hash_of};
 use data_encoding::{BASE64, HEXLOWER};
 use holdfast_contract::{Call, Context, Field, FieldKind, Method, Refusal, Reply, Route};
@@ -17,6 +18,11 @@ const BYTES: Field = Field::new(
 .public();
 const FORMAT: Field =
     Field::new("format", FieldKind::Text, "Encoding: `base64` or `hex`.").public();
+const DRBG: Field = inert(
+    "drbg",
+    FieldKind::Text,
+    "All bytes come from the platform's generator, which needs no DRBG to be fast.",
+);
 const INPUT: Field = Field::new("input", FieldKind::Text, "The data in base 64.");
 const ALGORITHM: Field = Field::new(
     "algorithm",
@@ -55,19 +61,19 @@ macro_rules! tools {
             Route::new(
                 concat!($prefix, "random"),
                 RANDOM,
-                &[BYTES, FORMAT],
+                &[BYTES, FORMAT, DRBG],
                 &[Method::query(random)],
             ),
             Route::new(
                 concat!($prefix, "random/{source}"),
                 RANDOM,
-                &[SOURCE, BYTES, FORMAT],
+                &[SOURCE, BYTES, FORMAT, DRBG],
                 &[Method::query(random)],
             ),
             Route::new(
                 concat!($prefix, "random/{source}/{urlbytes}"),
                 RANDOM,
-                &[SOURCE, URL_BYTES, BYTES, FORMAT],
+                &[SOURCE, URL_BYTES, BYTES, FORMAT, DRBG],
                 &[Method::query(random)],
             ),
             Route::new(

@@ -16,6 +16,7 @@ mod secrets;
 mod static_role;
 mod upstream;
 
+use crate::fields::refused;
 use crate::listing::{AFTER, LIMIT};
 use crate::rotation;
 use holdfast_contract::{Class, Field, FieldKind, Job, Kind, Method, Route};
@@ -49,8 +50,11 @@ const fn duration(name: &'static str, help: &'static str) -> Field {
 
 const NAME: Field = text("name", "Name of the role.").in_path();
 static ROLE: [Field; 1] = [NAME];
-static REQUEST: [Field; 4] = [
+const NO_MFA: &str =
+    "MFA codes are not passed to STS; use a root user without that condition, or `assumed_role`.";
+static REQUEST: [Field; 5] = [
     NAME,
+    refused("mfa_code", FieldKind::Text, NO_MFA),
     text(
         "role_arn",
         "ARN of the AWS role to assume, if there are several.",
@@ -73,7 +77,7 @@ static ROUTES: &[Route] = &[
     Route::new(
         "config/root",
         "The key with which AWS is managed.",
-        &root::FIELDS,
+        root::FIELDS,
         &[Method::read(root::read), Method::write(root::write)],
     ),
     Route::new(

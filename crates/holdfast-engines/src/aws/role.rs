@@ -1,8 +1,9 @@
 //! `roles/{name}`: what credentials can do.
 
-use super::{NAME, duration, text};
+use super::{NAME, NO_MFA, duration, text};
+use crate::fields::refused;
 use crate::{input, listing};
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -15,7 +16,7 @@ const fn list_of(name: &'static str, help: &'static str) -> Field {
     Field::new(name, FieldKind::TextList, help).public()
 }
 
-pub(super) static FIELDS: [Field; 13] = [
+pub(super) static FIELDS: [Field; 16] = [
     NAME,
     text(
         "credential_type",
@@ -49,6 +50,15 @@ pub(super) static FIELDS: [Field; 13] = [
         "Tags of sessions of assumed roles.",
     )
     .public(),
+    text(
+        "policy",
+        "Deprecated: a `policy_document` for IAM users on `creds` and for federation tokens on `sts`.",
+    ),
+    text(
+        "arn",
+        "Deprecated: the ARN of a policy for IAM users, or of a role to assume.",
+    ),
+    refused("mfa_serial_number", FieldKind::Text, NO_MFA),
 ];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,10 +93,16 @@ pub(super) struct Role {
     pub(super) user_tags: Vec<(String, String)>,
     pub(super) external_id: String,
     pub(super) session_tags: Vec<(String, String)>,
+    /// The role was written with `policy`, so `sts/{name}` issues federation tokens.
+    pub(super) federates_on_sts: bool,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["federates_on_sts"],
+    }];
 }
 
 fn all(ctx: &Context<'_>) -> Name {
@@ -120,9 +136,16 @@ fn object(tags: &[(String, String)]) -> Json {
 
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    let kind = TYPES.iter().find(|(_, kind)| *kind == role.kind);
+    let kind = if role.federates_on_sts {
+        Some("iam_user,federation_token")
+    } else {
+        TYPES
+            .iter()
+            .find(|(_, kind)| *kind == role.kind)
+            .map(|(name, _)| *name)
+    };
     Ok(Reply::json(json!({
-        "credential_type": kind.map(|(name, _)| *name),
+        "credential_type": kind,
         "policy_arns": role.policies,
         "policy_document": role.own_policy,
         "iam_groups": role.groups,
@@ -142,7 +165,9 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let is_new = known.is_none();
     let mut role = known.map_or_else(Role::default, |known| (*known).clone());
     let kind = call.fields.text("credential_type").unwrap_or_default();
-    if is_new || !kind.is_empty() {
+    let deprecated = deprecated(&call.fields)?;
+    if deprecated.is_none() && (is_new || !kind.is_empty()) {
+        role.federates_on_sts = false;
         let kind = TYPES.iter().find(|(name, _)| *name == kind);
         let text = "must be iam_user, assumed_role, federation_token or session_token";
         role.kind = kind
@@ -150,13 +175,71 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
             .1;
     }
     role.update(&call.fields)?;
+    let mut reply = Reply::none();
+    if let Some((field, value)) = deprecated {
+        role.replace_rights(field, value)?;
+        reply = reply.warn(format!("{field} is deprecated; use credential_type with policy_document, policy_arns or role_arns"));
+    }
     role.check()?;
     let name = all(ctx).with(call.param("name"));
     ctx.txn.store(&name, &role)?;
-    Ok(Reply::none())
+    Ok(reply)
+}
+
+/// The name and value of `policy` or `arn`, if one is given.
+fn deprecated(fields: &Fields) -> Result<Option<(&'static str, String)>, Refusal> {
+    let is_given = |name: &&str| {
+        fields.text(name).is_some_and(|text| !text.is_empty())
+            || fields.texts(name).is_some_and(|list| !list.is_empty())
+    };
+    let all = [
+        "policy",
+        "arn",
+        "credential_type",
+        "policy_document",
+        "policy_arns",
+        "role_arns",
+    ];
+    let mut given = all.into_iter().filter(is_given);
+    let Some(field @ ("policy" | "arn")) = given.next() else {
+        return Ok(None);
+    };
+    if let Some(other) = given.next() {
+        return Err(Refusal::field(
+            field,
+            &format!("cannot be combined with {other}"),
+        ));
+    }
+    let mut value = String::new();
+    input::text(fields, field, &mut value)?;
+    Ok(Some((field, value)))
 }
 
 impl Role {
+    /// Derives the credential type and the rights from `policy` or `arn`.
+    fn replace_rights(&mut self, field: &str, value: String) -> Result<(), Refusal> {
+        self.policies.clear();
+        self.own_policy.clear();
+        self.aws_roles.clear();
+        self.kind = Type::User;
+        self.federates_on_sts = field == "policy";
+        let resource = value.splitn(6, ':').nth(5).unwrap_or_default();
+        if field == "policy" {
+            self.own_policy = value;
+        } else if resource.starts_with("policy/") {
+            self.policies.push(value);
+        } else if resource.starts_with("role/") {
+            self.kind = Type::AssumedRole;
+            self.aws_roles.push(value);
+        } else {
+            return Err(Refusal::field(
+                field,
+                "must be the ARN of a policy or a role",
+            ));
+        }
+        Ok(())
+    }
+
     /// Changes what the fields contain.
     fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
         for (field, target) in [

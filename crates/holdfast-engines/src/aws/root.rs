@@ -1,10 +1,11 @@
 //! `config/root`, `config/rotate-root` and `config/lease`.
 
 use super::{names, text, upstream};
+use crate::fields::{FEDERATION, NO_FEDERATION, ROOT_ROTATION, joined, refused, shown_with};
 use crate::input;
-use holdfast_barrier::Stored;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::aws::{Account, Key, Task};
-use holdfast_contract::{Call, Context, Field, FieldKind, Refusal, Reply};
+use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
 use holdfast_types::format_go_duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -15,7 +16,10 @@ use zeroize::Zeroizing;
 const RETRIES_USUAL: u32 = 3;
 const RETRIES_MAX: u32 = 6;
 
-pub(super) static FIELDS: [Field; 8] = [
+const NO_FALLBACK: &str = "Only `sts_endpoint` and `sts_region` are used.";
+
+pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, FEDERATION, ROOT_ROTATION];
+const OWN_FIELDS: [Field; 11] = [
     text("access_key", "Id of the access key."),
     Field::new(
         "secret_key",
@@ -44,6 +48,9 @@ pub(super) static FIELDS: [Field; 8] = [
         "How often a request is repeated after a temporary error, up to 6; 3 by default.",
     )
     .public(),
+    refused("role_arn", FieldKind::Text, NO_FEDERATION),
+    refused("sts_fallback_endpoints", FieldKind::TextList, NO_FALLBACK),
+    refused("sts_fallback_regions", FieldKind::TextList, NO_FALLBACK),
 ];
 
 /// Has no `Debug`, because it contains secrets.
@@ -58,6 +65,7 @@ pub(super) struct Root {
     pub(super) username_template: String,
     retries_max: Option<u32>,
     rotation: Rotation,
+    inert: InertFields,
 }
 
 /// How far a replacement of the key has come. After a crash, the next request continues.
@@ -74,7 +82,11 @@ enum Rotation {
 }
 
 impl Stored for Root {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["inert"],
+    }];
 }
 
 /// Seconds; 0 = those of the mount.
@@ -126,7 +138,7 @@ fn store(ctx: &mut Context<'_>, root: &Root) -> Result<(), Refusal> {
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let root = find(ctx)?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(json!({
+    let data = json!({
         "access_key": root.access_key,
         "region": root.region,
         "iam_endpoint": root.iam_endpoint,
@@ -134,7 +146,8 @@ pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         "sts_region": root.sts_region,
         "username_template": root.username_template,
         "max_retries": root.retries_max.map_or(-1, i64::from),
-    })))
+    });
+    shown_with(&data, &root.inert, FIELDS)
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -171,6 +184,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         let number = u32::try_from(number).ok();
         root.retries_max = number.map(|number| number.min(RETRIES_MAX));
     }
+    root.inert.update(FIELDS, fields);
     names::check(&root.username_template)?;
     let checked = root.account().check();
     checked.map_err(|why| Refusal::Invalid(why.to_string()))?;

@@ -40,7 +40,8 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     let role = role::load(ctx, name)?;
     let role = role.ok_or_else(|| Refusal::Invalid("unknown role".to_owned()))?;
     let template = root::load(ctx)?.username_template.clone();
-    let is_user = role.kind == Type::User;
+    let is_federated = role.federates_on_sts && call.path.as_str().starts_with("sts/");
+    let is_user = role.kind == Type::User && !is_federated;
     let session_name = call.fields.text("role_session_name").unwrap_or_default();
     let made = if is_user {
         names::new(ctx, &template, name, Use::User)?
@@ -134,6 +135,7 @@ fn task(role: &Role, leased: &Leased, ttl_s: u64) -> Result<Task, Refusal> {
         }
         _ if leased.is_user => return Err(Refusal::Denied),
         Type::AssumedRole if role.aws_roles.contains(&leased.aws_role) => SessionKind::AssumedRole,
+        Type::User if role.federates_on_sts => SessionKind::FederationToken,
         Type::FederationToken => SessionKind::FederationToken,
         Type::SessionToken => SessionKind::SessionToken,
         Type::User | Type::AssumedRole => return Err(Refusal::Denied),

@@ -3,10 +3,11 @@
 use super::public;
 use super::upstream::{Accepted, AddOwn, RemoveOwn};
 use crate::cloud::{self, ask};
+use crate::fields::{FEDERATION, ROOT_ROTATION, inert, joined, shown_with};
 use crate::{input, pki};
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::azure::{Cloud, Tenant};
-use holdfast_contract::{Call, Context, Field, FieldKind, Refusal, Reply};
+use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -15,11 +16,13 @@ use zeroize::Zeroizing;
 /// Validity of a new own secret in seconds, if none is configured: 182 days.
 const ROOT_S: u64 = 182 * 24 * 60 * 60;
 
-pub(super) static FIELDS: [Field; 10] = [
-    public(
+pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, OTHER_FIELDS];
+/// The fields that are members of [`Config`].
+const OWN_FIELDS: [Field; 8] = [
+    inert(
         "subscription_id",
         FieldKind::Text,
-        "Id of the subscription.",
+        "Required as in Vault, but the scopes of a role name their subscriptions.",
     ),
     public("tenant_id", FieldKind::Text, "Id of the tenant."),
     public(
@@ -52,17 +55,20 @@ pub(super) static FIELDS: [Field; 10] = [
         FieldKind::Text,
         "Trusted CA certificates (PEM); by default those of the operating system.",
     ),
-    public(
+];
+const OBSOLETE: [Field; 2] = [
+    inert(
         "password_policy",
         FieldKind::Text,
-        "Has no effect: Microsoft generates the secrets.",
+        "Microsoft generates the secrets.",
     ),
-    public(
+    inert(
         "use_microsoft_graph_api",
         FieldKind::Boolean,
-        "Has no effect: Microsoft Graph is always used.",
+        "Microsoft Graph is always used.",
     ),
 ];
+const OTHER_FIELDS: &[Field] = joined![OBSOLETE, FEDERATION, ROOT_ROTATION];
 
 /// Has no `Debug`, because it contains a secret.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -79,10 +85,15 @@ pub(super) struct Config {
     next: Option<(String, u64)>,
     /// The id of the secret that a rotation has replaced and must still remove.
     old_key_id: String,
+    inert: InertFields,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["inert"],
+    }];
 }
 
 fn name(ctx: &Context<'_>) -> Name {
@@ -108,7 +119,7 @@ pub(super) fn exists(ctx: &mut Context<'_>, _: &Call) -> Result<bool, Refusal> {
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let name = name(ctx);
     let config = ctx.txn.load::<Config>(&name)?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(json!({
+    let data = json!({
         "subscription_id": config.subscription_id,
         "tenant_id": config.tenant_id,
         "client_id": config.client_id,
@@ -116,7 +127,8 @@ pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         "root_password_ttl": config.root_ttl_s(),
         "endpoint": config.endpoint,
         "ca_cert": config.ca_pem,
-    })))
+    });
+    shown_with(&data, &config.inert, OTHER_FIELDS)
 }
 
 pub(super) fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -158,6 +170,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     input::address(fields, "endpoint", &mut config.endpoint)?;
     fields.check_moved("client_secret", true, endpoint != config.endpoint)?;
     input::ca_pem(fields, "ca_cert", &mut config.ca_pem)?;
+    config.inert.update(OTHER_FIELDS, fields);
     ctx.txn.store(&name, &config)?;
     Ok(Reply::none())
 }

@@ -34,7 +34,7 @@ static ROUTES: &[Route] = &[
     Route::new(
         "config",
         "The application that manages the others.",
-        &config::FIELDS,
+        config::FIELDS,
         &[
             Method::read(config::read),
             Method::write(config::write),

@@ -2,8 +2,9 @@
 
 use super::{NAME, config, public};
 use crate::cloud::{Task, ask};
+use crate::fields::refused;
 use crate::{input, listing};
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::azure::{Api, Tenant};
 use holdfast_connectors::http::Error;
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply, Work};
@@ -17,7 +18,7 @@ const ENTRIES_MAX: usize = 20;
 /// Longest scope.
 const SCOPE_MAX: usize = 1024;
 
-pub(super) static FIELDS: [Field; 7] = [
+pub(super) static FIELDS: [Field; 11] = [
     NAME,
     public(
         "application_object_id",
@@ -49,6 +50,26 @@ pub(super) static FIELDS: [Field; 7] = [
         FieldKind::Boolean,
         "Whether new applications are also removed from the recycle bin when their lease ends.",
     ),
+    public(
+        "explicit_max_ttl",
+        FieldKind::Duration,
+        "Upper limit of `max_ttl`, and so of the validity of secrets in Azure.",
+    ),
+    public(
+        "sign_in_audience",
+        FieldKind::Text,
+        "Who can sign in to new applications; only `AzureADMyOrg` (default) is available.",
+    ),
+    refused(
+        "persist_app",
+        FieldKind::Boolean,
+        "Create the application in Azure and set `application_object_id`.",
+    ),
+    refused(
+        "tags",
+        FieldKind::TextList,
+        "New applications get no tags; use `application_object_id` with a tagged one.",
+    ),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -62,10 +83,17 @@ pub(super) struct Role {
     pub(super) ttl_s: u64,
     pub(super) max_ttl_s: u64,
     pub(super) for_good: bool,
+    pub(super) explicit_max_ttl_s: u64,
+    /// As written.
+    sign_in_audience: String,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["explicit_max_ttl_s", "sign_in_audience"],
+    }];
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,6 +146,10 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
         "ttl": role.ttl_s,
         "max_ttl": role.max_ttl_s,
         "permanently_delete": role.for_good,
+        "explicit_max_ttl": role.explicit_max_ttl_s,
+        "sign_in_audience": role.sign_in_audience,
+        "persist_app": false,
+        "tags": [],
     })))
 }
 
@@ -129,6 +161,20 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     entries(fields, "azure_roles", &mut role.roles)?;
     entries(fields, "azure_groups", &mut role.groups)?;
     input::ttls(fields, &mut role.ttl_s, &mut role.max_ttl_s)?;
+    if let Some(limit) = fields.duration("explicit_max_ttl") {
+        role.explicit_max_ttl_s = limit.as_secs();
+    }
+    if role.explicit_max_ttl_s > 0 && role.ttl_s.max(role.max_ttl_s) > role.explicit_max_ttl_s {
+        return Err(Refusal::field(
+            "explicit_max_ttl",
+            "must not be shorter than ttl and max_ttl",
+        ));
+    }
+    input::text(fields, "sign_in_audience", &mut role.sign_in_audience)?;
+    if !matches!(role.sign_in_audience.as_str(), "" | "AzureADMyOrg") {
+        let what = "must be AzureADMyOrg; for another audience, use application_object_id";
+        return Err(Refusal::field("sign_in_audience", what));
+    }
     role.for_good = fields
         .boolean("permanently_delete")
         .unwrap_or(role.for_good);

@@ -176,12 +176,12 @@ impl Connection {
             ("password_policy", &mut self.password_policy),
             ("username_template", &mut self.username_template),
             ("password_authentication", &mut self.password_authentication),
-            ("tls_ca", &mut self.tls_ca),
             ("tls_certificate", &mut self.tls_certificate),
             ("private_key", &mut self.private_key),
         ] {
             input::text(fields, field, target)?;
         }
+        input::ca_pem(fields, "tls_ca", &mut self.tls_ca)?;
         if fields.has("password") {
             input::text(fields, "password", &mut self.password)?;
             self.next_password.clear();

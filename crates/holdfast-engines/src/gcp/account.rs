@@ -6,6 +6,7 @@ use super::config;
 use super::upstream::{Describe, Impersonate};
 use super::{NAME, public};
 use crate::cloud::ask;
+use crate::fields::refused;
 use crate::{input, listing};
 use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::google::ALL_APIS;
@@ -41,10 +42,10 @@ pub(super) static STATIC_FIELDS: [Field; 5] = [
         "`access_token` (default) or `service_account_key`.",
     ),
     SCOPES,
-    public(
+    refused(
         "bindings",
         FieldKind::Text,
-        "Must be empty: grant roles to existing accounts in Google Cloud.",
+        "Grant roles to existing accounts in Google Cloud, or use a roleset.",
     ),
 ];
 pub(super) static IMPERSONATED_FIELDS: [Field; 4] = [
@@ -147,9 +148,6 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         .map_or_else(Account::default, |known| (**known).clone());
     input::text(fields, "service_account_email", &mut account.email)?;
     check_email("service_account_email", &account.email)?;
-    if fields.text("bindings").is_some_and(|text| !text.is_empty()) {
-        return Err(Refusal::field("bindings", "is not supported"));
-    }
     update_secrets(fields, &mut account.has_keys, &mut account.scopes)?;
     if let Some(ttl) = fields.duration("ttl") {
         account.ttl_s = ttl.as_secs();
@@ -240,10 +238,4 @@ impl Account {
             "token_ttl": token.expires_s.saturating_sub(ctx.stamp_ms() / 1000),
         })))
     }
-}
-
-/// `{account}/rotate-key`. Vault stores a key of the account for this; there is none here.
-pub(super) fn rotate_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    of_call(ctx, call)?;
-    Ok(Reply::none())
 }

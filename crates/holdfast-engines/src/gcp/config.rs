@@ -3,16 +3,18 @@
 use super::public;
 use super::upstream::{Accepted, RemoveOwn, Upload};
 use crate::cloud::{self, ask};
+use crate::fields::{FEDERATION, NO_FEDERATION, ROOT_ROTATION, joined, refused, shown_with};
 use crate::{input, new_key, pki};
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::google::{KeyFile, ServiceAccount};
-use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply};
+use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Object, Refusal, Reply};
 use holdfast_keys::{KeyType, PrivateKey};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
 
-pub(super) static FIELDS: [Field; 5] = [
+pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, FEDERATION, ROOT_ROTATION];
+const OWN_FIELDS: [Field; 6] = [
     Field::new(
         "credentials",
         FieldKind::Text,
@@ -38,6 +40,7 @@ pub(super) static FIELDS: [Field; 5] = [
         FieldKind::Text,
         "Trusted CA certificates (PEM); by default those of the operating system.",
     ),
+    refused("service_account_email", FieldKind::Text, NO_FEDERATION),
 ];
 
 /// Has no `Debug`, because it contains keys.
@@ -57,10 +60,15 @@ pub(super) struct Config {
     ca_pem: String,
     pub(super) ttl_s: u64,
     pub(super) max_ttl_s: u64,
+    inert: InertFields,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["inert"],
+    }];
 }
 
 fn name(ctx: &Context<'_>) -> Name {
@@ -96,7 +104,7 @@ pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
             data.insert(field.to_owned(), text.as_str().into());
         }
     }
-    Ok(Reply::data(data))
+    shown_with(&data, &config.inert, FIELDS)
 }
 
 pub(super) fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -126,6 +134,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     fields.check_moved("credentials", true, endpoint != config.endpoint)?;
     input::ca_pem(fields, "ca_cert", &mut config.ca_pem)?;
     input::ttls(fields, &mut config.ttl_s, &mut config.max_ttl_s)?;
+    config.inert.update(FIELDS, fields);
     ctx.txn.store(&name, &config)?;
     Ok(Reply::none())
 }

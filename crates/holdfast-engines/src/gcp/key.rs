@@ -27,15 +27,17 @@ pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
 
 pub(super) static FIELDS: [Field; 4] = [
     NAME,
-    public(
+    Field::refused(
         "key_algorithm",
         FieldKind::Text,
-        "Must be `KEY_ALG_RSA_2048`.",
+        "\"KEY_ALG_RSA_2048\"",
+        "Keys are always `KEY_ALG_RSA_2048`.",
     ),
-    public(
+    Field::refused(
         "key_type",
         FieldKind::Text,
-        "Must be `TYPE_GOOGLE_CREDENTIALS_FILE`.",
+        "\"TYPE_GOOGLE_CREDENTIALS_FILE\"",
+        "Keys are always `TYPE_GOOGLE_CREDENTIALS_FILE`.",
     ),
     public(
         "ttl",
@@ -68,12 +70,6 @@ pub(super) fn lease(
     call: &Call,
     account: &Account,
 ) -> Result<Reply, Refusal> {
-    for (field, only) in [("key_algorithm", ALGORITHM), ("key_type", KIND)] {
-        let given = call.fields.text(field).unwrap_or_default();
-        if !given.is_empty() && given != only {
-            return Err(Refusal::field(field, &format!("must be {only}")));
-        }
-    }
     if !account.has_keys {
         let text = "the secret_type of this account is access_token";
         return Err(Refusal::Invalid(text.to_owned()));

@@ -17,7 +17,9 @@ mod roleset;
 mod upstream;
 
 use crate::listing::{AFTER, LIMIT};
-use holdfast_contract::{Class, Field, FieldKind, Job, Kind, Method, Route};
+use holdfast_contract::{
+    Call, Class, Context, Field, FieldKind, Job, Kind, Method, Refusal, Reply, Route,
+};
 use std::time::Duration;
 
 /// The engine.
@@ -67,11 +69,18 @@ const fn token(pattern: &'static str) -> Route {
     Route::new(pattern, summary, &[NAME], methods)
 }
 
+/// Vault stores a key of each account to sign for its tokens. Success would claim that one was replaced.
+fn rotate_key(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    let text = "there is no key to rotate: access tokens are issued by impersonation. Use \
+                config/rotate-root for the key that requests them, or roleset/NAME/rotate to replace an account";
+    Err(Refusal::Invalid(text.to_owned()))
+}
+
 static ROUTES: &[Route] = &[
     Route::new(
         "config",
         "The service account that manages the others.",
-        &config::FIELDS,
+        config::FIELDS,
         &[
             Method::read(config::read),
             Method::write(config::write),
@@ -104,9 +113,9 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "static-account/{name}/rotate-key",
-        "Does nothing. Access tokens are issued without a key of the account.",
+        "Always refused: access tokens are issued without a key of the account.",
         &[NAME],
-        &[Method::write(account::rotate_key)],
+        &[Method::write(rotate_key)],
     ),
     list("impersonated-accounts"),
     list("impersonated-account"),
@@ -147,9 +156,9 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "roleset/{name}/rotate-key",
-        "Does nothing. Access tokens are issued without a key of the account.",
+        "Always refused: access tokens are issued without a key of the account.",
         &[roleset::NAME],
-        &[Method::write(roleset::rotate_key)],
+        &[Method::write(rotate_key)],
     ),
     Route::new(
         "roleset/{name}/token",

@@ -398,9 +398,3 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     let account = current(ctx, call)?;
     key::lease(ctx, call, &account)
 }
-
-/// `roleset/{name}/rotate-key`. Vault stores a key of the account for access tokens; there is none here.
-pub(super) fn rotate_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    of_call(ctx, call)?;
-    Ok(Reply::none())
-}

@@ -13,8 +13,8 @@ mod credentials;
 mod role;
 
 use crate::fields::{public, updated};
+use crate::input;
 use holdfast_barrier::{Name, Stored};
-use holdfast_connectors::http::is_ca_pem;
 use holdfast_connectors::kubernetes::Cluster;
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Kind, Method, Refusal, Reply, Route,
@@ -128,10 +128,11 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "must be a URL of the form https://HOST:PORT";
         return Err(Refusal::field("kubernetes_host", text));
     }
-    if !config.kubernetes_ca_cert.is_empty() && !is_ca_pem(&config.kubernetes_ca_cert) {
-        let text = "must contain valid certificates in PEM";
-        return Err(Refusal::field("kubernetes_ca_cert", text));
-    }
+    input::ca_pem(
+        &call.fields,
+        "kubernetes_ca_cert",
+        &mut config.kubernetes_ca_cert,
+    )?;
     if config.disable_local_ca_jwt && config.service_account_jwt.is_empty() {
         let text = "is required when disable_local_ca_jwt is true";
         return Err(Refusal::field("service_account_jwt", text));

@@ -3,12 +3,13 @@
 use super::record::SecretRecord;
 use super::{metadata, names};
 use crate::listing;
+use holdfast_barrier::Name;
 use holdfast_contract::{
     Call, Context, LastRead, Object, Refusal, Reply, SecretAge, StoredSecret, StoredSecrets,
 };
 use holdfast_types::limits::LIST_KEYS_MAX;
 use serde_json::Value as Json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of secrets in a list with metadata. The transaction reads two records of each secret.
 const DETAILED_KEYS_MAX: usize = 1_024;
@@ -17,6 +18,9 @@ const _: () = assert!(
     2 * DETAILED_KEYS_MAX <= holdfast_types::limits::TXN_ASSERTS_MAX / 2,
     "a list with metadata must fit into a transaction"
 );
+
+/// Number of secrets whose metadata a filtered list holds in memory.
+const RECORDS_AT_ONCE: usize = 1_000;
 
 /// The route on which clients read secrets.
 const READ: &str = "data/";
@@ -85,12 +89,54 @@ fn inventory(
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = names::record(ctx, call.param("path"));
-    listing::list(ctx, call, &name)
+    let keys = listing::all_children(ctx, &name)?;
+    listed(ctx, call, &name, keys)
 }
 
 pub(super) fn scan(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = names::record(ctx, call.param("path"));
-    listing::scan(ctx, call, &name, "metadata/")
+    let mut keys = ctx.txn.walk(&name, LIST_KEYS_MAX)?;
+    listing::retain_visible(ctx, call, "metadata/", &mut keys);
+    listed(ctx, call, &name, keys)
+}
+
+/// Filters before paging, so that a short page still means that the list has ended.
+fn listed(
+    ctx: &mut Context<'_>,
+    call: &Call,
+    name: &Name,
+    mut keys: Vec<String>,
+) -> Result<Reply, Refusal> {
+    if call.fields.boolean("exclude_deleted") == Some(true) {
+        let deleted = deleted_below(ctx, name)?;
+        keys.retain(|key| !deleted.contains(key));
+    }
+    Reply::keys(listing::page(call, keys))
+}
+
+/// The paths, relative to a directory, of the secrets whose current version is deleted.
+fn deleted_below(ctx: &mut Context<'_>, name: &Name) -> Result<BTreeSet<String>, Refusal> {
+    let now_ms = ctx.now_ms();
+    let mut deleted = BTreeSet::new();
+    let mut cursor = Vec::new();
+    for _ in 0..=LIST_KEYS_MAX / RECORDS_AT_ONCE {
+        let page = ctx
+            .txn
+            .read_paths_below::<SecretRecord>(name, &mut cursor, RECORDS_AT_ONCE)?;
+        for (segments, secret) in &page {
+            if secret
+                .version(secret.current)
+                .is_some_and(|current| current.is_deleted(now_ms))
+            {
+                deleted.insert(segments.join("/"));
+            }
+        }
+        if page.len() < RECORDS_AT_ONCE {
+            return Ok(deleted);
+        }
+    }
+    let what = format!("works for at most {LIST_KEYS_MAX} secrets below a path; list a deeper one");
+    Err(Refusal::field("exclude_deleted", &what))
 }
 
 pub(super) fn list_detailed(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

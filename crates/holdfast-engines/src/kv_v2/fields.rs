@@ -85,6 +85,13 @@ pub(super) const DELETE_COPIES: Field = Field::new(
 .public()
 .in_query();
 
+pub(super) const EXCLUDE_DELETED: Field = Field::new(
+    "exclude_deleted",
+    FieldKind::Boolean,
+    "For lists: leave out secrets whose current version is deleted.",
+)
+.public();
+
 pub(super) const DEPTH: Field = Field::new(
     "depth",
     FieldKind::Integer,

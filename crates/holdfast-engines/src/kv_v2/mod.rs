@@ -34,9 +34,9 @@ pub(crate) use names::readable_version;
 
 use crate::listing::{AFTER, LIMIT};
 use fields::{
-    CAS_REQUIRED, CUSTOM_METADATA, DATA, DELETE_COPIES, DELETE_VERSION_AFTER, DEPTH, MAX_VERSIONS,
-    METADATA_CAS, METADATA_CAS_REQUIRED, MOUNT_DELETE_VERSION_AFTER, OPTIONS, PATH, VERSION,
-    VERSIONS,
+    CAS_REQUIRED, CUSTOM_METADATA, DATA, DELETE_COPIES, DELETE_VERSION_AFTER, DEPTH,
+    EXCLUDE_DELETED, MAX_VERSIONS, METADATA_CAS, METADATA_CAS_REQUIRED, MOUNT_DELETE_VERSION_AFTER,
+    OPTIONS, PATH, VERSION, VERSIONS,
 };
 use holdfast_contract::{Class, Job, Kind, Method, Route};
 use std::time::Duration;
@@ -115,6 +115,7 @@ static ROUTES: &[Route] = &[
             METADATA_CAS,
             METADATA_CAS_REQUIRED,
             DELETE_COPIES,
+            EXCLUDE_DELETED,
             AFTER,
             LIMIT,
         ],

@@ -67,6 +67,7 @@ pub(super) fn check_out(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
             (asked_s, usual_s) => asked_s.min(usual_s),
         };
         lease.max_ttl_s = set.max_ttl_s;
+        config::load(ctx)?.limit(&mut lease);
         return Ok(Reply::leased(Object::new(), lease));
     }
     let text = "No service accounts available for check-out.";

@@ -2,11 +2,15 @@
 
 use super::directory::{Account, Find, set_passwords};
 use super::{JOB, RETRY_MS, library};
+use crate::fields::{ROOT_ROTATION, inert, joined, refused, shown_with};
 use crate::input;
 use holdfast_access::passwords;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
-use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Object, Refusal, Reply};
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, Fields, InertFields, NewLease, Object, Refusal, Reply,
+};
+use holdfast_keys::{PemKind, check_ca_pem, pem_blocks};
 use holdfast_lease::{jobs, leases};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -27,7 +31,8 @@ const fn time(name: &'static str, help: &'static str) -> Field {
     Field::new(name, FieldKind::Duration, help).public()
 }
 
-pub(super) static FIELDS: [Field; 19] = [
+pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, LOGIN_FIELDS, ROOT_ROTATION];
+const OWN_FIELDS: [Field; 22] = [
     Field::new(
         "url",
         FieldKind::Text,
@@ -60,12 +65,11 @@ pub(super) static FIELDS: [Field; 19] = [
         "The engine authenticates as BINDDN@UPNDOMAIN, for Active Directory.",
     ),
     text("password_policy", "Password policy for new passwords."),
-    Field::new(
+    refused(
         "length",
         FieldKind::Integer,
-        "Not supported; use a `password_policy`.",
-    )
-    .public(),
+        "Use a `password_policy` with this length.",
+    ),
     text(
         "certificate",
         "CA certificates of the servers (PEM); by default those of the operating system.",
@@ -91,6 +95,61 @@ pub(super) static FIELDS: [Field; 19] = [
         "connection_timeout",
         "Time limit of a connection; at most 5 seconds are used.",
     ),
+    time(
+        "ttl",
+        "TTL of dynamic accounts and check-outs whose role or set has none.",
+    ),
+    time(
+        "max_ttl",
+        "Maximum TTL of all dynamic accounts and check-outs.",
+    ),
+    flag(
+        "skip_static_role_import_rotation",
+        "Default of `skip_import_rotation` for new static roles.",
+    ),
+];
+
+const FOR_LOGINS: &str = "Only the LDAP auth method uses this; the engine logs no users in.";
+
+/// Vault's engine shares these declarations with the auth method, and does not use them either.
+const LOGIN_FIELDS: [Field; 14] = [
+    inert("anonymous_group_search", FieldKind::Boolean, FOR_LOGINS),
+    inert("case_sensitive_names", FieldKind::Boolean, FOR_LOGINS),
+    Field::inert("deny_null_bind", FieldKind::Boolean, "true", FOR_LOGINS),
+    Field::inert(
+        "dereference_aliases",
+        FieldKind::Text,
+        "\"never\"",
+        FOR_LOGINS,
+    ),
+    inert("discoverdn", FieldKind::Boolean, FOR_LOGINS),
+    inert(
+        "enable_samaccountname_login",
+        FieldKind::Boolean,
+        FOR_LOGINS,
+    ),
+    Field::inert("groupattr", FieldKind::Text, "\"cn\"", FOR_LOGINS),
+    inert("groupdn", FieldKind::Text, FOR_LOGINS),
+    Field::inert(
+        "groupfilter",
+        FieldKind::Text,
+        "\"(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))\"",
+        FOR_LOGINS,
+    ),
+    inert("max_page_size", FieldKind::Integer, FOR_LOGINS),
+    inert(
+        "use_pre111_group_cn_behavior",
+        FieldKind::Boolean,
+        FOR_LOGINS,
+    ),
+    inert("use_token_groups", FieldKind::Boolean, FOR_LOGINS),
+    Field::inert(
+        "userfilter",
+        FieldKind::Text,
+        "\"({{.UserAttr}}={{.Username}})\"",
+        FOR_LOGINS,
+    ),
+    inert("username_as_alias", FieldKind::Boolean, FOR_LOGINS),
 ];
 
 /// The settings. Has no `Debug`, because it contains passwords.
@@ -116,10 +175,18 @@ pub(super) struct Config {
     insecure_tls: bool,
     request_timeout_s: u64,
     connection_timeout_s: u64,
+    ttl_s: u64,
+    max_ttl_s: u64,
+    pub(super) skip_import_rotation: bool,
+    inert: InertFields,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["ttl_s", "max_ttl_s", "skip_import_rotation", "inert"],
+    }];
 }
 
 impl Config {
@@ -141,10 +208,14 @@ impl Config {
         ]
     }
 
-    fn flags(&mut self) -> [(&'static str, &mut bool); 2] {
+    fn flags(&mut self) -> [(&'static str, &mut bool); 3] {
         [
             ("starttls", &mut self.starttls),
             ("insecure_tls", &mut self.insecure_tls),
+            (
+                "skip_static_role_import_rotation",
+                &mut self.skip_import_rotation,
+            ),
         ]
     }
 
@@ -189,9 +260,15 @@ impl Config {
             };
             usual.clone_into(&mut self.userattr);
         }
-        if fields.integer("length").is_some_and(|length| length > 0) {
-            let text = "is not supported; use a password_policy with this length";
-            return Err(Refusal::field("length", text));
+        input::ttls(fields, &mut self.ttl_s, &mut self.max_ttl_s)?;
+        self.inert.update(FIELDS, fields);
+        let given = |field| fields.text(field).unwrap_or_default();
+        check_ca_pem(given("certificate")).map_err(input::pem_error("certificate"))?;
+        for field in ["client_tls_cert", "client_tls_key"] {
+            if !given(field).is_empty() {
+                pem_blocks(given(field), &[PemKind::Certificate, PemKind::PrivateKey])
+                    .map_err(input::pem_error(field))?;
+            }
         }
         self.check()
     }
@@ -293,6 +370,16 @@ impl Config {
         Cow::Borrowed(name)
     }
 
+    /// Applies `ttl` and `max_ttl` to a lease with the times of its role or set.
+    pub(super) fn limit(&self, lease: &mut NewLease) {
+        if lease.ttl_s == 0 {
+            lease.ttl_s = self.ttl_s;
+        }
+        if self.max_ttl_s > 0 && (lease.max_ttl_s == 0 || lease.max_ttl_s > self.max_ttl_s) {
+            lease.max_ttl_s = self.max_ttl_s;
+        }
+    }
+
     fn show(&self) -> Object {
         let mut own = self.clone();
         let mut data = Object::new();
@@ -305,6 +392,8 @@ impl Config {
         for (name, seconds, _) in own.times() {
             data.insert(name.to_owned(), (*seconds).into());
         }
+        data.insert("ttl".to_owned(), self.ttl_s.into());
+        data.insert("max_ttl".to_owned(), self.max_ttl_s.into());
         data
     }
 }
@@ -341,7 +430,7 @@ pub(super) fn exists(ctx: &mut Context<'_>, _: &Call) -> Result<bool, Refusal> {
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let found = find(ctx)?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::data(found.show()))
+    shown_with(&found.show(), &found.inert, FIELDS)
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -279,6 +279,7 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     }));
     lease.secret = config::new_password(ctx, &config)?;
     (lease.ttl_s, lease.max_ttl_s) = (role.ttl_s, role.max_ttl_s);
+    config.limit(&mut lease);
     Ok(Reply::leased(Object::new(), lease))
 }
 

@@ -1,20 +1,27 @@
 //! The routes of the engine.
 
 use super::{checkout, config, library, name, role, static_role};
+use crate::fields::inert;
 use crate::listing::{AFTER, LIMIT};
-use holdfast_contract::{Field, Method, Route, join};
+use holdfast_contract::{Field, FieldKind, Method, Route, join};
 
 static ROLE: [Field; 1] = [name("Name of the role.")];
+const OF_ROLE: &str = "The role names the account.";
+static ROTATE_FIELDS: [Field; 3] = [
+    name("Name of the role."),
+    inert("dn", FieldKind::Text, OF_ROLE),
+    inert("username", FieldKind::Text, OF_ROLE),
+];
 static SET: [Field; 1] = [name("Name of the set.")];
 const PAGE: [Field; 2] = [AFTER, LIMIT];
 static ROLE_FIELDS: [Field; 9] = join(role::FIELDS, PAGE);
-static STATIC_FIELDS: [Field; 15] = join(static_role::FIELDS, PAGE);
+static STATIC_FIELDS: [Field; 16] = join(static_role::FIELDS, PAGE);
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "config",
         "Address of the directory, and the engine's own account there.",
-        &config::FIELDS,
+        config::FIELDS,
         &[
             Method::read(config::read),
             Method::write(config::write),
@@ -48,7 +55,7 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "static-role/{name*}",
-        "An existing account whose password is changed regularly, also when the role is created.",
+        "An existing account whose password is changed regularly, by default also when the role is created.",
         &STATIC_FIELDS,
         &[
             Method::read(static_role::read),
@@ -67,7 +74,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "rotate-role/{name*}",
         "Changes the password of a static role's account now.",
-        &ROLE,
+        &ROTATE_FIELDS,
         &[Method::write(static_role::rotate)],
     ),
     Route::new(

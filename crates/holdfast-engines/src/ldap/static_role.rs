@@ -4,12 +4,12 @@ use super::directory::{Account, Find, set_password};
 use super::{JOB, config, library, name, names};
 use crate::input;
 use crate::rotation::{self, Credential, Rotating, Rotation};
-use holdfast_barrier::Stored;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply, join};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-const OWN_FIELDS: [Field; 4] = [
+const OWN_FIELDS: [Field; 5] = [
     name("Name of the role."),
     Field::new("username", FieldKind::Text, "Name of the account.").public(),
     Field::new(
@@ -24,12 +24,13 @@ const OWN_FIELDS: [Field; 4] = [
         "Name of a second account with the same rights. Changes then use the two in turn, so that the old password stays valid for the grace_period.",
     )
     .public(),
+    Field::new("skip_import_rotation", FieldKind::Boolean, "When the role is created, leave the password unchanged until the first rotation is due.").public(),
 ];
 const ROTATION_FIELDS: [Field; 9] = join::<3, 6, 9>(
     rotation::SCHEDULE,
     join::<3, 3, 6>(rotation::GRACE, rotation::SAFEGUARDS),
 );
-pub(super) static FIELDS: [Field; 13] = join(OWN_FIELDS, ROTATION_FIELDS);
+pub(super) static FIELDS: [Field; 14] = join(OWN_FIELDS, ROTATION_FIELDS);
 
 /// Has no `Debug`, because it contains passwords.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -40,10 +41,16 @@ pub(super) struct StaticRole {
     /// The second account; empty if there is none.
     alternate_username: String,
     rotation: Rotation,
+    /// The role was created without a rotation.
+    skipped_import: bool,
 }
 
 impl Stored for StaticRole {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["skipped_import"],
+    }];
 }
 
 impl Rotating for StaticRole {
@@ -111,6 +118,11 @@ impl StaticRole {
         self.accounts().any(|own| library::is_same(own, name))
     }
 
+    /// A role without a password is still being created, unless its first rotation was skipped.
+    fn is_created(&self) -> bool {
+        self.rotation.is_set() || self.skipped_import
+    }
+
     fn accounts(&self) -> impl Iterator<Item = &String> {
         let names = [&self.username, &self.alternate_username].into_iter();
         names.filter(|name| !name.is_empty())
@@ -133,10 +145,10 @@ fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<StaticRole>>, Re
     rotation::load(ctx, name)
 }
 
-/// A role without a password is still being created: that takes two transactions, with the same policies.
+/// Creating a role takes two transactions, with the same policies.
 pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
     let found = load(ctx, call.param("name"))?;
-    Ok(found.is_some_and(|role| role.rotation.is_set()))
+    Ok(found.is_some_and(|role| role.is_created()))
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -157,7 +169,17 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     let name = call.param("name");
     let role = load(ctx, name)?;
     let role = role.ok_or_else(|| Refusal::Invalid("unknown role".to_owned()))?;
-    let credential = role.rotation.for_caller(ctx)?;
+    // As in Vault, the password is empty until the first rotation.
+    let unknown = Credential {
+        id: role.username.clone(),
+        secret: String::new(),
+    };
+    let is_unknown = role.skipped_import && !role.rotation.is_set();
+    let credential = if is_unknown {
+        &unknown
+    } else {
+        role.rotation.for_caller(ctx)?
+    };
     let mut data = Object::new();
     role.show(&mut data);
     if credential.id != role.username {
@@ -167,6 +189,11 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     data.insert("password".to_owned(), credential.secret.as_str().into());
     let ttl_s = role.rotation.ttl_s(ctx);
     data.insert("ttl".to_owned(), ttl_s.into());
+    if is_unknown {
+        let text =
+            "the password is not known before the first rotation; rotate-role changes it now";
+        return Ok(Reply::data(data).warn(text));
+    }
     Ok(Reply {
         reads: vec![rotation::read_by::<StaticRole>(ctx, name)],
         ..Reply::data(data)
@@ -219,6 +246,9 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         }
         // A wrong name or an unreachable directory is reported before anything is stored.
         let config = config::load(ctx)?;
+        role.skipped_import = fields
+            .boolean("skip_import_rotation")
+            .unwrap_or(config.skip_import_rotation);
         let mut names = role.accounts().chain([&role.dn]);
         if names.any(|name| !name.is_empty() && config.is_own(name)) {
             let text = "is the engine's own account; use rotate-root to change its password";
@@ -227,7 +257,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         let accounts = role.accounts().map(|name| role.account(name)).collect();
         ctx.lookup(&Find { config, accounts })?;
     }
-    if !role.rotation.is_set() {
+    if !role.is_created() {
         return rotation::advance(ctx, name, role);
     }
     rotation::store(ctx, name, &role)?;

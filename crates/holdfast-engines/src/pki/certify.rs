@@ -102,7 +102,11 @@ impl Validity {
                 let text = format!("is later than the maximum of {max_s} seconds from now");
                 return Err(Refusal::field("not_after", &text));
             }
-            end_s
+            if role.not_after.is_empty() {
+                end_s
+            } else {
+                end_s.min(moment("not_after", &role.not_after)?)
+            }
         } else if !role.not_after.is_empty() {
             moment("not_after", &role.not_after)?
         } else {
@@ -137,6 +141,23 @@ impl Validity {
                 return Err(Refusal::Invalid(text.to_owned()));
             }
         }
+        Ok(())
+    }
+
+    /// Ends the validity of an intermediate CA with that of its issuer, at the latest.
+    pub(super) fn truncate(&mut self, ca: &Ca) -> Result<(), Refusal> {
+        if self.not_after_s <= ca.not_after_s() {
+            return Ok(());
+        }
+        if ca.not_after_s() <= self.not_before_s {
+            return Err(Refusal::Invalid(
+                "the issuer has expired; use another one".to_owned(),
+            ));
+        }
+        self.not_after_s = ca.not_after_s();
+        let text = "the certificate's notAfter was truncated to that of the issuer; to outlive it, set \
+                    enforce_leaf_not_after_behavior here and leaf_not_after_behavior=permit on the issuer";
+        self.warning = Some(text.to_owned());
         Ok(())
     }
 }

@@ -1,14 +1,17 @@
 //! Settings of the mount: addresses in certificates, and revocation lists.
 
 use super::authority::Issuer;
-use super::crl;
-use super::fields::{public, updated};
+use super::crl::{self, REVOKED_MAX};
+use super::fields::{public, refused, shown_with, updated};
 use super::x509::{encoded, extension};
 use der::asn1::{Ia5String, ObjectIdentifier};
-use holdfast_barrier::Stored;
-use holdfast_contract::{Call, Context, FieldKind, Method, Refusal, Reply, Route};
+use holdfast_barrier::{Appended, Stored};
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route,
+};
 use holdfast_types::parse_duration;
 use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 use std::sync::Arc;
 use url::Url;
 use x509_cert::ext::Extension;
@@ -22,7 +25,7 @@ const OCSP: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1"
 const CA_ISSUERS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.2");
 
 /// The addresses that certificates contain.
-pub(super) const URL_FIELDS: [holdfast_contract::Field; 4] = [
+pub(super) const URL_FIELDS: [Field; 4] = [
     public(
         "issuing_certificates",
         FieldKind::TextList,
@@ -42,6 +45,55 @@ pub(super) const URL_FIELDS: [holdfast_contract::Field; 4] = [
         "ocsp_servers",
         FieldKind::TextList,
         "Addresses of OCSP responders.",
+    ),
+];
+
+const ONE_CLUSTER: &str =
+    "Revocations are not shared between clusters; each CRL covers all nodes of its own.";
+const CRL_FIELDS: &[Field] = &[
+    public(
+        "expiry",
+        FieldKind::Text,
+        "How long a list is valid; `72h` by default.",
+    ),
+    public("disable", FieldKind::Boolean, "Publish only empty lists."),
+    public("ocsp_disable", FieldKind::Boolean, "Refuse OCSP requests."),
+    public(
+        "ocsp_expiry",
+        FieldKind::Text,
+        "How long clients may keep an OCSP response; `12h` by default.",
+    ),
+    public(
+        "auto_rebuild",
+        FieldKind::Boolean,
+        "Build lists only at intervals, not at each revocation. For many revocations.",
+    ),
+    public(
+        "auto_rebuild_grace_period",
+        FieldKind::Text,
+        "How long before its end a list is replaced; `12h` by default.",
+    ),
+    public(
+        "enable_delta",
+        FieldKind::Boolean,
+        "Also build delta lists. Requires `auto_rebuild`.",
+    ),
+    public(
+        "delta_rebuild_interval",
+        FieldKind::Text,
+        "Time between delta lists; `15m` by default.",
+    ),
+    public(
+        "max_crl_entries",
+        FieldKind::Integer,
+        "A CRL with more entries is not built. At most 100,000 (default) apply, also with -1.",
+    ),
+    refused("cross_cluster_revocation", FieldKind::Boolean, ONE_CLUSTER),
+    refused("unified_crl", FieldKind::Boolean, ONE_CLUSTER),
+    refused(
+        "unified_crl_on_existing_paths",
+        FieldKind::Boolean,
+        ONE_CLUSTER,
     ),
 ];
 
@@ -82,40 +134,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "config/crl",
         "Settings of revocation lists and OCSP.",
-        &[
-            public(
-                "expiry",
-                FieldKind::Text,
-                "How long a list is valid; `72h` by default.",
-            ),
-            public("disable", FieldKind::Boolean, "Publish only empty lists."),
-            public("ocsp_disable", FieldKind::Boolean, "Refuse OCSP requests."),
-            public(
-                "ocsp_expiry",
-                FieldKind::Text,
-                "How long clients may keep an OCSP response; `12h` by default.",
-            ),
-            public(
-                "auto_rebuild",
-                FieldKind::Boolean,
-                "Build lists only at intervals, not at each revocation. For many revocations.",
-            ),
-            public(
-                "auto_rebuild_grace_period",
-                FieldKind::Text,
-                "How long before its end a list is replaced; `12h` by default.",
-            ),
-            public(
-                "enable_delta",
-                FieldKind::Boolean,
-                "Also build delta lists. Requires `auto_rebuild`.",
-            ),
-            public(
-                "delta_rebuild_interval",
-                FieldKind::Text,
-                "Time between delta lists; `15m` by default.",
-            ),
-        ],
+        CRL_FIELDS,
         &[Method::read(read_crl), Method::write(write_crl)],
     ),
 ];
@@ -126,10 +145,34 @@ pub(super) struct Config {
     pub(super) urls: Urls,
     pub(super) cluster: Cluster,
     pub(super) crl: CrlConfig,
+    /// As written; `None` for the default.
+    max_crl_entries: Option<i64>,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["max_crl_entries"],
+    }];
+}
+
+impl Config {
+    /// The maximum number of entries in a CRL.
+    pub(super) fn crl_entries_max(&self) -> usize {
+        self.max_crl_entries
+            .and_then(|entries| usize::try_from(entries).ok())
+            .map_or(REVOKED_MAX, |entries| entries.min(REVOKED_MAX))
+    }
+
+    fn shown_crl(&self) -> Result<Reply, Refusal> {
+        let mut reply = shown_with(&self.crl, &InertFields::default(), CRL_FIELDS)?;
+        let entries = self.max_crl_entries.map_or(REVOKED_MAX.into(), Json::from);
+        if let Some(data) = &mut reply.data {
+            data.insert("max_crl_entries".to_owned(), entries);
+        }
+        Ok(reply)
+    }
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -266,17 +309,31 @@ fn write_cluster(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn read_crl(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    shown(&load(ctx)?.crl)
+    load(ctx)?.shown_crl()
 }
 
 fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = (*load(ctx)?).clone();
     config.crl = updated(&config.crl, &call.fields)?;
     config.crl.check()?;
+    match call.fields.integer("max_crl_entries") {
+        // Terraform sends 0 if it is not set.
+        None | Some(0) => {}
+        Some(..=-2) => return Err(Refusal::field("max_crl_entries", "must be positive, or -1")),
+        Some(entries) => {
+            config.max_crl_entries =
+                (usize::try_from(entries) != Ok(REVOKED_MAX)).then_some(entries);
+        }
+    }
     store(ctx, &config)?;
     let warnings = crl::rebuild_all(ctx)?;
-    let mut reply = shown(&config.crl)?;
+    let mut reply = config.shown_crl()?;
     reply.warnings = warnings;
+    if config.max_crl_entries.is_some() && config.crl_entries_max() == REVOKED_MAX {
+        reply = reply.warn(format!(
+            "max_crl_entries: a CRL never has more than {REVOKED_MAX} entries"
+        ));
+    }
     Ok(reply)
 }
 

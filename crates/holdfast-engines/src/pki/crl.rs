@@ -200,9 +200,10 @@ fn build(
             revoked.at_ms >= since_ms && revoked.not_after_s + expired_s > now_ms / 1000
         });
     }
-    if entries.len() > REVOKED_MAX {
+    let entries_max = config.crl_entries_max();
+    if entries.len() > entries_max {
         let text = format!(
-            "the revocation list was not updated, because it would have more than {REVOKED_MAX} entries; OCSP shows all revocations"
+            "the revocation list was not updated, because it would have more than {entries_max} entries (max_crl_entries); OCSP shows all revocations"
         );
         return Ok(Some(text));
     }

@@ -3,10 +3,11 @@
 use super::authority::is_ca;
 use super::subject::requested;
 use super::x509::{Signed, encoded};
+use crate::input::pem_error;
 use der::Decode;
 use der::asn1::ObjectIdentifier;
 use holdfast_contract::Refusal;
-use rustls_pki_types::pem::{PemObject, SectionKind};
+use holdfast_keys::{PemBlock, PemKind, pem_blocks};
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, KeyUsages};
 use x509_cert::name::Name;
@@ -46,13 +47,7 @@ impl Csr {
         if text.len() > CSR_BYTES_MAX {
             return Err(refuse("is too large"));
         }
-        let text = text.replace("NEW CERTIFICATE REQUEST", "CERTIFICATE REQUEST");
-        let found = <(SectionKind, Vec<u8>)>::pem_slice_iter(text.as_bytes());
-        let found = found
-            .filter_map(Result::ok)
-            .find(|(kind, _)| *kind == SectionKind::Csr);
-        let (_, der) = found.ok_or_else(|| refuse("must be a PKCS #10 request in PEM"))?;
-        Self::from_der(&der)
+        Self::from_der(&only_block("csr", text, PemKind::Csr)?.der)
     }
 
     /// Reads a request. The signature proves that the client has the key.
@@ -128,52 +123,27 @@ impl Csr {
     }
 }
 
-/// The certificates and private keys in a text. Keys are returned in PEM.
-pub(super) struct Bundle {
-    pub(super) certificates: Vec<Vec<u8>>,
-    pub(super) keys: Vec<zeroize::Zeroizing<String>>,
+/// The only block of this kind. The private key that `format=pem_bundle` puts before it is allowed.
+fn only_block(field: &str, text: &str, kind: PemKind) -> Result<PemBlock, Refusal> {
+    let mut blocks = pem_blocks(text, &[kind, PemKind::PrivateKey]).map_err(pem_error(field))?;
+    blocks.retain(|block| block.kind == kind);
+    let only = <[PemBlock; 1]>::try_from(blocks).map_err(|blocks| {
+        let what = format!(
+            "must contain one PEM block of its type, not {}",
+            blocks.len()
+        );
+        Refusal::field(field, &what)
+    });
+    let [block] = only?;
+    Ok(block)
 }
 
-impl Bundle {
-    pub(super) fn parse(field: &str, text: &str) -> Result<Self, Refusal> {
-        let wrong = || Refusal::field(field, "must contain certificates or keys in PEM");
-        let mut bundle = Self {
-            certificates: Vec::new(),
-            keys: Vec::new(),
-        };
-        for section in <(SectionKind, Vec<u8>)>::pem_slice_iter(text.as_bytes()) {
-            let (kind, der) = section.map_err(|_| wrong())?;
-            let label = match kind {
-                SectionKind::Certificate => {
-                    bundle.certificates.push(der);
-                    continue;
-                }
-                SectionKind::PrivateKey => "PRIVATE KEY",
-                SectionKind::RsaPrivateKey => "RSA PRIVATE KEY",
-                SectionKind::EcPrivateKey => "EC PRIVATE KEY",
-                _ => continue,
-            };
-            let der = zeroize::Zeroizing::new(der);
-            bundle.keys.push(holdfast_keys::pem(label, &der));
-        }
-        if bundle.certificates.is_empty() && bundle.keys.is_empty() {
-            return Err(wrong());
-        }
-        Ok(bundle)
-    }
-
-    /// The only certificate.
-    pub(super) fn single(field: &str, text: &str) -> Result<(Vec<u8>, Certificate), Refusal> {
-        let mut bundle = Self::parse(field, text)?;
-        let der = bundle
-            .certificates
-            .pop()
-            .filter(|_| bundle.certificates.is_empty());
-        let wrong = || Refusal::field(field, "must be one certificate in PEM");
-        let der = der.ok_or_else(wrong)?;
-        let certificate = Certificate::from_der(&der).map_err(|_| wrong())?;
-        Ok((der, certificate))
-    }
+/// The only certificate in a field.
+pub(super) fn only_certificate(field: &str, text: &str) -> Result<(Vec<u8>, Certificate), Refusal> {
+    let der = only_block(field, text, PemKind::Certificate)?.der.to_vec();
+    let certificate = Certificate::from_der(&der)
+        .map_err(|_| Refusal::field(field, "is not a valid certificate"))?;
+    Ok((der, certificate))
 }
 
 /// Refuses certificates of CAs.

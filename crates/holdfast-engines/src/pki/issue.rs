@@ -6,15 +6,17 @@
 use super::authority::{Ca, ISSUE};
 use super::certify::{Content, Validity, certify, role_extensions, shown};
 use super::csr::Csr;
-use super::fields::{in_path, public, texts, updated};
-use super::keys::{self, FORMAT_FIELDS, KEY_FIELDS, Output, key_type, public_kind};
+use super::fields::{all_inert, in_path, joined, public, refused, texts, updated};
+use super::keys::{
+    self, FORMAT_FIELDS, KEY_FIELDS, Output, PUBLIC_FORMAT_FIELDS, key_type, public_kind,
+};
 use super::names::{Names, Rules, alternative_names};
 use super::role::{self, ROLE, Role};
 use super::subject::{requested, subject};
 use super::x509::{extension, public_key};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Method, NewLease, Object, Refusal, Reply, Route, join,
+    Call, Context, Field, FieldKind, Fields, Method, NewLease, Object, Refusal, Reply, Route,
 };
 use holdfast_keys::PrivateKey;
 use serde::{Deserialize, Serialize};
@@ -26,14 +28,27 @@ use x509_cert::name::Name;
 pub(super) const ISSUER: Field = in_path("issuer_ref", "Id or name of the issuer, or `default`.");
 pub(super) const CSR: Field =
     public("csr", FieldKind::Text, "A PKCS #10 request in PEM.").required();
-pub(super) const COMMON_NAME: Field = public(
-    "common_name",
+/// For routes without a role and without an issuer in the path.
+pub(super) const ISSUER_CHOICE: Field = public(
+    "issuer_ref",
     FieldKind::Text,
-    "Common name in the subject.",
+    "Id or name of the issuer; the default one if missing.",
+);
+/// As in Vault, the body cannot override a role: policies grant other issuers by path.
+const ISSUER_OF_ROLE: Field = Field::inert(
+    "issuer_ref",
+    FieldKind::Text,
+    "\"default\"",
+    "The role chooses the issuer. For another one, use this route below `issuer/{issuer_ref}/`.",
 );
 
-/// The names of a certificate, and its validity.
-pub(super) const NAME_FIELDS: [Field; 7] = [
+/// The names of a certificate.
+pub(super) const NAME_FIELDS: [Field; 6] = [
+    public(
+        "common_name",
+        FieldKind::Text,
+        "Common name in the subject.",
+    ),
     public(
         "alt_names",
         FieldKind::TextList,
@@ -51,6 +66,8 @@ pub(super) const NAME_FIELDS: [Field; 7] = [
         FieldKind::Boolean,
         "Do not repeat the common name in the alternative names.",
     ),
+];
+pub(super) const VALIDITY_FIELDS: [Field; 2] = [
     public("ttl", FieldKind::Duration, "Time to live."),
     public(
         "not_after",
@@ -59,105 +76,129 @@ pub(super) const NAME_FIELDS: [Field; 7] = [
     ),
 ];
 
-const SIGN_FIELDS: [Field; 14] = join(
-    join::<2, 2, 4>(
-        [ROLE, COMMON_NAME],
-        [
-            public(
-                "serial_number",
-                FieldKind::Text,
-                "Serial number in the subject.",
-            ),
-            public("user_ids", FieldKind::TextList, "User ids in the subject."),
-        ],
+pub(super) const SIGNATURE_FIELDS: [Field; 2] = [
+    public(
+        "signature_bits",
+        FieldKind::Integer,
+        "Size of the hash that an RSA key signs.",
     ),
-    join::<7, 3, 10>(
-        NAME_FIELDS,
-        [
-            FORMAT_FIELDS[0],
-            FORMAT_FIELDS[1],
-            public(
-                "remove_roots_from_chain",
-                FieldKind::Boolean,
-                "Leave root certificates out of `ca_chain`.",
-            ),
-        ],
+    public("use_pss", FieldKind::Boolean, "RSA keys sign with PSS."),
+];
+const SUBJECT_IDS: [Field; 2] = [
+    public(
+        "serial_number",
+        FieldKind::Text,
+        "Serial number in the subject.",
     ),
-);
-const VERBATIM_FIELDS: [Field; 20] = join(
-    join::<14, 1, 15>(SIGN_FIELDS, [CSR]),
-    [
-        public(
-            "key_usage",
-            FieldKind::TextList,
-            "Usages of the key, if the request names none.",
-        ),
-        public(
-            "ext_key_usage",
-            FieldKind::TextList,
-            "Extended usages, if the request names none.",
-        ),
-        public(
-            "ext_key_usage_oids",
-            FieldKind::TextList,
-            "Extended usages as object identifiers, if the request names none.",
-        ),
-        public(
-            "signature_bits",
-            FieldKind::Integer,
-            "Size of the hash that an RSA issuer signs.",
-        ),
-        public("use_pss", FieldKind::Boolean, "RSA issuers sign with PSS."),
-    ],
-);
+    public("user_ids", FieldKind::TextList, "User ids in the subject."),
+];
+const LEAF_FIELDS: [Field; 5] = [
+    ROLE,
+    VALIDITY_FIELDS[0],
+    VALIDITY_FIELDS[1],
+    public(
+        "remove_roots_from_chain",
+        FieldKind::Boolean,
+        "Leave root certificates out of `ca_chain`.",
+    ),
+    refused(
+        "cert_metadata",
+        FieldKind::Text,
+        "Metadata of certificates is not stored; keep it in a key-value mount.",
+    ),
+];
+const ISSUE_FIELDS: &[Field] = joined![
+    LEAF_FIELDS,
+    NAME_FIELDS,
+    SUBJECT_IDS,
+    FORMAT_FIELDS,
+    KEY_FIELDS
+];
+const SIGN_FIELDS: &[Field] = joined![
+    LEAF_FIELDS,
+    NAME_FIELDS,
+    SUBJECT_IDS,
+    PUBLIC_FORMAT_FIELDS,
+    [CSR]
+];
+const VERBATIM: &str = "Subject and names come from the CSR.";
+const VERBATIM_NAMES: &[Field] = joined![
+    all_inert(NAME_FIELDS, VERBATIM),
+    all_inert(SUBJECT_IDS, VERBATIM)
+];
+const VERBATIM_USAGES: [Field; 3] = [
+    public(
+        "key_usage",
+        FieldKind::TextList,
+        "Usages of the key, if the request names none.",
+    ),
+    public(
+        "ext_key_usage",
+        FieldKind::TextList,
+        "Extended usages, if the request names none.",
+    ),
+    public(
+        "ext_key_usage_oids",
+        FieldKind::TextList,
+        "Extended usages as object identifiers, if the request names none.",
+    ),
+];
+const VERBATIM_FIELDS: &[Field] = joined![
+    LEAF_FIELDS,
+    VERBATIM_NAMES,
+    VERBATIM_USAGES,
+    SIGNATURE_FIELDS,
+    PUBLIC_FORMAT_FIELDS,
+    [CSR]
+];
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "issue/{name}",
         "Issues a certificate with a new private key.",
-        &join::<14, 2, 16>(SIGN_FIELDS, KEY_FIELDS),
+        joined![[ISSUER_OF_ROLE], ISSUE_FIELDS],
         &[Method::write(issue)],
     ),
     Route::new(
         "issuer/{issuer_ref}/issue/{name}",
         "Issues a certificate with a new private key, by a chosen issuer.",
-        &join::<1, 16, 17>([ISSUER], join::<14, 2, 16>(SIGN_FIELDS, KEY_FIELDS)),
+        joined![[ISSUER], ISSUE_FIELDS],
         &[Method::write(issue)],
     ),
     Route::new(
         "sign/{name}",
         "Issues a certificate for a client's own key.",
-        &join::<14, 1, 15>(SIGN_FIELDS, [CSR]),
+        joined![[ISSUER_OF_ROLE], SIGN_FIELDS],
         &[Method::write(sign)],
     ),
     Route::new(
         "issuer/{issuer_ref}/sign/{name}",
         "Issues a certificate for a client's own key, by a chosen issuer.",
-        &join::<1, 15, 16>([ISSUER], join::<14, 1, 15>(SIGN_FIELDS, [CSR])),
+        joined![[ISSUER], SIGN_FIELDS],
         &[Method::write(sign)],
     ),
     Route::new(
         "sign-verbatim",
         "Issues any certificate that a request asks for, except those of CAs.",
-        &VERBATIM_FIELDS,
+        joined![[ISSUER_CHOICE], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
     ),
     Route::new(
         "sign-verbatim/{name}",
         "Like `sign-verbatim`, with the times and storage of a role.",
-        &VERBATIM_FIELDS,
+        joined![[ISSUER_OF_ROLE], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
     ),
     Route::new(
         "issuer/{issuer_ref}/sign-verbatim",
         "Like `sign-verbatim`, by a chosen issuer.",
-        &join::<1, 20, 21>([ISSUER], VERBATIM_FIELDS),
+        joined![[ISSUER], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
     ),
     Route::new(
         "issuer/{issuer_ref}/sign-verbatim/{name}",
         "Like `sign-verbatim`, by a chosen issuer and with the times and storage of a role.",
-        &join::<1, 20, 21>([ISSUER], VERBATIM_FIELDS),
+        joined![[ISSUER], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
     ),
 ];
@@ -274,12 +315,14 @@ fn allowed_names(
     }
     rules.check(&names)?;
     let allowed = |rules: &[String], text: &String| rules.iter().any(|rule| matches(rule, text));
-    let serial = fields.text("serial_number").unwrap_or_default().to_owned();
+    let mut serial = fields.text("serial_number").unwrap_or_default().to_owned();
+    let mut what = "is not allowed by this role";
+    if let Some(csr) = csr.filter(|_| serial.is_empty() && role.uses_csr_serial_number()) {
+        serial = requested(&csr.subject)?.1;
+        what = "of the CSR's subject is not allowed by this role; add it to allowed_serial_numbers, or set serial_number_source=json";
+    }
     if !serial.is_empty() && !allowed(&role.allowed_serial_numbers, &serial) {
-        return Err(Refusal::field(
-            "serial_number",
-            "is not allowed by this role",
-        ));
+        return Err(Refusal::field("serial_number", what));
     }
     let user_ids = texts(fields, "user_ids")?;
     if !user_ids
@@ -340,10 +383,11 @@ fn sign_verbatim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         ),
     )?;
     let reference = match call.param("issuer_ref") {
-        "" => role.issuer_ref.clone(),
-        chosen => chosen.to_owned(),
+        "" if call.param("name").is_empty() => fields.text("issuer_ref").unwrap_or_default(),
+        "" => &role.issuer_ref,
+        chosen => chosen,
     };
-    let ca = Ca::load(ctx, &reference, ISSUE)?;
+    let ca = Ca::load(ctx, reference, ISSUE)?;
     let csr = Csr::from_pem(fields.text("csr").unwrap_or_default())?;
     check_key(&role, &csr.public_key)?;
     if csr.wants_ca()? {
@@ -368,7 +412,16 @@ fn sign_verbatim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         extensions,
     };
     let output = Output::of(fields)?;
-    finish(ctx, call, &role, &ca, content, output, None)
+    let mut reply = finish(ctx, call, &role, &ca, content, output, None)?;
+    for Field { name, .. } in VERBATIM_NAMES {
+        let has_text = fields.text(name).is_some_and(|text| !text.is_empty());
+        if has_text || fields.texts(name).is_some_and(|list| !list.is_empty()) {
+            reply = reply.warn(format!(
+                "{name} was ignored, because sign-verbatim takes names from the csr"
+            ));
+        }
+    }
+    Ok(reply)
 }
 
 /// Only some of the fields.
@@ -412,5 +465,13 @@ fn finish(
         Reply::data(data)
     };
     reply.warnings.extend(validity.warning);
+    let wanted = call.fields.text("issuer_ref").unwrap_or_default();
+    let is_used = ca
+        .authority
+        .issuer(wanted)
+        .is_some_and(|issuer| issuer.id == ca.issuer.id);
+    if !is_used && !matches!(wanted, "" | "default") {
+        reply = reply.warn(format!("issuer_ref was ignored. {}", ISSUER_OF_ROLE.help));
+    }
     Ok(reply)
 }

@@ -3,7 +3,6 @@
 use super::authority::{self, Authority, Issuer, IssuerSettings, signer_id};
 use super::config::URL_FIELDS;
 use super::crl;
-use super::csr::Bundle;
 use super::fields::{public, updated};
 use super::issue::ISSUER;
 use super::keys;
@@ -11,9 +10,11 @@ use super::request_ms;
 use super::revoke::{self, issuer_of};
 use super::signing::SigningKey;
 use super::x509::pem;
+use crate::input::pem_error;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Method, Object, Refusal, Reply, Route,
 };
+use holdfast_keys::{PemKind, pem_blocks};
 use serde_json::json;
 
 pub(super) const DEFAULT: Field = public("default", FieldKind::Text, "Id or name.");
@@ -309,42 +310,38 @@ fn delete_all(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn import(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let text = call.fields.text("pem_bundle").unwrap_or_default();
-    let bundle = Bundle::parse("pem_bundle", text)?;
-    add(ctx, &bundle)
+    add(ctx, call, &[PemKind::Certificate, PemKind::PrivateKey])
 }
 
 fn import_certificates(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let certificate = call
-        .fields
-        .text("certificate")
-        .map(|text| ("certificate", text));
-    let bundle = || {
-        (
-            "pem_bundle",
-            call.fields.text("pem_bundle").unwrap_or_default(),
-        )
-    };
-    let (field, text) = certificate.unwrap_or_else(bundle);
-    let bundle = Bundle::parse(field, text)?;
-    if !bundle.keys.is_empty() {
-        return Err(Refusal::field(field, "must not contain private keys"));
-    }
-    add(ctx, &bundle)
+    add(ctx, call, &[PemKind::Certificate])
 }
 
-fn add(ctx: &mut Context<'_>, bundle: &Bundle) -> Result<Reply, Refusal> {
+fn add(ctx: &mut Context<'_>, call: &Call, accepted: &[PemKind]) -> Result<Reply, Refusal> {
+    let field = if call.fields.has("certificate") {
+        "certificate"
+    } else {
+        BUNDLE.name
+    };
+    let text = call.fields.text(field).unwrap_or_default();
+    let blocks = pem_blocks(text, accepted).map_err(pem_error(field))?;
+    let of_kind = |kind| blocks.iter().filter(move |block| block.kind == kind);
     let mut authority = (*authority::load(ctx)?).clone();
     let (mut new_keys, mut old_keys) = (Vec::new(), Vec::new());
-    for text in &bundle.keys {
-        let what = "contains a private key of an unsupported type";
-        let (key, _) = keys::parse(text).ok_or_else(|| Refusal::field("pem_bundle", what))?;
-        let (id, new) = authority.add_key(ctx, &key.into(), "")?;
+    for block in of_kind(PemKind::PrivateKey) {
+        let (id, new) = authority.add_key(ctx, &keys::from_block(block)?.into(), "")?;
         if new { &mut new_keys } else { &mut old_keys }.push(id);
     }
     let (mut new_issuers, mut old_issuers) = (Vec::new(), Vec::new());
-    for der in &bundle.certificates {
-        let (id, new) = authority.add_issuer(ctx, der, "")?;
+    for block in of_kind(PemKind::Certificate) {
+        let (id, new) = authority
+            .add_issuer(ctx, &block.der, "")
+            .map_err(|why| match why {
+                Refusal::Invalid(text) => {
+                    Refusal::field(field, &format!("PEM block {}: {text}", block.number))
+                }
+                other => other,
+            })?;
         if new {
             &mut new_issuers
         } else {

@@ -1,20 +1,20 @@
 //! Private keys: generating, importing and returning them.
 
 use super::authority::{self, Authority};
-use super::csr::Bundle;
 use super::fields::{in_path, public};
 use super::issuers::{BUNDLE, DEFAULT};
 use super::signing::SigningKey;
 use super::x509::{pem, public_key};
+use crate::input::pem_error;
 use crate::listing::{AFTER, LIMIT, page};
-use crate::managed::MANAGED_KEY_NAME;
+use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
 pub(super) use crate::new_key::{generate, key_type};
 use data_encoding::BASE64;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route,
 };
 use holdfast_keys::der::read_integers;
-use holdfast_keys::{KeyType, PrivateKey, pem as secret_pem};
+use holdfast_keys::{KeyType, PemBlock, PemKind, PrivateKey, pem as secret_pem, pem_block};
 use serde_json::{Value as Json, json};
 use x509_cert::SubjectPublicKeyInfo;
 use zeroize::Zeroizing;
@@ -44,6 +44,17 @@ pub(super) const FORMAT_FIELDS: [Field; 2] = [
         "private_key_format",
         FieldKind::Text,
         "Form of the private key: `der` (default) for the traditional one, or `pkcs8`.",
+    ),
+];
+
+/// The same for routes that return no private key.
+pub(super) const PUBLIC_FORMAT_FIELDS: [Field; 2] = [
+    FORMAT_FIELDS[0],
+    Field::inert(
+        "private_key_format",
+        FieldKind::Text,
+        "\"der\"",
+        "The response contains no private key.",
     ),
 ];
 
@@ -77,6 +88,7 @@ pub(super) static ROUTES: &[Route] = &[
             ),
             KEY_NAME,
             MANAGED_KEY_NAME,
+            MANAGED_KEY_ID,
             KEY_FIELDS[0],
             KEY_FIELDS[1],
         ],
@@ -211,6 +223,17 @@ pub(super) fn parse(text: &str) -> Option<(PrivateKey, SubjectPublicKeyInfo)> {
     Some((key, public))
 }
 
+/// The private key in a block of `pem_bundle`.
+pub(super) fn from_block(block: &PemBlock) -> Result<PrivateKey, Refusal> {
+    PrivateKey::from_der(&block.der).map_err(|_| {
+        let what = format!(
+            "PEM block {} is not a private key of a supported type and size",
+            block.number
+        );
+        Refusal::field(BUNDLE.name, &what)
+    })
+}
+
 /// The type and size of a public key in a request for a certificate: `rsa` with its length in bits, `ec` or `ed25519`.
 /// Other keys are refused.
 pub(super) fn public_kind(key: &SubjectPublicKeyInfo) -> Option<(&'static str, u64)> {
@@ -333,15 +356,9 @@ fn generate_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn import_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let bundle = Bundle::parse(
-        "pem_bundle",
-        call.fields.text("pem_bundle").unwrap_or_default(),
-    )?;
-    let wrong = || Refusal::field("pem_bundle", "must be one private key in PEM");
-    let [text] = bundle.keys.as_slice() else {
-        return Err(wrong());
-    };
-    let (key, _) = parse(text).ok_or_else(wrong)?;
+    let text = call.fields.text(BUNDLE.name).unwrap_or_default();
+    let block = pem_block(text, &[PemKind::PrivateKey]).map_err(pem_error(BUNDLE.name))?;
+    let key = from_block(&block)?;
     let mut authority = (*authority::load(ctx)?).clone();
     let name = call.fields.text("key_name").unwrap_or_default();
     let (id, _) = authority.add_key(ctx, &key.into(), name)?;

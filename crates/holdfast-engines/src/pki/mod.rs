@@ -18,8 +18,10 @@
 
 mod acme;
 mod authority;
+mod ca_extensions;
 mod certify;
 mod config;
+mod constraints;
 mod crl;
 mod csr;
 mod fetch;

@@ -76,7 +76,7 @@ pub(super) fn host(text: &str, strict: bool) -> Option<String> {
 }
 
 /// Normalises an email address.
-fn email(text: &str) -> Option<String> {
+pub(super) fn email(text: &str) -> Option<String> {
     let (user, domain) = text.split_once('@')?;
     let allowed = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_`{|}~.".contains(c);
     let dots = user.starts_with('.') || user.ends_with('.') || user.contains("..");

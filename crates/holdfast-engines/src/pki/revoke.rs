@@ -3,7 +3,7 @@
 use super::authority::{self, Authority, Issuer, is_issued_by, signer_id};
 use super::certify::{Issued, StoredCertificate, store};
 use super::crl::{self, REVOKED_MAX, Revoked};
-use super::csr::Bundle;
+use super::csr::only_certificate;
 use super::fields::public;
 use super::issue::LeaseData;
 use super::keys;
@@ -123,7 +123,7 @@ fn named(ctx: &mut Context<'_>, call: &Call) -> Result<(Vec<u8>, Certificate), R
             let certificate = encoded(Certificate::from_der(&stored.der))?;
             Ok((stored.der.clone(), certificate))
         }
-        (None, Some(text)) => Bundle::single("certificate", text),
+        (None, Some(text)) => only_certificate("certificate", text),
         _ => {
             let text = "one of serial_number and certificate is required";
             Err(Refusal::Invalid(text.to_owned()))

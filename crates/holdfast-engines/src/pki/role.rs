@@ -1,12 +1,12 @@
 //! Roles: which certificates may be requested.
 
-use super::fields::{in_path, public, updated};
+use super::fields::{in_path, inert, public, updated};
 use super::keys::key_type;
 use super::subject::{extended_usages, key_usages, oids};
 use crate::listing::{self, AFTER, LIMIT};
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, Refusal, Reply, Route, check_networks,
+    Call, Context, Field, FieldKind, Method, Operation, Refusal, Reply, Route, check_networks,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -15,6 +15,8 @@ pub(super) const ROLE: Field = in_path("name", "Name of the role.");
 
 /// Maximum length of a role's name in bytes.
 const NAME_BYTES_MAX: usize = 256;
+
+const JSON_CSR: &str = "json-csr";
 
 const fn flag(name: &'static str, help: &'static str) -> Field {
     public(name, FieldKind::Boolean, help)
@@ -195,6 +197,11 @@ static FIELDS: &[Field] = &[
         "cn_validations",
         "What a common name may be: `email`, `hostname` (both by default), or `disabled`.",
     ),
+    text(
+        "serial_number_source",
+        "Where the subject's serial number comes from: `json` for the field only, or `json-csr` (default) for the CSR if the field is empty.",
+    ),
+    inert("backend", FieldKind::Text, "The path names the mount."),
 ];
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -246,10 +253,16 @@ pub(super) struct Role {
     pub(super) not_before_duration: u64,
     pub(super) not_after: String,
     pub(super) cn_validations: Vec<String>,
+    /// [`JSON_CSR`], or empty for `json`.
+    pub(super) serial_number_source: String,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["serial_number_source"],
+    }];
 }
 
 fn words(words: &[&str]) -> Vec<String> {
@@ -306,6 +319,7 @@ impl Default for Role {
             not_before_duration: 30,
             not_after: String::new(),
             cn_validations: words(&["email", "hostname"]),
+            serial_number_source: String::new(),
         }
     }
 }
@@ -329,7 +343,21 @@ impl Role {
         }
     }
 
+    pub(super) fn uses_csr_serial_number(&self) -> bool {
+        self.serial_number_source == JSON_CSR
+    }
+
     fn check(&mut self) -> Result<(), Refusal> {
+        match self.serial_number_source.as_str() {
+            "json" => self.serial_number_source.clear(),
+            "" | JSON_CSR => {}
+            _ => {
+                return Err(Refusal::field(
+                    "serial_number_source",
+                    "must be json-csr or json",
+                ));
+            }
+        }
         if self.key_type != "any" {
             let (_, bits) = super::keys::kind_of(key_type(&self.key_type, self.key_bits)?);
             self.key_bits = bits;
@@ -379,10 +407,12 @@ fn list_roles(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn shown(role: &Role) -> Result<Reply, Refusal> {
-    let json = serde_json::to_value(role);
-    Ok(Reply::json(json.map_err(|_| {
-        Refusal::Internal("role without a JSON form")
-    })?))
+    let mut data =
+        serde_json::to_value(role).map_err(|_| Refusal::Internal("role without a JSON form"))?;
+    if !role.uses_csr_serial_number() {
+        data["serial_number_source"] = "json".into();
+    }
+    Ok(Reply::json(data))
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -405,6 +435,14 @@ fn replace(ctx: &mut Context<'_>, call: &Call, base: &Role) -> Result<Reply, Ref
         return Err(Refusal::field("name", &text));
     }
     let mut role = updated(base, &call.fields)?;
+    let takes_default = match call.fields.text("serial_number_source") {
+        None => call.operation != Operation::Patch,
+        Some(source) => source.is_empty(),
+    };
+    // During a rolling upgrade, roles can still be written, with the behaviour that all nodes have.
+    if takes_default && ctx.txn.format()? >= 3 {
+        JSON_CSR.clone_into(&mut role.serial_number_source);
+    }
     role.check()?;
     let name = roles(ctx).with(call.param("name"));
     ctx.txn.store(&name, &role)?;

@@ -1,164 +1,209 @@
 //! Creates CAs: root certificates, requests for intermediate ones, and intermediate certificates for other CAs.
 
 use super::authority::{self, Authority, Ca, ISSUE};
+use super::ca_extensions::ca_extensions;
 use super::certify::{self, Issued, Validity, new_serial, shown, sign_template};
+use super::constraints::{EXCLUDED, PERMITTED};
 use super::crl;
-use super::csr::{Bundle, Csr};
-use super::fields::{in_path, public, texts, updated};
-use super::issue::{self, COMMON_NAME, CSR, ISSUER, NAME_FIELDS, given_names};
-use super::keys::{self, FORMAT_FIELDS, Format, KEY_FIELDS, Output};
+use super::csr::{Csr, only_certificate};
+use super::fields::{all_inert, in_path, inert, joined, public, texts, updated};
+use super::issue::{
+    self, CSR, ISSUER, ISSUER_CHOICE, NAME_FIELDS, SIGNATURE_FIELDS, VALIDITY_FIELDS, given_names,
+};
+use super::keys::{self, FORMAT_FIELDS, Format, KEY_FIELDS, Output, PUBLIC_FORMAT_FIELDS};
 use super::names::Rules;
 use super::role::Role;
 use super::signing::SigningKey;
-use super::subject::{SUBJECT_FIELDS, subject};
+use super::subject::{SUBJECT_FIELDS, any_key_usages, subject};
 use super::x509::{
     RsaOptions, Signer, Template, encoded, extension, key_id, not_after_s, serial_of,
 };
-use crate::managed::MANAGED_KEY_NAME;
-use der::asn1::{Ia5String, OctetString, SetOfVec};
+use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
+use der::asn1::{OctetString, SetOfVec};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Guard, Method, Object, Refusal, Reply, Route, join,
+    Call, Context, Field, FieldKind, Fields, Guard, Method, Object, Refusal, Reply, Route,
 };
 use serde_json::json;
 use x509_cert::attr::Attribute;
 use x509_cert::ext::Extension;
-use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
-use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{
-    AuthorityKeyIdentifier, BasicConstraints, KeyUsage, KeyUsages, NameConstraints,
-    SubjectKeyIdentifier,
+    AuthorityKeyIdentifier, BasicConstraints, KeyUsage, SubjectKeyIdentifier,
 };
 use x509_cert::name::Name;
 use x509_cert::request::{CertReqInfo, ExtensionReq, Version};
 
-/// The content of a CA's certificate.
-const CA_FIELDS: [Field; 22] = join(
-    join::<7, 2, 9>(NAME_FIELDS, FORMAT_FIELDS),
-    join::<8, 5, 13>(
-        SUBJECT_FIELDS,
-        [
-            COMMON_NAME,
-            public(
-                "max_path_length",
-                FieldKind::Integer,
-                "Maximum number of CAs below this one; unlimited by default.",
-            ),
-            public(
-                "permitted_dns_domains",
-                FieldKind::TextList,
-                "Domains for which the CA may issue certificates.",
-            ),
-            public(
-                "signature_bits",
-                FieldKind::Integer,
-                "Size of the hash that an RSA key signs.",
-            ),
-            public("use_pss", FieldKind::Boolean, "RSA keys sign with PSS."),
-        ],
+/// What a CA's certificate and its CSR have in common.
+const CA_FIELDS: &[Field] = joined![NAME_FIELDS, SUBJECT_FIELDS, SIGNATURE_FIELDS];
+const CA_VALIDITY: [Field; 3] = [
+    VALIDITY_FIELDS[0],
+    VALIDITY_FIELDS[1],
+    public(
+        "not_before_duration",
+        FieldKind::Duration,
+        "How far validity begins in the past; 30 seconds by default.",
     ),
-);
+];
+const CA_USAGE: [Field; 2] = [
+    public(
+        "max_path_length",
+        FieldKind::Integer,
+        "Maximum number of CAs below this one; unlimited by default.",
+    ),
+    public(
+        "key_usage",
+        FieldKind::TextList,
+        "Key usages. `CertSign` and `CRLSign` are always set; `DigitalSignature` if it is listed or the list is empty.",
+    ),
+];
+/// What only the signer of a CA's certificate decides.
+const CA_LIMITS: &[Field] = joined![CA_VALIDITY, CA_USAGE, PERMITTED, EXCLUDED];
 const KIND: Field = in_path(
     "type",
     "`internal` keeps the private key here, `exported` also returns it, `existing` uses a key of the mount, `kms` one in a hardware security module.",
 );
-const KEY_CHOICE: [Field; 6] = [
+const KEY_CHOICE: [Field; 7] = [
     KIND,
     public("key_name", FieldKind::Text, "Name of the new key."),
     public("key_ref", FieldKind::Text, "Id or name of an existing key."),
     KEY_FIELDS[0],
     KEY_FIELDS[1],
     MANAGED_KEY_NAME,
+    MANAGED_KEY_ID,
 ];
 const ISSUER_NAME: Field = public("issuer_name", FieldKind::Text, "Name of the new issuer.");
-const ROOT_FIELDS: [Field; 29] =
-    join::<1, 28, 29>([ISSUER_NAME], join::<6, 22, 28>(KEY_CHOICE, CA_FIELDS));
-const INTERMEDIATE_FIELDS: [Field; 29] = join::<1, 28, 29>(
-    [public(
+const ROOT_FIELDS: &[Field] = joined![
+    [ISSUER_NAME],
+    KEY_CHOICE,
+    CA_FIELDS,
+    CA_LIMITS,
+    FORMAT_FIELDS
+];
+const CSR_EXTENSIONS: [Field; 2] = [
+    public(
         "add_basic_constraints",
         FieldKind::Boolean,
         "Also ask for the constraints of a CA.",
-    )],
-    join::<6, 22, 28>(KEY_CHOICE, CA_FIELDS),
+    ),
+    public(
+        "key_usage",
+        FieldKind::TextList,
+        "Key usages to ask for; none by default.",
+    ),
+];
+const CSR_VALIDITY: [Field; 3] = all_inert(
+    CA_VALIDITY,
+    "A CSR has no validity; the CA that signs it chooses one.",
 );
-const SIGN_FIELDS: [Field; 24] = join::<2, 22, 24>(
-    [
-        CSR,
-        public(
-            "use_csr_values",
-            FieldKind::Boolean,
-            "Take subject and extensions from the request.",
-        ),
-    ],
+const INTERMEDIATE_FIELDS: &[Field] = joined![
+    KEY_CHOICE,
     CA_FIELDS,
+    CSR_EXTENSIONS,
+    CSR_VALIDITY,
+    FORMAT_FIELDS
+];
+const EXPORTED: Field = inert(
+    "exported",
+    FieldKind::Text,
+    "Cross-signing always uses an existing key.",
 );
+const SIGN_OPTIONS: [Field; 5] = [
+    CSR,
+    public(
+        "use_csr_values",
+        FieldKind::Boolean,
+        "Take subject, extensions, key usages and name constraints from the request.",
+    ),
+    public(
+        "skid",
+        FieldKind::Text,
+        "Subject key identifier in hexadecimal, for cross-signing; computed from the key by default.",
+    ),
+    public(
+        "enforce_leaf_not_after_behavior",
+        FieldKind::Boolean,
+        "Apply the issuer's `leaf_not_after_behavior`. By default the validity is truncated to the issuer's.",
+    ),
+    inert(
+        "issuer_name",
+        FieldKind::Text,
+        "Signing adds no issuer to this mount.",
+    ),
+];
+const SIGN_FIELDS: &[Field] = joined![SIGN_OPTIONS, CA_FIELDS, CA_LIMITS, PUBLIC_FORMAT_FIELDS];
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "root/generate/{type}",
         "Creates a root certificate.",
-        &ROOT_FIELDS,
+        ROOT_FIELDS,
         &[Method::write(generate_root)],
     ),
     Route::new(
         "issuers/generate/root/{type}",
         "Creates a root certificate.",
-        &ROOT_FIELDS,
+        ROOT_FIELDS,
         &[Method::write(generate_root)],
     ),
     Route::new(
         "root/rotate/{type}",
         "Creates the next root certificate, named `next` by default.",
-        &ROOT_FIELDS,
+        ROOT_FIELDS,
         &[Method::write(generate_root)],
     ),
     Route::new(
         "intermediate/generate/{type}",
         "Creates a request that another CA signs.",
-        &INTERMEDIATE_FIELDS,
+        INTERMEDIATE_FIELDS,
         &[Method::write(generate_intermediate)],
     ),
     Route::new(
         "issuers/generate/intermediate/{type}",
         "Creates a request that another CA signs.",
-        &INTERMEDIATE_FIELDS,
+        INTERMEDIATE_FIELDS,
         &[Method::write(generate_intermediate)],
     ),
     Route::new(
         "intermediate/cross-sign",
         "Creates a request with an existing key, so that a second CA can certify it.",
-        &INTERMEDIATE_FIELDS,
+        joined![INTERMEDIATE_FIELDS, [EXPORTED]],
         &[Method::write(generate_intermediate)],
     ),
     Route::new(
         "root/sign-intermediate",
         "Issues the certificate of a CA.",
-        &SIGN_FIELDS,
+        joined![[ISSUER_CHOICE], SIGN_FIELDS],
         &[Method::write(sign_intermediate)],
     ),
     Route::new(
         "issuer/{issuer_ref}/sign-intermediate",
         "Issues the certificate of a CA, by a chosen issuer.",
-        &join::<1, 24, 25>([ISSUER], SIGN_FIELDS),
+        joined![[ISSUER], SIGN_FIELDS],
         &[Method::write(sign_intermediate)],
     ),
     Route::new(
         "root/sign-self-issued",
         "Signs a root certificate of another CA as it is.",
-        &SELF_ISSUED,
+        joined![[ISSUER_CHOICE], SELF_ISSUED],
         &[Method::write(sign_self_issued)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "issuer/{issuer_ref}/sign-self-issued",
         "Signs a root certificate of another CA as it is, by a chosen issuer.",
-        &join::<1, 1, 2>([ISSUER], SELF_ISSUED),
+        joined![[ISSUER], SELF_ISSUED],
         &[Method::write(sign_self_issued)],
     )
     .guard(Guard::Sudo),
 ];
 
-const SELF_ISSUED: [Field; 1] =
-    [public("certificate", FieldKind::Text, "The certificate in PEM.").required()];
+const SELF_ISSUED: [Field; 2] = [
+    public("certificate", FieldKind::Text, "The certificate in PEM.").required(),
+    public(
+        "require_matching_certificate_algorithms",
+        FieldKind::Boolean,
+        "Refuse a certificate whose key has another algorithm than the issuer's.",
+    ),
+];
 
 /// The settings of a CA's certificate in the form of a role.
 fn ca_role(fields: &Fields) -> Result<Role, Refusal> {
@@ -173,7 +218,15 @@ fn ca_role(fields: &Fields) -> Result<Role, Refusal> {
         "signature_bits",
         "use_pss",
     ];
-    updated(&Role::unrestricted(), &issue::only(fields, &known))
+    let mut role = updated(&Role::unrestricted(), &issue::only(fields, &known))?;
+    // As in Vault, zero stands for the default.
+    if let Some(backdated) = fields
+        .duration("not_before_duration")
+        .filter(|time| !time.is_zero())
+    {
+        role.not_before_duration = backdated.as_secs();
+    }
+    Ok(role)
 }
 
 fn rsa_options(role: &Role) -> RsaOptions {
@@ -203,61 +256,6 @@ fn ca_names(
     let names = names.extension()?;
     let names = names.map(|names| extension(false, &names)).transpose()?;
     Ok((subject, names.into_iter().collect()))
-}
-
-/// The extensions of every CA. `above` is the path length of the issuing CA.
-fn ca_extensions(fields: &Fields, above: Option<u8>) -> Result<Vec<Extension>, Refusal> {
-    let wrong = || {
-        Refusal::field(
-            "max_path_length",
-            "must be -1 or 0 to 255, and less than that of the issuer",
-        )
-    };
-    let given = fields
-        .integer("max_path_length")
-        .filter(|length| *length != -1);
-    let given = given.map(u8::try_from).transpose().map_err(|_| wrong())?;
-    let limit = above
-        .map(|above| above.checked_sub(1).ok_or_else(wrong))
-        .transpose()?;
-    let path_len_constraint = match (given, limit) {
-        (Some(given), Some(limit)) if given > limit => return Err(wrong()),
-        (given, limit) => given.or(limit),
-    };
-    let constraints = BasicConstraints {
-        ca: true,
-        path_len_constraint,
-    };
-    let usages = KeyUsages::KeyCertSign | KeyUsages::CRLSign | KeyUsages::DigitalSignature;
-    let mut extensions = vec![
-        extension(true, &constraints)?,
-        extension(true, &KeyUsage(usages))?,
-    ];
-    let subtree = |domain: &String| {
-        let what = "must contain only domains";
-        let name = Ia5String::new(domain).ok();
-        let name =
-            name.filter(|_| super::names::host(domain.trim_start_matches('.'), false).is_some());
-        let name = name.ok_or_else(|| Refusal::field("permitted_dns_domains", what))?;
-        Ok(GeneralSubtree {
-            base: GeneralName::DnsName(name),
-            minimum: 0,
-            maximum: None,
-        })
-    };
-    let domains: Result<Vec<GeneralSubtree>, Refusal> = texts(fields, "permitted_dns_domains")?
-        .iter()
-        .map(subtree)
-        .collect();
-    let domains = domains?;
-    if !domains.is_empty() {
-        let constraints = NameConstraints {
-            permitted_subtrees: Some(domains),
-            excluded_subtrees: None,
-        };
-        extensions.push(extension(true, &constraints)?);
-    }
-    Ok(extensions)
 }
 
 /// The key that a request creates or chooses, and its id. Also adds the members about it to the response.
@@ -308,7 +306,8 @@ fn generate_root(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = ca_role(fields)?;
     let output = Output::of(fields)?;
     let (subject, names) = ca_names(ctx, fields, &role)?;
-    let mut extensions = ca_extensions(fields, None)?;
+    let mut warnings = Vec::new();
+    let mut extensions = ca_extensions(fields, None, None, &mut warnings)?;
     extensions.extend(names);
     let validity = Validity::choose(ctx, fields, &role)?;
     let mut authority = (*authority::load(ctx)?).clone();
@@ -356,7 +355,9 @@ fn generate_root(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     data.insert("issuer_name".to_owned(), name.into());
     let mut reply = Reply::data(data);
     reply.warnings = crl::rebuild_all(ctx)?;
-    reply.warnings.extend(validity.warning);
+    reply
+        .warnings
+        .extend(warnings.into_iter().chain(validity.warning));
     Ok(reply)
 }
 
@@ -383,6 +384,10 @@ fn generate_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Re
             path_len_constraint: None,
         };
         extensions.push(extension(true, &constraints)?);
+    }
+    let usages = any_key_usages(texts(fields, "key_usage")?)?;
+    if !usages.is_empty() {
+        extensions.push(extension(true, &KeyUsage(usages))?);
     }
     let mut authority = (*authority::load(ctx)?).clone();
     let mut data = Object::new();
@@ -414,10 +419,15 @@ fn sign_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let fields = &call.fields;
     let role = ca_role(fields)?;
     let output = Output::of(fields)?;
-    let ca = Ca::load(ctx, call.param("issuer_ref"), ISSUE)?;
+    let ca = Ca::load(
+        ctx,
+        call.fields.text("issuer_ref").unwrap_or_default(),
+        ISSUE,
+    )?;
     let csr = Csr::from_pem(fields.text("csr").unwrap_or_default())?;
     issue::check_key(&role, &csr.public_key)?;
-    let (subject, names) = if fields.boolean("use_csr_values").unwrap_or(false) {
+    let use_csr = fields.boolean("use_csr_values").unwrap_or(false);
+    let (subject, names) = if use_csr {
         (csr.subject.clone(), csr.copied())
     } else {
         ca_names(ctx, fields, &role)?
@@ -427,9 +437,15 @@ fn sign_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         .tbs_certificate()
         .get_extension::<BasicConstraints>();
     let above = encoded(own)?.and_then(|(_, constraints)| constraints.path_len_constraint);
-    let mut extensions = ca_extensions(fields, above)?;
+    let mut warnings = Vec::new();
+    let mut extensions = ca_extensions(fields, above, use_csr.then_some(&csr), &mut warnings)?;
     extensions.extend(names);
-    let validity = Validity::choose(ctx, fields, &role)?;
+    let mut validity = Validity::choose(ctx, fields, &role)?;
+    if fields.boolean("enforce_leaf_not_after_behavior") == Some(true) {
+        validity.within(&ca)?;
+    } else {
+        validity.truncate(&ca)?;
+    }
     let template = Template {
         serial: new_serial(ctx)?,
         subject,
@@ -441,17 +457,33 @@ fn sign_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let issued = sign_template(ctx, &ca, template, rsa_options(&role))?;
     certify::store(ctx, &issued)?;
     let mut reply = Reply::data(shown(&ca, &issued, output, None, false)?);
-    reply.warnings.extend(validity.warning);
+    reply
+        .warnings
+        .extend(warnings.into_iter().chain(validity.warning));
     Ok(reply)
 }
 
 fn sign_self_issued(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let ca = Ca::load(ctx, call.param("issuer_ref"), ISSUE)?;
+    let ca = Ca::load(
+        ctx,
+        call.fields.text("issuer_ref").unwrap_or_default(),
+        ISSUE,
+    )?;
     let text = call.fields.text("certificate").unwrap_or_default();
-    let (_, certificate) = Bundle::single("certificate", text)?;
+    let (_, certificate) = only_certificate("certificate", text)?;
     let tbs = certificate.tbs_certificate();
     if tbs.subject() != tbs.issuer() || !authority::is_ca(&certificate) {
         let what = "must be the self-issued certificate of a CA";
+        return Err(Refusal::field("certificate", what));
+    }
+    let own_key = ca.certificate.tbs_certificate().subject_public_key_info();
+    if call
+        .fields
+        .boolean("require_matching_certificate_algorithms")
+        == Some(true)
+        && own_key.algorithm.oid != tbs.subject_public_key_info().algorithm.oid
+    {
+        let what = "has another key algorithm than the issuer, and require_matching_certificate_algorithms is true";
         return Err(Refusal::field("certificate", what));
     }
     // The issuer's identifier and addresses are replaced.

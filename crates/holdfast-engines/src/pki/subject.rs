@@ -134,8 +134,19 @@ pub(super) fn requested(name: &Name) -> Result<(String, String, Vec<String>), Re
     ))
 }
 
-/// The usages with these names. Case and the prefix `KeyUsage` do not matter.
+/// The usages of a leaf certificate with these names.
 pub(super) fn key_usages(names: &[String]) -> Result<FlagSet<KeyUsages>, Refusal> {
+    let usages = any_key_usages(names)?;
+    // Some clients would accept such a certificate as that of a CA.
+    if !usages.is_disjoint(KeyUsages::KeyCertSign | KeyUsages::CRLSign) {
+        let what = "CertSign and CRLSign are only for CAs";
+        return Err(Refusal::field("key_usage", what));
+    }
+    Ok(usages)
+}
+
+/// The usages with these names. Case and the prefix `KeyUsage` do not matter.
+pub(super) fn any_key_usages(names: &[String]) -> Result<FlagSet<KeyUsages>, Refusal> {
     let mut usages = FlagSet::default();
     for name in names {
         let name = name.trim().to_ascii_lowercase();
@@ -148,11 +159,8 @@ pub(super) fn key_usages(names: &[String]) -> Result<FlagSet<KeyUsages>, Refusal
             "keyagreement" => KeyUsages::KeyAgreement,
             "encipheronly" => KeyUsages::EncipherOnly,
             "decipheronly" => KeyUsages::DecipherOnly,
-            // Some clients would accept such a certificate as that of a CA.
-            "certsign" | "crlsign" => {
-                let what = "CertSign and CRLSign are only for CAs";
-                return Err(Refusal::field("key_usage", what));
-            }
+            "certsign" => KeyUsages::KeyCertSign,
+            "crlsign" => KeyUsages::CRLSign,
             _ => return Err(Refusal::field("key_usage", "contains an unknown usage")),
         };
     }

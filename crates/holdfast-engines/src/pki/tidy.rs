@@ -7,11 +7,13 @@ use super::acme;
 use super::authority;
 use super::certify::StoredCertificate;
 use super::crl::{self, Revoked};
-use super::fields::{public, updated};
+use super::fields::{inert, joined, public, shown_with, updated};
 use super::x509::not_after_s;
 use crate::timestamp::rfc3339;
-use holdfast_barrier::Stored;
-use holdfast_contract::{Call, Context, Field, FieldKind, Method, Refusal, Reply, Route, join};
+use holdfast_barrier::{Appended, Stored};
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -30,7 +32,8 @@ const SETTINGS: [Field; 7] = [
         "tidy_revoked_certs",
         FieldKind::Boolean,
         "Delete the revocations of expired certificates.",
-    ),
+    )
+    .formerly(&["tidy_revocation_list"]),
     public(
         "tidy_expired_issuers",
         FieldKind::Boolean,
@@ -58,11 +61,75 @@ const SETTINGS: [Field; 7] = [
     ),
 ];
 
+const NO_RECORDS: &str = "The mount has no such records.";
+const INERT: [Field; 8] = [
+    inert("tidy_cert_metadata", FieldKind::Boolean, NO_RECORDS),
+    inert("tidy_cmpv2_nonce_store", FieldKind::Boolean, NO_RECORDS),
+    inert(
+        "tidy_cross_cluster_revoked_certs",
+        FieldKind::Boolean,
+        NO_RECORDS,
+    ),
+    inert("tidy_move_legacy_ca_bundle", FieldKind::Boolean, NO_RECORDS),
+    inert("tidy_revocation_queue", FieldKind::Boolean, NO_RECORDS),
+    Field::inert(
+        "revocation_queue_safety_buffer",
+        FieldKind::Duration,
+        "172800",
+        NO_RECORDS,
+    ),
+    inert(
+        "tidy_revoked_cert_issuer_associations",
+        FieldKind::Boolean,
+        "A revocation is always stored with its issuer.",
+    ),
+    Field::inert(
+        "pause_duration",
+        FieldKind::Text,
+        "\"0s\"",
+        "A run consists of short transactions, which do not block other requests.",
+    ),
+];
+
+const NO_COUNTS: &str = "The mount keeps no counts of certificates; list `certs` to count them.";
+const NO_STARTUP: &str = "Runs follow the cluster's schedule, not the start of a node.";
+const AUTOMATIC: [Field; 6] = [
+    public("enabled", FieldKind::Boolean, "Run regularly."),
+    public(
+        "interval_duration",
+        FieldKind::Duration,
+        "Time between runs; 12 hours by default.",
+    ),
+    inert(
+        "maintain_stored_certificate_counts",
+        FieldKind::Boolean,
+        NO_COUNTS,
+    ),
+    inert(
+        "publish_stored_certificate_count_metrics",
+        FieldKind::Boolean,
+        NO_COUNTS,
+    ),
+    Field::inert(
+        "min_startup_backoff_duration",
+        FieldKind::Duration,
+        "300",
+        NO_STARTUP,
+    ),
+    Field::inert(
+        "max_startup_backoff_duration",
+        FieldKind::Duration,
+        "900",
+        NO_STARTUP,
+    ),
+];
+const CONFIG_FIELDS: &[Field] = joined![AUTOMATIC, SETTINGS, INERT];
+
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "tidy",
         "Deletes expired records.",
-        &SETTINGS,
+        joined![SETTINGS, INERT],
         &[Method::write(start)],
     ),
     Route::new(
@@ -80,17 +147,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "config/auto-tidy",
         "Settings of regular runs.",
-        &join::<2, 7, 9>(
-            [
-                public("enabled", FieldKind::Boolean, "Run regularly."),
-                public(
-                    "interval_duration",
-                    FieldKind::Duration,
-                    "Time between runs; 12 hours by default.",
-                ),
-            ],
-            SETTINGS,
-        ),
+        CONFIG_FIELDS,
         &[Method::read(read_config), Method::write(write_config)],
     ),
 ];
@@ -108,8 +165,19 @@ struct Settings {
     acme_account_safety_buffer: u64,
 }
 
-impl Stored for Settings {
-    const VERSION: u8 = 1;
+/// The record of `config/auto-tidy`. [`Settings`] cannot grow, because [`Progress`] contains them.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct AutoTidy {
+    settings: Settings,
+    inert: InertFields,
+}
+
+impl Stored for AutoTidy {
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["inert"],
+    }];
 }
 
 impl Default for Settings {
@@ -284,9 +352,9 @@ fn store(ctx: &mut Context<'_>, progress: &Progress) -> Result<(), Refusal> {
     Ok(ctx.txn.store(&name, progress)?)
 }
 
-fn settings(ctx: &mut Context<'_>) -> Result<Settings, Refusal> {
+fn auto_tidy(ctx: &mut Context<'_>) -> Result<AutoTidy, Refusal> {
     let name = ctx.root().with("auto-tidy");
-    let found = ctx.txn.load::<Settings>(&name)?;
+    let found = ctx.txn.load::<AutoTidy>(&name)?;
     Ok(found.map(|found| (*found).clone()).unwrap_or_default())
 }
 
@@ -327,28 +395,24 @@ fn cancel(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     progress.shown()
 }
 
-fn shown(settings: &Settings) -> Result<Reply, Refusal> {
-    let json = serde_json::to_value(settings);
-    Ok(Reply::json(json.map_err(|_| {
-        Refusal::Internal("settings have no JSON form")
-    })?))
-}
-
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    shown(&settings(ctx)?)
+    let config = auto_tidy(ctx)?;
+    shown_with(&config.settings, &config.inert, CONFIG_FIELDS)
 }
 
 fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let settings = updated(&settings(ctx)?, &call.fields)?;
-    if settings.interval_duration < 60 {
+    let mut config = auto_tidy(ctx)?;
+    config.settings = updated(&config.settings, &call.fields)?;
+    config.inert.update(CONFIG_FIELDS, &call.fields);
+    if config.settings.interval_duration < 60 {
         return Err(Refusal::field(
             "interval_duration",
             "must be at least a minute",
         ));
     }
     let name = ctx.root().with("auto-tidy");
-    ctx.txn.store(&name, &settings)?;
-    shown(&settings)
+    ctx.txn.store(&name, &config)?;
+    shown_with(&config.settings, &config.inert, CONFIG_FIELDS)
 }
 
 /// Continues a run, or starts one that is due. Returns whether more is to be done.
@@ -358,7 +422,7 @@ pub(super) fn maintain(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
     let mut progress = match last {
         Some(running) if running.is_running() => running,
         last => {
-            let settings = settings(ctx)?;
+            let settings = auto_tidy(ctx)?.settings;
             let last_ms = last.map_or(0, |last| last.finished_ms);
             if !settings.enabled || last_ms + settings.interval_duration * 1000 > now_ms {
                 return Ok(false);

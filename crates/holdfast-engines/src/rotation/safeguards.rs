@@ -1,7 +1,7 @@
 //! What limits the harm of a change: a grace period, a canary that gets the new credential first, a check, and a webhook.
 
 use crate::input;
-use holdfast_connectors::http::{self, Request, origin};
+use holdfast_connectors::http::{Request, origin};
 use holdfast_contract::{
     BoxFuture, Context, Field, FieldKind, Fields, Lookup, LookupError, Object, Refusal, Work,
 };
@@ -94,10 +94,7 @@ impl Safeguards {
             return Err(Refusal::field("canary_period", "must be at most 24 hours"));
         }
         input::text(fields, "canary", &mut self.canary)?;
-        input::text(fields, "webhook_ca", &mut self.webhook_ca)?;
-        if !self.webhook_ca.is_empty() && !http::is_ca_pem(&self.webhook_ca) {
-            return Err(Refusal::field("webhook_ca", "is not a PEM certificate"));
-        }
+        input::ca_pem(fields, "webhook_ca", &mut self.webhook_ca)?;
         for (field, target) in [
             ("check_url", &mut self.check_url),
             ("notify_url", &mut self.notify_url),

@@ -1,13 +1,14 @@
 //! `config/ca` and `public_key`: the key that signs certificates.
 
 use super::key::{Signer, parse_private, public_key, public_text};
-use crate::fields::public;
+use crate::fields::{SNAPSHOT, public, refused};
+use crate::input::pem_error;
 use crate::new_key::{generate, key_type};
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Guard, Method, Refusal, Reply, Route,
 };
-use holdfast_keys::{KeyType, PrivateKey};
+use holdfast_keys::{KeyType, PemKind, PrivateKey, pem_block};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use ssh_key::{HashAlg, PublicKey};
@@ -15,6 +16,8 @@ use std::sync::Arc;
 
 /// Maximum length of a key in bytes.
 pub(super) const KEY_BYTES_MAX: usize = 16 * 1024;
+
+const NO_MANAGED_KEY: &str = "The SSH CA cannot use a key in a hardware security module.";
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
@@ -46,6 +49,10 @@ pub(super) static ROUTES: &[Route] = &[
                 FieldKind::Text,
                 "The public key of an imported private key; checked if given.",
             ),
+            refused("managed_key_name", FieldKind::Text, NO_MANAGED_KEY),
+            refused("managed_key_id", FieldKind::Text, NO_MANAGED_KEY),
+            SNAPSHOT[0],
+            SNAPSHOT[1],
         ],
         &[
             Method::read(read),
@@ -170,7 +177,8 @@ fn import(fields: &Fields) -> Result<PrivateKey, Refusal> {
         return Err(Refusal::field("private_key", &what));
     }
     let what = "must be an RSA key with 2048, 3072 or 4096 bits, an ECDSA or an Ed25519 key in PEM, without a passphrase";
-    let key = parse_private(text).map_err(|_| Refusal::field("private_key", what))?;
+    let block = pem_block(text, &[PemKind::PrivateKey]).map_err(pem_error("private_key"))?;
+    let key = parse_private(&block).map_err(|_| Refusal::field("private_key", what))?;
     let given = fields.text("public_key").unwrap_or_default().trim();
     if !given.is_empty() {
         let given = PublicKey::from_openssh(given).ok();

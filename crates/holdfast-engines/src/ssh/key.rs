@@ -1,7 +1,7 @@
 //! Keys in OpenSSH's formats, and signing with them.
 
 use holdfast_keys::der::{read_integers, write_integers};
-use holdfast_keys::{Hash, KeyError, KeyType, PrivateKey, RsaPadding, Scheme};
+use holdfast_keys::{Hash, KeyError, KeyType, PemBlock, PrivateKey, RsaPadding, Scheme};
 use ssh_key::encoding::Encode;
 use ssh_key::private::{Ed25519Keypair, Ed25519PrivateKey, KeypairData, RsaKeypair};
 use ssh_key::public::{EcdsaPublicKey, Ed25519PublicKey, KeyData, RsaPublicKey};
@@ -58,11 +58,11 @@ pub(super) fn private_text(key: &PrivateKey) -> Result<Zeroizing<String>, KeyErr
 }
 
 /// Parses a private key in PEM: OpenSSH's own form, PKCS#8, PKCS#1 or SEC1. It must not be encrypted.
-pub(super) fn parse_private(text: &str) -> Result<PrivateKey, KeyError> {
-    if !text.contains("BEGIN OPENSSH PRIVATE KEY") {
-        return PrivateKey::from_pem(text);
+pub(super) fn parse_private(block: &PemBlock) -> Result<PrivateKey, KeyError> {
+    if block.label != "OPENSSH PRIVATE KEY" {
+        return PrivateKey::from_der(&block.der);
     }
-    let key = ssh_key::PrivateKey::from_openssh(text.trim()).map_err(|_| KeyError::InvalidKey)?;
+    let key = ssh_key::PrivateKey::from_bytes(&block.der).map_err(|_| KeyError::InvalidKey)?;
     match key.key_data() {
         KeypairData::Ed25519(pair) => {
             PrivateKey::from_ed25519_seed(&Zeroizing::new(pair.private.to_bytes()))

@@ -302,6 +302,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut destination = known.as_deref().cloned().unwrap_or_default();
     kind.name.clone_into(&mut destination.kind);
     destination.change(kind, call)?;
+    crate::input::ca_pem(&call.fields, "ca_cert", &mut String::new())?;
     destination.connect(ctx.namespace)?;
     let present = association::of_destination(ctx, &id)?;
     if let Some(known) = &known {

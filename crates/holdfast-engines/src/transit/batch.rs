@@ -1,6 +1,7 @@
 //! Requests with one input or with a list of inputs in `batch_input`.
 
 use super::work::{Results, item};
+use crate::fields::refused;
 use data_encoding::BASE64;
 use holdfast_contract::{Call, Field, FieldKind, Fields, Object, Refusal, Reply};
 use serde_json::{Value as Json, json};
@@ -20,6 +21,17 @@ pub(super) const PARTIAL_FAILURE: Field = Field::new(
     "HTTP status if some items of a batch fail and others succeed; 400 by default.",
 )
 .public();
+pub(super) const NONCE: Field = refused(
+    "nonce",
+    FieldKind::Text,
+    "The server chooses each nonce. For deterministic ciphertexts, create a key with `convergent_encryption`.",
+);
+pub(super) const IV: Field = refused("iv", FieldKind::Text, "AES-CBC is not available.");
+pub(super) const SIGNATURE_CONTEXT: Field = refused(
+    "signature_context",
+    FieldKind::Text,
+    "Only pure Ed25519 is available, not Ed25519ctx or Ed25519ph.",
+);
 
 /// One input.
 pub(super) enum Item<'a> {
@@ -43,6 +55,16 @@ impl<'a> Item<'a> {
     /// A text field. Empty strings count as missing.
     pub(super) fn text(&self, name: &str) -> Result<Option<&'a str>, Refusal> {
         Ok(self.raw(name)?.filter(|text| !text.is_empty()))
+    }
+
+    /// Applies the declaration of a refused text field, which the pipeline checks only outside of batches.
+    pub(super) fn check_refused(&self, field: &Field) -> Result<(), Refusal> {
+        let value = self.text(field.name)?;
+        if value.is_none() || value == field.default().as_ref().and_then(Json::as_str) {
+            return Ok(());
+        }
+        let what = format!("is not supported; leave it out. {}", field.help);
+        Err(Refusal::field(field.name, &what))
     }
 
     /// A required text field that must not be empty.

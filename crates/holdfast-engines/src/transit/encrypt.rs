@@ -1,15 +1,49 @@
 //! Encrypt, decrypt, rewrap, and data keys.
 
-use super::batch::{Batch, Item, base64, split};
+use super::batch::{Batch, IV, Item, NONCE, base64, split};
 use super::cipher::Cipher;
 use super::key::{self, Algorithm, Key, Material};
 use super::work::{self, Results, Task, item};
 use super::{manage, managed};
 use data_encoding::BASE64;
-use holdfast_contract::{Call, Context, Object, Refusal, Reply};
+use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply};
 use holdfast_keys::{Hash, KeyError};
 use std::sync::Arc;
 use zeroize::Zeroizing;
+
+/// With PKCS #1 v1.5, success or failure of a rewrap is a padding oracle. It would let a client that
+/// may only rewrap decrypt every ciphertext of the key.
+pub(super) const DECRYPT_PADDING: Field = Field::refused(
+    "decrypt_padding_scheme",
+    FieldKind::Text,
+    "\"oaep\"",
+    "Only `oaep` is safe here. Use `decrypt` with `padding_scheme=pkcs1v15`, then `encrypt`.",
+);
+
+/// The padding of RSA ciphertexts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Padding {
+    Oaep,
+    Pkcs1v15,
+}
+
+impl Padding {
+    fn read(item: &Item<'_>, field: &str) -> Result<Self, Refusal> {
+        match item.text(field)? {
+            None | Some("oaep") => Ok(Self::Oaep),
+            Some("pkcs1v15") => Ok(Self::Pkcs1v15),
+            Some(_) => Err(Refusal::field(field, "must be oaep or pkcs1v15")),
+        }
+    }
+
+    fn check(self, key: &Key) -> Result<(), Refusal> {
+        if self == Self::Oaep || matches!(key.algorithm, Algorithm::Asymmetric(_)) {
+            return Ok(());
+        }
+        let what = "pkcs1v15 is only for the types rsa-2048, rsa-3072 and rsa-4096";
+        Err(Refusal::field("padding_scheme", what))
+    }
+}
 
 /// Something to encrypt.
 struct Plain {
@@ -18,15 +52,19 @@ struct Plain {
     associated: Zeroizing<Vec<u8>>,
     /// 0 for the latest.
     version: u32,
+    padding: Padding,
 }
 
 impl Plain {
     fn read(item: &Item<'_>) -> Result<Self, Refusal> {
+        item.check_refused(&NONCE)?;
+        item.check_refused(&IV)?;
         Ok(Self {
             text: item.required_bytes("plaintext")?,
             context: item.bytes("context")?,
             associated: item.bytes("associated_data")?,
             version: item.key_version()?,
+            padding: Padding::read(item, "padding_scheme")?,
         })
     }
 }
@@ -37,10 +75,11 @@ struct Sealed {
     context: Zeroizing<Vec<u8>>,
     associated: Zeroizing<Vec<u8>>,
     version: u32,
+    padding: Padding,
 }
 
 impl Sealed {
-    fn read(item: &Item<'_>) -> Result<Self, Refusal> {
+    fn read(item: &Item<'_>, padding: Padding) -> Result<Self, Refusal> {
         let (version, text) = split(item.required("ciphertext")?)?;
         let wrong = || Refusal::field("ciphertext", "must be base 64 after the version");
         Ok(Self {
@@ -48,6 +87,7 @@ impl Sealed {
             context: item.bytes("context")?,
             associated: item.bytes("associated_data")?,
             version,
+            padding,
         })
     }
 }
@@ -62,13 +102,13 @@ enum With {
         nonce: Vec<u8>,
         associated: Zeroizing<Vec<u8>>,
     },
-    Rsa(Arc<Material>),
+    Rsa(Arc<Material>, Padding),
 }
 
 /// Symmetric operations are never part of a lookup, so they need not be compared.
 impl PartialEq for With {
     fn eq(&self, other: &Self) -> bool {
-        matches!((self, other), (Self::Rsa(one), Self::Rsa(two)) if one == two)
+        matches!((self, other), (Self::Rsa(a, x), Self::Rsa(b, y)) if (a, x) == (b, y))
     }
 }
 
@@ -85,7 +125,7 @@ impl Task for Seal {
     fn cost_us(&self) -> u64 {
         match &self.with {
             With::Symmetric { .. } => 0,
-            With::Rsa(_) => 100,
+            With::Rsa(..) => 100,
         }
     }
 
@@ -97,14 +137,17 @@ impl Task for Seal {
                 nonce,
                 associated,
             } => cipher.seal(key, nonce, associated, &self.text),
-            With::Rsa(material) => {
+            With::Rsa(material, padding) => {
                 let public = material
                     .public()
                     .ok_or("the key version is not an RSA key")?;
                 let hash = material.oaep();
                 let hash =
                     hash.ok_or("the hardware security module does not decrypt with this key")?;
-                let sealed = public.encrypt_oaep(hash, &self.text);
+                let sealed = match padding {
+                    Padding::Oaep => public.encrypt_oaep(hash, &self.text),
+                    Padding::Pkcs1v15 => public.encrypt_pkcs1v15(&self.text),
+                };
                 Some(sealed.map_err(|why| why.to_string())?)
             }
         };
@@ -128,7 +171,7 @@ impl Task for Open {
     fn cost_us(&self) -> u64 {
         match &self.with {
             With::Symmetric { .. } => 0,
-            With::Rsa(material) => {
+            With::Rsa(material, _) => {
                 let public = material.public();
                 public.map_or(0, |public| super::sign::cost_us(public.key_type()))
             }
@@ -146,10 +189,13 @@ impl Task for Open {
                 let opened = cipher.open(key, associated, &self.sealed);
                 opened.ok_or_else(|| CANNOT_OPEN.to_owned())
             }
-            With::Rsa(material) => {
+            With::Rsa(material, padding) => {
                 let private = material.private();
                 let private = private.ok_or("the key version has no private key")?;
-                let opened = private.decrypt_oaep(Hash::Sha256, &self.sealed);
+                let opened = match padding {
+                    Padding::Oaep => private.decrypt_oaep(Hash::Sha256, &self.sealed),
+                    Padding::Pkcs1v15 => private.decrypt_pkcs1v15(&self.sealed),
+                };
                 opened.map_err(|why| match why {
                     KeyError::Cipher => CANNOT_OPEN.to_owned(),
                     other => other.to_string(),
@@ -200,6 +246,7 @@ fn prepare_seal(
     input: Plain,
 ) -> Result<Seal, Refusal> {
     check_associated(key, &input.associated)?;
+    input.padding.check(key)?;
     let version = key.version_to_use(input.version)?;
     let stored = key::version(ctx, name, version)?;
     let with = match (key.algorithm, &*stored.material) {
@@ -237,7 +284,7 @@ fn prepare_seal(
                 // Nothing could decrypt the result.
                 managed::of(ctx, &stored.material)?;
             }
-            With::Rsa(Arc::clone(&stored.material))
+            With::Rsa(Arc::clone(&stored.material), input.padding)
         }
     };
     Ok(Seal {
@@ -258,6 +305,7 @@ fn open(
     if let Algorithm::Managed(_) = key.algorithm {
         return managed::run(ctx, inputs, |ctx, input| {
             check_associated(key, &input.associated)?;
+            input.padding.check(key)?;
             let version = key.version_to_open(input.version)?;
             let stored = key::version(ctx, name, version)?;
             managed::of(ctx, &stored.material)?.to_decrypt(ctx, &input.bytes)
@@ -280,6 +328,7 @@ fn prepare_open(
     input: &Sealed,
 ) -> Result<Open, Refusal> {
     check_associated(key, &input.associated)?;
+    input.padding.check(key)?;
     let version = key.version_to_open(input.version)?;
     let stored = key::version(ctx, name, version)?;
     let with = match (key.algorithm, &*stored.material) {
@@ -293,7 +342,7 @@ fn prepare_open(
             nonce: Vec::new(),
             associated: input.associated.clone(),
         },
-        _ => With::Rsa(Arc::clone(&stored.material)),
+        _ => With::Rsa(Arc::clone(&stored.material), input.padding),
     };
     Ok(Open {
         with,
@@ -343,7 +392,7 @@ pub(super) fn decrypt(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
     let batch = Batch::of(call)?;
     let name = call.param("name");
     let key = key::usable(ctx, name)?;
-    let inputs = batch.each(Sealed::read)?;
+    let inputs = batch.each(|item| Sealed::read(item, Padding::read(item, "padding_scheme")?))?;
     let opened = open(ctx, name, &key, &inputs)?;
     let object = |opened: &Result<Zeroizing<Vec<u8>>, String>| {
         let opened = opened.as_ref().map_err(Clone::clone)?;
@@ -358,17 +407,27 @@ pub(super) fn rewrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let batch = Batch::of(call)?;
     let name = call.param("name");
     let key = key::usable(ctx, name)?;
-    let inputs = batch.each(Sealed::read)?;
-    let versions = batch.each(Item::key_version)?;
+    let inputs = batch.each(|item| {
+        item.check_refused(&NONCE)?;
+        item.check_refused(&DECRYPT_PADDING)?;
+        Sealed::read(item, Padding::Oaep)
+    })?;
+    let targets = batch.each(|item| {
+        Ok((
+            item.key_version()?,
+            Padding::read(item, "encrypt_padding_scheme")?,
+        ))
+    })?;
     let opened = open(ctx, name, &key, &inputs)?;
-    let again = inputs.into_iter().zip(versions).zip(opened.iter());
-    let again = again.map(|((input, version), text)| {
-        let input = input?;
+    let again = inputs.into_iter().zip(targets).zip(opened.iter());
+    let again = again.map(|((input, target), text)| {
+        let (input, (version, padding)) = (input?, target?);
         Ok(Plain {
             text: text.as_ref().map_err(Clone::clone)?.clone(),
             context: input.context,
             associated: input.associated,
-            version: version?,
+            version,
+            padding,
         })
     });
     let sealed = seal(ctx, name, &key, again.collect())?;
@@ -397,6 +456,7 @@ pub(super) fn data_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
         context: item.bytes("context")?,
         associated: item.bytes("associated_data")?,
         version: item.key_version()?,
+        padding: Padding::read(&item, "padding_scheme")?,
     };
     let sealed = seal(ctx, name, &key, vec![Ok(plain)])?;
     let mut only = objects(&sealed)

@@ -7,11 +7,12 @@ use super::batch::base64;
 use super::export::selected;
 use super::key::{self, Algorithm, Material, Secret, Version, check_name, failed};
 use super::{manage, rotation};
+use crate::input::pem_error;
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded};
 use data_encoding::BASE64;
 use holdfast_barrier::Name;
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
-use holdfast_keys::{Hash, KeyType, PrivateKey, PublicKey};
+use holdfast_keys::{Hash, KeyType, PemKind, PrivateKey, PublicKey, pem_block};
 use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -72,7 +73,8 @@ fn imported(
         .filter(|text| !text.is_empty())
     else {
         let text = call.fields.text("public_key").unwrap_or_default();
-        let public = PublicKey::from_spki_pem(text).ok();
+        let block = pem_block(text, &[PemKind::PublicKey]).map_err(pem_error("public_key"))?;
+        let public = PublicKey::from_spki_der(&block.der).ok();
         let public = public.filter(|key| Algorithm::Asymmetric(key.key_type()) == algorithm);
         let public = public.ok_or_else(|| wrong("public_key"))?;
         return Ok((Material::Public(public), 0));

@@ -1,10 +1,11 @@
 //! The routes of the transit engine.
 
-use super::batch::{BATCH_INPUT, PARTIAL_FAILURE};
+use super::batch::{BATCH_INPUT, IV, NONCE, PARTIAL_FAILURE, SIGNATURE_CONTEXT};
 use super::{backup, encrypt, export, import, manage, rotation, sign};
+use crate::fields::{inert, joined, refused};
 use crate::listing::{AFTER, LIMIT};
-use crate::managed::MANAGED_KEY_NAME;
-use holdfast_contract::{Field, FieldKind, Method, Route};
+use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
+use holdfast_contract::{Field, FieldKind, Method, Route, Sensitivity};
 
 const fn text(name: &'static str, help: &'static str) -> Field {
     Field::new(name, FieldKind::Text, help)
@@ -16,6 +17,14 @@ const fn flag(name: &'static str, help: &'static str) -> Field {
 
 const fn number(name: &'static str, help: &'static str) -> Field {
     Field::new(name, FieldKind::Integer, help).public()
+}
+
+/// An inert field whose value must not appear in audit records.
+const fn inert_secret(name: &'static str, why: &'static str) -> Field {
+    Field {
+        sensitivity: Sensitivity::Sensitive,
+        ..inert(name, FieldKind::Text, why)
+    }
 }
 
 const NAME: Field = text("name", "Name of the key.").public().in_path();
@@ -73,7 +82,10 @@ const HASH: Field = text(
 )
 .public();
 const HASH_OLD: Field = text("algorithm", "Older name of `hash_algorithm`.").public();
-const PREHASHED: Field = flag("prehashed", "The input is already hashed.");
+const PREHASHED: Field = flag(
+    "prehashed",
+    "The input is already hashed; only for RSA and ECDSA.",
+);
 const PADDING: Field = text(
     "signature_algorithm",
     "Padding for RSA: `pss` (default) or `pkcs1v15`.",
@@ -135,6 +147,34 @@ const EXPORT_HASH: Field = text(
 )
 .public();
 
+const PADDING_SCHEME: Field = text(
+    "padding_scheme",
+    "Padding for RSA: `oaep` (default) or `pkcs1v15`.",
+)
+.public();
+const NO_HYBRID: &str =
+    "Hybrid keys are not available; use an `ml-dsa` key beside a classical one.";
+const NO_CMAC: &str = "CMAC is not available; use `hmac`.";
+const SIGNATURE_FIELDS: [Field; 11] = [
+    NAME,
+    INPUT,
+    CONTEXT,
+    HASH,
+    HASH_OLD,
+    PREHASHED,
+    PADDING,
+    ENCODING,
+    SALT,
+    SIGNATURE_CONTEXT,
+    BATCH_INPUT,
+];
+const VERIFY_FIELDS: [Field; 4] = [
+    SIGNATURE,
+    HMAC,
+    refused("cmac", FieldKind::Text, NO_CMAC),
+    refused("mac_length", FieldKind::Integer, NO_CMAC),
+];
+
 const SIGN: &[Method] = &[Method::query(sign::sign)];
 const VERIFY: &[Method] = &[Method::query(sign::verify)];
 const MAC: &[Method] = &[Method::query(sign::hmac)];
@@ -155,6 +195,9 @@ pub(super) static ROUTES: &[Route] = &[
             TYPE,
             PARAMETER_SET,
             CONVERGENT,
+            PADDING_SCHEME,
+            NONCE,
+            IV,
             PARTIAL_FAILURE,
             BATCH_INPUT,
         ],
@@ -169,6 +212,8 @@ pub(super) static ROUTES: &[Route] = &[
             CIPHERTEXT,
             CONTEXT,
             ASSOCIATED,
+            PADDING_SCHEME,
+            inert_secret("nonce", "The ciphertext contains its nonce."),
             PARTIAL_FAILURE,
             BATCH_INPUT,
         ],
@@ -183,6 +228,13 @@ pub(super) static ROUTES: &[Route] = &[
             CONTEXT,
             ASSOCIATED,
             KEY_VERSION,
+            NONCE,
+            text(
+                "encrypt_padding_scheme",
+                "Padding of the new RSA ciphertext: `oaep` (default) or `pkcs1v15`.",
+            )
+            .public(),
+            encrypt::DECRYPT_PADDING,
             BATCH_INPUT,
         ],
         &[Method::query(encrypt::rewrap)],
@@ -198,6 +250,8 @@ pub(super) static ROUTES: &[Route] = &[
             CONTEXT,
             ASSOCIATED,
             KEY_VERSION,
+            PADDING_SCHEME,
+            NONCE,
             number("bits", "Size of the key: 128, 256 (default) or 512 bits."),
         ],
         &[Method::query(encrypt::data_key)],
@@ -205,77 +259,25 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "sign/{name}",
         "Signs data.",
-        &[
-            NAME,
-            INPUT,
-            CONTEXT,
-            HASH,
-            HASH_OLD,
-            PREHASHED,
-            PADDING,
-            ENCODING,
-            SALT,
-            KEY_VERSION,
-            BATCH_INPUT,
-        ],
+        joined![SIGNATURE_FIELDS, [KEY_VERSION]],
         SIGN,
     ),
     Route::new(
         "sign/{name}/{urlalgorithm}",
         "Signs data with a hash function.",
-        &[
-            NAME,
-            HASH_IN_PATH,
-            INPUT,
-            CONTEXT,
-            HASH,
-            HASH_OLD,
-            PREHASHED,
-            PADDING,
-            ENCODING,
-            SALT,
-            KEY_VERSION,
-            BATCH_INPUT,
-        ],
+        joined![SIGNATURE_FIELDS, [HASH_IN_PATH, KEY_VERSION]],
         SIGN,
     ),
     Route::new(
         "verify/{name}",
         "Verifies a signature or HMAC.",
-        &[
-            NAME,
-            INPUT,
-            SIGNATURE,
-            HMAC,
-            CONTEXT,
-            HASH,
-            HASH_OLD,
-            PREHASHED,
-            PADDING,
-            ENCODING,
-            SALT,
-            BATCH_INPUT,
-        ],
+        joined![SIGNATURE_FIELDS, VERIFY_FIELDS],
         VERIFY,
     ),
     Route::new(
         "verify/{name}/{urlalgorithm}",
         "Verifies a signature or HMAC with a hash function.",
-        &[
-            NAME,
-            HASH_IN_PATH,
-            INPUT,
-            SIGNATURE,
-            HMAC,
-            CONTEXT,
-            HASH,
-            HASH_OLD,
-            PREHASHED,
-            PADDING,
-            ENCODING,
-            SALT,
-            BATCH_INPUT,
-        ],
+        joined![SIGNATURE_FIELDS, VERIFY_FIELDS, [HASH_IN_PATH]],
         VERIFY,
     ),
     Route::new(
@@ -319,6 +321,9 @@ pub(super) static ROUTES: &[Route] = &[
             AUTO_ROTATE,
             CONTEXT,
             MANAGED_KEY_NAME,
+            MANAGED_KEY_ID,
+            refused("hybrid_key_type_ec", FieldKind::Text, NO_HYBRID),
+            refused("hybrid_key_type_pqc", FieldKind::Text, NO_HYBRID),
         ],
         &[
             Method::read(manage::read),
@@ -349,7 +354,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "keys/{name}/rotate",
         "Adds a version to a key, which then encrypts and signs. Older versions can still decrypt and verify.",
-        &[NAME, MANAGED_KEY_NAME],
+        &[NAME, MANAGED_KEY_NAME, MANAGED_KEY_ID],
         &[Method::write(rotation::rotate)],
     ),
     Route::new(
@@ -397,7 +402,7 @@ pub(super) static ROUTES: &[Route] = &[
                 "allow_rotation",
                 "Allow new versions that are generated here.",
             ),
-            CONTEXT,
+            inert_secret("context", "Importing derives no key."),
         ],
         &[Method::write(import::import)],
     ),
@@ -470,7 +475,11 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "cache-config",
         "Stores a cache size for clients that set one. It has no effect.",
-        &[number("size", "Number of keys: 0 or at least 10.")],
+        &[inert(
+            "size",
+            FieldKind::Integer,
+            "The cache needs no size. Must be 0 or at least 10.",
+        )],
         &[
             Method::read(manage::read_cache_config),
             Method::write(manage::write_cache_config),

@@ -1,6 +1,6 @@
 //! Signatures and HMACs.
 
-use super::batch::{Batch, Item, base64, split};
+use super::batch::{Batch, Item, SIGNATURE_CONTEXT, base64, split};
 use super::key::{self, Algorithm, Key, Material, Version, failed};
 use super::managed;
 use super::work::{self, Task, item};
@@ -270,7 +270,17 @@ impl Task for Verify {
     }
 }
 
-fn check_type(key: &Key) -> Result<(), Refusal> {
+fn check_type(key: &Key, options: Options) -> Result<(), Refusal> {
+    // These would sign the digest as a message, which no verifier of Ed25519ph or HashML-DSA accepts.
+    if options.prehashed
+        && matches!(
+            key.algorithm,
+            Algorithm::Asymmetric(KeyType::Ed25519) | Algorithm::MlDsa(_)
+        )
+    {
+        let what = "is only for RSA and ECDSA keys; leave it out to use the input as the message";
+        return Err(Refusal::field("prehashed", what));
+    }
     if key.algorithm.signs() {
         return Ok(());
     }
@@ -283,10 +293,11 @@ pub(super) fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let name = call.param("name");
     let options = Options::read(call)?;
     let key = key::usable(ctx, name)?;
-    check_type(&key)?;
+    check_type(&key, options)?;
     // Vault reads the version from the request, not from the items.
     let for_all = Item::Single(&call.fields).key_version()?;
     let tasks = batch.each(|item| {
+        item.check_refused(&SIGNATURE_CONTEXT)?;
         let own = item.key_version()?;
         let version = key.version_to_use(if own == 0 { for_all } else { own })?;
         let stored = key::version(ctx, name, version)?;
@@ -370,7 +381,8 @@ fn to_verify(
     item: &Item<'_>,
     signature: &str,
 ) -> Result<Verify, Refusal> {
-    check_type(key)?;
+    check_type(key, options)?;
+    item.check_refused(&SIGNATURE_CONTEXT)?;
     let (version, text) = split(signature)?;
     let stored = key::version(ctx, name, key.version_to_open(version)?)?;
     let material = material(key, &stored, &item.bytes("context")?)?;

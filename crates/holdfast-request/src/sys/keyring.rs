@@ -20,12 +20,12 @@ const CONFIG: &[Field] = &[
         "Age of the active key at which it is replaced, at least 24 hours; 0 for never.",
     )
     .public(),
-    Field::new(
+    Field::inert(
         "max_operations",
         FieldKind::Integer,
-        "Has no effect: nonces of 192 bits do not limit the number of encryptions.",
-    )
-    .public(),
+        "3865470566",
+        "Nonces of 192 bits do not limit the number of encryptions. Use `interval` for regular rotation.",
+    ),
 ];
 const CONFIG_METHODS: &[Method] = &[Method::read(show_schedule), Method::write(set_schedule)];
 const CONFIG_HELP: &str = "Shows or sets when the key ring is rotated.";

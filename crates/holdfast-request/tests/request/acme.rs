@@ -296,14 +296,26 @@ async fn web_server_found_by_chosen_resolver_proves_control() {
     let mut client = Client::new(&cluster).await;
     let made = client.post(&at("new-account"), "{}").await;
     client.account = Some(header(&made, "location"));
-    let wanted = r#"{"identifiers":[{"type":"dns","value":"a.example.com"}]}"#;
-    let order = body(&client.post(&at("new-order"), wanted).await);
-    let authorization = order["authorizations"][0].as_str().unwrap();
-    let challenge = body(&client.post(authorization, "").await)["challenges"][0].clone();
-    assert_eq!(challenge["type"], "http-01");
-    *page.lock().unwrap() = client.proof(&challenge["token"]);
-    let url = challenge["url"].as_str().unwrap();
-    assert_eq!(body(&client.post(url, "{}").await)["status"], "valid");
+    for (permitted, excluded, expected) in [
+        ("", "", "valid"),
+        ("127.0.0.0/8", "127.81.0.0/16", "valid"),
+        ("127.81.0.0/16", "", "invalid"),
+        ("127.0.0.0/8", "127.80.0.1", "invalid"),
+    ] {
+        let ranges = json!({ "challenge_permitted_ip_ranges": permitted, "challenge_excluded_ip_ranges": excluded });
+        cluster
+            .node
+            .post(&cluster.root, "pki/config/acme", ranges)
+            .await;
+        let wanted = r#"{"identifiers":[{"type":"dns","value":"a.example.com"}]}"#;
+        let order = body(&client.post(&at("new-order"), wanted).await);
+        let authorization = order["authorizations"][0].as_str().unwrap();
+        let challenge = body(&client.post(authorization, "").await)["challenges"][0].clone();
+        assert_eq!(challenge["type"], "http-01");
+        *page.lock().unwrap() = client.proof(&challenge["token"]);
+        let url = challenge["url"].as_str().unwrap();
+        assert_eq!(body(&client.post(url, "{}").await)["status"], expected);
+    }
 }
 
 #[tokio::test]
@@ -405,4 +417,52 @@ async fn flood_does_not_lock_other_clients_out() {
         assert_eq!(made.status, Some(201), "{}", body(&made));
     }
     assert_eq!(honest.post(&first, "").await.status, Some(404));
+}
+
+#[tokio::test]
+async fn certificate_ends_within_max_ttl() {
+    let record = Arc::new(Mutex::new(String::new()));
+    let cluster = cluster(&dns_server(Arc::clone(&record)).await, "not-required").await;
+    cluster
+        .node
+        .post(&cluster.root, "pki/config/acme", json!({ "max_ttl": "2h" }))
+        .await;
+    let mut client = Client::new(&cluster).await;
+    client.account = Some(header(
+        &client.post(&at("new-account"), "{}").await,
+        "location",
+    ));
+    let wanted = r#"{"identifiers":[{"type":"dns","value":"*.example.com"}]}"#;
+    let order = body(&client.post(&at("new-order"), wanted).await);
+    let authorization = order["authorizations"][0].as_str().unwrap();
+    let challenge = body(&client.post(authorization, "").await)["challenges"][0].clone();
+    *record.lock().unwrap() = BASE64.encode(Sha256::digest(client.proof(&challenge["token"])));
+    client.post(challenge["url"].as_str().unwrap(), "{}").await;
+    let csr = request_for(&KeyPair::generate().unwrap(), "*.example.com");
+    let done = body(&client.post(order["finalize"].as_str().unwrap(), &csr).await);
+    let chain = client.post(done["certificate"].as_str().unwrap(), "").await;
+    let der = pem_to_der(chain.data.unwrap()["text"].as_str().unwrap());
+    let (_, leaf) = x509_parser::parse_x509_certificate(&der).unwrap();
+    let seconds = leaf.validity().not_after.timestamp() - leaf.validity().not_before.timestamp();
+    assert!((7200..=7230).contains(&seconds), "{seconds}");
+}
+
+#[tokio::test]
+async fn allowed_issuers_also_restricts_the_issuer_of_a_role() {
+    let cluster = cluster("", "not-required").await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let other = json!({ "common_name": "Other", "key_type": "ec", "issuer_name": "other" });
+    node.post(root, "pki/root/generate/internal", other).await;
+    for (allowed, expected) in [("other", false), ("other,default", true)] {
+        node.post(
+            root,
+            "pki/config/acme",
+            json!({ "allowed_issuers": allowed }),
+        )
+        .await;
+        let directory = node
+            .call("", Read, &format!("{DIRECTORY}/directory"), json!({}))
+            .await;
+        assert_eq!(directory.is_ok(), expected);
+    }
 }

@@ -222,6 +222,10 @@ async fn temporary_credentials_have_requested_kind_and_validity() {
         assert!(!text(&reply.data.unwrap(), "session_token").is_empty());
         assert_eq!(reply.lease.unwrap().duration_s, duration_s);
     }
+    let deprecated = json!({ "policy": r#"{"Version": "2012-10-17", "Statement": []}"# });
+    node.post(root, "aws/roles/old", deprecated).await;
+    let reply = node.post(root, "aws/sts/old", json!({})).await;
+    assert!(text(&reply.data.unwrap(), "arn").contains("federated-user"));
     for (role, field) in [
         (json!({ "credential_type": "iam_user" }), "policy_arns"),
         (json!({ "credential_type": "assumed_role" }), "role_arns"),

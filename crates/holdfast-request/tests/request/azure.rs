@@ -373,3 +373,15 @@ async fn invalid_roles_and_secrets_are_refused() {
         "{text}"
     );
 }
+
+#[tokio::test]
+async fn explicit_max_ttl_limits_the_lease() {
+    let (cluster, _) = open().await;
+    let role = json!({ "ttl": 0, "explicit_max_ttl": "20m", "persist_app": false });
+    cluster
+        .node
+        .post(&cluster.root, "azure/roles/existing", role)
+        .await;
+    let reply = expect_ok(new_secret(&cluster, "existing").await);
+    assert_eq!(reply.lease.unwrap().duration_s, 1200);
+}

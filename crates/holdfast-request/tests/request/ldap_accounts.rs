@@ -399,3 +399,82 @@ async fn unusable_settings_are_named() {
     );
     refused("ldap/rotate-root", json!({}), "does not accept the account").await;
 }
+
+#[tokio::test]
+async fn skipped_import_leaves_the_password_until_the_first_rotation() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    for by_config in [false, true] {
+        let cluster = open(&directory).await;
+        let (node, root) = (&cluster.node, &cluster.root);
+        let mut role = json!({ "username": "alice", "rotation_period": "3h" });
+        node.post(
+            root,
+            "ldap/config",
+            json!({ "skip_static_role_import_rotation": by_config }),
+        )
+        .await;
+        if !by_config {
+            role["skip_import_rotation"] = true.into();
+        }
+        node.post(root, "ldap/static-role/alice", role).await;
+        node.post(
+            root,
+            "ldap/static-role/alice",
+            json!({ "rotation_period": "2h" }),
+        )
+        .await;
+        assert_eq!(
+            node.data(root, "ldap/static-cred/alice").await["password"],
+            ""
+        );
+        assert!(accepts(&directory, ALICE, "correct").await);
+        if by_config {
+            hours_pass(&cluster, MINUTE_MS).await;
+            let password = text(&node.data(root, "ldap/static-cred/alice").await, "password");
+            assert!(!password.is_empty() && accepts(&directory, ALICE, &password).await);
+        }
+    }
+}
+
+#[tokio::test]
+async fn max_ttl_of_the_directory_limits_accounts_and_check_outs() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let cluster = open(&directory).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    node.post(
+        root,
+        "ldap/config",
+        json!({ "ttl": "5m", "max_ttl": "10m" }),
+    )
+    .await;
+    assert_eq!(
+        expect_ok(credentials(&cluster).await)
+            .lease
+            .unwrap()
+            .duration_s,
+        600
+    );
+    node.post(root, "ldap/role/team/dev", json!({ "default_ttl": 0 }))
+        .await;
+    assert_eq!(
+        expect_ok(credentials(&cluster).await)
+            .lease
+            .unwrap()
+            .duration_s,
+        300
+    );
+    node.post(
+        root,
+        "ldap/library/ops",
+        json!({ "service_account_names": "alice" }),
+    )
+    .await;
+    let lent = node
+        .post(root, "ldap/library/ops/check-out", json!({}))
+        .await;
+    assert_eq!(lent.lease.unwrap().duration_s, 600);
+}

@@ -21,19 +21,32 @@ pub(crate) fn text<'a>(data: &'a Map<String, Json>, name: &str) -> &'a str {
     data[name].as_str().unwrap()
 }
 
-/// Runs OpenSSL in a directory. `None` if it is not installed.
+/// Runs an OpenSSL command that must succeed.
 fn openssl(directory: &tempfile::TempDir, arguments: &str) -> Option<String> {
+    let (is_success, shown) = openssl_status(directory, arguments)?;
+    assert!(is_success, "{arguments}: {shown}");
+    Some(shown)
+}
+
+/// Runs OpenSSL in a directory. `None` if it is not installed.
+pub(crate) fn openssl_status(
+    directory: &tempfile::TempDir,
+    arguments: &str,
+) -> Option<(bool, String)> {
     let mut command = Command::new("openssl");
     command.args(arguments.split(' ')).current_dir(directory);
     let output = holdfast_skip::are_installed(&["/usr/bin/openssl"]).then(|| command.output())?;
     let output = output.unwrap();
     let shown = [output.stdout, output.stderr].concat();
     let shown = String::from_utf8_lossy(&shown).into_owned();
-    assert!(output.status.success(), "{arguments}: {shown}");
-    Some(shown)
+    Some((output.status.success(), shown))
 }
 
-fn file(directory: &tempfile::TempDir, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
+pub(crate) fn file(
+    directory: &tempfile::TempDir,
+    name: &str,
+    content: impl AsRef<[u8]>,
+) -> PathBuf {
     let path = directory.path().join(name);
     std::fs::write(&path, content).unwrap();
     path
@@ -56,7 +69,7 @@ pub(crate) fn accepts(root: &str, leaf: &str, chain: &str, name: &'static str) -
 }
 
 /// A cluster with a root CA in the mount `pki`, and the root's response.
-async fn with_root(kind: &str, bits: u64) -> (TestCluster, Map<String, Json>) {
+pub(crate) async fn with_root(kind: &str, bits: u64) -> (TestCluster, Map<String, Json>) {
     let cluster = TestCluster::open().await;
     // Others compare the times in certificates with the real one.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();

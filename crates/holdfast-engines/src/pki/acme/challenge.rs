@@ -4,7 +4,7 @@
 //! the network through this server.
 
 use super::account::Account;
-use super::config::resolver;
+use super::config::{Config, resolver};
 use super::order::{self, Authorization, Status, split};
 use super::problem::{Failure, Problem};
 use super::{Directory, document};
@@ -13,7 +13,7 @@ use holdfast_connectors::{acme, dns};
 use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Reply, Work};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
-use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Time limit of one attempt.
@@ -27,7 +27,7 @@ struct Check {
     /// The URL or domain.
     target: String,
     expected: String,
-    resolver: Option<SocketAddr>,
+    config: Arc<Config>,
 }
 
 impl Lookup for Check {
@@ -36,11 +36,13 @@ impl Lookup for Check {
 
     fn run(&self) -> BoxFuture<'_, Result<bool, LookupError>> {
         Box::pin(async {
+            let resolver = resolver(&self.config.dns_resolver);
             if self.kind == "dns-01" {
-                let found = dns::texts(&self.target, self.resolver, ATTEMPT_TIME).await;
+                let found = dns::texts(&self.target, resolver, ATTEMPT_TIME).await;
                 return Ok(found.is_ok_and(|texts| texts.contains(&self.expected)));
             }
-            let page = acme::page(&self.target, self.resolver, ATTEMPT_TIME).await;
+            let is_allowed = |address| self.config.allows_challenge_at(address);
+            let page = acme::page(&self.target, resolver, is_allowed, ATTEMPT_TIME).await;
             Ok(page.is_some_and(|page| page.trim_ascii_end() == self.expected.as_bytes()))
         })
     }
@@ -121,7 +123,7 @@ pub(super) fn answer(
             kind: kind.to_owned(),
             target,
             expected,
-            resolver: resolver(&directory.config.dns_resolver),
+            config: Arc::clone(&directory.config),
         };
         let valid = *ctx.lookup(&check)?;
         kind.clone_into(&mut found.challenge);

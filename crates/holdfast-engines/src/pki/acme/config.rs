@@ -1,11 +1,16 @@
 //! Settings of ACME.
 
 use crate::pki::fields::{public, updated};
-use holdfast_barrier::Stored;
-use holdfast_contract::{Call, Context, Field, FieldKind, Refusal, Reply};
+use holdfast_barrier::{Appended, Stored};
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, Refusal, Reply, check_networks, contains_networks,
+};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+
+/// Default of `max_ttl`, in seconds.
+const MAX_TTL_S: u64 = 90 * 24 * 3600;
 
 pub(super) static FIELDS: &[Field] = &[
     public(
@@ -16,7 +21,7 @@ pub(super) static FIELDS: &[Field] = &[
     public(
         "allowed_issuers",
         FieldKind::TextList,
-        "Issuers that clients may choose; `*` (default) for all.",
+        "Issuers that may sign for ACME clients; `*` (default) for all.",
     ),
     public(
         "allowed_roles",
@@ -43,9 +48,24 @@ pub(super) static FIELDS: &[Field] = &[
         FieldKind::Text,
         "Who needs an external account: `not-required` (default), `new-account-required` or `always-required`.",
     ),
+    public(
+        "max_ttl",
+        FieldKind::Duration,
+        "Maximum TTL of certificates; 90 days by default.",
+    ),
+    public(
+        "challenge_permitted_ip_ranges",
+        FieldKind::TextList,
+        "Addresses and CIDR ranges to which `http-01` validation may connect; all if empty.",
+    ),
+    public(
+        "challenge_excluded_ip_ranges",
+        FieldKind::TextList,
+        "Addresses and CIDR ranges to which `http-01` validation never connects.",
+    ),
 ];
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Config {
     pub(super) enabled: bool,
     pub(super) allowed_issuers: Vec<String>,
@@ -54,10 +74,22 @@ pub(super) struct Config {
     pub(super) default_directory_policy: String,
     pub(super) dns_resolver: String,
     pub(super) eab_policy: String,
+    /// Seconds; 0 for the default.
+    max_ttl: u64,
+    challenge_permitted_ip_ranges: Vec<String>,
+    challenge_excluded_ip_ranges: Vec<String>,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &[
+            "max_ttl",
+            "challenge_permitted_ip_ranges",
+            "challenge_excluded_ip_ranges",
+        ],
+    }];
 }
 
 impl Default for Config {
@@ -70,6 +102,9 @@ impl Default for Config {
             default_directory_policy: "sign-verbatim".to_owned(),
             dns_resolver: String::new(),
             eab_policy: "not-required".to_owned(),
+            max_ttl: 0,
+            challenge_permitted_ip_ranges: Vec::new(),
+            challenge_excluded_ip_ranges: Vec::new(),
         }
     }
 }
@@ -81,7 +116,33 @@ pub(super) fn resolver(text: &str) -> Option<SocketAddr> {
 }
 
 impl Config {
+    /// The longest validity of a certificate, in seconds.
+    pub(super) const fn max_ttl_s(&self) -> u64 {
+        if self.max_ttl == 0 {
+            MAX_TTL_S
+        } else {
+            self.max_ttl
+        }
+    }
+
+    /// Whether the validation of a challenge may connect to an address.
+    pub(super) fn allows_challenge_at(&self, address: IpAddr) -> bool {
+        // An IPv4-mapped address reaches the IPv4 host.
+        let address = [address.to_canonical().to_string()];
+        let excluded = &self.challenge_excluded_ip_ranges;
+        contains_networks(&self.challenge_permitted_ip_ranges, &address)
+            && (excluded.is_empty() || !contains_networks(excluded, &address))
+    }
+
     fn check(&self) -> Result<(), Refusal> {
+        check_networks(
+            "challenge_permitted_ip_ranges",
+            &self.challenge_permitted_ip_ranges,
+        )?;
+        check_networks(
+            "challenge_excluded_ip_ranges",
+            &self.challenge_excluded_ip_ranges,
+        )?;
         let policy = self.default_directory_policy.as_str();
         let is_role = policy
             .strip_prefix("role:")
@@ -111,10 +172,10 @@ pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
 }
 
 fn shown(config: &Config) -> Result<Reply, Refusal> {
-    let json = serde_json::to_value(config);
-    Ok(Reply::json(json.map_err(|_| {
-        Refusal::Internal("settings have no JSON form")
-    })?))
+    let mut data = serde_json::to_value(config)
+        .map_err(|_| Refusal::Internal("settings have no JSON form"))?;
+    data["max_ttl"] = config.max_ttl_s().into();
+    Ok(Reply::json(data))
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -122,7 +183,10 @@ pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let config = updated(&*load(ctx)?, &call.fields)?;
+    let mut config = updated(&*load(ctx)?, &call.fields)?;
+    if config.max_ttl == MAX_TTL_S {
+        config.max_ttl = 0;
+    }
     config.check()?;
     if config.enabled && crate::pki::config::load(ctx)?.cluster.path.is_empty() {
         let text = "requires the field path of config/cluster";
@@ -131,4 +195,29 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let name = ctx.root().with("acme");
     ctx.txn.store(&name, &config)?;
     shown(&config)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn excluded_ranges_take_precedence_over_permitted_ones() {
+        let config = Config {
+            challenge_permitted_ip_ranges: vec!["10.0.0.0/8".to_owned(), "2001:db8::1".to_owned()],
+            challenge_excluded_ip_ranges: vec!["10.9.0.0/16".to_owned()],
+            ..Config::default()
+        };
+        for (text, expected) in [
+            ("10.1.0.1", true),
+            ("2001:db8::1", true),
+            ("10.9.0.1", false),
+            ("::ffff:10.9.0.1", false),
+            ("192.0.2.1", false),
+        ] {
+            let address = text.parse().unwrap();
+            assert_eq!(config.allows_challenge_at(address), expected, "{text}");
+            assert!(Config::default().allows_challenge_at(address));
+        }
+    }
 }

@@ -145,7 +145,22 @@ impl Directory {
             (*role.ok_or(Refusal::NotFound)?).clone()
         };
         let issuer = match call.param("issuer_ref") {
-            "" => role.issuer_ref.clone(),
+            "" => {
+                let is_open = config.allowed_issuers.is_empty()
+                    || config.allowed_issuers.iter().any(|name| name == "*");
+                if !is_open
+                    && !allows_issuer(
+                        &*authority::load(ctx)?,
+                        &config.allowed_issuers,
+                        &role.issuer_ref,
+                    )
+                {
+                    let text =
+                        "the issuer of this directory is not among allowed_issuers of config/acme";
+                    return Err(Refusal::Invalid(text.to_owned()));
+                }
+                role.issuer_ref.clone()
+            }
             chosen => {
                 let authority = authority::load(ctx)?;
                 if !allows_issuer(&authority, &config.allowed_issuers, chosen) {

@@ -29,8 +29,6 @@ use x509_cert::Certificate;
 const NAMES_MAX: usize = 100;
 /// How long a client has to complete an order, in milliseconds.
 const ORDER_MS: u64 = 24 * 3600 * 1000;
-/// Longest validity of a certificate in seconds: clients renew often.
-const CERTIFICATE_S_MAX: u64 = 90 * 24 * 3600;
 /// Maximum number of records that one step of cleaning reads.
 const STEP: usize = 500;
 
@@ -348,7 +346,7 @@ pub(super) fn finalize(
     }
     let ca = Ca::load(ctx, &directory.issuer, ISSUE)?;
     let mut validity = Validity::choose(ctx, &Fields::default(), &role)?;
-    let latest_s = request_ms(ctx) / 1000 + CERTIFICATE_S_MAX;
+    let latest_s = (request_ms(ctx) / 1000).saturating_add(directory.config.max_ttl_s());
     validity.not_after_s = validity.not_after_s.min(ca.not_after_s()).min(latest_s);
     let content = Content {
         subject: subject(&role, &common_name, "", &[])?,
