@@ -151,8 +151,10 @@ impl ClientCertVerifier for AnyCertificate {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(path).map_err(|source| TlsError::Read {
-        path: path.to_owned(),
-        source,
-    })
+    let pem = holdfast_text::read_pem(path);
+    pem.map(|pem| pem.to_vec())
+        .map_err(|source| TlsError::Read {
+            path: path.to_owned(),
+            source,
+        })
 }

@@ -316,19 +316,32 @@ pub enum ConfigError {
     },
 }
 
+const FOR_VAULT: &str = "this is a configuration of Vault or OpenBao, in HCL or JSON; Holdfast's is in TOML. \
+    Most nodes need none: start with `holdfast server --data-dir DIR`, and see `holdfast server --help`";
+
+fn is_for_vault(text: &str) -> bool {
+    let blocks = ["storage", "backend", "ha_storage", "listener", "seal"];
+    let members = holdfast_hcl::read_config(text).unwrap_or_default();
+    members.iter().any(|member| blocks.contains(&&*member.key))
+}
+
 impl Config {
     /// Reads and validates a file. Resolves relative paths.
     ///
     /// # Errors
     /// When the file cannot be read, or a key or value is invalid.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
+        let text = holdfast_text::read(path).map_err(|source| ConfigError::Read {
             path: path.to_owned(),
             source,
         })?;
         let mut config = Self::parse(&text).map_err(|message| ConfigError::Syntax {
             path: path.to_owned(),
-            message,
+            message: if is_for_vault(&text) {
+                FOR_VAULT.to_owned()
+            } else {
+                message
+            },
         })?;
         // The parent of a plain file name is empty and stands for the current directory.
         let folder = path
@@ -337,7 +350,7 @@ impl Config {
         let folder = folder.unwrap_or_else(|| Path::new("."));
         config.resolve(folder);
         if let Some(file) = &config.cluster.members_file {
-            let text = std::fs::read_to_string(file).map_err(|source| ConfigError::Read {
+            let text = holdfast_text::read(file).map_err(|source| ConfigError::Read {
                 path: file.clone(),
                 source,
             })?;

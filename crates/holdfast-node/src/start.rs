@@ -413,7 +413,7 @@ fn members(config: &Config) -> Vec<Member> {
 pub(crate) fn load_identity(config: &Config) -> Result<Identity, StartError> {
     use std::os::unix::fs::PermissionsExt;
     let read = |key: &'static str, path: &PathBuf| {
-        std::fs::read(path).map_err(|source| StartError::File {
+        holdfast_text::read_pem(path).map_err(|source| StartError::File {
             key,
             path: path.clone(),
             source,

@@ -17,7 +17,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use zeroize::Zeroizing;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Rounds in which most peers must refuse this node before it counts as removed. A restarting peer refuses everybody for a
@@ -98,12 +97,12 @@ impl Upkeep {
     /// Tells operators when the certificates expire.
     fn report_certificates(&self) {
         let api = match &self.config.api.tls {
-            TlsChoice::Files(files) => std::fs::read(&files.cert_file).ok(),
+            TlsChoice::Files(files) => holdfast_text::read_pem(&files.cert_file).ok(),
             TlsChoice::Word(_) => None,
         };
         self.core.set_certificates(Certificates {
             peer: Some(self.expires_at),
-            api: api.as_deref().and_then(certificate_expires_at),
+            api: api.and_then(|pem| certificate_expires_at(&pem)),
         });
     }
 
@@ -164,7 +163,8 @@ impl Upkeep {
             "cannot renew the certificate: the cluster does not have the key of its authority; set peer.ca_key_file on one node",
         )?;
         let bundle = certificate_file(&key, &certificate);
-        let ca = std::fs::read(&self.config.peer.ca_file).map_err(|error| text(&error))?;
+        let ca =
+            holdfast_text::read_pem(&self.config.peer.ca_file).map_err(|error| text(&error))?;
         // After another cluster's snapshot was restored, the state contains that cluster's authority.
         Identity::load(
             &ca,
@@ -181,7 +181,7 @@ impl Upkeep {
     /// Completes the restore of a snapshot.
     async fn restore_members(&self) -> Result<(), String> {
         let file = &self.config.peer.ca_file;
-        let trusted = std::fs::read_to_string(file);
+        let trusted = holdfast_text::read(file);
         let trusted =
             trusted.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
         let restored = self.core.restore_members(&trusted).await;
@@ -197,10 +197,10 @@ impl Upkeep {
             return Ok(());
         }
         let read = |path: &Path| {
-            let text = std::fs::read_to_string(path);
+            let text = holdfast_text::read(path);
             text.map_err(|error| format!("cannot read {}: {error}", path.display()))
         };
-        let key_pem = Zeroizing::new(read(file)?);
+        let key_pem = read(file)?;
         let timing = match self.config.cluster.timing {
             TimingPreset::Lan => "lan",
             TimingPreset::Wan => "wan",
@@ -208,7 +208,7 @@ impl Upkeep {
         let authority = Authority {
             cluster: self.config.cluster.name.clone(),
             timing: timing.to_owned(),
-            cert_pem: read(&self.config.peer.ca_file)?,
+            cert_pem: read(&self.config.peer.ca_file)?.to_string(),
             key_pem: key_pem.to_string(),
         };
         let stored = self.core.store_authority(&authority).await;

@@ -211,7 +211,7 @@ fn read_secret(path: &Path) -> Result<Zeroizing<String>, Error> {
         let text = format!("others can read it; run: chmod 600 {}", path.display());
         return Err(Error::File(path.to_owned(), text));
     }
-    let text = Zeroizing::new(std::fs::read_to_string(path).map_err(failed)?);
+    let text = holdfast_text::read_with(path, holdfast_text::LineEnds::Keep).map_err(failed)?;
     Ok(Zeroizing::new(text.trim().to_owned()))
 }
 

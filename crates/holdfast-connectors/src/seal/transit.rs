@@ -158,7 +158,7 @@ impl Transit {
     async fn call(&self, path: &str, body: Option<&Json>) -> Result<Response, Error> {
         let token = secret(self.token_file.as_ref(), self.token_env.as_ref())?;
         let read = |path: &PathBuf| {
-            std::fs::read_to_string(path).map_err(|why| Error::File(path.clone(), why.to_string()))
+            holdfast_text::read(path).map_err(|why| Error::File(path.clone(), why.to_string()))
         };
         let authority = self.ca_file.as_ref().map(read).transpose()?;
         let mut last = Error::refused("it has no address");
@@ -177,7 +177,7 @@ impl Transit {
                 }
             }
             request = request.timeout(TIMEOUT);
-            request = request.trust(authority.as_deref().unwrap_or_default());
+            request = request.trust(authority.as_deref().map_or("", String::as_str));
             match Asker::process()
                 .scope(request.send())
                 .await
