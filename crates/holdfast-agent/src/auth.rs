@@ -7,6 +7,7 @@ use crate::config::{AutoAuth, Method};
 use crate::connection::Connection;
 use crate::error::Error;
 use holdfast_client::{Auth, Client, Request, Response, Token};
+use holdfast_text::LineEnds;
 use serde_json::{Value as Json, json};
 use std::path::Path;
 use std::time::Duration;
@@ -276,7 +277,7 @@ fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
             "{shown} is too large for a credential"
         )));
     }
-    let text = Zeroizing::new(std::fs::read_to_string(path).map_err(failed)?);
+    let text = holdfast_text::read_with(path, LineEnds::Keep).map_err(failed)?;
     if text.trim().is_empty() {
         return Err(Error::invalid(format!("{shown} is empty")));
     }
@@ -286,6 +287,15 @@ fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn credential_can_be_saved_on_windows() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in [&b"\xef\xbb\xbfid\r\n"[..], b"\xff\xfei\0d\0\r\0\n\0"] {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(read(file.path()).unwrap().as_str(), "id");
+        }
+    }
 
     #[test]
     fn removed_credential_is_remembered() {

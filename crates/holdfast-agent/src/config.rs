@@ -87,7 +87,7 @@ impl Config {
         if size > BYTES_MAX {
             return Err(Error::invalid(format!("{shown} is larger than 4 MiB")));
         }
-        let text = std::fs::read_to_string(path).map_err(failed)?;
+        let text = holdfast_text::read(path).map_err(failed)?;
         Self::parse(&text).map_err(|error| Error::invalid(format!("{shown}: {error}")))
     }
 
@@ -144,6 +144,14 @@ impl Config {
         root.end()?;
         let warnings = warnings.borrow().clone();
         Ok(Self { warnings, ..config })
+    }
+
+    /// Reads the files of all templates, and checks the syntax of all templates.
+    ///
+    /// # Errors
+    /// When one cannot be read or is not valid.
+    pub fn load_templates(&mut self) -> Result<(), Error> {
+        crate::writer::load(self)
     }
 
     /// Lets the agent exit after the first login.

@@ -111,7 +111,7 @@ impl Connection {
             return Ok(None);
         };
         if !path.is_dir() {
-            return read(path).map(|pem| Some(pem.to_vec()));
+            return read_pem(path).map(|pem| Some(pem.to_vec()));
         }
         let mut all = Vec::new();
         let entries =
@@ -121,7 +121,12 @@ impl Connection {
             .map(|entry| entry.path())
             .filter(|file| file.is_file())
         {
-            all.extend(read(&file)?.iter());
+            match read_pem(&file) {
+                // Directories of certificates also contain binary key stores.
+                Err(Error::Io { source, .. })
+                    if source.kind() == std::io::ErrorKind::InvalidData => {}
+                pem => all.extend(pem?.iter()),
+            }
             all.push(b'\n');
         }
         Ok(Some(all))
@@ -131,16 +136,15 @@ impl Connection {
         let Some(path) = &self.certificate else {
             return Ok(None);
         };
-        let mut pem = read(path)?;
+        let mut pem = read_pem(path)?;
         if let Some(key) = &self.key {
             pem.push(b'\n');
-            pem.extend(read(key)?.iter());
+            pem.extend(read_pem(key)?.iter());
         }
         Ok(Some(pem))
     }
 }
 
-fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
-    let read = std::fs::read(path).map_err(Error::io(format!("read {}", path.display())));
-    read.map(Zeroizing::new)
+pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
+    holdfast_text::read_pem(path).map_err(Error::io(format!("read {}", path.display())))
 }

@@ -1,6 +1,7 @@
 //! Sockets for clients: TCP, with or without TLS, and Unix sockets with a mode.
 
 use crate::config::{Address, TlsFiles};
+use crate::connection::read_pem;
 use crate::error::Error;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
@@ -185,9 +186,10 @@ fn read(files: &TlsFiles) -> Result<Arc<ServerConfig>, Error> {
     let invalid = || {
         Error::invalid("tls_cert_file and tls_key_file are not a certificate and its key in PEM")
     };
-    let chain = CertificateDer::pem_file_iter(&files.certificate).map_err(|_| invalid())?;
+    let certificate = read_pem(&files.certificate)?;
+    let chain = CertificateDer::pem_slice_iter(&certificate);
     let chain: Vec<_> = chain.collect::<Result<_, _>>().map_err(|_| invalid())?;
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|_| invalid())?;
+    let key = PrivateKeyDer::from_pem_slice(&read_pem(&files.key)?).map_err(|_| invalid())?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

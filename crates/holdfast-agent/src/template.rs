@@ -9,6 +9,7 @@ mod yaml;
 
 use crate::error::Error;
 use crate::sources::Sources;
+use gotmpl::parse::{Node, Parser};
 use gotmpl::{MissingKey, TemplateError};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -46,7 +47,27 @@ impl Source {
                 without_values(&error)
             ))
         };
-        parsed.map(drop).map_err(failed)
+        parsed.map_err(failed)?;
+        if self.is_balanced() {
+            return Ok(());
+        }
+        Err(Error::invalid(format!(
+            "template {}: an `end` is missing, or an `end` or `else` belongs to no `if`, `with` or `range`",
+            self.name
+        )))
+    }
+
+    /// Unlike Go, the library accepts a missing `end`, and drops all that follows a stray one. In
+    /// both cases, a text after the template is not its last top-level node.
+    fn is_balanced(&self) -> bool {
+        const LAST: &str = "\0last\0";
+        let text = format!("{}{LAST}", self.text);
+        let delimiters = self.delimiters.as_ref();
+        let (left, right) = delimiters.map_or(("{{", "}}"), |(left, right)| {
+            (left.as_str(), right.as_str())
+        });
+        let parsed = Parser::new(&text, left, right).and_then(Parser::parse);
+        parsed.is_ok_and(|(list, _)| matches!(list.nodes.last(), Some(Node::Text(last)) if last.text.ends_with(LAST)))
     }
 
     fn template(&self) -> gotmpl::Template {

@@ -8,6 +8,7 @@ use crate::pause;
 use crate::sources::Sources;
 use crate::supervise::Variables;
 use crate::template::{RenderError, Source};
+use holdfast_text::LineEnds;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -22,7 +23,9 @@ impl TemplateText {
     fn load(&mut self) -> Result<(), Error> {
         if let Some(file) = &self.file {
             let failed = Error::io(format!("read the template {}", file.display()));
-            self.source.text = std::fs::read_to_string(file).map_err(failed)?;
+            // The line ends are a part of the output.
+            let text = holdfast_text::read_with(file, LineEnds::Keep).map_err(failed)?;
+            self.source.text = text.to_string();
         }
         self.source.check()
     }

@@ -157,7 +157,8 @@ fn connector(authority: Option<&Path>) -> Result<TlsConnector, Error> {
                     "--to-ca: {path} is not a readable certificate in PEM"
                 ))
             };
-            for certificate in CertificateDer::pem_file_iter(path).map_err(|_| failed())? {
+            let pem = crate::connection::read_pem(path)?;
+            for certificate in CertificateDer::pem_slice_iter(&pem) {
                 let certificate = certificate.map_err(|_| failed())?;
                 roots.add(certificate).map_err(|_| failed())?;
             }

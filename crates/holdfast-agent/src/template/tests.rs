@@ -131,3 +131,25 @@ async fn errors_contain_no_value() {
         );
     }
 }
+
+#[test]
+fn each_block_needs_exactly_one_end() {
+    for (text, is_valid) in [
+        ("", true),
+        ("{{ if 1 }}a{{ else if 2 }}b{{ else }}c{{ end -}}\r\n", true),
+        (
+            "{{ define \"t\" }}{{ range . }}{{ end }}{{ end }}{{/* end */}}",
+            true,
+        ),
+        ("{{ with 1 }}{{ if 1 }}a{{ end }}", false),
+        ("{{ define \"t\" }}a", false),
+        ("a{{ end }}b", false),
+        ("a{{ else }}b", false),
+    ] {
+        let source = Source {
+            text: text.to_owned(),
+            ..Source::default()
+        };
+        assert_eq!(source.check().is_ok(), is_valid, "{text}");
+    }
+}

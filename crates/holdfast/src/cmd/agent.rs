@@ -26,7 +26,7 @@ pub(crate) struct Agent {
     /// Level of log messages: error, warn, info, debug or trace.
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
-    /// Check the configuration and exit.
+    /// Check the configuration and the syntax of its templates, and exit.
     #[arg(long)]
     check: bool,
 }
@@ -38,6 +38,7 @@ impl Agent {
             config.exit_after_auth();
         }
         if self.check {
+            config.load_templates()?;
             let exposed = config.exposed_credential();
             config.warnings.extend(exposed);
             let out = Output::new(global.wants_json());
