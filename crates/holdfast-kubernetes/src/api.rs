@@ -238,11 +238,10 @@ impl ApiServer {
 }
 
 fn read(path: &Path) -> Result<Zeroizing<String>, ApiError> {
-    let text = std::fs::read_to_string(path).map_err(|source| ApiError::File {
+    holdfast_text::read(path).map_err(|source| ApiError::File {
         path: path.to_owned(),
         source,
-    })?;
-    Ok(Zeroizing::new(text))
+    })
 }
 
 async fn whole(mut answer: Response) -> Result<Zeroizing<Vec<u8>>, ApiError> {

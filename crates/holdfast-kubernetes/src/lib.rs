@@ -16,6 +16,10 @@ pub mod webhook;
 pub use api::{ApiError, ApiServer, SERVICE_ACCOUNT};
 pub use connection::Connection;
 
+/// Custom metadata of a KV secret: the keys, separated by commas, whose values are binary data in
+/// base64. `holdfast import` sets it, and the controller decodes these values.
+pub const BASE64_KEYS: &str = "base64_keys";
+
 /// Longest text of an error, in characters. A part can come from a server that a user has chosen.
 const ERROR_CHARS_MAX: usize = 1000;
 

@@ -7,13 +7,13 @@
 use super::resource::{API_VERSION, KIND, Resource, Spec};
 use super::{Options, workloads};
 use crate::api::{ApiError, ApiServer};
-use crate::chain;
 use crate::connection::{log_in, refresh_after};
+use crate::{BASE64_KEYS, chain};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_client::{CallError, Client};
 use serde_json::{Map, Value as Json, json};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use time::OffsetDateTime;
@@ -165,23 +165,7 @@ impl Syncer {
             let text = format!("there is no KV secret at {}", spec.path);
             Problem("NotFound", text)
         };
-        let fields = fields.ok_or_else(missing)?;
-        let encoded = |value: &Json| match value {
-            Json::String(text) => json!(STANDARD.encode(text)),
-            other => json!(STANDARD.encode(other.to_string())),
-        };
-        if spec.keys.is_empty() {
-            let all = fields.iter();
-            return Ok(all
-                .map(|(name, value)| (name.clone(), encoded(value)))
-                .collect());
-        }
-        let chosen = spec.keys.iter().map(|(key, field)| {
-            let value = fields.get(field);
-            let missing = || Problem("NotFound", format!("the secret has no field {field}"));
-            Ok((key.clone(), encoded(value.ok_or_else(missing)?)))
-        });
-        chosen.collect()
+        fields.ok_or_else(missing)?.data(&spec.keys)
     }
 
     /// The client that has read the secret of a resource, and until when it is used. `None` if its login is old.
@@ -261,8 +245,47 @@ const CREATED: &str = "created the Kubernetes Secret";
 const UPDATED: &str = "updated the Kubernetes Secret";
 const UNCHANGED: &str = "unchanged";
 
-/// The fields of a KV secret; `None` if there is none.
-async fn fields(client: &Client, path: &str) -> Result<Option<Map<String, Json>>, CallError> {
+/// The fields of a KV secret.
+struct Fields {
+    values: Map<String, Json>,
+    /// The secret's [`BASE64_KEYS`].
+    base64_keys: String,
+}
+
+impl Fields {
+    /// The data of the Kubernetes Secret. `keys` maps its keys to fields; without any, it gets all.
+    fn data(&self, keys: &BTreeMap<String, String>) -> Result<Map<String, Json>, Problem> {
+        let entry = |key: &String, field: &String| Ok((key.clone(), self.encoded(field)?.into()));
+        if keys.is_empty() {
+            self.values.keys().map(|name| entry(name, name)).collect()
+        } else {
+            keys.iter().map(|(key, field)| entry(key, field)).collect()
+        }
+    }
+
+    fn encoded(&self, field: &str) -> Result<String, Problem> {
+        let missing = || Problem("NotFound", format!("the secret has no field {field}"));
+        let value = self.values.get(field).ok_or_else(missing)?;
+        if !self.base64_keys.split(',').any(|key| key.trim() == field) {
+            return Ok(match value {
+                Json::String(text) => STANDARD.encode(text),
+                other => STANDARD.encode(other.to_string()),
+            });
+        }
+        let joined = value.as_str().map(|text| text.replace(['\r', '\n'], ""));
+        joined
+            .filter(|text| STANDARD.decode(text).is_ok())
+            .ok_or_else(|| {
+                let text = format!(
+                    "the field {field} is not base64, but the custom metadata {BASE64_KEYS} lists it"
+                );
+                Problem("Invalid", text)
+            })
+    }
+}
+
+/// `None` if there is no such secret.
+async fn fields(client: &Client, path: &str) -> Result<Option<Fields>, CallError> {
     let path = path.trim_matches('/');
     let mount = client.sys().mount_of(path).await?;
     let root = mount.path.trim_matches('/');
@@ -277,10 +300,20 @@ async fn fields(client: &Client, path: &str) -> Result<Option<Map<String, Json>>
     }
     if mount.kv_version() >= 2 {
         let version = client.kv2(root).get(inner, None).await?;
-        return Ok(version.and_then(|version| version.data));
+        return Ok(version.and_then(|version| {
+            let custom = version.metadata.custom_metadata.unwrap_or_default();
+            let base64_keys = custom.get(BASE64_KEYS).and_then(Json::as_str);
+            Some(Fields {
+                values: version.data?,
+                base64_keys: base64_keys.unwrap_or_default().to_owned(),
+            })
+        }));
     }
     let secret = client.read(path).await?;
-    Ok(secret.and_then(|secret| secret.data))
+    Ok(secret.and_then(|secret| secret.data).map(|values| Fields {
+        values,
+        base64_keys: String::new(),
+    }))
 }
 
 fn is_owned(secret: &Json, resource: &Resource) -> bool {
@@ -301,4 +334,26 @@ fn new_secret(resource: &Resource, spec: &Spec, data: &Map<String, Json>) -> Jso
             }],
         },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn data(base64_keys: &str) -> Option<Json> {
+        let values = json!({ "store": "MIL/AA==", "password": "p w" });
+        let fields = Fields {
+            values: values.as_object().unwrap().clone(),
+            base64_keys: base64_keys.to_owned(),
+        };
+        fields.data(&BTreeMap::new()).ok().map(Json::Object)
+    }
+
+    #[test]
+    fn only_marked_values_become_binary_data() {
+        let expected = json!({ "store": "MIL/AA==", "password": "cCB3" });
+        assert_eq!(data("other,store"), Some(expected));
+        assert_eq!(data("").unwrap()["store"], "TUlML0FBPT0=");
+        assert_eq!(data("password"), None);
+    }
 }

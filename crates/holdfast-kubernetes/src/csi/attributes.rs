@@ -6,8 +6,7 @@ use holdfast_proto::secrets_store::MountRequest;
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::path::{Component, Path};
 use zeroize::Zeroizing;
 
@@ -174,12 +173,11 @@ fn connection(text: &dyn Fn(&str) -> String, default: &Connection) -> Result<Con
 
 /// Anyone who creates a `SecretProviderClass` chooses the path. Devices and pipes can be endless.
 fn read_ca(path: &Path) -> io::Result<Vec<u8>> {
-    if !std::fs::metadata(path)?.is_file() {
+    let metadata = std::fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > CA_BYTES_MAX {
         return Err(ErrorKind::InvalidInput.into());
     }
-    let mut pem = Vec::new();
-    File::open(path)?.take(CA_BYTES_MAX).read_to_end(&mut pem)?;
-    Ok(pem)
+    Ok(holdfast_text::read_pem(path)?.to_vec())
 }
 
 fn objects(yaml: &str, mode: i32) -> Result<Vec<Object>, Invalid> {

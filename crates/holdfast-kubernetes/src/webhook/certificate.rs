@@ -177,14 +177,14 @@ fn namespace(api: &ApiServer) -> Result<String, CertificateError> {
 
 fn read(certificate: &Path, key: &Path) -> Result<Pair, CertificateError> {
     let read = |path: &Path| {
-        std::fs::read_to_string(path).map_err(|source| CertificateError::File {
+        holdfast_text::read(path).map_err(|source| CertificateError::File {
             path: path.to_owned(),
             source,
         })
     };
     Ok(Pair {
-        certificate: read(certificate)?,
-        key: Zeroizing::new(read(key)?),
+        certificate: read(certificate)?.to_string(),
+        key: read(key)?,
     })
 }
 
