@@ -71,8 +71,8 @@ pub fn read(text: &str) -> Result<Vec<Member>, SyntaxError> {
     parse(text, false)
 }
 
-/// Parses a configuration and returns its members. Unlike a policy, it can have here-documents (`<<EOF`) and octal
-/// numbers (`0640`), and `${` stands for itself.
+/// Parses a configuration and returns its members. Unlike a policy, it can have here-documents (`<<EOF`) and more
+/// notations of numbers (`0640`, `0x10`, `1e3`), and `${` stands for itself.
 ///
 /// # Errors
 /// When the text is not valid.
@@ -269,7 +269,7 @@ impl Reader<'_> {
             "true" => Ok(Node::Boolean(true)),
             "false" => Ok(Node::Boolean(false)),
             "null" => Ok(Node::Null),
-            number if is_number(number) || self.is_config && is_octal(number) => {
+            number if is_number(number) || self.is_config && is_config_number(number) => {
                 Ok(Node::Number(word))
             }
             _ => {
@@ -400,6 +400,17 @@ fn without_indentation(text: &str, indentation: &str) -> String {
     stripped.unwrap_or_else(|| text.to_owned())
 }
 
+/// Whether a word is an octal or hexadecimal number, or has an exponent.
+fn is_config_number(text: &str) -> bool {
+    let is_hex =
+        |digits: &str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let has_exponent =
+        |(mantissa, exponent): (&str, &str)| is_number(mantissa) && exponent.parse::<i16>().is_ok();
+    is_octal(text)
+        || text.strip_prefix("0x").is_some_and(is_hex)
+        || text.split_once(['e', 'E']).is_some_and(has_exponent)
+}
+
 /// Whether a word is an octal number, such as a file mode.
 fn is_octal(text: &str) -> bool {
     text.starts_with('0')
@@ -527,6 +538,19 @@ mod tests {
             read_config("a = <<-E\n b\nc\n  E").unwrap()[0].value,
             text(" b\nc\n")
         );
+    }
+
+    #[test]
+    fn config_keeps_the_notation_of_numbers() {
+        for number in ["1e3", "1.50E+00", "0x1F"] {
+            let text = format!("a = {number}");
+            assert_eq!(
+                read_config(&text).unwrap()[0].value,
+                Node::Number(number.to_owned())
+            );
+            assert!(read(&text).is_err());
+        }
+        assert!(read_config("a = 1e").is_err() && read_config("a = 0x").is_err());
     }
 
     #[test]
