@@ -13,12 +13,12 @@ pub(crate) const EXIT_REFUSED: u8 = 2;
 /// Exit code of `operator check` if something serious is missing, of `scan` if there are secrets, and of `sync` if copies need
 /// attention.
 pub(crate) const EXIT_FOUND: u8 = 3;
-/// Exit code of `scan` if it found no secrets but could not read everything.
+/// Exit code of commands that left something out, such as `scan` if it found no secrets but could not read everything.
 pub(crate) const EXIT_INCOMPLETE: u8 = 4;
 
 const AFTER_HELP: &str = "\
 Exit codes: 0 success, 1 local error (usage, files, connection), 2 refused by the server (`status`: sealed),
-3 found something (`scan`, `operator check`, `sync`), 4 could not read everything (`scan`).
+3 found something (`scan`, `operator check`, `sync`), 4 left something out (`scan`, `apply`, `diff`, `policy`, `import`).
 
 Environment: HOLDFAST_ADDR (comma-separated), HOLDFAST_TOKEN, HOLDFAST_CACERT, HOLDFAST_NAMESPACE and
 HOLDFAST_SKIP_VERIFY, or the same names with VAULT_. If no token is set, ~/.holdfast-token or ~/.vault-token is used,

@@ -1,35 +1,75 @@
 //! Input of commands: `key=value` arguments, files, standard input, hidden prompts. Errors never contain a value.
 
 use crate::failure::Failure;
+use crate::output::{print_stderr, printable};
+use holdfast_text::{LineEnds, decode};
 use serde_json::{Map, Value as Json};
-use std::io::{IsTerminal, Read, Write};
+use std::error::Error;
+use std::fs::File;
+use std::io::{IsTerminal, Write};
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// Largest accepted file or standard input, in bytes; the server accepts no larger body.
-const BYTES_MAX: u64 = 32 * 1024 * 1024;
+const STDIN: &str = "standard input";
 
-/// Reads all of standard input.
+type Bytes = Zeroizing<Vec<u8>>;
+
+fn unreadable(name: &str, error: &dyn Error) -> Failure {
+    Failure::caused_by(&printable(&format!("cannot read {name}")), error)
+}
+
+/// Reads all of standard input. Its lines end with LF.
 pub(crate) fn stdin_text() -> Result<Zeroizing<String>, Failure> {
-    read_text(std::io::stdin().lock(), "standard input")
+    decoded(&stdin_bytes()?, STDIN, LineEnds::Lf)
 }
 
-/// Reads a text file.
+/// Reads a text file. Its lines end with LF.
 pub(crate) fn file_text(path: &Path) -> Result<Zeroizing<String>, Failure> {
-    let name = path.display().to_string();
-    let file = std::fs::File::open(path)
-        .map_err(|error| Failure::caused_by(&format!("cannot read {name}"), &error))?;
-    read_text(file, &name)
+    holdfast_text::read(path).map_err(|error| unreadable(&path.to_string_lossy(), &error))
 }
 
-fn read_text(from: impl Read, name: &str) -> Result<Zeroizing<String>, Failure> {
-    let mut text = Zeroizing::new(String::new());
-    let read = from.take(BYTES_MAX + 1).read_to_string(&mut text);
-    read.map_err(|error| Failure::caused_by(&format!("cannot read {name}"), &error))?;
-    if text.len() as u64 > BYTES_MAX {
-        return Err(Failure::local(format!("{name} is larger than 32 MiB")));
-    }
-    Ok(text)
+/// Reads a file that holds one value, such as a password or a key. See [`without_line_break`].
+pub(crate) fn file_value(path: &Path) -> Result<String, Failure> {
+    let text = decoded(&file_bytes(path)?, &path.to_string_lossy(), LineEnds::Keep)?;
+    Ok(without_line_break(&text).to_owned())
+}
+
+/// Reads a file with certificates or keys.
+pub(crate) fn pem(path: &Path) -> Result<Bytes, Failure> {
+    holdfast_text::read_pem(path).map_err(|error| unreadable(&path.to_string_lossy(), &error))
+}
+
+fn stdin_bytes() -> Result<Bytes, Failure> {
+    holdfast_text::read_bytes(std::io::stdin().lock()).map_err(|error| unreadable(STDIN, &error))
+}
+
+fn file_bytes(path: &Path) -> Result<Bytes, Failure> {
+    File::open(path)
+        .and_then(holdfast_text::read_bytes)
+        .map_err(|error| unreadable(&path.to_string_lossy(), &error))
+}
+
+fn decoded(bytes: &[u8], name: &str, line_ends: LineEnds) -> Result<Zeroizing<String>, Failure> {
+    decode(bytes, line_ends).map_err(|error| unreadable(name, &error))
+}
+
+/// A value to store, and a warning about it. As in Vault's CLI, UTF-8 stays the same byte for
+/// byte. JSON cannot carry other bytes, so UTF-16 is converted.
+fn exact(bytes: &[u8], name: &str) -> Result<(Zeroizing<String>, Option<&'static str>), Failure> {
+    let Ok(text) = std::str::from_utf8(bytes) else {
+        let hint = "To store the bytes as they are, encode them first, such as with `base64`.";
+        let text = decoded(bytes, name, LineEnds::Keep).map_err(|why| why.with_hint(hint))?;
+        let warning = "is in UTF-16; the value is its text in UTF-8";
+        return Ok((text, Some(warning)));
+    };
+    let warning = if text.starts_with('\u{feff}') {
+        Some("begins with a byte order mark, which stays a part of the value")
+    } else if text.contains('\0') {
+        Some("has NUL bytes, as UTF-16 does; they stay a part of the value")
+    } else {
+        None
+    };
+    Ok((Zeroizing::new(text.to_owned()), warning))
 }
 
 /// A token or key share from an argument, standard input (`-`) or a hidden prompt, without surrounding white space.
@@ -104,26 +144,42 @@ fn not_empty(secret: &str) -> Result<Zeroizing<String>, Failure> {
 /// Builds an object from arguments: `key=value`, `key=@file`, `key=-` (hidden prompt or standard input), `@file.json`, or `-` for
 /// JSON on standard input. `\@` begins a value with a literal `@`. Repeated keys become a list.
 pub(crate) fn object(args: &[String]) -> Result<Map<String, Json>, Failure> {
-    Builder {
-        read_stdin: stdin_text,
-        stdin_used: false,
-        prompts: std::io::stdin().is_terminal(),
-    }
-    .object(args)
+    Builder::new(Purpose::Data).object(args)
 }
 
-struct Builder<F> {
-    read_stdin: F,
-    stdin_used: bool,
+/// Like [`object`], for a login: how a file was saved is not a part of the credential in it.
+pub(crate) fn credentials(args: &[String]) -> Result<Map<String, Json>, Failure> {
+    Builder::new(Purpose::Login).object(args)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Data,
+    Login,
+}
+
+struct Builder<'a> {
+    purpose: Purpose,
+    /// `None` when it has been read.
+    stdin: Option<&'a dyn Fn() -> Result<Bytes, Failure>>,
     prompts: bool,
 }
 
-impl<F: Fn() -> Result<Zeroizing<String>, Failure>> Builder<F> {
+impl Builder<'_> {
+    fn new(purpose: Purpose) -> Self {
+        Self {
+            purpose,
+            stdin: Some(&stdin_bytes),
+            prompts: std::io::stdin().is_terminal(),
+        }
+    }
+
     fn object(&mut self, args: &[String]) -> Result<Map<String, Json>, Failure> {
         let mut object = Map::new();
         for (number, arg) in (1..).zip(args) {
             if arg == "-" {
-                object.extend(parsed(&self.stdin()?, "standard input")?);
+                let text = decoded(&self.stdin()?, STDIN, LineEnds::Lf)?;
+                object.extend(parsed(&text, STDIN)?);
             } else if let Some(path) = arg.strip_prefix('@') {
                 object.extend(parsed(&file_text(Path::new(path))?, path)?);
             } else {
@@ -141,9 +197,13 @@ impl<F: Fn() -> Result<Zeroizing<String>, Failure>> Builder<F> {
     fn value(&mut self, key: &str, value: &str) -> Result<Json, Failure> {
         let text = match value {
             "-" if self.prompts => prompted(&format!("{key} (hidden): "))?.to_string(),
-            "-" => without_line_break(&self.stdin()?).to_owned(),
+            "-" => {
+                let bytes = self.stdin()?;
+                without_line_break(&self.text(&bytes, STDIN)?).to_owned()
+            }
             _ => match value.strip_prefix('@') {
-                Some(path) => file_text(Path::new(path))?.to_string(),
+                Some(path) if self.purpose == Purpose::Login => file_value(Path::new(path))?,
+                Some(path) => self.text(&file_bytes(Path::new(path))?, path)?.to_string(),
                 None if value.starts_with("\\@") => value.replacen('\\', "", 1),
                 None => value.to_owned(),
             },
@@ -151,16 +211,25 @@ impl<F: Fn() -> Result<Zeroizing<String>, Failure>> Builder<F> {
         Ok(Json::String(text))
     }
 
-    fn stdin(&mut self) -> Result<Zeroizing<String>, Failure> {
-        if std::mem::replace(&mut self.stdin_used, true) {
-            return Err(Failure::local("standard input can be used only once"));
+    fn text(&self, bytes: &[u8], name: &str) -> Result<Zeroizing<String>, Failure> {
+        if self.purpose == Purpose::Login {
+            return decoded(bytes, name, LineEnds::Keep);
         }
-        (self.read_stdin)()
+        let (text, warning) = exact(bytes, name)?;
+        if let Some(warning) = warning {
+            print_stderr(&printable(&format!("warning: {name} {warning}")));
+        }
+        Ok(text)
+    }
+
+    fn stdin(&mut self) -> Result<Bytes, Failure> {
+        let read = self.stdin.take();
+        read.ok_or_else(|| Failure::local("standard input can be used only once"))?()
     }
 }
 
 /// A single line without its line break, which `echo` and here-strings add. Longer texts, such as certificates, are kept.
-pub(crate) fn without_line_break(text: &str) -> &str {
+fn without_line_break(text: &str) -> &str {
     let line = text.strip_suffix('\n').unwrap_or(text);
     let line = line.strip_suffix('\r').unwrap_or(line);
     if line.contains('\n') { text } else { line }
@@ -206,9 +275,10 @@ mod tests {
 
     fn built(args: &[&str], stdin: &'static str) -> Result<Map<String, Json>, String> {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
+        let read = || Ok(Zeroizing::new(stdin.as_bytes().to_vec()));
         let mut builder = Builder {
-            read_stdin: || Ok(Zeroizing::new(stdin.to_owned())),
-            stdin_used: false,
+            purpose: Purpose::Data,
+            stdin: Some(&read),
             prompts: false,
         };
         builder.object(&args).map_err(|failure| failure.text)
@@ -242,6 +312,36 @@ mod tests {
             built(&["-"], r#"{"x": {"y": null}}"#).unwrap()["x"]["y"],
             Json::Null
         );
+    }
+
+    #[test]
+    fn stored_values_do_not_change_without_a_warning() {
+        for (bytes, value, warning) in [
+            (&b"a\r\nb\r"[..], "a\r\nb\r", ""),
+            (b"\xef\xbb\xbfa\n", "\u{feff}a\n", "byte order mark"),
+            (b"a\0b\0", "a\0b\0", "NUL"),
+            (b"\xff\xfea\0\r\0\n\0", "a\r\n", "UTF-16"),
+        ] {
+            let (text, warned) = exact(bytes, "f").ok().unwrap();
+            assert_eq!(text.as_str(), value);
+            assert_eq!(warned.is_none(), warning.is_empty());
+            assert!(warned.unwrap_or_default().contains(warning));
+        }
+        assert!(
+            exact(b"caf\xe9", "f")
+                .err()
+                .unwrap()
+                .text
+                .contains("base64")
+        );
+    }
+
+    #[test]
+    fn credentials_are_without_mark_and_line_break() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "\u{feff}id \r\n").unwrap();
+        let args = [format!("role_id=@{}", file.path().display())];
+        assert_eq!(credentials(&args).ok().unwrap()["role_id"], "id ");
     }
 
     #[test]

@@ -2,8 +2,10 @@
 
 mod cli;
 mod cmd;
+mod document;
 mod explain;
 mod failure;
+mod folder;
 #[cfg(test)]
 mod help_tests;
 mod input;

@@ -4,6 +4,7 @@ use crate::failure::Failure;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_recipients::{RECIPIENT_BYTES_MAX, Recipient};
+use holdfast_text::LineEnds;
 use std::io::Read;
 use std::path::Path;
 
@@ -40,11 +41,11 @@ fn read_file(path: &Path) -> Result<String, Failure> {
         })
         .map_err(|error| Failure::caused_by(&format!("cannot read {}", path.display()), &error))?;
     // Exported PGP keys are binary. Recipients of age can have comments.
-    Ok(match String::from_utf8(bytes) {
+    Ok(match holdfast_text::decode(&bytes, LineEnds::Lf) {
         Ok(text) => {
             let lines = text.lines().filter(|line| !line.starts_with('#'));
             lines.collect::<Vec<_>>().join("\n")
         }
-        Err(binary) => STANDARD.encode(binary.as_bytes()),
+        Err(_) => STANDARD.encode(&bytes),
     })
 }

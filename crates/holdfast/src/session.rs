@@ -3,6 +3,7 @@
 use crate::cli::{EXIT_REFUSED, Global};
 use crate::explain;
 use crate::failure::Failure;
+use crate::input;
 use crate::output::{Output, plain_text, print_stderr};
 use crate::token_file;
 use holdfast_agent::Device;
@@ -274,17 +275,12 @@ pub(crate) fn is_true(value: &str) -> bool {
     matches!(value.to_ascii_lowercase().as_str(), "1" | "t" | "true")
 }
 
-fn read(path: PathBuf) -> Result<Vec<u8>, Failure> {
-    std::fs::read(&path)
-        .map_err(|error| Failure::caused_by(&format!("cannot read {}", path.display()), &error))
-}
-
 /// A certificate with its key, unless the same file contains it.
 fn client_pem(certificate: PathBuf, key: Option<PathBuf>) -> Result<Zeroizing<Vec<u8>>, Failure> {
-    let mut pem = Zeroizing::new(read(certificate)?);
+    let mut pem = input::pem(&certificate)?;
     if let Some(key) = key {
         pem.push(b'\n');
-        pem.extend(Zeroizing::new(read(key)?).iter());
+        pem.extend(input::pem(&key)?.iter());
     }
     Ok(pem)
 }
@@ -328,7 +324,8 @@ impl Settings {
         if uses_device {
             (certificate, key) = (own.certificate, own.key);
         }
-        let ca_pem = ca_file.or(own.authority).map(read).transpose()?;
+        let ca_pem = ca_file.or(own.authority).map(|path| input::pem(&path));
+        let ca_pem = ca_pem.transpose()?.map(|pem| pem.to_vec());
         let client_pem = certificate.map(|path| client_pem(path, key)).transpose()?;
         Ok(Self {
             addresses,

@@ -1,8 +1,9 @@
 //! The token stored between commands: `~/.holdfast-token`, mode 0600. Vault's `~/.vault-token` is read but never written.
 
 use crate::failure::Failure;
+use crate::output::print_stderr;
 use holdfast_client::Token;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 const HOLDFAST_FILE: &str = ".holdfast-token";
@@ -20,14 +21,17 @@ pub(crate) fn read_own(home: &Path) -> Option<Token> {
     token_in(&home.join(HOLDFAST_FILE))
 }
 
+/// A file that is not a text causes only a warning, because the command may need no token.
 fn token_in(path: &Path) -> Option<Token> {
     if std::fs::metadata(path).ok()?.len() > BYTES_MAX {
         return None;
     }
-    std::fs::read_to_string(path)
-        .ok()
-        .map(Token::new)
-        .filter(|token| !token.is_empty())
+    let text = holdfast_text::read(path).inspect_err(|error| {
+        if error.kind() == ErrorKind::InvalidData {
+            print_stderr(&format!("warning: cannot read {}: {error}", path.display()));
+        }
+    });
+    Some(Token::new(text.ok()?.as_str())).filter(|token| !token.is_empty())
 }
 
 /// Stores a token. Replaces the file atomically; only its owner can read it, whatever mode the old file had.

@@ -166,3 +166,113 @@ async fn secrets_in_files_are_refused() {
     let mounts = cluster.root(1).get("sys/auth").await.expect(200);
     assert!(mounts.body["data"]["ldap/"].is_null());
 }
+
+fn write(dir: &Path, name: &str, content: impl AsRef<[u8]>) {
+    let file = dir.join(name);
+    std::fs::create_dir_all(file.parent().expect("a parent")).expect("a directory");
+    std::fs::write(file, content).expect("a file");
+}
+
+#[tokio::test]
+async fn nothing_is_pruned_while_a_file_is_left_out() {
+    let cluster = Cluster::ready(1).await;
+    let root = cluster.root(1);
+    let dir = tempfile::tempdir().expect("a directory");
+    let at = dir.path();
+    let role = "path \"auth/approle/role/web\" {\r\n  token_ttl = \"1h\"\r\n}\r\n";
+    let utf16: Vec<u8> = role.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    write(
+        at,
+        "main.hcl",
+        "auth \"approle\" {}\ncomplete = [\"auth/approle/role\"]",
+    );
+    write(at, "team/WEB.HCL", utf16);
+    write(
+        at,
+        "policies/team/web.HCL",
+        "path \"a\" { policy = \"read\" }",
+    );
+    write(at, "README.md", "# Roles");
+    write(at, ".git/config", "[core]");
+    let prune = ["apply", "--prune", "--yes"];
+    text(&cluster, &prune, at, 0);
+    root.get("auth/approle/role/web").await.expect(200);
+
+    for name in ["team/WEB.HCL", "policies/team/web.HCL"] {
+        std::fs::rename(at.join(name), at.join(format!("{name}.txt"))).expect("a file");
+    }
+    for (args, dir) in [
+        (&prune[..], at),
+        (&["diff"], at),
+        (&["policy", "apply", "--prune"], &at.join("policies")),
+    ] {
+        let shown = text(&cluster, args, dir, 4);
+        assert!(
+            shown.contains("web.HCL.txt") && !shown.contains("No differences"),
+            "{shown}"
+        );
+    }
+    let excluding = [&prune[..], &["--exclude", "*.txt"]].concat();
+    write(at, "team/web.hcl", "");
+    assert!(text(&cluster, &excluding, at, 4).contains("web.hcl is empty"));
+    root.get("auth/approle/role/web").await.expect(200);
+    root.get("sys/policies/acl/web").await.expect(200);
+
+    write(at, "team/web.hcl", "# No roles.");
+    text(&cluster, &excluding, at, 0);
+    root.get("auth/approle/role/web").await.expect(404);
+}
+
+#[tokio::test]
+async fn yaml_values_get_the_types_of_their_fields() {
+    let cluster = Cluster::ready(1).await;
+    let root = cluster.root(1);
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = "secrets:
+  pki: { description: 1.10 }
+---
+path:
+  pki/roles/shop:
+    postal_code: 01067
+    country: NO
+    ou: [1e3, 1.10, 0x10, null, 2026-01-02, True]
+    allow_any_name: yes
+    server_flag: NO
+    key_bits: 0x1000
+    ttl: 3600
+  identity/entity/name/007:
+    metadata: { zip: 01067, version: 1.10, country: no }
+";
+    write(dir.path(), "a.YML", config);
+    text(&cluster, &["apply"], dir.path(), 0);
+    text(&cluster, &["diff"], dir.path(), 0);
+    let role = root.get("pki/roles/shop").await.expect(200);
+    let expected = json!({
+        "postal_code": ["01067"], "country": ["NO"], "ou": ["1e3", "1.10", "0x10", "null", "2026-01-02", "True"],
+        "allow_any_name": true, "server_flag": false, "key_bits": 4096, "ttl": 3600,
+    });
+    for (name, value) in expected.as_object().expect("an object") {
+        assert_eq!(&role.body["data"][name], value, "{name}");
+    }
+    let entity = root.get("identity/entity/name/007").await.expect(200);
+    assert_eq!(
+        entity.body["data"]["metadata"],
+        json!({ "zip": "01067", "version": "1.10", "country": "no" })
+    );
+
+    for (wrong, expected) in [
+        ("country: null", "a.YML, line 7: country takes text"),
+        (
+            "contry: NO",
+            "a.YML, line 7: pki/roles/shop has no field contry",
+        ),
+        (
+            "postal_code: 1",
+            "a.YML: line 7: postal_code is given twice",
+        ),
+    ] {
+        write(dir.path(), "a.YML", config.replace("country: NO", wrong));
+        let shown = text(&cluster, &["apply"], dir.path(), 1);
+        assert!(shown.contains(expected), "{shown}");
+    }
+}

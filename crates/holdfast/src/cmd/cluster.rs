@@ -4,6 +4,7 @@
 //! The latter never overwrites a file. It reuses the authority of an existing directory and refuses nodes that have a certificate.
 
 use crate::failure::Failure;
+use crate::input;
 use crate::majority;
 use crate::output::{Output, plain_text};
 use crate::session::Session;
@@ -17,7 +18,6 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use zeroize::Zeroizing;
 
 #[derive(Subcommand)]
 pub(crate) enum Cluster {
@@ -201,13 +201,7 @@ impl Certs {
     fn authority(&self) -> Result<ClusterAuthority, Failure> {
         let (cert, key) = (self.out.join("ca.pem"), self.out.join("ca.key"));
         if cert.exists() || key.exists() {
-            let read = |path: &Path| {
-                let text = std::fs::read_to_string(path);
-                text.map_err(|error| {
-                    Failure::caused_by(&format!("cannot read {}", path.display()), &error)
-                })
-            };
-            let (cert, key) = (read(&cert)?, Zeroizing::new(read(&key)?));
+            let (cert, key) = (input::file_text(&cert)?, input::file_text(&key)?);
             return ClusterAuthority::load(&self.name, &cert, &key).map_err(|error| {
                 Failure::caused_by(
                     "cannot use the certificate authority in the directory",

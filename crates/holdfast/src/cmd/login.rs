@@ -161,7 +161,7 @@ impl Login {
 
     /// The fields of a login request, from the arguments and the method's defaults.
     fn fields(&self) -> Result<Map<String, Json>, Failure> {
-        let mut fields = input::object(&self.args)?;
+        let mut fields = input::credentials(&self.args)?;
         let default = match self.method {
             Method::Approle if !fields.contains_key("role_id") => {
                 return Err(Failure::local(
@@ -280,7 +280,7 @@ impl Credentials {
                 pair => pair.to_owned(),
             })
             .collect();
-        let mut fields = input::object(&pairs)?;
+        let mut fields = input::credentials(&pairs)?;
         let mut take = |name: &str| match fields.remove(name) {
             None => Ok(None),
             Some(Json::String(text)) => Ok(Some(text)),

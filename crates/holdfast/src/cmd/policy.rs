@@ -5,7 +5,7 @@ mod lines;
 mod replay;
 mod test;
 
-pub(crate) use files::{as_error, files_in as policies_in, found, policy_name, policy_text};
+pub(crate) use files::{POLICY_EXTENSIONS, as_error, found, policy_name, policy_text};
 pub(crate) use lines::difference;
 pub(crate) use test::list;
 

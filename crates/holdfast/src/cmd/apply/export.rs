@@ -50,8 +50,7 @@ pub(super) async fn export(session: &Session, dir: &Path) -> Result<(), Failure>
     // Makes the schema read the table of audit devices.
     let audit = Object {
         path: "sys/audit/x".to_owned(),
-        fields: Map::new(),
-        place: String::new(),
+        ..Object::default()
     };
     let schema = Schema::read(session, &[audit]).await?;
     let mut export = Export {
@@ -191,8 +190,8 @@ impl Export<'_> {
     fn writable(&self, path: &str, found: Map<String, Json>) -> Result<Map<String, Json>, Failure> {
         let object = Object {
             path: path.to_owned(),
-            fields: Map::new(),
             place: path.to_owned(),
+            ..Object::default()
         };
         let schema = self.schema.fields(&object, &[])?;
         let is_empty =

@@ -1,16 +1,22 @@
 //! The files of a directory: which objects they describe.
 
-use crate::cmd::policy::{policies_in, policy_name, policy_text};
+use super::references::referenced_files;
+use super::schema::Schema;
+use super::types;
+use crate::cmd::policy::{POLICY_EXTENSIONS, policy_name, policy_text};
+use crate::document::{Member, Value, parse_yaml};
 use crate::failure::Failure;
+use crate::folder::{Exclude, Unread, has_extension};
 use crate::input;
 use crate::output::printable;
-use holdfast_hcl::{Member, Node, read_config};
+use holdfast_hcl::read_config;
 use serde_json::{Map, Value as Json, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// The subdirectory with a file for each policy, as `holdfast policy apply` reads it.
+/// Subdirectories of this name have a file for each policy, as `holdfast policy apply` reads them.
 pub(super) const POLICIES: &str = "policies";
+const EXTENSIONS: [&str; 4] = ["hcl", "json", "yaml", "yml"];
 /// Kinds of blocks, with the API path that their name is relative to.
 const KINDS: [(&str, &str); 4] = [
     ("secrets", "sys/mounts/"),
@@ -32,13 +38,41 @@ pub(super) fn api_path(path: &str) -> &str {
 }
 
 /// An object that a file describes. No `Debug`: its fields may hold secrets.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Object {
     /// API path.
     pub(super) path: String,
     pub(super) fields: Map<String, Json>,
     /// File and line, for errors.
     pub(super) place: String,
+    /// By the name of the field.
+    pub(super) origins: BTreeMap<String, Origin>,
+}
+
+/// Where and how a field was written.
+#[derive(Clone)]
+pub(super) struct Origin {
+    place: String,
+    /// Whether it is `null` without quotes in YAML, which can also be meant as a text.
+    pub(super) is_null_word: bool,
+}
+
+impl Object {
+    /// File and line of a field.
+    pub(super) fn place_of(&self, field: &str) -> &str {
+        let origin = self.origins.get(field);
+        origin.map_or(&self.place, |origin| &origin.place)
+    }
+
+    fn add_field(&mut self, member: &Member, file: &str) -> Result<(), Failure> {
+        types::insert(&mut self.fields, member, types::field(member, file)?, file)?;
+        let origin = Origin {
+            place: place(file, member),
+            is_null_word: member.value.is_null() && member.value.text().is_some(),
+        };
+        self.origins.insert(member.key.clone(), origin);
+        Ok(())
+    }
 }
 
 /// The content of a directory.
@@ -50,105 +84,193 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    pub(super) fn read(root: &Path) -> Result<Self, Failure> {
+    /// Reads a directory with its subdirectories. Also returns what it did not read.
+    pub(super) fn read(root: &Path, exclude: &Exclude) -> Result<(Self, Unread), Failure> {
+        let mut unread = Unread::default();
+        let files = unread.walk(root, &EXTENSIONS, exclude)?;
+        let contents: Vec<_> = files
+            .iter()
+            .map(|file| Content::read(root, file, &mut unread))
+            .collect();
+        let objects = contents
+            .iter()
+            .flatten()
+            .flat_map(|content| &content.objects);
+        let referenced = referenced_files(root, objects);
+        // Such a file is the value of a field, whatever its extension.
+        let is_value = |file: &Path| {
+            file.canonicalize()
+                .is_ok_and(|real| referenced.contains(&real))
+        };
+        unread.left_out.retain(|(file, _)| !is_value(file));
+        unread.empty.retain(|file| !is_value(file));
         let mut directory = Self {
             root: root.to_owned(),
             objects: Vec::new(),
             complete: BTreeSet::new(),
         };
-        for file in files_in(root)? {
-            directory.add_file(&file)?;
-        }
-        let policies = root.join(POLICIES);
-        if policies.is_dir() {
-            for file in policies_in(&policies)? {
-                directory.objects.push(Object {
-                    path: format!("sys/policies/acl/{}", policy_name(&file)?),
-                    fields: Map::from_iter([("policy".to_owned(), policy_text(&file)?.into())]),
-                    place: file.display().to_string(),
-                });
+        for (file, content) in files.iter().zip(contents) {
+            // A policy has `path` blocks too, but they describe no objects.
+            let describes_objects = || content.is_ok() && policy_text(file).is_err();
+            if !is_value(file) || is_in_policies(root, file) || describes_objects() {
+                let content = content?;
+                directory.objects.extend(content.objects);
+                directory.complete.extend(content.complete);
             }
         }
         directory.objects.sort_by_key(|object| rank(&object.path));
-        let mut seen = BTreeSet::new();
-        let mut objects = directory.objects.iter();
-        if let Some(twice) = objects.find(|object| !seen.insert(object.path.clone())) {
-            let text = format!("{} is described twice", twice.path);
-            return Err(wrong(&twice.place, &text));
+        let mut places = BTreeMap::new();
+        for object in &directory.objects {
+            if let Some(first) = places.insert(&object.path, &object.place) {
+                let text = format!("{} is described twice, also in {first}", object.path);
+                return Err(wrong(&object.place, &text));
+            }
         }
-        Ok(directory)
+        Ok((directory, unread))
     }
 
-    fn add_file(&mut self, file: &Path) -> Result<(), Failure> {
-        let name = file.display().to_string();
-        for member in members(file, &name)? {
-            let place = format!("{name}, line {}", member.line);
-            if member.key == "complete" {
-                let paths = json(&member.value, &place)?;
-                let paths: Option<Vec<&str>> = paths
-                    .as_array()
-                    .and_then(|paths| paths.iter().map(Json::as_str).collect());
-                let paths = paths.ok_or_else(|| wrong(&place, "`complete` is a list of paths"))?;
-                let trimmed = paths.iter().map(|path| path.trim_matches('/').to_owned());
-                self.complete.extend(trimmed);
-                continue;
-            }
-            let kind = KINDS.iter().find(|(kind, _)| *kind == member.key);
-            let (_, prefix) = kind.ok_or_else(|| {
-                wrong(
-                    &place,
-                    "expected secrets, auth, audit, path or complete; policies are files in policies/",
-                )
-            })?;
-            let Node::Object(blocks) = member.value else {
-                return Err(wrong(&place, "expected a name and a block"));
-            };
-            for block in blocks {
-                let mut object = object(&block, prefix, &place)?;
-                let aliases = aliases(&mut object)?;
-                self.objects.push(object);
-                self.objects.extend(aliases);
-            }
+    /// Converts the fields to the types that the server declares.
+    pub(super) fn convert(&mut self, schema: &Schema) -> Result<(), Failure> {
+        let objects = self.objects.iter();
+        let converted =
+            objects.map(|object| types::declared(object, schema.fields(object, &self.objects)?));
+        let converted: Vec<_> = converted.collect::<Result<_, _>>()?;
+        for (object, fields) in self.objects.iter_mut().zip(converted) {
+            object.fields = fields;
         }
         Ok(())
     }
 }
 
-fn object(block: &Member, prefix: &str, place: &str) -> Result<Object, Failure> {
-    let Json::Object(mut fields) = json(&block.value, place)? else {
-        return Err(wrong(place, "expected a name and a block"));
+fn is_in_policies(root: &Path, file: &Path) -> bool {
+    let folder = file.strip_prefix(root).ok().and_then(Path::parent);
+    folder.is_some_and(|folder| {
+        folder
+            .iter()
+            .any(|name| name.eq_ignore_ascii_case(POLICIES))
+    })
+}
+
+/// What one file describes.
+#[derive(Default)]
+struct Content {
+    objects: Vec<Object>,
+    complete: Vec<String>,
+}
+
+impl Content {
+    fn read(root: &Path, file: &Path, unread: &mut Unread) -> Result<Self, Failure> {
+        let name = file.display().to_string();
+        let mut content = Self::default();
+        if !is_in_policies(root, file) {
+            let text = input::file_text(file)?;
+            if text.trim().is_empty() {
+                unread.empty.push(file.to_owned());
+            }
+            for member in members(&text, file).map_err(|why| wrong(&name, &why))? {
+                content.add(&member, &name)?;
+            }
+        } else if has_extension(file, &POLICY_EXTENSIONS) {
+            content.objects.push(Object {
+                path: format!("sys/policies/acl/{}", policy_name(file)?),
+                fields: Map::from_iter([("policy".to_owned(), policy_text(file)?.into())]),
+                place: name,
+                ..Object::default()
+            });
+        } else {
+            unread.leave_out(file.to_owned(), "a policy has the extension .hcl or .json");
+        }
+        Ok(content)
+    }
+
+    fn add(&mut self, member: &Member, file: &str) -> Result<(), Failure> {
+        let place = place(file, member);
+        if member.key == "complete" {
+            let paths: Option<Vec<&str>> = match &member.value {
+                Value::List(paths) => paths.iter().map(Value::text).collect(),
+                _ => None,
+            };
+            let paths = paths.ok_or_else(|| wrong(&place, "`complete` is a list of paths"))?;
+            let trimmed = paths.iter().map(|path| path.trim_matches('/').to_owned());
+            self.complete.extend(trimmed);
+            return Ok(());
+        }
+        let kind = KINDS.iter().find(|(kind, _)| *kind == member.key);
+        let (_, prefix) = kind.ok_or_else(|| {
+            wrong(
+                &place,
+                "expected secrets, auth, audit, path or complete; policies are files in policies/",
+            )
+            .with_hint("If the file is for another program, pass --exclude PATTERN.")
+        })?;
+        let Value::Object(blocks) = &member.value else {
+            return Err(wrong(&place, "expected a name and a block"));
+        };
+        for block in blocks {
+            let mut object = object(block, prefix, file)?;
+            let aliases = aliases(&mut object)?;
+            self.objects.push(object);
+            self.objects.extend(aliases);
+        }
+        Ok(())
+    }
+}
+
+fn place(file: &str, member: &Member) -> String {
+    format!("{file}, line {}", member.line)
+}
+
+fn object(block: &Member, prefix: &str, file: &str) -> Result<Object, Failure> {
+    let place = place(file, block);
+    let Value::Object(members) = &block.value else {
+        return Err(wrong(&place, "expected a name and a block"));
     };
     let name = block.key.trim_matches('/');
     if name.is_empty() {
-        return Err(wrong(place, "the name is empty"));
+        return Err(wrong(&place, "the name is empty"));
     }
     if name.contains(char::is_control) {
-        return Err(wrong(place, "the name has a control character"));
+        return Err(wrong(&place, "the name has a control character"));
     }
-    if !prefix.is_empty() {
-        // The API has some settings of a mount in an object of their own, but accepts them here too.
-        if let Some(Json::Object(config)) = fields.shift_remove("config") {
-            fields.extend(config);
-        }
-        let kind = fields.entry("type").or_insert_with(|| name.into());
-        let version = match kind.as_str() {
-            Some("kv-v1") => Some("1"),
-            Some("kv-v2") => Some("2"),
-            _ => None,
-        };
-        if let Some(version) = version {
-            *kind = Json::from("kv");
-            let options = fields.entry("options").or_insert_with(|| json!({}));
-            let options = options.as_object_mut();
-            let options = options.ok_or_else(|| wrong(place, "options must be an object"))?;
-            options.insert("version".to_owned(), version.into());
-        }
-    }
-    Ok(Object {
+    let mut object = Object {
         path: format!("{prefix}{name}"),
-        fields,
-        place: place.to_owned(),
-    })
+        place,
+        ..Object::default()
+    };
+    let is_mount = !prefix.is_empty();
+    for member in members {
+        match &member.value {
+            // The API has some settings of a mount in an object of their own, but accepts them here too.
+            Value::Object(config) if is_mount && member.key == "config" => {
+                config
+                    .iter()
+                    .try_for_each(|setting| object.add_field(setting, file))?;
+            }
+            value if is_mount && member.key == "config" && value.is_null() => {}
+            _ => object.add_field(member, file)?,
+        }
+    }
+    if is_mount {
+        set_type(&mut object.fields, name).map_err(|what| wrong(&object.place, what))?;
+    }
+    Ok(object)
+}
+
+/// The type of a mount is its name by default. `kv-v2` stands for a type and an option.
+fn set_type(fields: &mut Map<String, Json>, name: &str) -> Result<(), &'static str> {
+    let kind = fields.entry("type").or_insert_with(|| name.into());
+    let version = match kind.as_str() {
+        Some("kv-v1") => "1",
+        Some("kv-v2") => "2",
+        _ => return Ok(()),
+    };
+    *kind = Json::from("kv");
+    let options = fields.entry("options").or_insert_with(|| json!({}));
+    let options = options.as_object_mut().ok_or("options must be an object")?;
+    match options.insert("version".to_owned(), version.into()) {
+        Some(other) if other != version => Err("type and options have different versions"),
+        _ => Ok(()),
+    }
 }
 
 /// Takes `aliases = { MOUNT = "NAME" }` out of an entity or a group. The API has an object of its own for each of them.
@@ -159,19 +281,22 @@ fn aliases(object: &mut Object) -> Result<Vec<Object>, Failure> {
     else {
         return Ok(Vec::new());
     };
+    let is_name = |name: &Json| name.is_string() || name.is_number() || name.is_boolean();
     let wanted = match object.fields.shift_remove("aliases") {
         None => return Ok(Vec::new()),
-        Some(Json::Object(wanted)) if wanted.values().all(Json::is_string) => wanted,
+        Some(Json::Object(wanted)) if wanted.values().all(is_name) => wanted,
         Some(_) => {
             return Err(wrong(
-                &object.place,
+                object.place_of("aliases"),
                 "aliases has the form { MOUNT = \"NAME\" }",
             ));
         }
     };
     let alias = |(mount, name): (String, Json)| {
         let mount = mount.trim_matches('/');
-        let name_text = name.as_str().unwrap_or_default();
+        let name = name
+            .as_str()
+            .map_or_else(|| name.to_string(), str::to_owned);
         let fields = Map::from_iter([
             (
                 "canonical_id".to_owned(),
@@ -181,12 +306,13 @@ fn aliases(object: &mut Object) -> Result<Vec<Object>, Failure> {
                 "mount_accessor".to_owned(),
                 json!({ "path": format!("sys/auth/{mount}#accessor") }),
             ),
-            ("name".to_owned(), name.clone()),
+            ("name".to_owned(), name.as_str().into()),
         ]);
         Object {
-            path: format!("{kind}{mount}/{name_text}"),
+            path: format!("{kind}{mount}/{name}"),
             fields,
             place: object.place.clone(),
+            ..Object::default()
         }
     };
     Ok(wanted.into_iter().map(alias).collect())
@@ -216,61 +342,20 @@ pub(super) fn wrong(place: &str, what: &str) -> Failure {
     Failure::local(printable(&format!("{place}: {what}")))
 }
 
-fn files_in(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let failed =
-        |error| Failure::caused_by(&format!("cannot read directory {}", dir.display()), &error);
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(dir).map_err(failed)? {
-        let path = entry.map_err(failed)?.path();
-        let extension = path.extension().and_then(|extension| extension.to_str());
-        if path.is_file() && matches!(extension, Some("hcl" | "json" | "yaml" | "yml")) {
-            files.push(path);
-        }
+/// The members of all documents in a file.
+fn members(text: &str, file: &Path) -> Result<Vec<Member>, String> {
+    if !has_extension(file, &["yaml", "yml"]) {
+        let members = read_config(text).map_err(|why| why.to_string())?;
+        return Ok(members.into_iter().map(Member::from).collect());
     }
-    files.sort_unstable();
-    Ok(files)
-}
-
-fn members(file: &Path, name: &str) -> Result<Vec<Member>, Failure> {
-    let text = input::file_text(file)?;
-    let is_yaml = file.extension().is_some_and(|extension| {
-        let extension = extension.to_string_lossy();
-        extension == "yaml" || extension == "yml"
-    });
-    if !is_yaml {
-        return read_config(&text).map_err(|why| wrong(name, &why.to_string()));
+    let mut members = Vec::new();
+    for (line, document) in parse_yaml(text)? {
+        let Value::Object(more) = document else {
+            return Err(format!("line {line}: expected a mapping, such as `path:`"));
+        };
+        members.extend(more);
     }
-    // The cause could contain text of the file.
-    let parsed: Json =
-        serde_saphyr::from_str(&text).map_err(|_| wrong(name, "this is not valid YAML"))?;
-    read_config(&parsed.to_string()).map_err(|_| wrong(name, "expected an object"))
-}
-
-fn json(node: &Node, place: &str) -> Result<Json, Failure> {
-    Ok(match node {
-        Node::Text(text) => Json::from(text.as_str()),
-        Node::Boolean(value) => Json::from(*value),
-        Node::Null => Json::Null,
-        // Octal numbers, such as file modes, are texts in the API.
-        Node::Number(digits) => {
-            serde_json::from_str(digits).unwrap_or_else(|_| Json::from(digits.as_str()))
-        }
-        Node::List(items) => {
-            let items: Result<Vec<Json>, Failure> =
-                items.iter().map(|item| json(item, place)).collect();
-            Json::Array(items?)
-        }
-        Node::Object(members) => {
-            let mut object = Map::new();
-            for member in members {
-                let value = json(&member.value, place)?;
-                if object.insert(member.key.clone(), value).is_some() {
-                    return Err(wrong(place, &format!("{} is given twice", member.key)));
-                }
-            }
-            Json::Object(object)
-        }
-    })
+    Ok(members)
 }
 
 #[cfg(test)]
@@ -279,11 +364,30 @@ mod tests {
 
     fn directory(files: &[(&str, &str)]) -> Result<Directory, String> {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::create_dir(dir.path().join(POLICIES)).unwrap();
         for (name, text) in files {
-            std::fs::write(dir.path().join(name), text).unwrap();
+            let file = dir.path().join(name);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, text).unwrap();
         }
-        Directory::read(dir.path()).map_err(|failure| failure.text)
+        let read = Directory::read(dir.path(), &Exclude::default());
+        let (directory, unread) = read.map_err(|failure| failure.text)?;
+        unread.check().map_err(|failure| failure.text)?;
+        Ok(directory)
+    }
+
+    #[test]
+    fn referenced_files_are_values() {
+        let main = r#"path "a" { key = { file = "keys/a.json" } ca = [{ file = "ca.pem" }] }
+            path "b" { metadata = { file = "c.hcl" } }"#;
+        let files = [
+            ("main.hcl", main),
+            ("keys/a.json", r#"{"type": "service_account"}"#),
+            ("ca.pem", "x"),
+            ("c.hcl", r#"path "c" {}"#),
+            ("other.pem", "x"),
+        ];
+        assert_eq!(directory(&files[..4]).ok().unwrap().objects.len(), 3);
+        assert!(directory(&files).err().unwrap().contains("left out"));
     }
 
     #[test]

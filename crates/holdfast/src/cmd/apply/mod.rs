@@ -7,9 +7,11 @@ mod hcl;
 mod plan;
 mod references;
 mod schema;
+mod types;
 
 use super::policy::{as_error, found};
 use crate::failure::Failure;
+use crate::folder::{Exclude, Unread};
 use crate::input;
 use crate::output::{print_stderr, printable};
 use crate::session::Session;
@@ -18,7 +20,7 @@ use files::Directory;
 use plan::{Change, Options, Plan, Planner, Verb};
 use schema::Schema;
 use serde_json::{Map, Value as Json, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Write the configuration in a directory to the server: mounts, roles, policies, identities.
 ///
@@ -33,7 +35,10 @@ use std::path::PathBuf;
 ///   path "identity/entity/name/alice" { aliases = { userpass = "alice" } }
 ///   complete = ["auth/approle/role"]
 ///
-/// The subdirectory policies/ has a file for each policy, such as web.hcl.
+/// Subdirectories are read too. Those named policies/ have a file for each policy, such as web.hcl.
+/// Documentation, hidden files such as .gitignore, and .git/ are ignored. Any other file that is
+/// neither read nor referred to is reported as left out: then nothing is deleted, and the exit
+/// code is 4. Text fields get what was typed, also without quotes in YAML: 01067, NO, 1.10.
 ///
 /// Secrets are references: to a variable (env), to a file (file), or to a field of a secret or of
 /// any API path (path = "secret/app/db#password"). The server does not return most of them, so
@@ -58,9 +63,11 @@ pub(crate) struct Apply {
     /// Write the server's present configuration to the directory instead, without secrets.
     #[arg(long, conflicts_with_all = ["prune", "force", "yes"])]
     export: bool,
+    #[command(flatten)]
+    exclude: Exclude,
 }
 
-/// Compare the configuration in a directory with the server's. Exits with 2 if they differ and with 1 after an error.
+/// Compare the configuration in a directory with the server's. Exits with 2 if they differ, with 4 if files are left out, and with 1 after an error.
 ///
 /// `holdfast apply --help` describes the files. Secrets are never printed.
 #[derive(Args)]
@@ -70,6 +77,21 @@ pub(crate) struct Diff {
     /// Also report objects that no file describes, in the lists that are named in `complete`.
     #[arg(long)]
     prune: bool,
+    #[command(flatten)]
+    exclude: Exclude,
+}
+
+/// Reads the files, and what the server says about their fields.
+async fn read(
+    session: &Session,
+    dir: &Path,
+    exclude: &Exclude,
+) -> Result<(Directory, Schema, Unread), Failure> {
+    let (mut directory, unread) = Directory::read(dir, exclude)?;
+    unread.report();
+    let schema = Schema::read(session, &directory.objects).await?;
+    directory.convert(&schema)?;
+    Ok((directory, schema, unread))
 }
 
 impl Diff {
@@ -79,22 +101,24 @@ impl Diff {
             force: false,
         };
         let out = session.out;
-        let directory = Directory::read(&self.dir)?;
-        let schema = Schema::read(session, &directory.objects).await;
+        let (directory, schema, mut unread) = read(session, &self.dir, &self.exclude)
+            .await
+            .map_err(as_error)?;
         let planner = Planner {
             session,
-            schema: &schema.map_err(as_error)?,
+            schema: &schema,
             directory: &directory,
         };
-        let plan = planner.plan(options).await.map_err(as_error)?;
+        let plan = planner.plan(options, &mut unread).await.map_err(as_error)?;
         plan.report_unknown();
         if out.is_json() {
-            out.json(&plan.as_json())?;
+            out.json(&plan.as_json(&unread))?;
         } else {
             plan.changes
                 .iter()
                 .try_for_each(|change| change.print(out))?;
         }
+        unread.check()?;
         if plan.changes.is_empty() {
             out.done("No differences.")
         } else {
@@ -108,12 +132,19 @@ impl Apply {
         if self.export {
             return export::export(session, &self.dir).await;
         }
-        self.apply(session).await.map_err(as_error)
+        let (plan, unread) = self.apply(session).await.map_err(as_error)?;
+        if session.out.is_json() {
+            session.out.json(&plan.as_json(&unread))?;
+        }
+        unread.check()?;
+        if plan.changes.is_empty() && !session.out.is_json() {
+            return session.out.done("No differences.");
+        }
+        Ok(())
     }
 
-    async fn apply(self, session: &Session) -> Result<(), Failure> {
-        let directory = Directory::read(&self.dir)?;
-        let schema = Schema::read(session, &directory.objects).await?;
+    async fn apply(self, session: &Session) -> Result<(Plan, Unread), Failure> {
+        let (directory, schema, mut unread) = read(session, &self.dir, &self.exclude).await?;
         let planner = Planner {
             session,
             schema: &schema,
@@ -123,7 +154,7 @@ impl Apply {
             prune: self.prune,
             force: self.force,
         };
-        let plan = planner.plan(options).await?;
+        let plan = planner.plan(options, &mut unread).await?;
         plan.report_unknown();
         let deleted = plan
             .changes
@@ -135,13 +166,7 @@ impl Apply {
             input::confirm(&question, self.yes)?;
         }
         planner.carry_out_all(&plan.changes).await?;
-        if session.out.is_json() {
-            return session.out.json(&plan.as_json());
-        }
-        if plan.changes.is_empty() {
-            return session.out.done("No differences.");
-        }
-        Ok(())
+        Ok((plan, unread))
     }
 }
 
@@ -176,7 +201,7 @@ impl Planner<'_> {
 }
 
 impl Plan {
-    fn as_json(&self) -> Json {
+    fn as_json(&self, unread: &Unread) -> Json {
         let changes = self.changes.iter();
         let changes: Map<String, Json> = changes
             .map(|change| (change.path.clone(), change.verb.name().into()))
@@ -185,7 +210,7 @@ impl Plan {
         let not_compared: Map<String, Json> = not_compared
             .map(|(path, fields)| (path, fields.into()))
             .collect();
-        json!({ "changes": changes, "not_compared": not_compared })
+        json!({ "changes": changes, "not_compared": not_compared, "left_out": unread.as_json() })
     }
 
     fn report_unknown(&self) {

@@ -7,6 +7,7 @@ use super::references::{Known, Resolver, has_reference, stored};
 use super::schema::{Schema, comparable, in_table};
 use crate::cmd::policy::difference;
 use crate::failure::Failure;
+use crate::folder::Unread;
 use crate::output::{Output, printable};
 use crate::session::Session;
 use futures::StreamExt;
@@ -90,7 +91,11 @@ impl<'a> Planner<'a> {
         }
     }
 
-    pub(super) async fn plan(&self, options: Options) -> Result<Plan, Failure> {
+    pub(super) async fn plan(
+        &self,
+        options: Options,
+        unread: &mut Unread,
+    ) -> Result<Plan, Failure> {
         for object in &self.directory.objects {
             self.schema.check(object, &self.directory.objects)?;
         }
@@ -133,6 +138,9 @@ impl<'a> Planner<'a> {
             for list in &self.directory.complete {
                 self.add_deletions(list, &mut plan).await?;
             }
+            plan.changes.retain(|change| {
+                change.verb != Verb::Delete || unread.allows_deleting(&change.path)
+            });
         }
         Ok(plan)
     }

@@ -2,13 +2,15 @@
 
 use super::files::{Directory, Object, wrong};
 use super::schema::Schema;
+use super::types::is_text_map;
 use crate::failure::Failure;
 use crate::input;
 use crate::session::Session;
 use holdfast_client::{CallError, Request, Secret};
 use serde_json::{Map, Value as Json, json};
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 const KINDS: [&str; 3] = ["env", "file", "path"];
 /// The password in an address, which the server replaces.
@@ -109,7 +111,7 @@ impl Resolver<'_> {
                 continue;
             }
             let mut targets = Vec::new();
-            collect(value, &mut targets);
+            collect(value, "path", &mut targets);
             for target in targets {
                 if let Entry::Vacant(place) = known.entry(target) {
                     let found = self.look_up(place.key(), object).await?;
@@ -118,7 +120,7 @@ impl Resolver<'_> {
             }
             if !self
                 .replace(value, known)
-                .map_err(|what| wrong(&object.place, &format!("{name}: {what}")))?
+                .map_err(|what| wrong(object.place_of(name), &format!("{name}: {what}")))?
             {
                 later.push(name.clone());
             }
@@ -184,8 +186,7 @@ impl Resolver<'_> {
 
     /// Names are relative to the directory.
     fn file(&self, name: &str) -> Result<String, String> {
-        let text = input::file_text(&self.directory.root.join(name)).map_err(|why| why.text)?;
-        Ok(input::without_line_break(&text).to_owned())
+        input::file_value(&self.directory.root.join(name)).map_err(|why| why.text)
     }
 }
 
@@ -194,16 +195,33 @@ fn variable(name: &str) -> Result<String, String> {
     value.ok_or_else(|| format!("the variable {name} is not set"))
 }
 
-/// Adds the API paths that a value refers to.
-fn collect(value: &Json, targets: &mut Vec<String>) {
-    match (reference(value), value) {
-        (Some(("path", target)), _) => targets.push(target.to_owned()),
-        (Some(_), _) => {}
-        (None, Json::Array(items)) => items.iter().for_each(|item| collect(item, targets)),
-        (None, Json::Object(members)) => {
-            members.values().for_each(|member| collect(member, targets));
+/// The real paths of the files that objects refer to.
+pub(super) fn referenced_files<'a>(
+    root: &Path,
+    objects: impl Iterator<Item = &'a Object>,
+) -> BTreeSet<PathBuf> {
+    let mut names = Vec::new();
+    for (name, value) in objects.flat_map(|object| &object.fields) {
+        // In `metadata = { file = "a" }`, `file` is only a key.
+        if !(is_text_map(name) && is_reference(value)) {
+            collect(value, "file", &mut names);
         }
-        (None, _) => {}
+    }
+    let paths = names.iter().map(|name| root.join(name));
+    paths.filter_map(|path| path.canonicalize().ok()).collect()
+}
+
+/// Adds the targets of the references of one kind in a value.
+fn collect(value: &Json, kind: &str, targets: &mut Vec<String>) {
+    match (reference(value), value) {
+        (Some((own, target)), _) if own == kind => targets.push(target.to_owned()),
+        (None, Json::Array(items)) => items.iter().for_each(|item| collect(item, kind, targets)),
+        (None, Json::Object(members)) => {
+            members
+                .values()
+                .for_each(|member| collect(member, kind, targets));
+        }
+        _ => {}
     }
 }
 

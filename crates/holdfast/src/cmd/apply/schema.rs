@@ -195,7 +195,7 @@ impl Schema {
                     .collect();
                 let names = names.join(", ");
                 let text = format!("{} has no field {name}; it has: {names}", object.path);
-                return Err(wrong(&object.place, &text));
+                return Err(wrong(object.place_of(name), &text));
             }
             let option = SECRET_OPTIONS.iter().find_map(|option| value.get(option));
             let is_leaked = match option.filter(|_| object.path.starts_with("sys/audit/")) {
@@ -208,7 +208,7 @@ impl Schema {
                      {{ path = \"secret/…#key\" }}",
                     name.to_uppercase()
                 );
-                return Err(wrong(&object.place, &text));
+                return Err(wrong(object.place_of(name), &text));
             }
         }
         Ok(())

@@ -3,6 +3,7 @@
 use super::lines::difference;
 use crate::cli::{EXIT_LOCAL, EXIT_REFUSED};
 use crate::failure::Failure;
+use crate::folder::{Exclude, Unread};
 use crate::input;
 use crate::output::{Output, print_stderr};
 use crate::session::Session;
@@ -14,6 +15,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+pub(crate) const POLICY_EXTENSIONS: [&str; 2] = ["hcl", "json"];
+
 /// Format policy files: indentation, spaces and line breaks. Comments stay. Works offline.
 #[derive(Args)]
 pub(crate) struct Fmt {
@@ -23,6 +26,8 @@ pub(crate) struct Fmt {
     /// Change nothing. Print the names of files that are not formatted, and exit with 2 if there are any.
     #[arg(long)]
     check: bool,
+    #[command(flatten)]
+    exclude: Exclude,
 }
 
 /// Find mistakes in policy files, such as rules without effect. Exits with 2 if there are findings.
@@ -35,26 +40,34 @@ pub(crate) struct Lint {
     /// Files, or directories with .hcl and .json files.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
+    #[command(flatten)]
+    exclude: Exclude,
 }
 
 /// Compare the policies of a directory with the server's. Exits with 2 if they differ and with 1 after an error.
 #[derive(Args)]
 pub(crate) struct Diff {
-    /// Directory with a file for each policy: NAME.hcl or NAME.json.
+    /// Directory with a file for each policy: NAME.hcl or NAME.json, also in subdirectories. If other files are
+    /// left out, nothing is deleted and the exit code is 4.
     dir: PathBuf,
     /// Also report policies that have no file.
     #[arg(long)]
     prune: bool,
+    #[command(flatten)]
+    exclude: Exclude,
 }
 
 /// Write the policies of a directory to the server. Writes only those that differ; running it again changes nothing.
 #[derive(Args)]
 pub(crate) struct Apply {
-    /// Directory with a file for each policy: NAME.hcl or NAME.json.
+    /// Directory with a file for each policy: NAME.hcl or NAME.json, also in subdirectories. If other files are
+    /// left out, nothing is deleted and the exit code is 4.
     dir: PathBuf,
     /// Also delete policies that have no file. `default` and `root` always stay.
     #[arg(long)]
     prune: bool,
+    #[command(flatten)]
+    exclude: Exclude,
 }
 
 /// Ends a command with an exit code for changes or findings. They were already printed.
@@ -81,7 +94,8 @@ impl Fmt {
             return out.line(text.trim_end());
         }
         let mut changed = Vec::new();
-        for file in policy_files(&self.files)? {
+        let (files, unread) = policy_files(&self.files, &self.exclude)?;
+        for file in files {
             let text = input::file_text(&file)?;
             let name = file.display().to_string();
             let formatted = formatted(&text, &name)?;
@@ -99,6 +113,7 @@ impl Fmt {
         } else {
             changed.iter().try_for_each(|name| out.line(name))?;
         }
+        unread.check()?;
         if self.check && !changed.is_empty() {
             return Err(found());
         }
@@ -124,7 +139,7 @@ impl Lint {
         let now_ms = since_epoch.map_or(0, |time| time.as_millis());
         let now_ms = u64::try_from(now_ms).unwrap_or(u64::MAX);
         let mut findings = Vec::new();
-        let files = policy_files(&self.files)?;
+        let (files, unread) = policy_files(&self.files, &self.exclude)?;
         for file in &files {
             let name = file.display().to_string();
             let text = input::file_text(file)?;
@@ -152,6 +167,7 @@ impl Lint {
             let count = findings.len();
             out.done(&format!("{} files, {count} findings", files.len()))?;
         }
+        unread.check()?;
         if findings.is_empty() {
             Ok(())
         } else {
@@ -160,33 +176,18 @@ impl Lint {
     }
 }
 
-/// The given files, and the policies in given directories.
-fn policy_files(given: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
-    let mut files = Vec::new();
+/// The given files, and the policies in given directories. Reports what it leaves out.
+fn policy_files(given: &[PathBuf], exclude: &Exclude) -> Result<(Vec<PathBuf>, Unread), Failure> {
+    let (mut files, mut unread) = (Vec::new(), Unread::default());
     for path in given {
         if path.is_dir() {
-            files.extend(files_in(path)?);
+            files.extend(unread.walk(path, &POLICY_EXTENSIONS, exclude)?);
         } else {
             files.push(path.clone());
         }
     }
-    Ok(files)
-}
-
-/// The policy files in a directory, sorted.
-pub(crate) fn files_in(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let failed =
-        |error| Failure::caused_by(&format!("cannot read directory {}", dir.display()), &error);
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(dir).map_err(failed)? {
-        let path = entry.map_err(failed)?.path();
-        let extension = path.extension().and_then(|extension| extension.to_str());
-        if path.is_file() && matches!(extension, Some("hcl" | "json")) {
-            files.push(path);
-        }
-    }
-    files.sort_unstable();
-    Ok(files)
+    unread.report();
+    Ok((files, unread))
 }
 
 /// The name of the policy in a file: the file's name without its extension.
@@ -259,9 +260,17 @@ pub(super) async fn stored(session: &Session) -> Result<BTreeMap<String, (String
     Ok(details.into_iter().flatten().map(entry).collect())
 }
 
-async fn changes(session: &Session, dir: &Path, prune: bool) -> Result<Vec<Change>, Failure> {
+async fn changes(
+    session: &Session,
+    dir: &Path,
+    exclude: &Exclude,
+    prune: bool,
+) -> Result<(Vec<Change>, Unread), Failure> {
+    let mut unread = Unread::default();
+    let paths = unread.walk(dir, &POLICY_EXTENSIONS, exclude)?;
+    unread.report();
     let mut files: BTreeMap<String, String> = BTreeMap::new();
-    for file in files_in(dir)? {
+    for file in paths {
         let name = policy_name(&file)?.to_string();
         if files.insert(name.clone(), policy_text(&file)?).is_some() {
             let text = format!("{}: two files have the policy {name}", dir.display());
@@ -278,34 +287,37 @@ async fn changes(session: &Session, dir: &Path, prune: bool) -> Result<Vec<Chang
             changes.push(Change { name, old, new });
         }
     }
-    let is_removable = |name: &String| prune && name != "root" && name != "default";
+    let mut is_removable = |name: &String| {
+        prune && name != "root" && name != "default" && unread.allows_deleting(name)
+    };
     let extra = stored.into_iter().filter(|(name, _)| is_removable(name));
     changes.extend(extra.map(|(name, old)| Change {
         name,
         old: Some(old),
         new: None,
     }));
-    Ok(changes)
+    Ok((changes, unread))
 }
 
-fn as_json(changes: &[Change]) -> Json {
+fn as_json(changes: &[Change], unread: &Unread) -> Json {
     let mut shown = Map::new();
     for change in changes {
         shown.insert(change.name.clone(), Json::from(change.verb()));
     }
-    json!({ "changes": shown })
+    json!({ "changes": shown, "left_out": unread.as_json() })
 }
 
 impl Diff {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let out = session.out;
-        let changes = changes(session, &self.dir, self.prune).await;
-        let changes = changes.map_err(as_error)?;
+        let changes = changes(session, &self.dir, &self.exclude, self.prune).await;
+        let (changes, unread) = changes.map_err(as_error)?;
         if out.is_json() {
-            out.json(&as_json(&changes))?;
+            out.json(&as_json(&changes, &unread))?;
         } else {
             changes.iter().try_for_each(|change| change.print(out))?;
         }
+        unread.check()?;
         if changes.is_empty() {
             out.done("No differences.")
         } else {
@@ -316,8 +328,8 @@ impl Diff {
 
 impl Apply {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let changes = changes(session, &self.dir, self.prune).await;
-        let changes = changes.map_err(as_error)?;
+        let changes = changes(session, &self.dir, &self.exclude, self.prune).await;
+        let (changes, unread) = changes.map_err(as_error)?;
         let total = changes.len();
         for (number, change) in (1..).zip(&changes) {
             if let Err(failure) = session.call(change.request()).await {
@@ -336,9 +348,10 @@ impl Apply {
             ))?;
         }
         if session.out.is_json() {
-            return session.out.json(&as_json(&changes));
+            session.out.json(&as_json(&changes, &unread))?;
         }
-        if changes.is_empty() {
+        unread.check()?;
+        if changes.is_empty() && !session.out.is_json() {
             return session.out.done("No differences.");
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! `holdfast policy test --replay`: which requests of an audit log a changed policy would deny.
 
 use super::files::{as_error, found, stored};
+use crate::cli::EXIT_INCOMPLETE;
 use crate::failure::Failure;
 use crate::session::Session;
 use holdfast_access::{Acl, Policy, parse_policy};
@@ -87,8 +88,22 @@ pub(super) async fn replay(
     let name = log.display().to_string();
     let file = std::fs::File::open(log)
         .map_err(|error| Failure::caused_by(&format!("cannot read {name}"), &error))?;
-    let (read, denied) = policies.examine(BufReader::new(file), &name)?;
+    let (read, denied, unreadable) = policies.examine(BufReader::new(file), &name)?;
     print(session, read, &denied)?;
+    if let Some(line) = unreadable {
+        let text = format!(
+            "{name}: line {line} is the first that is not JSON in UTF-8; such lines are left out"
+        );
+        let code = if denied.is_empty() {
+            EXIT_INCOMPLETE
+        } else {
+            found().code
+        };
+        return Err(Failure {
+            code,
+            ..Failure::local(text)
+        });
+    }
     if denied.is_empty() {
         Ok(())
     } else {
@@ -97,12 +112,19 @@ pub(super) async fn replay(
 }
 
 impl Policies {
-    /// The number of requests in a log, and those that were allowed before and are denied after the change.
-    fn examine(&mut self, mut log: impl BufRead, name: &str) -> Result<(u64, Denied), Failure> {
+    /// The number of requests in a log, those that were allowed before and are denied after the change, and the
+    /// number of the first line that cannot be read.
+    fn examine(
+        &mut self,
+        mut log: impl BufRead,
+        name: &str,
+    ) -> Result<(u64, Denied, Option<u64>), Failure> {
         let mut denied = Denied::new();
         let (mut requests, mut line) = (0, Vec::new());
+        let (mut number, mut unreadable) = (0, None);
         loop {
             line.clear();
+            number += 1;
             let read = log
                 .by_ref()
                 .take(LINE_BYTES_MAX)
@@ -110,10 +132,21 @@ impl Policies {
             let read =
                 read.map_err(|error| Failure::caused_by(&format!("cannot read {name}"), &error))?;
             if read == 0 {
-                return Ok((requests, denied));
+                return Ok((requests, denied, unreadable));
             }
-            // Other lines, such as an incomplete last one, are skipped.
-            let Ok(record) = serde_json::from_slice::<Record>(&line) else {
+            let text = line
+                .strip_prefix("\u{feff}".as_bytes())
+                .unwrap_or(&line)
+                .trim_ascii();
+            let Ok(record) = serde_json::from_slice::<Record>(text) else {
+                // The last line may still be being written.
+                let is_unfinished = !line.ends_with(b"\n") && text.starts_with(b"{");
+                if !is_unfinished
+                    && !text.is_empty()
+                    && serde_json::from_slice::<Json>(text).is_err()
+                {
+                    unreadable.get_or_insert(number);
+                }
                 continue;
             };
             let (Some(auth), Some(request)) = (record.auth, record.request) else {
@@ -254,8 +287,10 @@ mod tests {
             "{\"type\":\"req".to_owned(),
         ];
         let found = policies.examine(log.join("\n").as_bytes(), "log");
-        let (read, denied) = found.ok().unwrap();
-        assert_eq!(read, 7);
+        let (read, denied, unreadable) = found.ok().unwrap();
+        assert_eq!((read, unreadable), (7, None));
+        let compressed = policies.examine(&b"{}\n\x1f\x8b"[..], "log");
+        assert_eq!(compressed.ok().unwrap().2, Some(2));
         let key = ("read".to_owned(), "kv/a".to_owned(), vec!["p".to_owned()]);
         assert_eq!(denied, Denied::from([(key, 2)]));
     }

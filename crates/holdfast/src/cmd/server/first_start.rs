@@ -126,11 +126,11 @@ async fn first_start_of_service(
     let mut may_create = nodes.first() == Some(address);
     let mut is_waiting = false;
     loop {
-        let token = match std::fs::read_to_string(file) {
+        let token = match holdfast_text::read(file) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 return Err(error).with_context(|| format!("cannot read {}", file.display()));
             }
-            read => Zeroizing::new(read.unwrap_or_default()),
+            read => read.unwrap_or_default(),
         };
         if !token.trim().is_empty() {
             let token = Zeroizing::new(token.trim().to_owned());
@@ -244,7 +244,9 @@ fn api_authorities(args: &ServerArgs) -> anyhow::Result<String> {
     let Some(file) = args.ca_cert.as_ref().or(file.as_ref()) else {
         return Ok(String::new());
     };
-    std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
+    let pem =
+        holdfast_text::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    Ok(pem.to_string())
 }
 
 fn explained(error: SetupError) -> anyhow::Error {
