@@ -51,11 +51,7 @@ async fn vault_secrets_are_copied_with_versions() {
         .await
         .expect(204);
     let secret = json!({ "data": { "password": "canary" } });
-    old.post("secret/data/top", secret.clone())
-        .await
-        .expect(200);
-    old.post("secret/data/deleted", secret).await.expect(200);
-    old.delete("secret/data/deleted").await.expect(204);
+    old.post("secret/data/top", secret).await.expect(200);
 
     let env = [("VAULT_TOKEN", source.keys.root_token.as_str())];
     let from = &source.nodes[0].api;
@@ -69,7 +65,7 @@ async fn vault_secrets_are_copied_with_versions() {
         "--all-versions",
     ];
     let plan = import(&target, &[&args[..], &["--dry-run"]].concat(), &env, "", 0);
-    assert_eq!((counts(&plan), &plan["deleted"]), ((2, 0, 0), &json!(1)));
+    assert_eq!(counts(&plan), (2, 0, 0));
     new.get("secret/data/old/top").await.expect(404);
     assert_eq!(counts(&import(&target, &args, &env, "", 0)), (2, 0, 0));
     assert_eq!(counts(&import(&target, &args, &env, "", 0)), (0, 2, 0));
@@ -79,10 +75,13 @@ async fn vault_secrets_are_copied_with_versions() {
         json!({ "owner": "web" })
     );
     // The source has kept the last ten.
-    for (version, number) in [(1, 3), (10, 12)] {
+    new.get("secret/data/old/app/db?version=2")
+        .await
+        .expect(404);
+    for version in [3, 12] {
         let path = format!("secret/data/old/app/db?version={version}");
         let copy = new.get(&path).await.expect(200);
-        assert_eq!(copy.body["data"]["data"]["n"], json!(number));
+        assert_eq!(copy.body["data"]["data"]["n"], json!(version));
     }
 
     let other = json!({ "data": { "password": "another canary" } });
@@ -94,11 +93,106 @@ async fn vault_secrets_are_copied_with_versions() {
         &[&args[..], &["--overwrite"]].concat(),
         &env,
         "",
-        0,
+        4,
     );
     assert_eq!(counts(&replaced), (1, 1, 0));
+    assert!(
+        replaced["left_out"]["secret/old/top"]
+            .to_string()
+            .contains("other numbers")
+    );
     let top = new.get("secret/data/old/top").await.expect(200);
     assert_eq!(top.body["data"]["data"], json!({ "password": "canary" }));
+}
+
+#[tokio::test]
+async fn deleted_versions_and_settings_come_over_or_are_named() {
+    let cluster = Cluster::ready(1).await;
+    let root = cluster.root(1);
+    for mount in ["old", "new"] {
+        let kind = json!({ "type": "kv", "options": { "version": "2" } });
+        root.post(&format!("sys/mounts/{mount}"), kind)
+            .await
+            .expect(204);
+    }
+    for version in 1..=5 {
+        let secret = json!({ "data": { "n": version, "password": "canary" } });
+        root.post("old/data/db", secret).await.expect(200);
+    }
+    for (path, body) in [
+        ("old/delete/db", json!({ "versions": [2, 5] })),
+        ("old/destroy/db", json!({ "versions": [3] })),
+        (
+            "old/metadata/db",
+            json!({ "max_versions": 2, "delete_version_after": "1h" }),
+        ),
+        ("old/metadata/planned", json!({ "max_versions": 0 })),
+        ("old/config", json!({ "max_versions": 3 })),
+    ] {
+        root.post(path, body).await.expect(204);
+    }
+    let env = [("VAULT_TOKEN", cluster.keys.root_token.as_str())];
+    let from = ["vault", "--from", &cluster.nodes[0].api, "old/"];
+    let all = [&from[..], &["--to", "new/", "--all-versions"]].concat();
+    for expected in [(2, 0, 0), (0, 2, 0)] {
+        let done = import(&cluster, &all, &env, "", 4);
+        assert_eq!(counts(&done), expected);
+        assert_eq!(done["left_out"]["new/db"].as_array().map(Vec::len), Some(2));
+    }
+    for version in [1, 4] {
+        let copy = root
+            .get(&format!("new/data/db?version={version}"))
+            .await
+            .expect(200);
+        assert_eq!(copy.body["data"]["data"]["n"], json!(version));
+        assert_eq!(copy.body["data"]["metadata"]["deletion_time"], "");
+    }
+    root.post("new/undelete/db", json!({ "versions": [2, 3, 5] }))
+        .await
+        .expect(204);
+    for version in [0, 2, 3, 5] {
+        root.get(&format!("new/data/db?version={version}"))
+            .await
+            .expect(404);
+    }
+    for (path, setting, value) in [
+        ("new/config", "max_versions", json!(3)),
+        ("new/metadata/db", "max_versions", json!(2)),
+        ("new/metadata/db", "delete_version_after", json!("1h0m0s")),
+        ("new/metadata/planned", "current_version", json!(0)),
+    ] {
+        assert_eq!(
+            root.get(path).await.expect(200).body["data"][setting],
+            value
+        );
+    }
+
+    let latest = [&from[..], &["--to", "secret/part"]].concat();
+    let done = import(&cluster, &latest, &env, "", 4);
+    assert!(done["deleted"] == 1 && done["left_out"]["secret/part/db"].is_array());
+    let planned = root.get("secret/metadata/part/planned").await.expect(200);
+    assert_eq!(planned.body["data"]["max_versions"], json!(3));
+}
+
+#[tokio::test]
+async fn binary_values_are_marked_until_they_are_replaced() {
+    let cluster = Cluster::ready(1).await;
+    let root = cluster.root(1);
+    let args = ["kubernetes", "-", "--to", "secret/k8s", "--overwrite"];
+    let manifest = "kind: Secret\nmetadata: {name: a}\ndata: {store: MIL/AA==, user: YQ==}\n";
+    let done = import(&cluster, &args, &[], manifest, 0);
+    assert_eq!(done["base64"], json!({ "secret/k8s/default/a": ["store"] }));
+    let stored = root.get("secret/data/k8s/default/a").await.expect(200);
+    assert_eq!(
+        stored.body["data"]["metadata"]["custom_metadata"],
+        json!({ "base64_keys": "store" })
+    );
+
+    let text = manifest.replace("MIL/AA==", "Yg==") + "---\nkind: Service\nmetadata: {name: b}\n";
+    assert!(import(&cluster, &args, &[], &text, 4)["left_out"]["Service b"].is_array());
+    let stored = root.get("secret/data/k8s/default/a").await.expect(200);
+    assert_eq!(stored.body["data"]["data"]["store"], "b");
+    assert!(stored.body["data"]["metadata"]["custom_metadata"].is_null());
 }
 
 #[tokio::test]
@@ -243,7 +337,11 @@ fn answer(address: &str, line: &str) -> Json {
         "GET /secrets?api-version=7.4" => {
             json!({ "value": [vault("app-db")], "nextLink": format!("{address}/secrets?more") })
         }
-        "GET /secrets?more" => json!({ "value": [vault("app-key")], "nextLink": null }),
+        "GET /secrets?more" => {
+            let mut disabled = vault("off");
+            disabled["attributes"]["enabled"] = json!(false);
+            json!({ "value": [vault("app-key"), disabled], "nextLink": null })
+        }
         "GET /secrets/app-db?api-version=7.4" => json!({ "value": "{\"password\":\"canary\"}" }),
         "GET /secrets/app-key?api-version=7.4" => json!({ "value": "canary" }),
         other => panic!("{other}"),
@@ -343,4 +441,15 @@ async fn secrets_of_google_and_azure_are_imported() {
             .expect(200);
         assert_eq!(found.body["data"]["data"], key);
     }
+    let all = import(
+        &cluster,
+        &["azure", &url, "--to", "secret/azure"],
+        &env,
+        "",
+        4,
+    );
+    assert_eq!(
+        all["left_out"],
+        json!({ "off": ["it is disabled at the source"] })
+    );
 }

@@ -31,21 +31,20 @@ fn path(name: &str) -> String {
 }
 
 impl Client<'_> {
-    /// The names of all secrets of a vault that are enabled.
+    /// The names of all secrets of a vault, and whether each is enabled.
     ///
     /// # Errors
     /// When Azure does not answer, or refuses.
-    pub async fn secret_names(&self) -> Result<Vec<String>, Error> {
+    pub async fn secret_names(&self) -> Result<Vec<(String, bool)>, Error> {
         let mut names = Vec::new();
         let mut next = format!("/secrets?{VERSION}");
         for _ in 0..PAGES_MAX {
             let page = self.read(&next).await?;
             let all = page["value"].as_array().ok_or_else(|| self.malformed())?;
-            let enabled = all
-                .iter()
-                .filter(|secret| secret["attributes"]["enabled"] != false);
-            let ids = enabled.filter_map(|secret| secret["id"].as_str());
-            names.extend(ids.filter_map(|id| Some(id.rsplit_once('/')?.1.to_owned())));
+            names.extend(all.iter().filter_map(|secret| {
+                let (_, name) = secret["id"].as_str()?.rsplit_once('/')?;
+                Some((name.to_owned(), secret["attributes"]["enabled"] != false))
+            }));
             match page["nextLink"].as_str().filter(|link| !link.is_empty()) {
                 Some(link) => next = self.own_path(link).ok_or_else(|| self.malformed())?,
                 None => return Ok(names),

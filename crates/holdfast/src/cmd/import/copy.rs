@@ -1,16 +1,18 @@
 //! Writes one secret and reads it back.
 
+use super::history::{History, Values, Version, is_default};
+use super::mounts::{Mounts, max_versions};
+use super::numbered::NUMBER_MAX;
 use super::{Secret, refused};
 use crate::cmd::kv::Location;
 use crate::failure::Failure;
 use crate::session::Session;
 use holdfast_client::Request;
-use serde_json::{Map, Value as Json, json};
+use holdfast_kubernetes::BASE64_KEYS;
+use serde_json::{Value as Json, json};
 
-/// Most versions of a secret that are read.
-pub(super) const VERSIONS_MAX: usize = 1000;
-/// Versions that a KV engine keeps unless a secret has a setting for it.
-pub(super) const VERSIONS_DEFAULT: u64 = 10;
+pub(super) const CHANGED: &str =
+    "the server returns something else than what was written; somebody may have changed it";
 
 /// What became of a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,15 +25,11 @@ pub(super) enum Outcome {
     Different,
 }
 
-/// What a server has of a secret. No `Debug`: it contains values.
-#[derive(Default)]
-pub(super) struct Present {
-    /// The last values that were not deleted, oldest first, at most as many as asked for.
-    pub(super) values: Vec<Map<String, Json>>,
-    /// Number of the last version; 0 if there is none.
-    version: u64,
-    /// Settings that do not have their default.
-    pub(super) settings: Map<String, Json>,
+pub(super) struct Copier<'a> {
+    pub(super) session: &'a Session,
+    pub(super) mounts: Mounts,
+    pub(super) overwrite: bool,
+    pub(super) dry_run: bool,
 }
 
 /// What is left to do.
@@ -44,177 +42,213 @@ struct Rest {
 }
 
 /// Compares the values of both sides. An interrupted copy has the first ones.
-fn rest(wanted: &[Map<String, Json>], present: &Present) -> Rest {
-    let held = &present.values;
+fn rest(wanted: &[&Values], held: &[&Values], version: u64) -> Rest {
     let mut lengths = (0..=wanted.len().min(held.len())).rev();
     let is_held = |length: &usize| held.ends_with(wanted.get(..*length).unwrap_or_default());
     let done = lengths.find(is_held).unwrap_or(0);
     Rest {
         done,
-        is_other: done < wanted.len() && present.version > done as u64,
+        is_other: done < wanted.len() && version > done as u64,
     }
 }
 
-pub(super) async fn copy(
-    session: &Session,
-    target: &Location,
-    secret: &Secret,
-    overwrite: bool,
-    dry_run: bool,
-) -> Result<Outcome, Failure> {
-    if secret.versions.is_empty() {
-        return Ok(Outcome::Deleted);
-    }
-    if target.path().is_empty() {
-        let text = "--to is a whole engine: add a name for the secret";
-        return Err(refused(text));
-    }
-    let wanted = secret.versions.as_slice();
-    let present = present(session, target, wanted.len()).await?;
-    let left = rest(wanted, &present);
-    let settings = changed_settings(target, secret, &present);
-    let is_complete = left.done == wanted.len();
-    if is_complete && settings.is_none() {
-        return Ok(Outcome::Equal);
-    }
-    // Settings of a secret that was not copied from here belong to somebody else.
-    let has_own_settings = is_complete && !present.settings.is_empty();
-    if (left.is_other || has_own_settings) && !overwrite {
-        return Ok(Outcome::Different);
-    }
-    if dry_run {
-        return Ok(Outcome::Copied);
-    }
-    // Before the values, because they limit the number of versions.
-    if let Some(settings) = settings {
-        let request = Request::post(&target.route("metadata"), Json::Object(settings));
-        session.call(request.once()).await?;
-    }
-    let missing = wanted.get(left.done..).unwrap_or_default();
-    for (version, value) in (present.version..).zip(missing) {
-        let body = if target.is_versioned() {
-            // Fails if somebody has changed the secret meanwhile.
-            json!({ "data": value, "options": { "cas": version } })
+impl Copier<'_> {
+    /// Adds to `secret.left_out` what does not come over.
+    pub(super) async fn copy(
+        &self,
+        target: &Location,
+        secret: &mut Secret,
+    ) -> Result<Outcome, Failure> {
+        if target.path().is_empty() {
+            return Err(refused("--to is a whole engine: add a name for the secret"));
+        }
+        self.mounts.inherit(secret);
+        if !target.is_versioned() {
+            secret.reduce_to_latest();
+        }
+        if secret.history.exists && secret.history.versions.is_empty() {
+            // Only writing a setting creates a secret without a version.
+            let settings = &mut secret.history.settings;
+            settings.entry("max_versions").or_insert_with(|| 0.into());
+        }
+        let history = &secret.history;
+        if !history.exists || history.is_deleted() && !secret.has_all_versions {
+            let text = "it has no current value at the source; only --all-versions into KV version 2 copies older ones";
+            secret.left_out.push(text.to_owned());
+            return Ok(Outcome::Deleted);
+        }
+        if !secret.has_all_versions {
+            return self.append(target, secret).await;
+        }
+        let deleted = history
+            .versions
+            .iter()
+            .filter(|(_, version)| matches!(version, Version::Deleted));
+        secret.left_out.extend(deleted.map(|(number, _)| {
+            format!("version {number} is deleted at the source, so its value cannot be read or undeleted here")
+        }));
+        let why = if history.current() > NUMBER_MAX {
+            format!("the source has had more than {NUMBER_MAX}")
+        } else if let Some(outcome) = self.copy_numbered(target, history).await? {
+            return Ok(outcome);
         } else {
-            Json::Object(value.clone())
+            "the target has other versions; remove them with `holdfast kv metadata delete`"
+                .to_owned()
         };
-        let request = Request::post(&target.route("data"), body);
-        session.call(request.once()).await?;
-    }
-    let written = self::present(session, target, wanted.len()).await?;
-    if written.values != wanted || changed_settings(target, secret, &written).is_some() {
-        let text =
-            "the server returns something else than what was written; somebody may have changed it";
-        return Err(refused(text));
-    }
-    Ok(Outcome::Copied)
-}
-
-/// The settings of the source that the target does not have.
-fn changed_settings(
-    target: &Location,
-    secret: &Secret,
-    present: &Present,
-) -> Option<Map<String, Json>> {
-    if !target.is_versioned() || secret.settings == present.settings {
-        return None;
-    }
-    let changed = secret.settings.clone().into_iter();
-    let mut changed: Map<String, Json> = changed
-        .filter(|(name, value)| present.settings.get(name) != Some(value))
-        .collect();
-    // With a lower limit, a secret that exists would lose older versions.
-    let versions = |settings: &Map<String, Json>| {
-        let limit = settings.get("max_versions").and_then(Json::as_u64);
-        limit.unwrap_or(VERSIONS_DEFAULT)
-    };
-    if present.version > 0 && versions(&secret.settings) < versions(&present.settings) {
-        changed.remove("max_versions");
-    }
-    (!changed.is_empty()).then_some(changed)
-}
-
-async fn present(session: &Session, target: &Location, count: usize) -> Result<Present, Failure> {
-    if target.is_versioned() {
-        let kv = session.client.kv2(target.mount());
-        return last_versions(&kv, target.path(), count).await;
-    }
-    let value = session
-        .client
-        .kv1(target.mount())
-        .get(target.path())
-        .await?;
-    Ok(Present {
-        version: u64::from(value.is_some()),
-        values: value.into_iter().collect(),
-        settings: Map::new(),
-    })
-}
-
-/// Settings of a secret that are copied.
-const SETTINGS: [&str; 4] = [
-    "cas_required",
-    "custom_metadata",
-    "delete_version_after",
-    "max_versions",
-];
-
-/// Reads a secret of KV version 2.
-pub(super) async fn last_versions(
-    kv: &holdfast_client::Kv2<'_>,
-    path: &str,
-    count: usize,
-) -> Result<Present, Failure> {
-    let Some(metadata) = kv.metadata(path).await? else {
-        return Ok(Present::default());
-    };
-    let versions = metadata.get("versions").and_then(Json::as_object);
-    let mut numbers: Vec<u64> = versions
-        .into_iter()
-        .flatten()
-        .filter_map(|(number, _)| number.parse().ok())
-        .collect();
-    numbers.sort_unstable();
-    let mut values = Vec::new();
-    for number in numbers.iter().rev().take(VERSIONS_MAX) {
-        if values.len() == count {
-            break;
+        if history.is_deleted() {
+            return Err(refused(&format!(
+                "its latest version is deleted, and {why}"
+            )));
         }
-        let version = kv.get(path, Some(*number)).await?;
-        match version.and_then(|version| version.data) {
-            Some(value) => values.push(value),
-            // If the last version was deleted, the secret has no value now, and an older one must not take its place.
-            None if values.is_empty() => break,
-            None => {}
+        let outcome = self.append(target, secret).await?;
+        if outcome != Outcome::Different {
+            secret.left_out.push(format!(
+                "its versions have other numbers than at the source, because {why}"
+            ));
         }
+        Ok(outcome)
     }
-    values.reverse();
-    let is_default = |value: &Json| {
-        let defaults = [json!(null), json!(false), json!(0), json!({}), json!("0s")];
-        defaults.contains(value)
+
+    /// Writes the values as the next versions.
+    async fn append(&self, target: &Location, secret: &Secret) -> Result<Outcome, Failure> {
+        let wanted = secret.history.values();
+        let present = self.present(target, wanted.len()).await?;
+        let left = rest(&wanted, &present.values(), present.current());
+        let is_complete = present.exists && left.done == wanted.len();
+        let mut settings = Values::new();
+        if target.is_versioned() {
+            settings = wanted_settings(secret, &present, is_complete);
+            if wanted.len() as u64 > self.mounts.kept(&settings) {
+                settings.insert("max_versions".to_owned(), wanted.len().into());
+            }
+        }
+        let changed = changed_settings(&settings, &present, false);
+        if is_complete && changed.is_empty() {
+            return Ok(Outcome::Equal);
+        }
+        // Settings of a secret that was not copied from here belong to somebody else.
+        let has_own_settings = is_complete && !present.settings.is_empty();
+        if (left.is_other || has_own_settings) && !self.overwrite {
+            return Ok(Outcome::Different);
+        }
+        if self.dry_run {
+            return Ok(Outcome::Copied);
+        }
+        // Before the values, because they limit the number of versions.
+        self.write_settings(target, changed).await?;
+        for (version, values) in (present.current()..).zip(&wanted[left.done..]) {
+            self.write(target, values, version).await?;
+        }
+        let written = self.present(target, wanted.len()).await?;
+        let is_same = written.exists && written.values().ends_with(&wanted);
+        if !is_same || !changed_settings(&settings, &written, false).is_empty() {
+            return Err(refused(CHANGED));
+        }
+        Ok(Outcome::Copied)
+    }
+
+    /// What the target has, with its last `count` values.
+    pub(super) async fn present(
+        &self,
+        target: &Location,
+        count: usize,
+    ) -> Result<History, Failure> {
+        let client = &self.session.client;
+        if target.is_versioned() {
+            return History::read(&client.kv2(target.mount()), target.path(), count).await;
+        }
+        Ok(History::of(
+            client.kv1(target.mount()).get(target.path()).await?,
+        ))
+    }
+
+    /// Writes the version after `current`. Fails if somebody has changed the secret meanwhile.
+    pub(super) async fn write(
+        &self,
+        target: &Location,
+        values: &Values,
+        current: u64,
+    ) -> Result<(), Failure> {
+        let body = if target.is_versioned() {
+            json!({ "data": values, "options": { "cas": current } })
+        } else {
+            json!(values)
+        };
+        self.post(target, "data", body).await
+    }
+
+    pub(super) async fn write_settings(
+        &self,
+        target: &Location,
+        settings: Values,
+    ) -> Result<(), Failure> {
+        if settings.is_empty() {
+            return Ok(());
+        }
+        self.post(target, "metadata", Json::Object(settings)).await
+    }
+
+    pub(super) async fn post(
+        &self,
+        target: &Location,
+        route: &str,
+        body: Json,
+    ) -> Result<(), Failure> {
+        let request = Request::post(&target.route(route), body);
+        self.session.call(request.once()).await.map(drop)
+    }
+}
+
+/// The settings of the source, with the mark for binary values. The mark of a former value goes
+/// when that is replaced; the target's other custom metadata stays.
+fn wanted_settings(secret: &Secret, present: &History, is_complete: bool) -> Values {
+    let mut settings = secret.history.settings.clone();
+    let held = present
+        .settings
+        .get("custom_metadata")
+        .and_then(Json::as_object);
+    let mut custom = held.cloned().unwrap_or_default();
+    let is_changed = if secret.base64_keys.is_empty() {
+        !is_complete && custom.shift_remove(BASE64_KEYS).is_some()
+    } else {
+        custom.insert(BASE64_KEYS.to_owned(), secret.base64_keys.join(",").into());
+        true
     };
-    let settings = SETTINGS.into_iter().filter_map(|name| {
-        let value = metadata.get(name).filter(|value| !is_default(value))?;
-        Some((name.to_owned(), value.clone()))
+    if is_changed {
+        settings
+            .entry("custom_metadata")
+            .or_insert(Json::Object(custom));
+    }
+    settings
+}
+
+/// The wanted settings that the target does not have. Unless `can_lower`, `max_versions` is not
+/// lowered, because a secret that exists would lose older versions.
+pub(super) fn changed_settings(wanted: &Values, present: &History, can_lower: bool) -> Values {
+    let mut changed = wanted.clone();
+    changed.retain(|name, value| match present.settings.get(name) {
+        Some(held) => held != value,
+        None => !is_default(value) || !present.exists,
     });
-    Ok(Present {
-        values,
-        version: numbers.last().copied().unwrap_or(0),
-        settings: settings.collect(),
-    })
+    let is_lower = max_versions(wanted) < Mounts::default().kept(&present.settings);
+    if is_lower && present.current() > 0 && !can_lower {
+        changed.shift_remove("max_versions");
+    }
+    changed
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn values(numbers: &[u32]) -> Vec<Map<String, Json>> {
-        let value = |number: &u32| Map::from_iter([("n".to_owned(), json!(number))]);
+    fn values(numbers: &[u32]) -> Vec<Values> {
+        let value = |number: &u32| Values::from_iter([("n".to_owned(), json!(number))]);
         numbers.iter().map(value).collect()
     }
 
     #[test]
     fn interrupted_copy_continues_after_its_last_version() {
+        let wanted = values(&[1, 2, 3]);
         for (held, version, done, is_other) in [
             (&[][..], 0, 0, false),
             (&[1, 2], 2, 2, false),
@@ -223,13 +257,12 @@ mod tests {
             (&[9], 1, 0, true),
             (&[], 1, 0, true),
         ] {
-            let present = Present {
-                values: values(held),
+            let found = rest(
+                &Vec::from_iter(&wanted),
+                &Vec::from_iter(&values(held)),
                 version,
-                settings: Map::new(),
-            };
-            let expected = Rest { done, is_other };
-            assert_eq!(rest(&values(&[1, 2, 3]), &present), expected, "{held:?}");
+            );
+            assert_eq!(found, Rest { done, is_other }, "{held:?}");
         }
     }
 }

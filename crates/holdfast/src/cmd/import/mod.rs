@@ -1,7 +1,13 @@
 //! `holdfast import`: copies secrets from elsewhere into a KV engine.
 
 mod copy;
-mod documents;
+mod env;
+mod history;
+mod kubernetes;
+mod mounts;
+mod numbered;
+mod secret;
+mod summary;
 mod vault;
 
 use super::kv::Location;
@@ -13,18 +19,20 @@ use crate::session::Session;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
-use copy::{Outcome, copy};
+use copy::Copier;
 use futures::StreamExt;
 use holdfast_connectors::aws::{Error, Key, Secrets};
 use holdfast_connectors::azure::{Client as AzureClient, Cloud, Tenant};
 use holdfast_connectors::google::{KeyFile, Project, ServiceAccount};
 use holdfast_connectors::http;
 use holdfast_types::CanonPath;
-use serde_json::{Map, Value as Json, json};
+use mounts::Mounts;
+use secret::Secret;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use summary::Summary;
 
 /// Secrets that are copied at the same time.
 const AT_ONCE: usize = 8;
@@ -36,7 +44,7 @@ const PROGRESS: Duration = Duration::from_secs(1);
 /// Copy secrets into a KV engine, then read them back and compare.
 ///
 /// Can be repeated: secrets that are there already and equal are skipped. Those that differ are reported and not replaced, unless
-/// --overwrite is given. Values are never printed.
+/// --overwrite is given. Values are never printed. What cannot be copied is named, and the exit code is then 4.
 #[derive(Args)]
 pub(crate) struct Import {
     #[command(subcommand)]
@@ -53,18 +61,22 @@ enum Origin {
     #[command(verbatim_doc_comment)]
     Vault(vault::Vault),
     /// From a file with NAME=VALUE lines, into one secret. Variables in values are not replaced.
+    ///
+    /// Lines that Node.js, Python and shells read in different ways cause a warning or are refused.
     Env {
         /// File, or `-` for standard input.
         file: PathBuf,
         #[command(flatten)]
         target: Target,
     },
-    /// From Kubernetes Secrets, into NAMESPACE/NAME below the path.
+    /// From Kubernetes Secrets, into NAMESPACE/NAME below the path. Only their values are copied.
+    ///
+    /// Binary values are stored in base64 and listed in the custom metadata `base64_keys`.
     ///
     /// kubectl get secret -A -o json | holdfast import kubernetes - --to secret/kubernetes
     #[command(verbatim_doc_comment)]
     Kubernetes {
-        /// Output of `kubectl get secret -o json` or `-o yaml`, or `-` for standard input.
+        /// Manifests, or the output of `kubectl get secret -o json` or `-o yaml`, or `-` for standard input.
         file: PathBuf,
         #[command(flatten)]
         target: Target,
@@ -117,15 +129,6 @@ struct Target {
     max_size: u64,
 }
 
-/// A secret to copy. No `Debug`: it contains values.
-#[derive(Default)]
-struct Secret {
-    /// Values, oldest first. Empty if the secret was deleted.
-    versions: Vec<Map<String, Json>>,
-    /// Settings of KV version 2, such as `custom_metadata`.
-    settings: Map<String, Json>,
-}
-
 /// Where secrets come from.
 enum Source<'a> {
     Vault(vault::Reader),
@@ -133,14 +136,7 @@ enum Source<'a> {
     /// With the beginning of the names.
     Google(Project<'a>, String),
     Azure(AzureClient<'a>, String),
-    Read(BTreeMap<String, Map<String, Json>>),
-}
-
-/// The names that begin with a prefix.
-fn names(found: Result<Vec<String>, http::Error>, prefix: &str) -> Result<Vec<String>, Failure> {
-    let mut names = found.map_err(|why| Failure::caused_by("cannot list the secrets", &why))?;
-    names.retain(|name| name.starts_with(prefix));
-    Ok(names)
+    Read(BTreeMap<String, Secret>),
 }
 
 /// The secret in the answer of a cloud. Others can still be copied if it refuses this one.
@@ -157,15 +153,31 @@ fn only<T>(answer: Result<Option<T>, http::Error>) -> Result<T, Failure> {
 
 impl Source<'_> {
     /// The paths of all secrets, relative to the target.
-    async fn paths(&self) -> Result<Vec<String>, Failure> {
+    async fn paths(&self, summary: &mut Summary) -> Result<Vec<String>, Failure> {
+        let failed = |why: http::Error| Failure::caused_by("cannot list the secrets", &why);
         match self {
             Self::Vault(reader) => reader.paths().await,
             Self::Aws(secrets) => secrets
                 .names()
                 .await
                 .map_err(|why| Failure::caused_by("cannot list the secrets of AWS", &why)),
-            Self::Google(project, prefix) => names(project.names().await, prefix),
-            Self::Azure(vault, prefix) => names(vault.secret_names().await, prefix),
+            Self::Google(project, prefix) => {
+                let mut names = project.names().await.map_err(failed)?;
+                names.retain(|name| name.starts_with(prefix));
+                Ok(names)
+            }
+            Self::Azure(vault, prefix) => {
+                let mut names = Vec::new();
+                let all = vault.secret_names().await.map_err(failed)?.into_iter();
+                for (name, is_enabled) in all.filter(|(name, _)| name.starts_with(prefix)) {
+                    if is_enabled {
+                        names.push(name);
+                    } else {
+                        summary.leave_out(&name, "it is disabled at the source".to_owned());
+                    }
+                }
+                Ok(names)
+            }
             Self::Read(secrets) => Ok(secrets.keys().cloned().collect()),
         }
     }
@@ -184,52 +196,22 @@ impl Source<'_> {
                     },
                     ..Failure::caused_by("cannot read it", &why)
                 })?;
-                Ok(Secret::from_values(documents::aws(value)))
+                let binary =
+                    || Secret::from_base64(value["SecretBinary"].as_str().unwrap_or_default());
+                Ok(value["SecretString"]
+                    .as_str()
+                    .map_or_else(binary, Secret::from_text))
             }
             Self::Google(project, _) => {
                 let found = only(project.latest(path).await)?;
-                let answer = match std::str::from_utf8(&found) {
-                    Ok(text) => json!({ "SecretString": text }),
-                    Err(_) => json!({ "SecretBinary": STANDARD.encode(&*found) }),
-                };
-                Ok(Secret::from_values(documents::aws(answer)))
+                Ok(match std::str::from_utf8(&found) {
+                    Ok(text) => Secret::from_text(text),
+                    Err(_) => Secret::from_base64(&STANDARD.encode(&*found)),
+                })
             }
-            Self::Azure(vault, _) => {
-                let found = only(vault.secret(path).await)?;
-                let answer = json!({ "SecretString": found.as_str() });
-                Ok(Secret::from_values(documents::aws(answer)))
-            }
-            Self::Read(secrets) => {
-                let values = secrets.get(path).cloned();
-                Ok(Secret::from_values(values.unwrap_or_default()))
-            }
+            Self::Azure(vault, _) => Ok(Secret::from_text(&only(vault.secret(path).await)?)),
+            Self::Read(secrets) => Ok(secrets.get(path).cloned().unwrap_or_default()),
         }
-    }
-}
-
-impl Secret {
-    fn from_values(values: Map<String, Json>) -> Self {
-        Self {
-            versions: vec![values],
-            settings: Map::new(),
-        }
-    }
-
-    /// Size of all values in bytes.
-    fn size(&self) -> u64 {
-        fn of(value: &Json) -> usize {
-            match value {
-                Json::String(text) => text.len(),
-                Json::Array(items) => items.iter().map(of).sum(),
-                Json::Object(members) => members
-                    .iter()
-                    .map(|(key, value)| key.len() + of(value))
-                    .sum(),
-                _ => size_of::<Json>(),
-            }
-        }
-        let values = self.versions.iter().flat_map(Map::values);
-        values.map(|value| of(value) as u64).sum()
     }
 }
 
@@ -241,20 +223,26 @@ impl Import {
 
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let (account, tenant, address);
+        let mut summary = Summary::default();
         let (source, target) = match self.from {
             Origin::Vault(from) => {
                 let (reader, target) = from.open().await?;
                 (Source::Vault(reader), target)
             }
             Origin::Env { file, target } => {
-                let values = documents::variables(&text(&file)?)?;
-                (
-                    Source::Read(BTreeMap::from([(String::new(), values)])),
-                    target,
-                )
+                let found = parsed(&file, env::parse)?;
+                for warning in &found.warnings {
+                    print_stderr(&format!("warning: {warning}"));
+                }
+                let secrets = [(String::new(), Secret::from_values(found.values))];
+                (Source::Read(secrets.into()), target)
             }
             Origin::Kubernetes { file, target } => {
-                (Source::Read(documents::kubernetes(&text(&file)?)?), target)
+                let found = parsed(&file, kubernetes::parse)?;
+                for other in &found.others {
+                    summary.leave_out(other, "it is not a Secret".to_owned());
+                }
+                (Source::Read(found.secrets), target)
             }
             Origin::Aws { prefix, target } => (Source::Aws(aws(prefix)?), target),
             Origin::Gcp {
@@ -280,16 +268,18 @@ impl Import {
                 (Source::Azure(client, prefix), target)
             }
         };
-        target.import(session, &source).await
+        target.import(session, &source, summary).await
     }
 }
 
-fn text(file: &Path) -> Result<zeroize::Zeroizing<String>, Failure> {
-    if file.as_os_str() == "-" {
-        input::stdin_text()
+/// Parses a file, or standard input for `-`.
+fn parsed<T>(file: &Path, parse: fn(&str) -> Result<T, String>) -> Result<T, Failure> {
+    let (name, text) = if file.as_os_str() == "-" {
+        ("standard input".into(), input::stdin_text()?)
     } else {
-        input::file_text(file)
-    }
+        (file.to_string_lossy(), input::file_text(file)?)
+    };
+    parse(&text).map_err(|why| Failure::local(printable(&format!("{name}: {why}"))))
 }
 
 fn variable(name: &str) -> String {
@@ -362,74 +352,6 @@ fn aws(prefix: String) -> Result<Secrets, Failure> {
     })
 }
 
-/// What became of the secrets: paths in the order of their outcome.
-#[derive(Default)]
-struct Summary {
-    copied: usize,
-    equal: usize,
-    deleted: usize,
-    different: Vec<String>,
-    failed: Vec<String>,
-}
-
-impl Summary {
-    fn add(&mut self, path: String, outcome: Result<Outcome, Failure>) -> Result<(), Failure> {
-        match outcome {
-            Ok(Outcome::Copied) => self.copied += 1,
-            Ok(Outcome::Equal) => self.equal += 1,
-            Ok(Outcome::Deleted) => self.deleted += 1,
-            Ok(Outcome::Different) => {
-                print_stderr(&format!(
-                    "there is a different secret, not replaced: {path}"
-                ));
-                self.different.push(path);
-            }
-            // A server that is gone ends the import. One that refuses a single secret does not.
-            Err(failure) if failure.code == EXIT_REFUSED => {
-                let text = format!("not copied: {path}: {}", failure.text);
-                print_stderr(&printable(&text));
-                self.failed.push(path);
-            }
-            Err(failure) => {
-                let hint = match self.count() {
-                    0 => "",
-                    _ => "Run the command again to continue: what was copied is skipped.",
-                };
-                let text = printable(&format!("{path}: {}", failure.text));
-                return Err(Failure { text, ..failure }.with_hint(hint));
-            }
-        }
-        Ok(())
-    }
-
-    const fn count(&self) -> usize {
-        self.copied + self.equal + self.deleted + self.different.len() + self.failed.len()
-    }
-
-    fn print(&self, session: &Session, is_dry_run: bool) -> Result<(), Failure> {
-        if session.out.is_json() {
-            return session.out.json(&json!({
-                "copied": self.copied, "equal": self.equal, "deleted": self.deleted,
-                "different": self.different, "failed": self.failed, "dry_run": is_dry_run,
-            }));
-        }
-        let copied = if is_dry_run {
-            "To copy"
-        } else {
-            "Copied and compared"
-        };
-        let rows = [
-            (copied, self.copied),
-            ("Already there", self.equal),
-            ("Deleted at the source", self.deleted),
-            ("Different, not replaced", self.different.len()),
-            ("Not copied after an error", self.failed.len()),
-        ];
-        let rows = rows.map(|(name, count)| vec![name.to_owned(), count.to_string()]);
-        session.out.table(&["Result", "Secrets"], &rows)
-    }
-}
-
 /// An error that concerns one secret. The others are copied.
 fn refused(text: &str) -> Failure {
     Failure {
@@ -469,58 +391,71 @@ fn check_target(to: &Location) -> Result<(), Failure> {
 }
 
 impl Target {
-    async fn import(&self, session: &Session, source: &Source<'_>) -> Result<(), Failure> {
+    async fn import(
+        &self,
+        session: &Session,
+        source: &Source<'_>,
+        mut summary: Summary,
+    ) -> Result<(), Failure> {
         let to = Location::find(session, &self.to).await?;
         check_target(&to)?;
-        let paths = check_paths(source.paths().await?);
+        let paths = check_paths(source.paths(&mut summary).await?);
         let total = paths.len();
-        let (to, size) = (&to, &AtomicU64::new(0));
+        let mounts = match source {
+            Source::Vault(reader) => {
+                let settings = reader.mount_settings().await?;
+                Mounts::prepare(
+                    session,
+                    settings,
+                    reader.is_whole_mount(),
+                    &to,
+                    self.dry_run,
+                )
+                .await?
+            }
+            _ => Mounts::default(),
+        };
+        let copier = Copier {
+            session,
+            mounts,
+            overwrite: self.overwrite,
+            dry_run: self.dry_run,
+        };
+        let (to, copier, size) = (&to, &copier, &AtomicU64::new(0));
         let copies = paths.into_iter().map(|(path, checked)| async move {
             let inner = [to.path(), path.trim_matches('/')];
             let inner: Vec<&str> = inner.into_iter().filter(|part| !part.is_empty()).collect();
             let target = to.at(&inner.join("/"));
-            let secret = match checked {
-                Ok(()) => source.read(&path).await,
-                Err(failure) => Err(failure),
+            let copied = async {
+                checked?;
+                let mut secret = source.read(&path).await?;
+                self.count_size(size, secret.size())?;
+                Ok((copier.copy(&target, &mut secret).await?, secret))
             };
-            if let Ok(secret) = &secret
-                && size.fetch_add(secret.size(), Ordering::Relaxed) + secret.size()
-                    > self.max_size.saturating_mul(MIB)
-            {
-                let text = format!(
-                    "the secrets are larger than {} MiB; --max-size sets the limit",
-                    self.max_size
-                );
-                return (target.shown(), Err(Failure::local(text)));
-            }
-            let copied = match secret {
-                Ok(secret) => copy(session, &target, &secret, self.overwrite, self.dry_run).await,
-                Err(failure) => Err(failure),
-            };
-            (target.shown(), copied)
+            (target.shown(), copied.await)
         });
         let mut copies = futures::stream::iter(copies).buffer_unordered(AT_ONCE);
-        let mut summary = Summary::default();
         let mut reported = Instant::now();
-        while let Some((path, outcome)) = copies.next().await {
-            summary.add(path, outcome)?;
+        while let Some((path, copied)) = copies.next().await {
+            summary.add(path, copied)?;
             if reported.elapsed() >= PROGRESS {
                 reported = Instant::now();
                 print_stderr(&format!("{} of {total} secrets", summary.count()));
             }
         }
-        summary.print(session, self.dry_run)?;
-        if !summary.failed.is_empty() {
-            let text =
-                "some secrets were not copied; run the command again after the cause is gone";
-            return Err(Failure::local(text));
+        summary.print(session.out, self.dry_run)?;
+        summary.check()
+    }
+
+    /// Adds bytes to the total that was read.
+    fn count_size(&self, total: &AtomicU64, bytes: u64) -> Result<(), Failure> {
+        if total.fetch_add(bytes, Ordering::Relaxed) + bytes <= self.max_size.saturating_mul(MIB) {
+            return Ok(());
         }
-        if !summary.different.is_empty() {
-            return Err(Failure::local(
-                "some secrets differ; --overwrite replaces them",
-            ));
-        }
-        Ok(())
+        Err(Failure::local(format!(
+            "the secrets are larger than {} MiB; --max-size sets the limit",
+            self.max_size
+        )))
     }
 }
 

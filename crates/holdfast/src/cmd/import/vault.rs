@@ -1,14 +1,13 @@
 //! Reads secrets of another Vault, OpenBao or Holdfast.
 
-use super::copy::{VERSIONS_DEFAULT, VERSIONS_MAX, last_versions};
-use super::{Secret, Target};
+use super::history::{History, VERSIONS_MAX, Values};
+use super::{Secret, Target, mounts};
 use crate::cli::EXIT_REFUSED;
 use crate::failure::Failure;
-use crate::output::printable;
+use crate::output::{print_stderr, printable};
 use clap::Args;
 use holdfast_client::{CallError, Client, Request, Token};
 use holdfast_types::{CanonPath, limits::LIST_KEYS_MAX};
-use serde_json::{Map, Value as Json};
 use std::path::PathBuf;
 
 /// Most secrets of one import, so that a list without end does not fill the memory.
@@ -31,7 +30,10 @@ pub(super) struct Vault {
     /// Certificate authority of the source (PEM file). By default VAULT_CACERT.
     #[arg(long, value_name = "FILE")]
     from_ca_cert: Option<PathBuf>,
-    /// Copy all versions that are not deleted, in their order. They get new numbers.
+    /// Copy all versions with their numbers, not only the latest.
+    ///
+    /// The source does not return the values of deleted versions, so these are destroyed at the target. --dry-run names them;
+    /// undelete those that you need first. Creation times become the time of the import.
     #[arg(long)]
     all_versions: bool,
     #[command(flatten)]
@@ -44,7 +46,7 @@ pub(super) struct Reader {
     /// Path inside the mount.
     below: String,
     is_versioned: bool,
-    versions: usize,
+    all_versions: bool,
 }
 
 fn variable(name: &str) -> Option<String> {
@@ -79,7 +81,7 @@ impl Vault {
             .token(self.token()?);
         let authority = self.from_ca_cert.clone();
         if let Some(file) = authority.or_else(|| variable("CACERT").map(PathBuf::from)) {
-            builder = builder.ca_cert(crate::input::file_text(&file)?.as_bytes());
+            builder = builder.ca_cert(crate::input::pem(&file)?.as_slice());
         }
         let client = builder.build()?;
         let path = self.source.trim_matches('/');
@@ -99,7 +101,7 @@ impl Vault {
             is_versioned: mount.kv_version() >= 2,
             mount: root.to_owned(),
             below: below.trim_matches('/').to_owned(),
-            versions: if self.all_versions { VERSIONS_MAX } else { 1 },
+            all_versions: self.all_versions,
             client: client.clone(),
         };
         Ok((reader, self.target))
@@ -172,7 +174,7 @@ impl Reader {
         }
         // There can be a secret with the path of the folder, which no list inside it contains.
         match self.read("").await {
-            Ok(secret) if !secret.versions.is_empty() => found.push(String::new()),
+            Ok(secret) if secret.history.exists => found.push(String::new()),
             Ok(_) if found.is_empty() => {
                 let text = format!("the source has no secret at {}/{}", self.mount, self.below);
                 return Err(Failure::local(text));
@@ -186,28 +188,48 @@ impl Reader {
         Ok(found)
     }
 
+    pub(super) const fn is_whole_mount(&self) -> bool {
+        self.below.is_empty()
+    }
+
+    /// The settings of the mount that do not have their default.
+    pub(super) async fn mount_settings(&self) -> Result<Values, Failure> {
+        if !self.is_versioned {
+            return Ok(Values::new());
+        }
+        let settings = mounts::read(&self.client, &self.mount).await;
+        Ok(settings.map_err(at_source)?.unwrap_or_else(|| {
+            print_stderr(&printable(&format!(
+                "warning: the token of the source cannot read {}/config, so settings of the mount are not copied",
+                self.mount
+            )));
+            Values::new()
+        }))
+    }
+
     pub(super) async fn read(&self, path: &str) -> Result<Secret, Failure> {
         let inside = self.inside(path);
+        let mut secret = Secret::default();
         if !self.is_versioned {
-            let value = self.client.kv1(&self.mount).get(&inside).await;
-            return Ok(Secret {
-                versions: value.map_err(at_source)?.into_iter().collect(),
-                settings: Map::new(),
-            });
+            let values = self.client.kv1(&self.mount).get(&inside).await;
+            secret.history = History::of(values.map_err(at_source)?);
+            return Ok(secret);
         }
-        let kv = self.client.kv2(&self.mount);
-        let last = last_versions(&kv, &inside, self.versions).await;
-        let mut found = last.map_err(at_source)?;
-        // The source can have more versions than the setting of the secret allows, because of the mount's setting.
-        let count = found.values.len() as u64;
-        let limit = found.settings.get("max_versions").and_then(Json::as_u64);
-        if count > limit.unwrap_or(VERSIONS_DEFAULT) {
-            let name = "max_versions".to_owned();
-            found.settings.insert(name, count.into());
+        let count = if self.all_versions { VERSIONS_MAX } else { 1 };
+        let history = History::read(&self.client.kv2(&self.mount), &inside, count).await;
+        secret.history = history.map_err(at_source)?;
+        secret.has_all_versions = self.all_versions;
+        let unread = secret.history.unread;
+        if self.all_versions && unread > 0 {
+            let text =
+                format!("its {unread} oldest versions; Holdfast keeps at most {VERSIONS_MAX}");
+            secret.left_out.push(text);
         }
-        Ok(Secret {
-            versions: found.values,
-            settings: found.settings,
-        })
+        if secret.history.needs_metadata_cas {
+            secret
+                .left_out
+                .push("the setting metadata_cas_required is not copied".to_owned());
+        }
+        Ok(secret)
     }
 }
