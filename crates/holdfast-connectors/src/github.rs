@@ -50,6 +50,12 @@ impl Secrets for Repository {
     async fn read(&self, name: &str) -> Result<Content, Error> {
         let answer = self.call(Method::GET, name, None).await?;
         if answer.status == 404 {
+            // GitHub also answers 404 for a repository that the token does not reach.
+            let key = self.call(Method::GET, "public-key", None).await?;
+            if key.status == 404 {
+                return Err(Error::NoAccess);
+            }
+            key.successful()?;
             return Ok(Content::Absent);
         }
         let found: Json = answer.successful()?.json()?;
@@ -90,6 +96,8 @@ impl Secrets for Repository {
         let answer = self.call(Method::DELETE, name, None).await?;
         if answer.status != 404 {
             answer.successful()?;
+        } else if self.read(name).await? != Content::Absent {
+            return Err(Error::NoAccess);
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Masked variables of GitLab CI/CD.
 
 use crate::http::{self, Request, Response};
+use crate::not_found;
 use crate::secret_store::{Content, Error, Secrets};
 use reqwest::Method;
 use reqwest::header::HeaderName;
@@ -52,7 +53,16 @@ impl Variables {
 impl Secrets for Variables {
     async fn read(&self, name: &str) -> Result<Content, Error> {
         let answer = self.call(Method::GET, name, None).await?;
+        if not_found::in_gitlab(&answer) {
+            return Ok(Content::Absent);
+        }
         if answer.status == 404 {
+            // If the variables can be listed, the token reaches them.
+            let all = self.call(Method::GET, "", None).await?;
+            if all.status == 404 {
+                return Err(Error::NoAccess);
+            }
+            all.successful()?;
             return Ok(Content::Absent);
         }
         let mut found: Json = answer.successful()?.json()?;
@@ -92,6 +102,8 @@ impl Secrets for Variables {
         let answer = self.call(Method::DELETE, name, None).await?;
         if answer.status != 404 {
             answer.successful()?;
+        } else if self.read(name).await? != Content::Absent {
+            return Err(Error::NoAccess);
         }
         Ok(())
     }

@@ -17,6 +17,7 @@ pub mod http;
 pub mod jwt;
 pub mod kubernetes;
 pub mod ldap;
+mod not_found;
 pub mod oidc;
 pub mod outbound;
 pub mod rabbitmq;

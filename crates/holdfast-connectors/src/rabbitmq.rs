@@ -173,8 +173,12 @@ impl Server {
             .send(Method::DELETE, &["users", name], None)
             .await?
             .status;
-        if (200..300).contains(&status) || status == 404 {
+        if (200..300).contains(&status) {
             return Ok(());
+        }
+        if status == 404 {
+            // A wrong address gives the same status.
+            return self.check().await;
         }
         let what = "the removal of the account";
         Err(Error::Refused { what, status })

@@ -81,6 +81,11 @@ pub enum Error {
     /// Kubernetes.
     #[error(transparent)]
     Kubernetes(#[from] kubernetes::ObjectError),
+    /// Status 404 for the place of the secrets, or for a secret that exists.
+    #[error(
+        "the destination answered with status 404: its address is wrong, or its token has no access"
+    )]
+    NoAccess,
     /// The system does not accept such a value.
     #[error("{0}")]
     Value(&'static str),

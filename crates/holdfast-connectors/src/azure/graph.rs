@@ -2,6 +2,7 @@
 
 use super::{Client, escape, text};
 use crate::http::Error;
+use crate::not_found;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -158,7 +159,7 @@ impl Client<'_> {
     ) -> Result<Vec<String>, Error> {
         let path = format!("/v1.0/applications/{}", escape(id));
         let answer = self.call(Method::GET, &path, None).await?;
-        if answer.status == 404 {
+        if not_found::in_azure(&answer) {
             return Ok(Vec::new());
         }
         let application: Json = answer.accepted()?.json()?;

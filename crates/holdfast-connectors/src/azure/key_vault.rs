@@ -2,6 +2,7 @@
 
 use super::{Api, Client, Tenant, escape};
 use crate::http::Error;
+use crate::not_found;
 use crate::secret_store::{self, Content, Secrets};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -67,7 +68,7 @@ impl Client<'_> {
     /// When Azure does not answer, or refuses.
     pub async fn secret(&self, name: &str) -> Result<Option<Zeroizing<String>>, Error> {
         let answer = self.call(Method::GET, &path(name), None).await?;
-        if answer.status == 404 {
+        if not_found::in_azure(&answer) {
             return Ok(None);
         }
         let mut found: Json = answer.accepted()?.json()?;

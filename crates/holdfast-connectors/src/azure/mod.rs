@@ -10,6 +10,7 @@ mod roles;
 pub use graph::{Application, NewSecret};
 
 use crate::http::{Error, Request, Response};
+use crate::not_found;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -215,7 +216,7 @@ impl Client<'_> {
     /// Deletes an object. One that does not exist is no error.
     async fn delete(&self, path: &str) -> Result<(), Error> {
         let answer = self.call(Method::DELETE, path, None).await?;
-        if answer.status == 404 {
+        if not_found::in_azure(&answer) {
             return Ok(());
         }
         answer.accepted().map(drop)

@@ -12,6 +12,7 @@ pub use policy::{Resource, email_of};
 pub use secrets::Project;
 
 use crate::http::{Error, Request, Response};
+use crate::not_found;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
@@ -219,7 +220,7 @@ impl Client<'_> {
         let answer = self
             .call(Method::DELETE, self.url("iam", &path), None)
             .await?;
-        if answer.status == 404 {
+        if not_found::in_google(&answer) {
             return Ok(());
         }
         answer.accepted().map(drop)
@@ -230,7 +231,7 @@ impl Client<'_> {
         let keys = format!("{}/keys", self.url("iam", &account_path(email)));
         let url = format!("{keys}?keyTypes=USER_MANAGED");
         let answer = self.call(Method::GET, url, None).await?;
-        if answer.status == 404 {
+        if not_found::in_google(&answer) {
             return Ok(None);
         }
         let list: Json = answer.accepted()?.json()?;
@@ -244,7 +245,7 @@ impl Client<'_> {
                 escape(&id_of(name))
             );
             let answer = self.call(Method::GET, url, None).await?;
-            if answer.status == 404 {
+            if not_found::in_google(&answer) {
                 continue;
             }
             let found: Json = answer.accepted()?.json()?;

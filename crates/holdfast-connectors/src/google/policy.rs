@@ -2,6 +2,7 @@
 
 use super::{Account, Client, account_path, escape};
 use crate::http::Error;
+use crate::not_found;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 use std::time::{Duration, Instant};
@@ -111,7 +112,7 @@ impl Client<'_> {
     pub async fn delete_account(&self, email: &str) -> Result<(), Error> {
         let url = self.url("iam", &account_path(email));
         let answer = self.call(Method::DELETE, url, None).await?;
-        if answer.status == 404 {
+        if not_found::in_google(&answer) {
             return Ok(());
         }
         answer.accepted().map(drop)

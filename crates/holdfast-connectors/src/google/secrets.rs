@@ -2,6 +2,7 @@
 
 use super::{Client, escape};
 use crate::http::Error;
+use crate::not_found;
 use crate::secret_store::{self, Content, Secrets};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -66,7 +67,7 @@ impl<'a> Project<'a> {
     pub async fn latest(&self, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
         let url = self.url(&format!("/{}/versions/latest:access", escape(name)));
         let answer = self.client.call(Method::GET, url, None).await?;
-        if answer.status == 404 {
+        if not_found::in_google(&answer) {
             return Ok(None);
         }
         let answer = answer.accepted()?;
@@ -123,7 +124,7 @@ impl Secrets for Project<'_> {
     async fn delete(&self, name: &str) -> Result<(), secret_store::Error> {
         let url = self.url(&format!("/{}", escape(name)));
         let answer = self.client.call(Method::DELETE, url, None).await?;
-        if answer.status != 404 {
+        if !not_found::in_google(&answer) {
             answer.accepted()?;
         }
         Ok(())

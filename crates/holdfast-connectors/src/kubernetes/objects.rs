@@ -2,6 +2,7 @@
 
 use super::Cluster;
 use crate::http::{Error as HttpError, Request, Response};
+use crate::not_found;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -169,7 +170,7 @@ impl Cluster {
             let path = object.kind.path(&grant.namespace);
             let url = self.url(&format!("{path}/{}", object.name));
             let deleted = match self.send(Request::new(Method::DELETE, url)).await {
-                Ok(answer) if answer.status == 404 => Ok(()),
+                Ok(answer) if not_found::in_kubernetes(&answer) => Ok(()),
                 Ok(answer) => checked(answer, "delete", object.kind.name()).map(drop),
                 Err(error) => Err(error.into()),
             };

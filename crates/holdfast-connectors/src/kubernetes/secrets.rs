@@ -3,6 +3,7 @@
 use super::Cluster;
 use super::objects::checked;
 use crate::http::{Request, Response};
+use crate::not_found;
 use crate::secret_store::{Content, Error, Secrets};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -30,7 +31,7 @@ impl Namespace {
 
     async fn find(&self, secret: &str) -> Result<Option<Json>, Error> {
         let answer = self.cluster.send(Request::get(self.url(secret))).await?;
-        if answer.status == 404 {
+        if not_found::in_kubernetes(&answer) {
             return Ok(None);
         }
         Ok(Some(checked(answer, "read", SECRET)?.json()?))
@@ -88,7 +89,7 @@ impl Secrets for Namespace {
     async fn delete(&self, name: &str) -> Result<(), Error> {
         let request = Request::new(Method::DELETE, self.url(name));
         let answer: Response = self.cluster.send(request).await?;
-        if answer.status != 404 {
+        if !not_found::in_kubernetes(&answer) {
             checked(answer, "delete", SECRET)?;
         }
         Ok(())

@@ -18,6 +18,8 @@ pub(crate) struct Stores {
     key: SecretKey,
     /// Refuses all writes.
     pub(crate) is_broken: bool,
+    /// Answers 404 to requests whose line begins with this, as to a token without access or at a wrong address.
+    pub(crate) hides: Option<&'static str>,
 }
 
 pub(crate) type Shared = Arc<Mutex<Stores>>;
@@ -31,6 +33,7 @@ impl Stores {
             changes: 0,
             key: SecretKey::generate(&mut OsRng),
             is_broken: false,
+            hides: None,
         }
     }
 
@@ -59,6 +62,12 @@ impl Stores {
         let is_read = method == "GET" || path.ends_with("/token");
         if self.is_broken && !is_read {
             return (500, json!({}));
+        }
+        let is_hidden = self
+            .hides
+            .is_some_and(|start| received.line.starts_with(start));
+        if is_hidden && !path.ends_with("/token") {
+            return (404, json!({ "message": "Not Found" }));
         }
         let body: Json = serde_json::from_str(&received.body).unwrap_or_default();
         let has = |header: &str| received.headers.to_lowercase().contains(header);

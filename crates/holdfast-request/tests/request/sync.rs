@@ -207,6 +207,26 @@ async fn foreign_changes_are_replaced_only_on_request() {
 }
 
 #[tokio::test]
+async fn status_404_without_access_does_not_count_as_deleted() {
+    let copies = Copies::open().await;
+    let delete = json!({ "delete_copy": true });
+    for (kind, name, _) in KINDS {
+        assert_eq!(copies.set(kind, false).await, "SYNCED", "{kind}");
+        for hidden in ["", "DELETE"] {
+            copies.stores.lock().unwrap().hides = Some(hidden);
+            let refused = expect_refusal(copies.remove(kind, delete.clone()).await);
+            assert!(refused.to_string().contains("404"), "{kind}: {refused}");
+            assert!(copies.stored(name).is_some(), "{kind}");
+            assert!(!copies.status(kind).await.is_empty(), "{kind}");
+        }
+        // A copy that is really gone is no error.
+        copies.stores.lock().unwrap().hides = None;
+        copies.stores.lock().unwrap().delete(name);
+        expect_ok(copies.remove(kind, delete.clone()).await);
+    }
+}
+
+#[tokio::test]
 async fn interrupted_write_is_recognised() {
     let copies = Copies::open().await;
     let (cluster, root) = (&copies.cluster, &copies.cluster.root);
