@@ -212,6 +212,8 @@ impl Core {
                 .filter(|code| (100..600).contains(code))
                 .ok_or_else(|| Refusal::field(name, "must be a status code, 100 to 599"))?,
         };
+        // As in Vault, both measurements are relative to the leader, and 0 on the leader.
+        let leader = status.leader.and_then(|id| member(&status, id));
         let mut body = json!({
             "initialized": seal.initialized,
             "sealed": seal.sealed,
@@ -222,8 +224,8 @@ impl Core {
             "server_time_utc": self.barrier().environment().wall_ms() / 1000,
             "version": api_version(&self.info().version),
             "enterprise": false,
-            "echo_duration_ms": 0,
-            "clock_skew_ms": 0,
+            "echo_duration_ms": leader.and_then(|leader| leader.rtt_us).unwrap_or(0) / 1000,
+            "clock_skew_ms": leader.and_then(|leader| leader.clock_skew_ms).unwrap_or(0),
             "last_wal": 0,
             "replication_primary_canary_age_ms": 0,
             "ha_connection_healthy": status.leader.is_some(),

@@ -4,6 +4,8 @@ use crate::fixture::{Node, Read, TestCluster, Write, expect_ok, expect_refusal};
 use crate::pipeline::metrics;
 use holdfast_contract::Refusal;
 use holdfast_machine::testing::MemoryReplica;
+use holdfast_machine::{MemberStatus, Replica as _};
+use holdfast_types::NodeId;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -42,6 +44,24 @@ async fn health_returns_configurable_status_codes() {
         let refusal = expect_refusal(cluster.node.call("", Read, &path, json!({})).await);
         assert!(!refusal.to_string().contains("canary"), "{refusal}");
     }
+}
+
+#[tokio::test]
+async fn health_reports_clock_skew_and_round_trip_to_the_leader() {
+    let cluster = TestCluster::open().await;
+    let measured = async || {
+        let shown = cluster.node.data("", "sys/health").await;
+        json!([shown["clock_skew_ms"], shown["echo_duration_ms"]])
+    };
+    assert_eq!(measured().await, json!([0, 0]));
+    *cluster.node_replica.leader.lock().unwrap() = Some(MemberStatus {
+        id: NodeId(2),
+        clock_skew_ms: Some(-900),
+        rtt_us: Some(12_400),
+        ..cluster.replica.status().members.remove(0)
+    });
+    cluster.node_replica.follows.store(true, Ordering::SeqCst);
+    assert_eq!(measured().await, json!([-900, 12]));
 }
 
 #[tokio::test]

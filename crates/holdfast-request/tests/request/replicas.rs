@@ -2,8 +2,9 @@
 
 use holdfast_machine::testing::{MemoryReplica, MemoryTable};
 use holdfast_machine::{
-    AppliedLog, BoxFuture, Command, Key, MemberChange, MemberChangeError, Outcome, Position,
-    ProposeError, Replica, ReplicaStatus, Role, Row, StorageFault, Table as _, Unavailable, View,
+    AppliedLog, BoxFuture, Command, Key, MemberChange, MemberChangeError, MemberStatus, Outcome,
+    Position, ProposeError, Replica, ReplicaStatus, Role, Row, StorageFault, Table as _,
+    Unavailable, View,
 };
 use holdfast_types::NodeId;
 use std::future::ready;
@@ -23,6 +24,8 @@ pub(crate) struct ControlledReplica {
     pub(crate) age_ms: AtomicU64,
     /// Reports to be a follower.
     pub(crate) follows: AtomicBool,
+    /// What it knows of its leader while it is a follower.
+    pub(crate) leader: Mutex<Option<MemberStatus>>,
     /// Reports that the disk of node 1 is full.
     pub(crate) full_disk: AtomicBool,
     crash: Mutex<Option<Crash>>,
@@ -45,6 +48,7 @@ impl ControlledReplica {
             while_asking_peer: Mutex::new(None),
             age_ms: AtomicU64::new(0),
             follows: AtomicBool::new(false),
+            leader: Mutex::new(None),
             full_disk: AtomicBool::new(false),
             crash: Mutex::new(None),
         })
@@ -129,6 +133,7 @@ impl Replica for ControlledReplica {
         if self.follows.load(Ordering::SeqCst) {
             status.role = Role::Follower;
             status.leader = Some(NodeId(2));
+            status.members.extend(self.leader.lock().unwrap().clone());
         }
         if self.while_asking_peer.lock().unwrap().is_some() {
             let mut peer = status.members[0].clone();
