@@ -5,8 +5,10 @@
 //! - Errors contain neither passwords nor parts of statements, because clients and administrators can see them.
 
 mod mysql;
+mod mysql_revocation;
 mod pinned;
 mod postgres;
+mod postgres_revocation;
 mod redis;
 mod statement;
 
@@ -63,6 +65,10 @@ pub struct Server {
     pub plain_passwords: bool,
     /// Maximum number of connections of this node.
     pub connections_max: usize,
+    /// For PostgreSQL: the role that gets the objects of a removed account. If empty, an account with objects is only locked.
+    pub reassign_owned_to: String,
+    /// For Redis: save the accounts after each change.
+    pub saves_accounts: bool,
 }
 
 /// What to do with an account.
@@ -76,7 +82,7 @@ pub enum Action {
     Renew,
     /// Changes the password of the account.
     SetPassword,
-    /// Removes the account. Succeeds if it does not exist.
+    /// Locks the account, ends its sessions and removes it. Succeeds if it does not exist.
     Remove,
 }
 
@@ -93,7 +99,12 @@ pub struct Task {
     pub valid_s: u64,
     /// Statements in the system's language, or the system's usual ones if there are none.
     pub statements: Vec<String>,
+    /// For [`Action::Remove`] in MySQL: the statements that created the account. They name its hosts.
+    pub created_by: Vec<String>,
 }
+
+/// What the operator should know although a task succeeded.
+pub type Warning = Option<String>;
 
 impl Task {
     /// A task without a password and own statements.
@@ -105,6 +116,7 @@ impl Task {
             password: Zeroizing::default(),
             valid_s: 0,
             statements: Vec::new(),
+            created_by: Vec::new(),
         }
     }
 
@@ -155,6 +167,22 @@ pub enum Error {
     /// The account has no right to do the task. Nothing was changed.
     #[error("the database refused a statement: {0}")]
     Denied(String),
+    /// The account still exists or has sessions. It has lost the privileges that could be revoked.
+    #[error("{why} (the account {})", login_state(.is_locked))]
+    NotRemoved {
+        /// The cause, and what to do.
+        why: String,
+        /// Whether new logins are refused.
+        is_locked: bool,
+    },
+}
+
+const fn login_state(is_locked: &bool) -> &'static str {
+    if *is_locked {
+        "is locked"
+    } else {
+        "could not be locked, and may still log in"
+    }
 }
 
 impl Server {
@@ -162,7 +190,7 @@ impl Server {
     ///
     /// # Errors
     /// When the database cannot be reached in time, or refuses a statement.
-    pub async fn run(&self, task: &Task) -> Result<(), Error> {
+    pub async fn run(&self, task: &Task) -> Result<Warning, Error> {
         let run = async {
             let _slot = self.slot().await;
             match self.system {

@@ -1,7 +1,9 @@
 //! MySQL and MariaDB.
 
 use super::statement::{Dialect, Values, render};
-use super::{Action, CONNECT_TIMEOUT, Error, Server, Task, without_secrets};
+use super::{
+    Action, CONNECT_TIMEOUT, Error, Server, Task, Warning, mysql_revocation, without_secrets,
+};
 use crate::gate;
 use crate::tls;
 use mysql_async::prelude::Queryable;
@@ -9,12 +11,9 @@ use mysql_async::{ClientIdentity, Conn, OptsBuilder, SslOpts};
 use tokio::time::timeout;
 
 const SET_PASSWORD: &str = "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'";
-const REMOVE: &str = "DROP USER IF EXISTS '{{name}}'@'%'";
 const EXISTS: &str = "SELECT COUNT(*) FROM mysql.user WHERE User = '{{name}}'";
 /// Escaping relies on backslashes.
 const MODE: &str = "SET SESSION sql_mode = REPLACE(@@SESSION.sql_mode, 'NO_BACKSLASH_ESCAPES', '')";
-/// Errors of `DROP USER` and `REVOKE` that mean that the account or its rights do not exist.
-const GONE: [u16; 3] = [1141, 1269, 1396];
 const ACCESS_DENIED: u16 = 1045;
 const SYNTAX_ERROR: u16 = 1064;
 /// The account lacks a right for the whole server.
@@ -90,7 +89,9 @@ fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>), Error> {
     );
     valid.ok_or(Error::Tls)?;
     let insecure = server.insecure || matches!(address.tls, "skip-verify" | "preferred");
-    let encrypted = !matches!(address.tls, "" | "false") || !server.ca_pem.is_empty();
+    let encrypted = !matches!(address.tls, "" | "false")
+        || !server.ca_pem.is_empty()
+        || !server.client_pem.is_empty();
     if encrypted {
         tls::install_provider();
         let mut ssl = SslOpts::default().with_danger_accept_invalid_certs(insecure);
@@ -112,7 +113,7 @@ fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>), Error> {
     Ok((options, address))
 }
 
-pub(super) async fn run(server: &Server, task: &Task) -> Result<(), Error> {
+pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> {
     let mut connection = connect(server).await?;
     let done = work(server, task, &mut connection).await;
     // The server would otherwise log an error.
@@ -147,7 +148,7 @@ async fn connect(server: &Server) -> Result<Conn, Error> {
     Err(failed)
 }
 
-async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<(), Error> {
+async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<Warning, Error> {
     let expiration = task.expiration();
     let values = Values {
         name: &task.name,
@@ -170,7 +171,10 @@ async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<(),
     let own: Vec<&str> = task.statements.iter().map(String::as_str).collect();
     let own_account;
     let usual: &[&str] = match task.action {
-        Action::Check => return find(connection, values).await,
+        Action::Check => {
+            find(connection, values).await?;
+            return Ok(mysql_revocation::check_privileges(connection).await);
+        }
         Action::Create | Action::Renew => &[],
         Action::SetPassword if task.name == server.username => {
             // MariaDB accepts `ALTER USER CURRENT_USER()`, but does not change the password.
@@ -184,18 +188,17 @@ async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<(),
             &[&own_account]
         }
         Action::SetPassword => &[SET_PASSWORD],
-        Action::Remove => &[REMOVE],
+        Action::Remove => return mysql_revocation::revoke(task, values, connection).await,
     };
     gate::pass().await;
     for text in if own.is_empty() { usual } else { &own } {
         let statement = render(text, Dialect::MySql, values)?;
-        match connection.query_drop(statement.as_str()).await {
-            Err(mysql_async::Error::Server(refused))
-                if task.action == Action::Remove && GONE.contains(&refused.code) => {}
-            done => done.map_err(refused)?,
-        }
+        connection
+            .query_drop(statement.as_str())
+            .await
+            .map_err(refused)?;
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Checks that the account exists, if a name is given and the connection's account may see that.
@@ -209,7 +212,7 @@ async fn find(connection: &mut Conn, values: Values<'_>) -> Result<(), Error> {
 }
 
 /// The cause of an error. The message of a syntax error is left out: it quotes the statement.
-fn reason(error: &mysql_async::Error, secrets: &[&str]) -> String {
+pub(super) fn reason(error: &mysql_async::Error, secrets: &[&str]) -> String {
     match error {
         mysql_async::Error::Server(refused) if refused.code == SYNTAX_ERROR => {
             "syntax error".to_owned()

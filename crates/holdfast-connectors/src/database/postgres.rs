@@ -1,10 +1,12 @@
 //! PostgreSQL.
 //!
-//! All statements of a task run in one transaction. New passwords are sent as SCRAM verifiers, so that they do not appear
-//! in the server's log.
+//! All statements of a task run in one transaction, except in `postgres_revocation.rs`. New passwords are sent as SCRAM
+//! verifiers, so that they do not appear in the server's log.
 
 use super::statement::{Dialect, Values, render};
-use super::{Action, CONNECT_TIMEOUT, Error, Server, Task, without_secrets};
+use super::{
+    Action, CONNECT_TIMEOUT, Error, Server, Task, Warning, postgres_revocation, without_secrets,
+};
 use crate::gate;
 use crate::tls::{self, Verify};
 use postgres_protocol::password::scram_sha_256;
@@ -19,22 +21,18 @@ use tokio_postgres::{Client, Config, SimpleQueryMessage};
 
 const RENEW: &str = "ALTER ROLE \"{{name}}\" VALID UNTIL '{{expiration}}'";
 const SET_PASSWORD: &str = "ALTER ROLE \"{{name}}\" WITH PASSWORD '{{password}}'";
-const EXISTS: &str =
-    "SELECT pg_has_role(oid, 'USAGE')::text FROM pg_catalog.pg_roles WHERE rolname = '{{name}}'";
-/// Without membership in the account's role, its objects cannot be reassigned.
-const JOIN: &str = "GRANT \"{{name}}\" TO CURRENT_USER";
-/// What the account created is kept, with another owner. Afterwards `DROP OWNED` removes only its rights.
-const REMOVE: &str = "REASSIGN OWNED BY \"{{name}}\" TO CURRENT_USER;
-    DROP OWNED BY \"{{name}}\";
-    DROP ROLE \"{{name}}\"";
+const EXISTS: &str = "SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = '{{name}}'";
 /// The server stops statements after this time, so that they cannot take effect long after the task has failed.
 const LIMIT: &str = "SET LOCAL statement_timeout = '15s'; SET LOCAL lock_timeout = '10s'";
 
-pub(super) async fn run(server: &Server, task: &Task) -> Result<(), Error> {
+pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> {
     let (config, tls) = settings(server)?;
     let mut driver = JoinSet::new();
     let mut client = connect(server, config, tls, &mut driver).await?;
-    let done = work(server, task, &mut client).await;
+    let done = match task.action {
+        Action::Remove => postgres_revocation::revoke(server, task, &mut client).await,
+        _ => work(server, task, &mut client).await.map(|()| None),
+    };
     drop(client);
     // Says goodbye to the server, which would otherwise log an error.
     let _late = timeout(Duration::from_secs(1), driver.join_next()).await;
@@ -138,7 +136,8 @@ async fn connect(
     Err(failed)
 }
 
-async fn work(server: &Server, task: &Task, client: &mut Client) -> Result<(), Error> {
+/// Runs the statements of a task in one transaction.
+pub(super) async fn work(server: &Server, task: &Task, client: &mut Client) -> Result<(), Error> {
     let hash = if server.plain_passwords || task.password.is_empty() {
         String::new()
     } else {
@@ -164,28 +163,20 @@ async fn work(server: &Server, task: &Task, client: &mut Client) -> Result<(), E
     let begun = client.transaction().await.map_err(refused)?;
     begun.batch_execute(LIMIT).await.map_err(refused)?;
     // Creation may fail if the account exists. All other tasks need one.
-    let mut usable = String::new();
     if !task.name.is_empty() && task.action != Action::Create {
         let exists = render(EXISTS, Dialect::PostgreSql, values)?;
         let rows = begun.simple_query(&exists).await.map_err(refused)?;
-        let row = rows.iter().find_map(|message| match message {
-            SimpleQueryMessage::Row(row) => row.get(0),
-            _ => None,
-        });
-        match row {
-            Some(row) => row.clone_into(&mut usable),
-            None if task.action == Action::Remove => return Ok(()),
-            None => return Err(Error::NoAccount),
+        let is_row = |message| matches!(message, &SimpleQueryMessage::Row(_));
+        if !rows.iter().any(is_row) {
+            return Err(Error::NoAccount);
         }
     }
     let own: Vec<&str> = task.statements.iter().map(String::as_str).collect();
     let usual: &[&str] = match task.action {
         Action::Check => return Ok(()),
-        Action::Create => &[],
+        Action::Create | Action::Remove => &[],
         Action::Renew => &[RENEW],
         Action::SetPassword => &[SET_PASSWORD],
-        Action::Remove if usable == "true" => &[REMOVE],
-        Action::Remove => &[JOIN, REMOVE],
     };
     gate::pass().await;
     for statement in if own.is_empty() { usual } else { &own } {
@@ -198,7 +189,7 @@ async fn work(server: &Server, task: &Task, client: &mut Client) -> Result<(), E
 }
 
 /// The cause of an error. The message of a syntax error is left out: it quotes the statement.
-fn reason(error: &tokio_postgres::Error, secrets: &[&str]) -> String {
+pub(super) fn reason(error: &tokio_postgres::Error, secrets: &[&str]) -> String {
     if let Some(refused) = error.as_db_error() {
         if *refused.code() == SqlState::SYNTAX_ERROR {
             return "syntax error".to_owned();
@@ -226,6 +217,8 @@ mod tests {
             insecure: false,
             plain_passwords: false,
             connections_max: 4,
+            reassign_owned_to: String::new(),
+            saves_accounts: true,
         }
     }
 

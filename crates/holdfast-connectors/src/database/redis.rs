@@ -1,9 +1,10 @@
 //! Redis and Valkey: accounts with access control lists.
 //!
 //! Statements are lists of rules, either as JSON arrays or separated by spaces. Passwords are sent as SHA-256 hashes, which
-//! is also how Redis stores them.
+//! is also how Redis stores them. Redis keeps accounts in memory, so they are saved after each change. Deleting an account
+//! closes its connections.
 
-use super::{Action, CONNECT_TIMEOUT, Error, Server, Task, without_secrets};
+use super::{Action, CONNECT_TIMEOUT, Error, Server, Task, Warning, without_secrets};
 use crate::gate;
 use crate::tls;
 use redis::aio::MultiplexedConnection;
@@ -17,6 +18,9 @@ use url::Url;
 
 /// The rules of an account without own ones: it can read all keys.
 const USUAL: [&str; 2] = ["~*", "+@read"];
+
+/// A part of the error of `ACL SAVE` on a server without `aclfile`.
+const NO_ACL_FILE: &str = "not configured to use an ACL file";
 
 pub(super) fn check(server: &Server) -> Result<(), Error> {
     client(server, "").map(drop)
@@ -57,12 +61,12 @@ fn client(server: &Server, password: &str) -> Result<Client, Error> {
     Client::build_with_tls(address.set_redis_settings(account), certificates).map_err(failed)
 }
 
-pub(super) async fn run(server: &Server, task: &Task) -> Result<(), Error> {
+pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> {
     let mut connection = connect(server).await?;
     let name = task.name.as_str();
     let mut acl = cmd("ACL");
     match task.action {
-        Action::Renew => return Ok(()),
+        Action::Renew => return Ok(None),
         Action::Check | Action::SetPassword if !name.is_empty() => {
             let found: Result<Value, _> = cmd("ACL")
                 .arg("GETUSER")
@@ -73,14 +77,15 @@ pub(super) async fn run(server: &Server, task: &Task) -> Result<(), Error> {
                 return Err(Error::NoAccount);
             }
             if task.action == Action::Check {
-                return Ok(());
+                return Ok(check_saving(server, &mut connection).await);
             }
             let password = hash(&task.password);
             acl.arg("SETUSER").arg(name).arg("resetpass").arg(password);
         }
         Action::Check | Action::SetPassword => {
             let answer: Result<Value, _> = cmd("PING").query_async(&mut connection).await;
-            return answer.map(drop).map_err(refused);
+            answer.map_err(refused)?;
+            return Ok(check_saving(server, &mut connection).await);
         }
         Action::Create => {
             acl.arg("SETUSER").arg(name).arg("reset").arg("on");
@@ -92,7 +97,59 @@ pub(super) async fn run(server: &Server, task: &Task) -> Result<(), Error> {
     }
     gate::pass().await;
     let done: Result<Value, _> = acl.query_async(&mut connection).await;
-    done.map(drop).map_err(refused)
+    done.map_err(refused)?;
+    if !server.saves_accounts {
+        return Ok(None);
+    }
+    // The change is in effect, so a failure to save it must not be reported as a failure of the task.
+    let saved = save(&mut connection).await;
+    Ok(saved.err().map(|error| not_saved(&reason(&error, &[]))))
+}
+
+async fn save(connection: &mut MultiplexedConnection) -> Result<(), RedisError> {
+    let saved: Result<(), _> = cmd("ACL").arg("SAVE").query_async(connection).await;
+    match saved {
+        // With an ACL file, `CONFIG REWRITE` succeeds without saving the accounts.
+        Err(error) if error.to_string().contains(NO_ACL_FILE) => {
+            cmd("CONFIG").arg("REWRITE").query_async(connection).await
+        }
+        saved => saved,
+    }
+}
+
+/// Warns if the server has no file to save accounts in. Changes nothing.
+async fn check_saving(server: &Server, connection: &mut MultiplexedConnection) -> Warning {
+    if !server.saves_accounts {
+        return None;
+    }
+    match has_file(connection).await {
+        Ok(true) => None,
+        Ok(false) => Some(not_saved("it has no aclfile and no configuration file")),
+        Err(error) => Some(not_saved(&reason(&error, &[]))),
+    }
+}
+
+async fn has_file(connection: &mut MultiplexedConnection) -> Result<bool, RedisError> {
+    let setting: Vec<String> = cmd("CONFIG")
+        .arg("GET")
+        .arg("aclfile")
+        .query_async(connection)
+        .await?;
+    if setting.get(1).is_some_and(|file| !file.is_empty()) {
+        return Ok(true);
+    }
+    let info: String = cmd("INFO").arg("server").query_async(connection).await?;
+    let mut files = info
+        .lines()
+        .filter_map(|line| line.strip_prefix("config_file:"));
+    Ok(files.any(|file| !file.is_empty()))
+}
+
+fn not_saved(why: &str) -> String {
+    format!(
+        "a restart of Redis may undo password rotations and revocations, because saving its accounts is not \
+         confirmed ({why}). Give it a writable aclfile, or set persistence_mode=none to accept this"
+    )
 }
 
 async fn connect(server: &Server) -> Result<MultiplexedConnection, Error> {

@@ -22,6 +22,18 @@ pub(super) struct Values<'a> {
     pub(super) expiration: &'a str,
 }
 
+impl<'a> Values<'a> {
+    /// For statements that need only a name.
+    pub(super) const fn of_name(name: &'a str) -> Self {
+        Self {
+            name,
+            password: "",
+            hash: "",
+            expiration: "",
+        }
+    }
+}
+
 /// Where a character stands.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {

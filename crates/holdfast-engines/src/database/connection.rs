@@ -1,11 +1,10 @@
 //! `config/{name}`: connections to databases.
 
 use super::settings::Connection;
-use super::{ROTATE, upstream};
+use super::{ROTATE, root_rotation, upstream};
 use crate::{listing, template};
 use holdfast_access::passwords;
 use holdfast_barrier::Name;
-use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use holdfast_lease::{jobs, leases};
 use std::sync::Arc;
@@ -27,9 +26,18 @@ pub(super) fn load_any(
     Ok(ctx.txn.load(&name)?)
 }
 
-fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Connection>>, Refusal> {
+pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Connection>>, Refusal> {
     let found = load_any(ctx, name)?;
     Ok(found.filter(|connection| !connection.deleted))
+}
+
+pub(super) fn store(
+    ctx: &mut Context<'_>,
+    name: &str,
+    connection: &Connection,
+) -> Result<(), Refusal> {
+    let name = all(ctx).with(name);
+    Ok(ctx.txn.store(&name, connection)?)
 }
 
 /// The connection of a role.
@@ -83,6 +91,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let Some(found) = load(ctx, call.param("name"))? else {
         return Ok(Reply::none());
     };
+    root_rotation::stop(ctx, call.param("name"))?;
     if leases::count(ctx.txn, ctx.namespace, ctx.mount.id, 1)? == 0 {
         ctx.txn.delete(&name)?;
         return Ok(Reply::none());
@@ -114,67 +123,46 @@ pub(super) fn erase_deleted(ctx: &mut Context<'_>) -> Result<Option<u64>, Refusa
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let known = load(ctx, call.param("name"))?;
-    let mut connection = known.map_or_else(Connection::default, |known| (*known).clone());
+    let name = call.param("name");
+    let known = load(ctx, name)?;
+    let mut connection = known.as_deref().cloned().unwrap_or_default();
     connection.update(&call.fields)?;
     let server = connection.server()?;
     server
         .check()
         .map_err(|why| Refusal::Invalid(why.to_string()))?;
     if !connection.password_policy.is_empty() {
-        generate_password(ctx, &connection)?;
+        generate_password(ctx, &connection, "")?;
     }
     template::check(connection.template()?)?;
-    if call.fields.boolean("verify_connection").unwrap_or(true) {
-        ctx.lookup(&upstream::Ask {
-            server: Arc::new(server),
-            task: Task::new(Action::Check, ""),
-        })?;
+    let verifies = call.fields.boolean("verify_connection").unwrap_or(true);
+    // It is only read back, which is no reason to refuse a write during an upgrade.
+    connection.unverified = !verifies && ctx.txn.format()? >= 3;
+    let mut reply = Reply::none();
+    if verifies {
+        reply.warnings.extend(upstream::check(ctx, server, "")?);
     }
-    let name = all(ctx).with(call.param("name"));
-    ctx.txn.store(&name, &connection)?;
-    Ok(Reply::none())
+    if connection.ignores_tls() {
+        reply =
+            reply.warn("tls has no effect together with a connection_url; request TLS in the URL");
+    }
+    store(ctx, name, &connection)?;
+    let has_new_password = known.is_some_and(|known| known.password != connection.password);
+    root_rotation::plan(ctx, name, &connection, has_new_password)?;
+    Ok(reply)
 }
 
-/// Changes the password of the connection's own account. The new password is committed before it is set: whatever fails
-/// afterwards, one of the two stored passwords is valid.
-pub(super) fn rotate_root(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let found = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    let mut connection = Connection::clone(&found);
-    let in_url = connection.system()? != System::Redis
-        && !connection.connection_url.contains("{{password}}");
-    if connection.username.is_empty() || connection.password.is_empty() || in_url {
-        let text = "rotation needs the fields username and password, and {{password}} in the connection_url";
-        return Err(Refusal::Invalid(text.to_owned()));
-    }
-    let name = all(ctx).with(call.param("name"));
-    if connection.next_password.is_empty() {
-        connection.next_password = String::clone(&*generate_password(ctx, &connection)?);
-        ctx.txn.store(&name, &connection)?;
-        return Ok(Reply {
-            again: true,
-            ..Reply::none()
-        });
-    }
-    let mut task = Task::new(Action::SetPassword, &connection.username);
-    task.password = Zeroizing::new(connection.next_password.clone());
-    task.statements.clone_from(&connection.root_statements);
-    upstream::change(ctx, connection.server()?, task)?;
-    connection.password = std::mem::take(&mut connection.next_password);
-    ctx.lookup(&upstream::Ask {
-        server: Arc::new(connection.server()?),
-        task: Task::new(Action::Check, ""),
-    })?;
-    ctx.txn.store(&name, &connection)?;
-    Ok(Reply::none())
-}
-
-/// Generates a password with the connection's policy.
+/// Generates a password with a role's policy, or with that of the connection if `role_policy` is empty.
 pub(super) fn generate_password(
     ctx: &mut Context<'_>,
     connection: &Connection,
+    role_policy: &str,
 ) -> Result<Zeroizing<String>, Refusal> {
-    match passwords::generate(ctx.txn, ctx.namespace, &connection.password_policy) {
+    let policy = match role_policy {
+        "" => connection.password_policy.as_str(),
+        own => own,
+    };
+    match passwords::generate(ctx.txn, ctx.namespace, policy) {
         Err(Refusal::NotFound) => Err(Refusal::field("password_policy", "does not exist")),
         generated => generated,
     }

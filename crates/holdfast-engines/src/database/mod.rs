@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! config/{name}         Connection    address and account of a database
+//! root-rotation/{name}  RootRotation  state of the scheduled rotation of that account's password
 //! role/{name}           Role          statements that create accounts
 //! static-role/{name}    StaticRole    existing accounts with their passwords
 //! ```
@@ -9,14 +10,19 @@
 //! lease, and a password that may already be set is known.
 
 mod connection;
+mod credential;
+mod fields;
 mod role;
+mod root_rotation;
 mod settings;
 mod static_role;
 mod upstream;
 
 use crate::listing::{AFTER, LIMIT};
 use crate::rotation;
-use holdfast_contract::{Class, Field, FieldKind, Fields, Job, Kind, Method, Refusal, Route};
+use holdfast_contract::{
+    Class, Context, Field, FieldKind, Job, Kind, Method, Refusal, RotationStatus, Route,
+};
 use std::time::Duration;
 
 /// The engine.
@@ -30,9 +36,9 @@ pub(crate) static DATABASE: Kind = Kind::new(
 .jobs(&[Job {
     name: ROTATE,
     every: Duration::from_secs(24 * 60 * 60),
-    run: static_role::run_job,
+    run: run_job,
 }])
-.rotations(rotation::list::<static_role::StaticRole>);
+.rotations(list_rotations);
 
 /// The name of the job.
 const ROTATE: &str = "rotate";
@@ -54,7 +60,7 @@ static ROUTES: &[Route] = &[
     Route::new(
         "config/{name}",
         "Address and account of a database.",
-        &settings::FIELDS,
+        &fields::FIELDS,
         &[
             Method::read(connection::read),
             Method::write(connection::write),
@@ -72,7 +78,7 @@ static ROUTES: &[Route] = &[
         "rotate-root/{name}",
         "Changes the password of the account that a connection uses. Nobody can read the new one.",
         &CONNECTION,
-        &[Method::write(connection::rotate_root)],
+        &[Method::write(root_rotation::rotate)],
     ),
     Route::new(
         "roles",
@@ -128,9 +134,18 @@ static ROUTES: &[Route] = &[
     ),
 ];
 
-fn check_credential_type(fields: &Fields) -> Result<(), Refusal> {
-    match fields.text("credential_type") {
-        None | Some("" | "password") => Ok(()),
-        Some(_) => Err(Refusal::field("credential_type", "must be password")),
-    }
+/// The job: changes passwords that are due, and erases deleted connections. Returns the time until the next run.
+fn run_job(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
+    let erase_ms = connection::erase_deleted(ctx)?;
+    let static_ms = rotation::run_due::<static_role::StaticRole>(ctx)?;
+    // Last: it stores a random password in the connection, so later lookups would differ in each evaluation.
+    let root_ms = rotation::run_due::<root_rotation::RootRotation>(ctx)?;
+    let next_ms = [erase_ms, static_ms, root_ms].into_iter().flatten().min();
+    Ok(rotation::wait(ctx, next_ms))
+}
+
+fn list_rotations(ctx: &mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal> {
+    let mut all = rotation::list::<static_role::StaticRole>(ctx)?;
+    all.extend(rotation::list::<root_rotation::RootRotation>(ctx)?);
+    Ok(all)
 }

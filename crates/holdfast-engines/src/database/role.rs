@@ -1,12 +1,13 @@
 //! `roles/{name}` and `creds/{name}`: accounts that are created for a lease and removed when it ends.
 
 use super::settings::Connection;
-use super::{connection, name, upstream};
+use super::{connection, credential, name, upstream};
 use crate::{input, listing};
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Lease, LeaseHandlers, NewLease, Object, Refusal, Reply,
+    Sensitivity,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -33,12 +34,17 @@ pub(super) static FIELDS: [Field; 10] = [
     ),
     statements(
         "revocation_statements",
-        "Statements that remove an account; usually not needed.",
+        "SQL statements that remove an account after it was locked; usually not needed.",
     ),
-    statements(
-        "rollback_statements",
-        "Stored, but not used: a failed creation is undone like any other.",
-    ),
+    Field {
+        sensitivity: Sensitivity::Sensitive,
+        ..Field::inert(
+            "rollback_statements",
+            FieldKind::StatementList,
+            "[]",
+            "A failed creation is revoked like any other lease. Vault's plugins for these systems do not run them either.",
+        )
+    },
     statements(
         "renew_statements",
         "Statements that extend the validity of an account; usually not needed.",
@@ -55,13 +61,8 @@ pub(super) static FIELDS: [Field; 10] = [
         "Maximum time to live of accounts, including renewals.",
     )
     .public(),
-    Field::new("credential_type", FieldKind::Text, "Must be `password`.").public(),
-    Field::new(
-        "credential_config",
-        FieldKind::Any,
-        "Has no effect for passwords.",
-    )
-    .public(),
+    credential::TYPE,
+    credential::CONFIG,
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -73,10 +74,16 @@ struct Role {
     renewal: Vec<String>,
     ttl_s: u64,
     max_ttl_s: u64,
+    /// From `credential_config`; empty for that of the connection.
+    password_policy: String,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["password_policy"],
+    }];
 }
 
 /// The data of a lease.
@@ -109,7 +116,7 @@ pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(json!({
+    let mut reply = Reply::json(json!({
         "db_name": role.connection,
         "creation_statements": role.creation,
         "revocation_statements": role.revocation,
@@ -117,8 +124,9 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
         "renew_statements": role.renewal,
         "default_ttl": role.ttl_s,
         "max_ttl": role.max_ttl_s,
-        "credential_type": "password",
-    })))
+    }));
+    credential::show(&role.password_policy, reply.data.get_or_insert_default());
+    Ok(reply)
 }
 
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -152,7 +160,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     if role.max_ttl_s > 0 && role.ttl_s > role.max_ttl_s {
         return Err(Refusal::field("default_ttl", "must not exceed max_ttl"));
     }
-    super::check_credential_type(fields)?;
+    credential::update(fields, &mut role.password_policy);
     // Terraform may create a role before its connection.
     if let Some(connection) = connection::load_any(ctx, &role.connection)?
         && role.creation.is_empty()
@@ -162,7 +170,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     }
     let name = all(ctx).with(call.param("name"));
     ctx.txn.store(&name, &role)?;
-    Ok(Reply::none())
+    Ok(credential::warn_of_unused(fields, Reply::none()))
 }
 
 /// Chooses name and password of a new account. The pipeline commits them, then calls [`create`].
@@ -177,7 +185,7 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
         name: connection::new_name(ctx, &connection, name)?,
         revocation: role.revocation.clone(),
     });
-    lease.secret = connection::generate_password(ctx, &connection)?;
+    lease.secret = connection::generate_password(ctx, &connection, &role.password_policy)?;
     (lease.ttl_s, lease.max_ttl_s) = (role.ttl_s, role.max_ttl_s);
     Ok(Reply::leased(Object::new(), lease))
 }
@@ -221,14 +229,17 @@ fn renew(ctx: &mut Context<'_>, lease: &Lease, valid_s: u64) -> Result<(), Refus
     let mut task = Task::new(Action::Renew, &account.name);
     task.valid_s = valid_s;
     task.statements = own;
-    upstream::change(ctx, connection.server()?, task)
+    upstream::change(ctx, connection.server()?, task).map(drop)
 }
 
 fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let account: Account = lease.data()?;
     let (connection, role) = origin(ctx, &account)?;
     let mut task = Task::new(Action::Remove, &account.name);
+    if let Some(role) = &role {
+        task.created_by.clone_from(&role.creation);
+    }
     // The role's current statements, so that a mistake in them can be corrected.
     task.statements = role.map_or(account.revocation, |role| role.revocation.clone());
-    upstream::change(ctx, connection.server()?, task)
+    upstream::change(ctx, connection.server()?, task).map(drop)
 }

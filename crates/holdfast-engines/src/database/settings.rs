@@ -1,10 +1,11 @@
 //! Settings of a connection. The names are Vault's.
 
-use super::name;
+use super::fields::INERT_DETAILS;
 use crate::input;
-use holdfast_barrier::Stored;
+use crate::rotation::Schedule;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::database::{Server, System};
-use holdfast_contract::{Field, FieldKind, Fields, Object, Refusal};
+use holdfast_contract::{Fields, InertFields, Object, Refusal};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
@@ -22,112 +23,6 @@ const PLUGINS: [(&str, System); 8] = [
     ("mysql-legacy-database-plugin", System::MySql),
     ("redis-database-plugin", System::Redis),
     ("valkey-database-plugin", System::Redis),
-];
-
-const fn text(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Text, help).public()
-}
-
-const fn flag(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Boolean, help).public()
-}
-
-pub(super) static FIELDS: [Field; 28] = [
-    name("Name of the connection."),
-    text(
-        "plugin_name",
-        "The system, such as `postgresql-database-plugin`, `mysql-database-plugin` or `redis-database-plugin`.",
-    ),
-    text("plugin_version", "Stored, but has no effect."),
-    flag(
-        "verify_connection",
-        "Connect before the settings are stored; true by default.",
-    ),
-    Field::new(
-        "connection_url",
-        FieldKind::Text,
-        "Address of the database with `{{username}}` and `{{password}}`, such as `postgresql://{{username}}:{{password}}@db.example/postgres?sslmode=verify-full`.",
-    ),
-    text("host", "Address of the database, for Redis."),
-    Field::new(
-        "port",
-        FieldKind::Integer,
-        "Port of the database, for Redis.",
-    )
-    .public(),
-    text("username", "Account that manages the others."),
-    Field::new(
-        "password",
-        FieldKind::Text,
-        "Password of that account. It is never shown.",
-    ),
-    Field::new(
-        "allowed_roles",
-        FieldKind::TextList,
-        "Roles that can use the connection; `*` matches any characters.",
-    )
-    .public(),
-    Field::new(
-        "root_rotation_statements",
-        FieldKind::StatementList,
-        "Statements that change the account's own password.",
-    )
-    .public(),
-    text("password_policy", "Password policy for new passwords."),
-    text("username_template", "Template for names of new accounts."),
-    text(
-        "password_authentication",
-        "For PostgreSQL: `scram-sha-256` (default) sends only hashes of new passwords, `password` the passwords.",
-    ),
-    Field::new(
-        "max_open_connections",
-        FieldKind::Integer,
-        "Maximum number of connections of each node; 4 by default.",
-    )
-    .public(),
-    Field::new(
-        "max_idle_connections",
-        FieldKind::Integer,
-        "Has no effect: connections are closed after use.",
-    )
-    .public(),
-    text(
-        "max_connection_lifetime",
-        "Has no effect: connections are closed after use.",
-    ),
-    flag(
-        "disable_escaping",
-        "Has no effect: name and password are never parts of the URL.",
-    ),
-    flag("tls", "Use TLS, for Redis."),
-    text(
-        "tls_ca",
-        "Trusted CA certificates (PEM); by default those of the operating system.",
-    )
-    .formerly(&["ca_cert"]),
-    text("tls_certificate", "Certificate of this client (PEM)."),
-    Field::new(
-        "private_key",
-        FieldKind::Text,
-        "Key of that certificate. It is never shown.",
-    ),
-    Field::new(
-        "tls_certificate_key",
-        FieldKind::Text,
-        "Certificate of this client with its key (PEM). It is never shown.",
-    ),
-    flag(
-        "tls_skip_verify",
-        "Do not verify the server's certificate. Do not use this.",
-    )
-    .formerly(&["insecure_tls"]),
-    text("auth_type", "Must be empty."),
-    Field::new("service_account_json", FieldKind::Text, "Must be empty."),
-    text(
-        "tls_server_name",
-        "Must be empty: the name in the address is verified.",
-    ),
-    text("persistence_mode", "Must be empty."),
 ];
 
 /// A connection. Has no `Debug`, because it contains passwords.
@@ -155,10 +50,30 @@ pub(super) struct Connection {
     tls_skip_verify: bool,
     /// The connection was deleted. It is kept until the leases of its accounts end.
     pub(super) deleted: bool,
+    reassign_owned_to: String,
+    /// `none`, or empty.
+    persistence_mode: String,
+    /// `rotation_period`, or `rotation_schedule` and `rotation_window`.
+    rotation_schedule: Option<Schedule>,
+    disable_automated_rotation: bool,
+    /// The last write had `verify_connection=false`.
+    pub(super) unverified: bool,
+    inert_fields: InertFields,
 }
 
 impl Stored for Connection {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &[
+            "reassign_owned_to",
+            "persistence_mode",
+            "rotation_schedule",
+            "disable_automated_rotation",
+            "unverified",
+            "inert_fields",
+        ],
+    }];
 }
 
 impl Connection {
@@ -178,11 +93,17 @@ impl Connection {
             ("password_authentication", &mut self.password_authentication),
             ("tls_certificate", &mut self.tls_certificate),
             ("private_key", &mut self.private_key),
+            ("reassign_owned_to", &mut self.reassign_owned_to),
+            ("persistence_mode", &mut self.persistence_mode),
         ] {
             input::text(fields, field, target)?;
         }
         input::ca_pem(fields, "tls_ca", &mut self.tls_ca)?;
-        if fields.has("password") {
+        // If the password is the same, a rotation in progress may still set the next one.
+        if fields
+            .text("password")
+            .is_some_and(|given| given != self.password)
+        {
             input::text(fields, "password", &mut self.password)?;
             self.next_password.clear();
         }
@@ -211,22 +132,56 @@ impl Connection {
                 u32::try_from(number.min(CONNECTIONS_MAX)).unwrap_or_default();
         }
         fields.check_moved("password", is_stored, before != address(self))?;
-        for field in [
-            "auth_type",
-            "service_account_json",
-            "tls_server_name",
-            "persistence_mode",
-        ] {
-            if fields.text(field).is_some_and(|text| !text.is_empty()) {
-                return Err(Refusal::field(field, "is not supported"));
-            }
+        self.rotation_schedule = Schedule::update_optional(self.rotation_schedule.take(), fields)?;
+        self.disable_automated_rotation = fields
+            .boolean("disable_automated_rotation")
+            .unwrap_or(self.disable_automated_rotation);
+        self.inert_fields.update(&INERT_DETAILS, fields);
+        self.check()
+    }
+
+    fn check(&self) -> Result<(), Refusal> {
+        if !["", "none"].contains(&self.persistence_mode.as_str()) {
+            let text =
+                "must be none, or empty to use ACL SAVE or CONFIG REWRITE as Redis is configured";
+            return Err(Refusal::field("persistence_mode", text));
         }
         let methods = ["", "scram-sha-256", "password"];
         if !methods.contains(&self.password_authentication.as_str()) {
             let text = "must be scram-sha-256 or password";
             return Err(Refusal::field("password_authentication", text));
         }
-        self.system().map(drop)
+        if self.system()? != System::PostgreSql && !self.reassign_owned_to.is_empty() {
+            return Err(Refusal::field(
+                "reassign_owned_to",
+                "is only for PostgreSQL",
+            ));
+        }
+        match self.active_schedule() {
+            Some(_) => self.check_can_rotate(),
+            None => Ok(()),
+        }
+    }
+
+    /// When the account's own password is rotated; `None` if only on request.
+    pub(super) fn active_schedule(&self) -> Option<&Schedule> {
+        let schedule = self.rotation_schedule.as_ref();
+        schedule.filter(|_| !self.disable_automated_rotation)
+    }
+
+    pub(super) fn check_can_rotate(&self) -> Result<(), Refusal> {
+        let in_url =
+            self.system()? != System::Redis && !self.connection_url.contains("{{password}}");
+        if self.username.is_empty() || self.password.is_empty() || in_url {
+            let text = "rotation needs the fields username and password, and {{password}} in the connection_url";
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Whether `tls` is set where the `connection_url` decides instead.
+    pub(super) fn ignores_tls(&self) -> bool {
+        self.tls && !self.connection_url.is_empty() && !self.connection_url.starts_with("rediss:")
     }
 
     pub(super) fn system(&self) -> Result<System, Refusal> {
@@ -271,6 +226,8 @@ impl Connection {
                 0 => CONNECTIONS_USUAL as usize,
                 number => number as usize,
             },
+            reassign_owned_to: self.reassign_owned_to.clone(),
+            saves_accounts: self.persistence_mode != "none",
         })
     }
 
@@ -296,7 +253,7 @@ impl Connection {
         })
     }
 
-    pub(super) fn show(&self) -> Json {
+    fn details(&self) -> Object {
         let mut details = Object::new();
         for (name, text) in [
             ("connection_url", without_password(&self.connection_url)),
@@ -309,6 +266,8 @@ impl Connection {
             ),
             ("tls_ca", self.tls_ca.clone()),
             ("tls_certificate", self.tls_certificate.clone()),
+            ("reassign_owned_to", self.reassign_owned_to.clone()),
+            ("persistence_mode", self.persistence_mode.clone()),
         ] {
             if !text.is_empty() {
                 details.insert(name.to_owned(), text.into());
@@ -327,14 +286,45 @@ impl Connection {
                 details.insert(name.to_owned(), flag.into());
             }
         }
-        json!({
+        // Vault shows only the details that were written.
+        let mut inert = json!({});
+        self.inert_fields.show(&INERT_DETAILS, &mut inert);
+        for field in &INERT_DETAILS {
+            let value = inert[field.name].take();
+            if field.default().as_ref() != Some(&value) {
+                details.insert(field.name.to_owned(), value);
+            }
+        }
+        if matches!(self.system(), Ok(System::Redis)) {
+            for (own, of_plugin) in [("tls_ca", "ca_cert"), ("tls_skip_verify", "insecure_tls")] {
+                if let Some(value) = details.get(own).cloned() {
+                    details.insert(of_plugin.to_owned(), value);
+                }
+            }
+        }
+        details
+    }
+
+    pub(super) fn show(&self) -> Json {
+        let mut shown = json!({
             "allowed_roles": self.allowed_roles,
-            "connection_details": details,
+            "connection_details": self.details(),
+            "disable_automated_rotation": self.disable_automated_rotation,
             "password_policy": self.password_policy,
             "plugin_name": self.plugin_name,
             "plugin_version": self.plugin_version,
             "root_credentials_rotate_statements": self.root_statements,
-        })
+            "rotation_period": 0,
+            "rotation_policy": "",
+            "rotation_schedule": "",
+            "rotation_window": 0,
+            "skip_static_role_import_rotation": false,
+            "verify_connection": !self.unverified,
+        });
+        if let (Some(schedule), Some(data)) = (&self.rotation_schedule, shown.as_object_mut()) {
+            schedule.show(data);
+        }
+        shown
     }
 }
 

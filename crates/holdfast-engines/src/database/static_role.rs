@@ -1,17 +1,18 @@
 //! `static-roles/{name}` and `static-creds/{name}`: existing accounts whose passwords are changed regularly.
 
-use super::{ROTATE, connection, name, upstream};
+use super::{ROTATE, connection, credential, name, upstream};
 use crate::rotation::{self, Credential, Rotating, Rotation};
 use crate::{input, listing};
-use holdfast_barrier::Stored;
-use holdfast_connectors::database::{Action, Task};
+use holdfast_barrier::{Appended, Stored};
+use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply, join};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use std::time::Duration;
 use zeroize::Zeroizing;
 
-const OWN_FIELDS: [Field; 7] = [
+const ALWAYS_ROTATED: &str = "The password is always changed when the role is created.";
+
+const OWN_FIELDS: [Field; 10] = [
     name("Name of the role."),
     Field::new("db_name", FieldKind::Text, "Name of the connection.").public(),
     Field::new(
@@ -32,19 +33,17 @@ const OWN_FIELDS: [Field; 7] = [
         "Statements that change the password; usually not needed.",
     )
     .public(),
-    Field::new("credential_type", FieldKind::Text, "Must be `password`.").public(),
-    Field::new(
-        "credential_config",
-        FieldKind::Any,
-        "Has no effect for passwords.",
-    )
-    .public(),
+    credential::TYPE,
+    credential::CONFIG,
+    Field::refused("self_managed_password", FieldKind::Text, "\"\"", "The connection's own account changes all passwords."),
+    Field::refused("password", FieldKind::Text, "\"\"", ALWAYS_ROTATED),
+    Field::refused("skip_import_rotation", FieldKind::Boolean, "false", ALWAYS_ROTATED).public(),
 ];
 const ROTATION_FIELDS: [Field; 9] = join::<3, 6, 9>(
     rotation::SCHEDULE,
     join::<3, 3, 6>(rotation::GRACE, rotation::SAFEGUARDS),
 );
-pub(super) static FIELDS: [Field; 16] = join(OWN_FIELDS, ROTATION_FIELDS);
+pub(super) static FIELDS: [Field; 19] = join(OWN_FIELDS, ROTATION_FIELDS);
 
 /// Has no `Debug`, because it contains passwords.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -55,10 +54,16 @@ pub(super) struct StaticRole {
     alternate_username: String,
     statements: Vec<String>,
     rotation: Rotation,
+    /// From `credential_config`; empty for that of the connection.
+    password_policy: String,
 }
 
 impl Stored for StaticRole {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["password_policy"],
+    }];
 }
 
 impl Rotating for StaticRole {
@@ -80,9 +85,7 @@ impl Rotating for StaticRole {
     /// database does not answer.
     fn begin(&mut self, ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
         let connection = connection::of_role(ctx, &self.connection, name)?;
-        let server = Arc::new(connection.server()?);
-        let task = Task::new(Action::Check, &self.username);
-        ctx.lookup(&upstream::Ask { server, task }).map(drop)
+        upstream::check(ctx, connection.server()?, &self.username).map(drop)
     }
 
     fn choose(&self, ctx: &mut Context<'_>, name: &str) -> Result<Credential, Refusal> {
@@ -97,7 +100,11 @@ impl Rotating for StaticRole {
         };
         Ok(Credential {
             id: id.clone(),
-            secret: String::clone(&*connection::generate_password(ctx, &connection)?),
+            secret: String::clone(&*connection::generate_password(
+                ctx,
+                &connection,
+                &self.password_policy,
+            )?),
         })
     }
 
@@ -158,7 +165,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
         "rotation_statements".to_owned(),
         role.statements.clone().into(),
     );
-    data.insert("credential_type".to_owned(), "password".into());
+    credential::show(&role.password_policy, &mut data);
     Ok(Reply::data(data))
 }
 
@@ -211,7 +218,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
             text,
         ));
     }
-    super::check_credential_type(fields)?;
+    credential::update(fields, &mut role.password_policy);
     role.rotation.update(fields, ctx.now_ms())?;
     if role.rotation.has_canary() && role.alternate_username.is_empty() {
         return Err(Refusal::field("canary", "requires an alternate_username"));
@@ -230,18 +237,18 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         // A wrong name or an unreachable database is reported before anything is stored.
         for account in [&role.username, &role.alternate_username] {
             if !account.is_empty() {
-                ctx.lookup(&upstream::Ask {
-                    server: Arc::new(connection.server()?),
-                    task: Task::new(Action::Check, account),
-                })?;
+                upstream::check(ctx, connection.server()?, account)?;
             }
         }
     }
     if !role.rotation.is_set() {
-        return rotation::advance(ctx, name, role);
+        return Ok(credential::warn_of_unused(
+            fields,
+            advance(ctx, name, role)?,
+        ));
     }
     rotation::store(ctx, name, &role)?;
-    Ok(Reply::none())
+    Ok(credential::warn_of_unused(fields, Reply::none()))
 }
 
 /// `rotate-role/{name}`: changes the password now.
@@ -249,13 +256,16 @@ pub(super) fn rotate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let name = call.param("name");
     let role = load(ctx, name)?;
     let role = role.ok_or_else(|| Refusal::Invalid("unknown static role".to_owned()))?;
-    rotation::advance(ctx, name, (*role).clone())
+    advance(ctx, name, (*role).clone())
 }
 
-/// The job: changes passwords that are due, and erases deleted connections. Returns the time until the next run.
-pub(super) fn run_job(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
-    let erase_ms = connection::erase_deleted(ctx)?;
-    let rotate_ms = rotation::run_due::<StaticRole>(ctx)?;
-    let next_ms = erase_ms.into_iter().chain(rotate_ms).min();
-    Ok(rotation::wait(ctx, next_ms))
+/// Does the next step of a rotation for a client, who is told if a restart of Redis would undo it.
+fn advance(ctx: &mut Context<'_>, name: &str, role: StaticRole) -> Result<Reply, Refusal> {
+    let connection = connection::of_role(ctx, &role.connection, name)?;
+    let warning = match connection.system()? {
+        System::Redis => upstream::check(ctx, connection.server()?, &role.username)?,
+        System::PostgreSql | System::MySql => None,
+    };
+    let reply = rotation::advance(ctx, name, role)?;
+    Ok(upstream::with_warning(reply, warning))
 }

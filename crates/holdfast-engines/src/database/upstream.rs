@@ -1,27 +1,30 @@
 //! Questions to databases.
 
-use holdfast_connectors::database::{Error, Server, Task};
-use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Work};
+use holdfast_connectors::database::{Action, Error, Server, Task, Warning};
+use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Reply, Work};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 /// A task that changes nothing.
 #[derive(Clone, PartialEq)]
-pub(super) struct Ask {
-    pub(super) server: Arc<Server>,
-    pub(super) task: Task,
+struct Ask {
+    server: Arc<Server>,
+    task: Task,
 }
 
 impl Lookup for Ask {
-    type Answer = ();
+    type Answer = Warning;
     const WORK: Work = Work::Network;
 
     fn system(&self) -> u64 {
         system(&self.server)
     }
 
-    fn run(&self) -> BoxFuture<'_, Result<(), LookupError>> {
-        run(&self.server, &self.task)
+    fn run(&self) -> BoxFuture<'_, Result<Warning, LookupError>> {
+        Box::pin(async {
+            let done = self.server.run(&self.task).await;
+            done.map_err(|why| LookupError::Failed(why.to_string()))
+        })
     }
 }
 
@@ -33,7 +36,7 @@ struct Change {
 }
 
 impl Lookup for Change {
-    type Answer = Result<(), String>;
+    type Answer = Result<Warning, String>;
     const WORK: Work = Work::Change;
 
     fn system(&self) -> u64 {
@@ -43,7 +46,13 @@ impl Lookup for Change {
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
         Box::pin(async {
             match self.server.run(&self.task).await {
-                Ok(()) => Ok(Ok(())),
+                Ok(warning) => {
+                    // Leases and jobs have no response that could show it.
+                    if let Some(warning) = &warning {
+                        tracing::warn!(%warning, "database account changed with a warning");
+                    }
+                    Ok(Ok(warning))
+                }
                 Err(why @ Error::Denied(_)) => Ok(Err(why.to_string())),
                 Err(why) => Err(LookupError::Failed(why.to_string())),
             }
@@ -57,15 +66,26 @@ fn system(server: &Server) -> u64 {
     hasher.finish()
 }
 
-fn run<'a>(server: &'a Server, task: &'a Task) -> BoxFuture<'a, Result<(), LookupError>> {
-    Box::pin(async {
-        let done = server.run(task).await;
-        done.map_err(|why| LookupError::Failed(why.to_string()))
-    })
+/// Connects, and checks that the account exists if a name is given.
+pub(super) fn check(ctx: &mut Context<'_>, server: Server, name: &str) -> Result<Warning, Refusal> {
+    let answer = ctx.lookup(&Ask {
+        server: Arc::new(server),
+        task: Task::new(Action::Check, name),
+    })?;
+    Ok((*answer).clone())
+}
+
+pub(super) fn with_warning(mut reply: Reply, warning: Warning) -> Reply {
+    reply.warnings.extend(warning);
+    reply
 }
 
 /// Changes an account. Everything in the task that was generated must have been committed before.
-pub(super) fn change(ctx: &mut Context<'_>, server: Server, task: Task) -> Result<(), Refusal> {
+pub(super) fn change(
+    ctx: &mut Context<'_>,
+    server: Server,
+    task: Task,
+) -> Result<Warning, Refusal> {
     try_change(ctx, server, task)?.map_err(Refusal::Upstream)
 }
 
@@ -74,7 +94,7 @@ pub(super) fn try_change(
     ctx: &mut Context<'_>,
     server: Server,
     task: Task,
-) -> Result<Result<(), String>, Refusal> {
+) -> Result<Result<Warning, String>, Refusal> {
     ctx.lookups.changes = true;
     let server = Arc::new(server);
     let answer = ctx.lookup(&Change { server, task })?;

@@ -22,14 +22,13 @@ mod steps;
 
 pub(crate) use consumers::read_by;
 pub(crate) use safeguards::{GRACE, SAFEGUARDS};
-pub(crate) use schedule::SCHEDULE;
+pub(crate) use schedule::{SCHEDULE, Schedule};
 pub(crate) use status::list;
 pub(crate) use steps::{advance, run_due, store};
 
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{Context, Fields, Object, Pause, Refusal};
 use safeguards::Safeguards;
-use schedule::Schedule;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -137,18 +136,38 @@ impl Rotation {
     /// Changes what the fields contain.
     pub(crate) fn update(&mut self, fields: &Fields, now_ms: u64) -> Result<(), Refusal> {
         self.safeguards.update(fields)?;
+        let mut schedule = self.schedule.clone();
+        schedule.update(fields)?;
+        self.set_schedule(schedule, now_ms);
+        Ok(())
+    }
+
+    /// Replaces the schedule, and plans the next change by it.
+    pub(crate) fn set_schedule(&mut self, schedule: Schedule, now_ms: u64) {
         if self.changed_ms == 0 && self.changed_before_ms == 0 {
             self.changed_before_ms = now_ms;
         }
-        if self.schedule.update(fields)? && self.stage == Stage::Idle && !self.is_replaced() {
+        if schedule != self.schedule && self.stage == Stage::Idle && !self.is_replaced() {
             let last_ms = if self.changed_ms > 0 {
                 self.changed_ms
             } else {
                 now_ms
             };
-            self.due_ms = self.schedule.next_ms(last_ms, now_ms);
+            self.due_ms = schedule.next_ms(last_ms, now_ms);
         }
-        Ok(())
+        self.schedule = schedule;
+    }
+
+    /// Starts the schedule again, after the credential was replaced in another way. Abandons a change in progress.
+    pub(crate) fn restart(&mut self, now_ms: u64) {
+        *self = Self {
+            schedule: self.schedule.clone(),
+            safeguards: self.safeguards.clone(),
+            changed_ms: now_ms,
+            changed_before_ms: self.changed_ms,
+            due_ms: self.schedule.next_ms(now_ms, now_ms),
+            ..Self::default()
+        };
     }
 
     /// Whether a snapshot was restored since the last change. The other system may then have a newer credential.

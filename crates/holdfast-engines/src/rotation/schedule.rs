@@ -35,7 +35,7 @@ pub(crate) const SCHEDULE: [Field; 3] = [
 ];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     period_s: u64,
     /// Scheduled times in the form of cron; empty if the period applies.
     cron: String,
@@ -44,9 +44,8 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Changes what the fields contain. Returns whether the next time may differ.
-    pub(super) fn update(&mut self, fields: &Fields) -> Result<bool, Refusal> {
-        let before = self.clone();
+    /// Changes what the fields contain.
+    pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
         let period = fields
             .duration("rotation_period")
             .map(|time| time.as_secs());
@@ -81,7 +80,37 @@ impl Schedule {
             }
             self.window_s = window;
         }
-        Ok(*self != before)
+        Ok(())
+    }
+
+    /// Like [`Self::update`], where a schedule is optional. Zero or an empty text removes a setting.
+    pub(crate) fn update_optional(
+        known: Option<Self>,
+        fields: &Fields,
+    ) -> Result<Option<Self>, Refusal> {
+        let mut schedule = known.unwrap_or_default();
+        let period = fields
+            .duration("rotation_period")
+            .map(|time| time.as_secs());
+        let window = fields
+            .duration("rotation_window")
+            .map(|time| time.as_secs());
+        let cron = fields.text("rotation_schedule");
+        if period == Some(0) {
+            schedule.period_s = 0;
+        }
+        if cron == Some("") {
+            schedule.cron.clear();
+        }
+        if cron == Some("") || window == Some(0) {
+            schedule.window_s = 0;
+        }
+        let sets_any = period > Some(0) || window > Some(0) || cron > Some("");
+        if !sets_any && schedule == Self::default() {
+            return Ok(None);
+        }
+        schedule.update(fields)?;
+        Ok(Some(schedule))
     }
 
     /// The first time for a change after the last change and not before now. Milliseconds since the Unix epoch,
@@ -107,7 +136,7 @@ impl Schedule {
         self.window_s > 0 && now_ms > due_ms.saturating_add(window_ms)
     }
 
-    pub(super) fn show(&self, data: &mut Object) {
+    pub(crate) fn show(&self, data: &mut Object) {
         if self.cron.is_empty() {
             data.insert("rotation_period".to_owned(), self.period_s.into());
             return;

@@ -15,7 +15,7 @@ const CREATE: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VAL
 const ACCOUNTS: &str = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'";
 
 /// A cluster with a connection `main` and a role `dev`.
-async fn open(settings: Json, creation: &str) -> TestCluster {
+pub(crate) async fn open(settings: Json, creation: &str) -> TestCluster {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
@@ -33,7 +33,7 @@ pub(crate) async fn open_postgres(server: &DatabaseServer) -> TestCluster {
     open(postgres_settings(server), CREATE).await
 }
 
-fn postgres_settings(server: &DatabaseServer) -> Json {
+pub(crate) fn postgres_settings(server: &DatabaseServer) -> Json {
     json!({
         "plugin_name": "postgresql-database-plugin", "allowed_roles": ["d*", "app"],
         "connection_url": format!(
@@ -42,13 +42,13 @@ fn postgres_settings(server: &DatabaseServer) -> Json {
     })
 }
 
-async fn credentials(cluster: &TestCluster) -> Result<Reply, Refusal> {
+pub(crate) async fn credentials(cluster: &TestCluster) -> Result<Reply, Refusal> {
     let (node, root) = (&cluster.node, &cluster.root);
     node.call(root, Read, "db/creds/dev", json!({})).await
 }
 
 /// Name and password in a response.
-fn account(data: &serde_json::Map<String, Json>) -> (String, String) {
+pub(crate) fn account(data: &serde_json::Map<String, Json>) -> (String, String) {
     let text = |field: &str| data[field].as_str().unwrap().to_owned();
     (text("username"), text("password"))
 }
@@ -92,6 +92,8 @@ async fn postgres_account_exists_as_long_as_its_lease() {
         Ok("t")
     );
 
+    let owner = json!({ "reassign_owned_to": "app" });
+    cluster.node.post(root, "db/config/main", owner).await;
     // The role is gone, but what the account has created remains.
     expect_ok(
         cluster
@@ -110,7 +112,7 @@ async fn postgres_account_exists_as_long_as_its_lease() {
     let owner = "SELECT tableowner FROM pg_tables WHERE tablename = 'made'";
     assert_eq!(
         server.sql("admin", "canary-admin", owner).as_deref(),
-        Ok("admin")
+        Ok("app")
     );
     let log = server.log();
     assert!(log.contains("SCRAM-SHA-256") && !log.contains(&password));

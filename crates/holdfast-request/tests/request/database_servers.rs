@@ -209,6 +209,22 @@ impl DatabaseServer {
         }))
     }
 
+    /// Redis with the file `redis.conf` in a directory that outlives it.
+    pub(crate) fn redis_in(dir: &Path) -> Option<Self> {
+        let server = Path::new("/usr/bin/redis-server");
+        if !is_installed(server) {
+            return None;
+        }
+        give_away(dir);
+        let files = tempfile::tempdir().unwrap();
+        Some(Self::start(files, String::new(), |port| {
+            let mut start = command(server, dir);
+            start.arg(dir.join("redis.conf"));
+            start.args(["--port", &port.to_string(), "--bind", "127.0.0.1"]);
+            start
+        }))
+    }
+
     /// What the server has logged.
     pub(crate) fn log(&self) -> String {
         let log = std::fs::read(self.files.path().join("log")).unwrap();

@@ -14,6 +14,8 @@ mod azure;
 mod ceremonies;
 mod cert;
 mod database;
+mod database_fields;
+mod database_revocation;
 mod database_servers;
 mod device;
 mod engine_fields;

@@ -1,0 +1,191 @@
+//! Revokes an account in MySQL and MariaDB: locks it on all its hosts, ends its sessions, then drops it.
+//!
+//! `DROP USER` alone leaves open sessions with their privileges. Routines, views, triggers and events keep their `DEFINER`
+//! and fail once it is dropped, so they never run as another account.
+
+use super::mysql::reason;
+use super::statement::{Dialect, Values, render};
+use super::{Error, Task, Warning};
+use crate::gate;
+use mysql_async::Conn;
+use mysql_async::prelude::Queryable;
+use std::collections::BTreeSet;
+
+/// A statement that waits for a lock must leave time for the others.
+const LIMIT: &str = "SET SESSION lock_wait_timeout = 3";
+/// Only an account with the `PROCESS` privilege can read this table, or see the sessions of others.
+const NEEDS_PROCESS: &str = "SELECT 1 FROM information_schema.INNODB_TRX LIMIT 1";
+/// Errors of `DROP USER` and `REVOKE` that mean that the account or its rights do not exist.
+const GONE: [u16; 3] = [1141, 1269, 1396];
+const NO_SUCH_SESSION: u16 = 1094;
+const NO_RIGHT: u16 = 1227;
+
+const SEES_NO_SESSIONS: &str = "the connection's account lacks the PROCESS privilege, so revocation cannot \
+    end open sessions; grant it PROCESS and CONNECTION_ADMIN (MariaDB: CONNECTION ADMIN)";
+const HAS_SESSIONS: &str = "the account has sessions that could not be ended. End them, or grant \
+    CONNECTION_ADMIN (MariaDB: CONNECTION ADMIN) to the connection's account";
+
+/// Warns if revocation would not find open sessions.
+pub(super) async fn check_privileges(connection: &mut Conn) -> Warning {
+    let probed = connection.query_drop(NEEDS_PROCESS).await;
+    probed
+        .is_err_and(|error| has_code(&error, &[NO_RIGHT]))
+        .then(|| SEES_NO_SESSIONS.to_owned())
+}
+
+pub(super) async fn revoke(
+    task: &Task,
+    values: Values<'_>,
+    connection: &mut Conn,
+) -> Result<Warning, Error> {
+    let name = literal(&task.name)?;
+    let hosts = match listed_hosts(connection, &name).await {
+        Some(hosts) => hosts,
+        None => named_hosts(&task.created_by),
+    };
+    let mut accounts = Vec::new();
+    for host in &hosts {
+        accounts.push(format!("{name}@{}", literal(host)?));
+    }
+    let _best_effort = connection.query_drop(LIMIT).await;
+    gate::pass().await;
+    let mut is_locked = true;
+    for account in &accounts {
+        let lock = format!("ALTER USER IF EXISTS {account} ACCOUNT LOCK");
+        is_locked &= connection.query_drop(lock).await.is_ok();
+    }
+    let _repeated_below = end_sessions(connection, &name).await;
+    let removed = if task.statements.is_empty() {
+        drop_accounts(connection, &accounts).await
+    } else {
+        run_statements(connection, &task.statements, values, &name).await
+    };
+    if removed.is_err() {
+        for account in &accounts {
+            let revoke = format!("REVOKE ALL PRIVILEGES, GRANT OPTION FROM {account}");
+            let _best_effort = connection.query_drop(revoke).await;
+        }
+    }
+    // Older servers cannot lock accounts, so there may be new sessions.
+    let ended = end_sessions(connection, &name).await;
+    match removed.and(ended) {
+        Ok(()) => Ok(check_privileges(connection).await),
+        Err(why) => Err(Error::NotRemoved { why, is_locked }),
+    }
+}
+
+async fn drop_accounts(connection: &mut Conn, accounts: &[String]) -> Result<(), String> {
+    for account in accounts {
+        connection
+            .query_drop(format!("DROP USER IF EXISTS {account}"))
+            .await
+            .map_err(|error| refused(&error))?;
+    }
+    Ok(())
+}
+
+/// Runs the role's revocation statements, which must succeed when they are repeated.
+async fn run_statements(
+    connection: &mut Conn,
+    statements: &[String],
+    values: Values<'_>,
+    name: &str,
+) -> Result<(), String> {
+    let mut gone = None;
+    for text in statements {
+        let statement = render(text, Dialect::MySql, values).map_err(|why| why.to_string())?;
+        match connection.query_drop(statement.as_str()).await {
+            Ok(()) => {}
+            Err(error) if has_code(&error, &GONE) => gone = Some(refused(&error)),
+            Err(error) => return Err(refused(&error)),
+        }
+    }
+    let Some(why) = gone else {
+        return Ok(());
+    };
+    // A statement that names the wrong host gets the same errors.
+    match listed_hosts(connection, name).await {
+        Some(hosts) if !hosts.is_empty() => Err(why),
+        _ => Ok(()),
+    }
+}
+
+async fn end_sessions(connection: &mut Conn, name: &str) -> Result<(), String> {
+    let query = format!(
+        "SELECT ID FROM information_schema.PROCESSLIST \
+         WHERE CAST(USER AS BINARY) = CAST({name} AS BINARY) AND ID <> CONNECTION_ID()"
+    );
+    let sessions: Vec<u64> = connection
+        .query(query)
+        .await
+        .map_err(|error| refused(&error))?;
+    let mut result = Ok(());
+    for id in sessions {
+        let killed = connection.query_drop(format!("KILL CONNECTION {id}")).await;
+        if killed.is_err_and(|error| !has_code(&error, &[NO_SUCH_SESSION])) {
+            // Amazon RDS offers this procedure in place of the privilege.
+            let call = format!("CALL mysql.rds_kill({id})");
+            if connection.query_drop(call).await.is_err() {
+                result = Err(HAS_SESSIONS.to_owned());
+            }
+        }
+    }
+    result
+}
+
+/// The hosts of all accounts with this name; `None` if the connection's account may not read them.
+async fn listed_hosts(connection: &mut Conn, name: &str) -> Option<BTreeSet<String>> {
+    let query = format!("SELECT Host FROM mysql.user WHERE User = {name}");
+    let hosts: Vec<Vec<u8>> = connection.query(query).await.ok()?;
+    let hosts = hosts.iter().map(|host| String::from_utf8_lossy(host));
+    Some(hosts.map(String::from).collect())
+}
+
+/// `%`, and the hosts that statements write after a placeholder, as in `'{{name}}'@'10.%'`.
+fn named_hosts(statements: &[String]) -> BTreeSet<String> {
+    const QUOTES: [char; 3] = ['\'', '"', '`'];
+    let host = |after: &str| {
+        let after = after.trim_start_matches(QUOTES).trim_start();
+        let after = after.strip_prefix('@')?.trim_start();
+        let ends = |c: char| QUOTES.contains(&c) || c.is_whitespace() || c == ';' || c == ',';
+        let host = after.trim_start_matches(QUOTES).split(ends).next()?;
+        (!host.is_empty()).then(|| host.to_owned())
+    };
+    statements
+        .iter()
+        .flat_map(|text| text.split("}}").skip(1))
+        .filter_map(host)
+        .chain(["%".to_owned()])
+        .collect()
+}
+
+fn literal(text: &str) -> Result<String, Error> {
+    let quoted = render("'{{name}}'", Dialect::MySql, Values::of_name(text))?;
+    Ok(quoted.as_str().to_owned())
+}
+
+fn has_code(error: &mysql_async::Error, codes: &[u16]) -> bool {
+    matches!(error, mysql_async::Error::Server(refused) if codes.contains(&refused.code))
+}
+
+fn refused(error: &mysql_async::Error) -> String {
+    Error::Refused(reason(error, &[])).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::named_hosts;
+
+    #[test]
+    fn hosts_are_read_from_creation_statements() {
+        let statements = [
+            "CREATE USER '{{name}}'@'10.%' IDENTIFIED BY '{{password}}'",
+            "GRANT SELECT ON *.* TO `{{name}}` @ `db.example`, '{{name}}'@localhost;",
+        ];
+        let hosts = named_hosts(&statements.map(str::to_owned));
+        assert_eq!(
+            Vec::from_iter(hosts),
+            ["%", "10.%", "db.example", "localhost"]
+        );
+    }
+}
