@@ -16,7 +16,7 @@ use crate::recovery_record::RecoveryRecord;
 use crate::timing::{Snapshots, Timing};
 use crate::trace::TraceLinks;
 use crate::unknown_peers::UnknownPeers;
-use holdfast_machine::{Formats, PeerHandler, Unavailable};
+use holdfast_machine::{DigestChecks, Formats, PeerHandler, Unavailable};
 use holdfast_store::{LogStore, StateStore};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -87,6 +87,7 @@ pub(crate) struct Inner {
     pub(crate) disk_space: SpaceQuery,
     pub(crate) log_bytes_max: u64,
     pub(crate) disks: Mutex<Disks>,
+    pub(crate) digest_checks: Mutex<DigestChecks>,
     /// The last recovery, as applied here.
     pub(crate) recovery: Mutex<RecoveryRecord>,
     /// Answers messages between barriers, see [`holdfast_machine::Replica::set_peer_handler`].
@@ -109,6 +110,8 @@ pub(crate) enum Warning {
     Clock,
     /// State digests differ and no majority shows which one is wrong.
     Digest,
+    /// The rows of the only voter do not match its digest.
+    Rows,
     /// A peer answers from another data directory than recorded.
     Store,
     /// This node's disk is filling up.
@@ -127,6 +130,7 @@ impl Warning {
             Self::RoundTrip => "round trip too long for heartbeat interval",
             Self::Clock => "clock skew detected",
             Self::Digest => "state digest differs from peers",
+            Self::Rows => "rows do not match the state digest",
             Self::Store => "peer changed its data directory",
             Self::Disk => "disk is filling up",
             Self::FullDisks => "disks are full, new secrets are refused",
@@ -140,6 +144,7 @@ impl Warning {
             Self::RoundTrip => "round trip short enough again",
             Self::Clock => "clock skew resolved",
             Self::Digest => "state digest difference resolved",
+            Self::Rows => "rows match the state digest again",
             Self::Store => "peer is back on its data directory",
             Self::Disk => "disk has enough room again",
             Self::FullDisks => "disks have room, new secrets are stored again",

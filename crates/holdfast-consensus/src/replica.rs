@@ -10,9 +10,9 @@ use crate::start::Consensus;
 use crate::timing::millis;
 use crate::{propose, recovery, status, step_down};
 use holdfast_machine::{
-    AppliedLog, BoxFuture, Command, DiskSpace, MemberChangeError, Outcome, PeerHandler,
-    ProposeError, RecoveryPlan, Replica, ReplicaStatus, StorageFault, StoredBytes, Unavailable,
-    View,
+    AppliedLog, BoxFuture, Command, DigestChecks, DiskSpace, MemberChangeError, Outcome,
+    PeerHandler, ProposeError, RecoveryPlan, Replica, ReplicaStatus, StorageFault, StoredBytes,
+    Unavailable, View,
 };
 use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::Channel;
@@ -132,6 +132,10 @@ impl Replica for Consensus {
 
     fn stored_bytes(&self) -> StoredBytes {
         self.inner.disks.lock().stored
+    }
+
+    fn digest_checks(&self) -> DigestChecks {
+        *self.inner.digest_checks.lock()
     }
 
     fn full_disks(&self) -> Vec<NodeId> {

@@ -26,7 +26,7 @@ use crate::stored_members::StoredMembers;
 use crate::timing::{Preset, Snapshots, Timing, TimingError};
 use crate::trace::TraceLinks;
 use crate::unknown_peers::UnknownPeers;
-use crate::{duties, format, join, peer_sync, quarantine, read_index};
+use crate::{digest_check, duties, erasure, format, join, peer_sync, quarantine, read_index};
 use holdfast_machine::{BoxFuture, Formats, StorageFault, Unavailable};
 use holdfast_store::Stores;
 use holdfast_transport::Transport;
@@ -72,6 +72,10 @@ pub struct Options {
     pub clock_skew_max: Duration,
     /// Interval of checkpoints, at which nodes compare their state; default 10 s.
     pub checkpoint_every: Duration,
+    /// Time from the start to the first check of the rows against the digest; default 5 minutes.
+    pub digest_check_after: Duration,
+    /// Interval at which deleted keys are erased from the data directory; default one hour.
+    pub erase_every: Duration,
     /// Whether something can expire now, so that the leader must advance the clock even without writes; default always
     /// true.
     pub needs_tick: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -113,6 +117,8 @@ impl Options {
             clock: Arc::new(SystemClock),
             clock_skew_max: Duration::from_secs(5),
             checkpoint_every: Duration::from_secs(10),
+            digest_check_after: Duration::from_secs(5 * 60),
+            erase_every: Duration::from_secs(60 * 60),
             needs_tick: Arc::new(|| true),
             disk_space: Arc::new(move || state.disk_space()),
             log_bytes_max: LOG_BYTES_MAX,
@@ -167,6 +173,7 @@ impl Consensus {
     async fn start_here(options: Options) -> Result<Self, StartError> {
         let transport = Arc::clone(&options.transport);
         let quarantine = options.stores.quarantine.clone();
+        let (check_after, erase_every) = (options.digest_check_after, options.erase_every);
         let (inner, rounds, mut tasks) = serve_peers(options);
         if let Some(quarantine) = quarantine {
             let text = quarantine::with_remedy(&quarantine.to_string(), inner.node());
@@ -188,6 +195,14 @@ impl Consensus {
         tasks.spawn(on_current_host(duties::run(Arc::clone(&inner))));
         tasks.spawn(on_current_host(watch_raft(Arc::clone(&inner))));
         tasks.spawn(on_current_host(disk::run(Arc::clone(&inner))));
+        tasks.spawn(on_current_host(digest_check::run(
+            Arc::clone(&inner),
+            check_after,
+        )));
+        tasks.spawn(on_current_host(erasure::run(
+            Arc::clone(&inner),
+            erase_every,
+        )));
         tasks.spawn(on_current_host(stop_on_storage_fault(Arc::clone(&inner))));
         let tasks = Arc::new(Mutex::new(tasks));
         Ok(Self { inner, tasks })
@@ -325,6 +340,7 @@ fn assemble(options: Options) -> (Arc<Inner>, Rounds) {
         disk_space: options.disk_space,
         log_bytes_max: options.log_bytes_max,
         disks: Mutex::default(),
+        digest_checks: Mutex::default(),
         recovery: Mutex::default(),
         peer_handler: Mutex::default(),
         freshness: Freshness::default(),

@@ -31,9 +31,9 @@ pub use format::{Formats, UnsupportedFormat, cluster_format};
 pub use machine::Machine;
 pub use recovery::{RecoveryMember, RecoveryPlan};
 pub use replica::{
-    AppliedLog, BoxFuture, MemberChange, MemberChangeError, MemberStatus, NewMember, PeerHandler,
-    Position, ProposeError, Replica, ReplicaStatus, Role, StorageFault, StoredBytes, Unavailable,
-    View,
+    AppliedLog, BoxFuture, DigestChecks, MemberChange, MemberChangeError, MemberStatus, NewMember,
+    PeerHandler, Position, ProposeError, Replica, ReplicaStatus, Role, StorageFault, StoredBytes,
+    Unavailable, View,
 };
 pub use row::{Row, Space, SystemKey};
 pub use scalars::{CHECKPOINTS_KEPT, CheckpointMark};

@@ -221,6 +221,15 @@ pub struct StoredBytes {
     pub state: u64,
 }
 
+/// How often a node has compared its rows with its digest since it started, by result.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DigestChecks {
+    /// The rows matched.
+    pub matched: u64,
+    /// The rows did not match.
+    pub mismatched: u64,
+}
+
 /// A node that is to be added to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewMember {
@@ -329,6 +338,11 @@ pub trait Replica: Send + Sync {
     /// How much this node stores, as measured within the last seconds.
     fn stored_bytes(&self) -> StoredBytes {
         StoredBytes::default()
+    }
+
+    /// The results of this node's periodic checks of its rows.
+    fn digest_checks(&self) -> DigestChecks {
+        DigestChecks::default()
     }
 
     /// The nodes whose disks are so full that the cluster must not store more; empty if it may.

@@ -107,14 +107,16 @@ enum Call {
     Vote(&'static str),
     Truncate(u64),
     Purge(u64),
+    Erase,
 }
 
-const CALLS: [Call; 10] = [
+const CALLS: [Call; 11] = [
     Call::Append(0, 5, b'a'),
     Call::Vote("first"),
     Call::Truncate(2),
     Call::Append(3, 6, b'b'),
     Call::Purge(1),
+    Call::Erase,
     Call::Append(6, 9, b'b'),
     Call::Vote("second"),
     Call::Truncate(4),
@@ -140,6 +142,7 @@ impl Model {
                 next.first = upto + 1;
                 next.entries.retain(|(index, _)| *index > upto);
             }
+            Call::Erase => {}
         }
         next
     }
@@ -173,6 +176,7 @@ fn make(stores: &Stores, call: Call) {
             stores.log.append(entries, done).unwrap();
         }
         Call::Vote(vote) => stores.log.save_vote(Bytes::from(vote), done).unwrap(),
+        Call::Erase => stores.log.erase_journal(done).unwrap(),
         Call::Truncate(after) => return stores.log.truncate_after(Some(after)).unwrap(),
         Call::Purge(index) => {
             let log_id = Bytes::from_static(b"id");
@@ -192,7 +196,7 @@ fn log_child() {
     for (number, call) in CALLS.into_iter().enumerate() {
         note(&dir, "begun");
         make(&stores, call);
-        if matches!(call, Call::Append(..) | Call::Vote(_)) {
+        if matches!(call, Call::Append(..) | Call::Vote(_) | Call::Erase) {
             note(&dir, &format!("acknowledged {}", number + 1));
         }
     }

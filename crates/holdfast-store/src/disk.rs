@@ -109,6 +109,8 @@ pub(crate) trait LogTable: Send + Sync {
     fn disk_bytes(&self, from: &[u8], to: &[u8]) -> u64;
     /// Called after `from..to` was deleted; may free its space in the background.
     fn reclaim(&self, from: &[u8], to: &[u8]);
+    /// Rewrites the files that contain deleted rows of `from..to`, including the write-ahead log.
+    fn erase(&self, from: &[u8], to: &[u8]) -> Result<(), StorageFault>;
 }
 
 /// The state's rows. It has no write-ahead log: after a crash it ends at a batch boundary, at or after the last
@@ -120,6 +122,9 @@ pub(crate) trait StateTable: Send + Sync {
     /// An immutable snapshot of the rows.
     fn pin(self: Arc<Self>) -> Box<dyn Rows>;
     fn flush(&self) -> Result<(), StorageFault>;
+    /// Flushes, then rewrites the files with keys that begin with `prefix`. Deleted and replaced rows are left out,
+    /// unless a pinned snapshot has them.
+    fn erase(&self, prefix: &[u8]) -> Result<(), StorageFault>;
     /// Flushes, then writes a directory of files from which the table can be opened again.
     fn checkpoint(&self, dir: &Path) -> Result<(), StorageFault>;
     /// How many bytes it takes on the disk. What is still in memory does not count.

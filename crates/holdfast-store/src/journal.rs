@@ -198,7 +198,16 @@ impl Journal {
         self.restart(synced)
     }
 
-    /// The same, but no batch follows. Older versions can then open the directory.
+    /// The same, and removes the remains of earlier batches, which contain purged entries. Both marks are replaced first,
+    /// so that recovery needs none of these batches, whichever mark it finds.
+    pub(crate) fn erase(&mut self, synced: Mark) -> io::Result<()> {
+        self.reopen(synced)?;
+        step("truncate the journal");
+        self.file.set_len(MARKS as u64)?;
+        self.file.sync()
+    }
+
+    /// Like [`Journal::restart`], but no batch follows. Older versions can then open the directory.
     pub(crate) fn close(&mut self, synced: Mark) -> io::Result<()> {
         self.record(CLOSED, synced)
     }

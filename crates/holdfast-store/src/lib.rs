@@ -34,4 +34,6 @@ pub use snapshot::{
     ReceiveError, SNAPSHOT_CHUNK_BYTES_MAX, SnapshotChunk, SnapshotCursor, SnapshotFile,
     SnapshotHandle, SnapshotHeader, SnapshotReader, SnapshotWriter,
 };
-pub use state::{Applied, ApplyEntry, DigestMismatch, Payload, StateStore, StateView, VerifyError};
+pub use state::{
+    Applied, ApplyEntry, DigestCheck, DigestMismatch, Payload, StateStore, StateView, VerifyError,
+};

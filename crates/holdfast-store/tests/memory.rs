@@ -317,3 +317,32 @@ fn written_bytes_are_visible_to_tap_and_scan() {
         }
     }
 }
+
+#[test]
+fn erasing_the_journal_loses_nothing_in_a_power_cut() {
+    for seed in 0..8 {
+        let simulated = Simulated::new(1);
+        let stores = simulated.open();
+        let before = append_later(&stores.log, vec![entry(0, 10), entry(1, 10)]);
+        simulated.settle();
+        let erased = Box::new(|result: Result<(), _>| assert_eq!(result, Ok(())));
+        stores.log.erase_journal(erased).unwrap();
+        simulated.settle();
+        let after = append_later(&stores.log, vec![entry(2, 10)]);
+        simulated.settle();
+        assert_eq!(
+            [before.try_recv(), after.try_recv()],
+            [Ok(Ok(())), Ok(Ok(()))]
+        );
+        simulated.disk.crash(seed);
+        drop(stores);
+        let stores = simulated.open();
+        assert_eq!(stores.quarantine, None);
+        let found = stores.log.read(0, u64::MAX, usize::MAX).unwrap();
+        assert_eq!(
+            found,
+            [0, 1, 2].map(|index| entry(index, 10)),
+            "seed {seed}"
+        );
+    }
+}

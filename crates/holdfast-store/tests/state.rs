@@ -119,6 +119,22 @@ fn scan_of_damaged_table_fails() {
 }
 
 #[test]
+fn digest_check_in_steps_ignores_later_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let stores = open_at(dir.path());
+    let rows = (1..=20).map(|index| put(index, b"x")).collect();
+    stores.state.apply(rows).unwrap();
+    let mut check = Some(stores.state.check_digest().unwrap());
+    let mut index = 20;
+    while let Some(rest) = check {
+        index += 1;
+        stores.state.apply(vec![put(index, b"y")]).unwrap();
+        check = rest.step(3, usize::MAX).unwrap();
+    }
+    assert!(index > 26, "20 rows take at least 7 steps");
+}
+
+#[test]
 fn modified_row_fails_digest_check() {
     let dir = tempfile::tempdir().unwrap();
     let stores = open_at(dir.path());

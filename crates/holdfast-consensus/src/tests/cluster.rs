@@ -232,6 +232,10 @@ impl Cluster {
         leader.unwrap()
     }
 
+    pub(super) fn dir(&self, id: u64) -> &Path {
+        self.dirs[&id].path()
+    }
+
     /// A copy of a stopped node's data directory.
     pub(super) fn image(&self, id: u64) -> TempDir {
         let image = tempfile::tempdir().unwrap();

@@ -4,7 +4,9 @@
 mod bootstrap;
 mod cluster;
 mod consistency;
+mod digest_check;
 mod disk;
+mod erasure;
 mod failover;
 mod format;
 mod gossip;

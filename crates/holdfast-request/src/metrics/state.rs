@@ -182,6 +182,15 @@ fn storage(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
     let stored = replica.stored_bytes();
     sheet.bytes("raft_log", "Size of the Raft log", Some(stored.log));
     sheet.bytes("state", "Size of the stored state", Some(stored.state));
+    let checks = replica.digest_checks();
+    sheet.counters(
+        "state_digest_checks",
+        "Number of scans that compared this node's rows with its state digest",
+        [
+            (label("result", "match"), checks.matched),
+            (label("result", "mismatch"), checks.mismatched),
+        ],
+    );
     let (hits, misses) = core.barrier().cache_counts();
     sheet.counters(
         "cache_lookups",

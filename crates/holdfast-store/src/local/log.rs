@@ -112,6 +112,16 @@ impl LogTable for RocksLog {
         sizes.iter().sum()
     }
 
+    fn erase(&self, from: &[u8], to: &[u8]) -> Result<(), StorageFault> {
+        // The flush also deletes the write-ahead log.
+        self.db
+            .flush()
+            .map_err(|error| failed("flushing the log", &error))?;
+        self.db
+            .compact_range_opt(Some(from), Some(to), &tuning::rewrite_all_levels());
+        Ok(())
+    }
+
     fn reclaim(&self, from: &[u8], to: &[u8]) {
         let Some(reclaimer) = &self.reclaimer else {
             return;

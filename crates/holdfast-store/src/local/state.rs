@@ -69,6 +69,13 @@ impl StateTable for RocksState {
             .map_err(|error| failed("flushing the state", &error))
     }
 
+    fn erase(&self, prefix: &[u8]) -> Result<(), StorageFault> {
+        self.flush()?;
+        self.db
+            .compact_range_opt(Some(prefix), end_of(prefix), &tuning::rewrite_all_levels());
+        Ok(())
+    }
+
     fn checkpoint(&self, dir: &Path) -> Result<(), StorageFault> {
         Checkpoint::new(&self.db)
             .and_then(|checkpoint| checkpoint.create_checkpoint(dir))

@@ -55,7 +55,9 @@ impl Drop for Guard {
         let fault = self.faults.raise(fault);
         while let Some(ops) = self.queue.take() {
             for op in ops {
-                if let Op::Append { done, .. } | Op::Vote { done, .. } = op {
+                if let Op::Append { done, .. } | Op::Vote { done, .. } | Op::EraseJournal { done } =
+                    op
+                {
                     done(Err(fault.clone()));
                 }
             }

@@ -2,8 +2,8 @@
 
 use crate::options::Options;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode,
-    DataBlockIndexType, LogLevel,
+    BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions,
+    DBCompressionType, DBRecoveryMode, DataBlockIndexType, LogLevel,
 };
 
 /// A table with this share of deletions is compacted soon.
@@ -64,6 +64,14 @@ pub(super) fn state_options(options: &Options, cache: &Cache) -> rocksdb::Option
     // Otherwise the space of deleted rows returns only when enough new ones are written.
     db.add_compact_on_deletion_collector_factory(0, 0, DELETED_RATIO);
     db
+}
+
+/// By default, a manual compaction skips the last level, and may move a file there with its deleted rows.
+pub(super) fn rewrite_all_levels() -> CompactOptions {
+    let mut how = CompactOptions::default();
+    how.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    how.set_exclusive_manual_compaction(false);
+    how
 }
 
 #[cfg(test)]

@@ -97,6 +97,10 @@ impl Committer {
         if !in_journal {
             self.journal.restart(mark).map_err(unwritten)?;
         }
+        if ops.iter().any(|op| matches!(op, Op::EraseJournal { .. })) {
+            self.table.sync()?;
+            self.journal.erase(mark).map_err(unwritten)?;
+        }
         if durable {
             self.progress.set_durable(mark.batch);
             step("acknowledge");
@@ -131,7 +135,7 @@ impl Committer {
                     end = entries.last().map(|(index, _)| (epoch, index + 1)).or(end);
                     answers.push(done);
                 }
-                Op::Vote { done, .. } => answers.push(done),
+                Op::Vote { done, .. } | Op::EraseJournal { done } => answers.push(done),
                 Op::Purge { .. } => purged = true,
                 Op::Truncate { .. } | Op::Committed { .. } => {}
             }
@@ -183,6 +187,7 @@ impl Extent {
                 Some(committed) => batch.put(keys::COMMITTED, committed),
                 None => batch.delete(keys::COMMITTED),
             },
+            Op::EraseJournal { .. } => {}
         }
     }
 

@@ -33,6 +33,10 @@ pub(crate) enum Op {
     Committed {
         committed: Option<Bytes>,
     },
+    /// Syncs the table and empties the journal.
+    EraseJournal {
+        done: DurableCallback,
+    },
 }
 
 impl Op {

@@ -122,6 +122,29 @@ impl LogStore {
         })
     }
 
+    /// Removes all entries from the journal's file, after the table has synced them. When the callback receives `Ok`, all
+    /// earlier calls have reached the table.
+    ///
+    /// # Errors
+    /// If the store has failed or is quarantined. The callback is then dropped.
+    pub fn erase_journal(&self, done: DurableCallback) -> Result<(), StorageFault> {
+        self.faults.check()?;
+        self.queue.push(|_| Ok(Op::EraseJournal { done }))
+    }
+
+    /// Removes purged entries from the table's files. Call it after [`LogStore::erase_journal`] has finished, because a
+    /// purge is only queued before. Blocks on the disk, but does not delay writes.
+    ///
+    /// # Errors
+    /// If the store has failed or is quarantined, or the disk fails.
+    pub fn erase_purged(&self) -> Result<(), StorageFault> {
+        self.faults.check()?;
+        let first = self.queue.lock().tail.first();
+        self.table
+            .erase(&keys::entry_key(0), &keys::entry_key(first))
+            .map_err(|fault| self.faults.raise(fault))
+    }
+
     /// Saves the committed log id. Never synced: after a crash an older one may be found.
     ///
     /// # Errors

@@ -211,4 +211,8 @@ impl LogTable for MemoryLog {
     }
 
     fn reclaim(&self, _from: &[u8], _to: &[u8]) {}
+
+    fn erase(&self, _from: &[u8], _to: &[u8]) -> Result<(), StorageFault> {
+        self.sync()
+    }
 }

@@ -226,6 +226,10 @@ impl StateTable for MemoryState {
         Ok(())
     }
 
+    fn erase(&self, _prefix: &[u8]) -> Result<(), StorageFault> {
+        self.flush()
+    }
+
     fn checkpoint(&self, dir: &Path) -> Result<(), StorageFault> {
         self.flush()?;
         let file = self.rows.lock().encode();

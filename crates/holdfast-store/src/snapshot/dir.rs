@@ -167,6 +167,11 @@ impl SnapshotDir {
         SnapshotWriter::resume(lock, dir, header)
     }
 
+    /// Removes the partial snapshots that are not being received.
+    pub(crate) fn remove_partial(&self) -> io::Result<()> {
+        self.remove_abandoned(&self.receiving.lock())
+    }
+
     fn remove_abandoned(&self, receiving: &BTreeSet<String>) -> io::Result<()> {
         for entry in self.disk.list(&self.dir)? {
             if entry.name.starts_with(INCOMING) && !receiving.contains(&entry.name) {

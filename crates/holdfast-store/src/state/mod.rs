@@ -6,10 +6,12 @@ mod generation;
 mod install;
 mod open;
 mod store;
+mod verify;
 mod view;
 
 pub use apply::{Applied, ApplyEntry, Payload};
-pub use store::{DigestMismatch, StateStore, VerifyError};
+pub use store::StateStore;
+pub use verify::{DigestCheck, DigestMismatch, VerifyError};
 pub use view::StateView;
 
 pub(crate) use open::open_state;

@@ -11,7 +11,7 @@ use crate::fault::{Faults, failed};
 use crate::files;
 use crate::open::RETIRED_FILE;
 use crate::snapshot::{ReceiveError, SnapshotDir, SnapshotHandle, SnapshotHeader, SnapshotWriter};
-use holdfast_machine::{CheckpointMark, Digest, DiskSpace, Machine, Outcome, StorageFault};
+use holdfast_machine::{CheckpointMark, Digest, DiskSpace, Outcome, StorageFault};
 use parking_lot::{Mutex, RwLock};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,31 +24,6 @@ pub struct StateStore {
     pub(super) applier: Mutex<Applier>,
     pub(super) published: RwLock<StateView>,
     pub(super) snapshots: Arc<SnapshotDir>,
-}
-
-/// The rows do not match the digest: the disk was modified, restored or damaged, or a command was applied wrongly.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the digest of the state does not match at index {index}: stored {stored}, recomputed {recomputed}"
-)]
-pub struct DigestMismatch {
-    /// Applied index at which it was checked.
-    pub index: u64,
-    /// Digest maintained while applying.
-    pub stored: Digest,
-    /// Digest of a full scan.
-    pub recomputed: Digest,
-}
-
-/// Why the state could not be verified.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum VerifyError {
-    /// The digest does not match.
-    #[error(transparent)]
-    Mismatch(#[from] DigestMismatch),
-    /// The disk failed.
-    #[error(transparent)]
-    Disk(#[from] StorageFault),
 }
 
 impl StateStore {
@@ -122,28 +97,24 @@ impl StateStore {
         self.applier.lock().machine.checkpoints().to_vec()
     }
 
-    /// Recomputes the digest by scanning all rows of a view. Does not block `apply`. Takes about 3 s per million
-    /// rows.
+    /// Removes deleted and replaced rows whose keys begin with one of the prefixes from the state's files, and removes
+    /// partial snapshots that are not being received. Rows remain that an open view has, and in the current snapshot
+    /// until the next one. Blocks on the disk, but does not delay `apply`.
     ///
     /// # Errors
-    /// If the digest does not match, or the disk fails.
-    pub fn verify_digest(&self) -> Result<Digest, VerifyError> {
-        let view = self.view();
-        let machine = Machine::load(&*view.pinned)?;
-        let mut recomputed = machine.digest().without_rows();
-        let walked = view.pinned.rows.walk(&[], &[], &mut |key, row| {
-            recomputed.absorb(key, row);
-            Ok(true)
-        });
-        walked.map_err(|fault| self.faults.raise(fault))?;
-        if recomputed != *machine.digest() {
-            return Err(VerifyError::Mismatch(DigestMismatch {
-                index: view.applied.position.index,
-                stored: machine.digest().clone(),
-                recomputed,
-            }));
+    /// If the disk fails.
+    pub fn erase_deleted(&self, prefixes: &[Vec<u8>]) -> Result<(), StorageFault> {
+        self.faults.check()?;
+        let generation = Arc::clone(&self.applier.lock().generation);
+        for prefix in prefixes {
+            generation
+                .table
+                .erase(prefix)
+                .map_err(|fault| self.faults.raise(fault))?;
         }
-        Ok(recomputed)
+        self.snapshots
+            .remove_partial()
+            .map_err(|error| failed("removing a partial snapshot", &error))
     }
 
     /// Builds a snapshot at the applied position and makes it the current one. Blocks on the disk; `apply` waits
