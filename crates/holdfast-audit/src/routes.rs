@@ -4,10 +4,12 @@ use crate::checkpoints;
 use crate::hasher::Hasher;
 use crate::record::rfc3339;
 use crate::settings::{DEVICES_MAX, Entry, HEADERS_MAX, Settings};
+use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Method, Object, Refusal, Reply, Route,
+    Call, Context, Field, FieldKind, Guard, InertFields, Method, Object, Refusal, Reply, Route,
 };
-use holdfast_types::NamespaceId;
+use holdfast_types::{Class, NamespaceId};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 /// Maximum length of a path, description or option in bytes.
@@ -20,6 +22,27 @@ const SECRET_OPTIONS: [&str; 1] = ["authorization"];
 const PATH: Field = Field::new("path", FieldKind::Text, "Path of the device.")
     .public()
     .in_path();
+
+const LOCAL: Field = Field::inert(
+    "local",
+    FieldKind::Boolean,
+    "false",
+    "There is no replication between clusters.",
+);
+
+/// The inert fields of a device. They are not in [`Settings`], which every request reads.
+#[derive(Serialize, Deserialize)]
+struct InertSettings(InertFields);
+
+impl Stored for InertSettings {
+    const VERSION: u8 = 1;
+}
+
+fn inert_name(path: &str) -> Name {
+    Name::new(NamespaceId::ROOT, Class::Config)
+        .with("audit-inert")
+        .with(path)
+}
 
 /// The routes, for the mount of `sys/`.
 pub static ROUTES: &[Route] = &[
@@ -45,14 +68,9 @@ pub static ROUTES: &[Route] = &[
             Field::new(
                 "options",
                 FieldKind::TextMap,
-                "Options of the device, such as `file_path`.",
+                "Options of the device, such as `file_path`. Unsupported ones are refused; `write_timeout` is inert.",
             ),
-            Field::new(
-                "local",
-                FieldKind::Boolean,
-                "Ignored: every node has all devices.",
-            )
-            .public(),
+            LOCAL,
         ],
         &[Method::write(enable), Method::delete(disable)],
     )
@@ -114,14 +132,15 @@ fn settings(ctx: &mut Context<'_>) -> Result<Settings, Refusal> {
 }
 
 fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let shown = |entry: &Entry| {
+    let mut devices = Object::new();
+    for entry in &settings(ctx)?.devices {
         let is_shown = |(name, _): &&(String, String)| !SECRET_OPTIONS.contains(&name.as_str());
         let options = entry.options.iter().filter(is_shown);
         let options: Object = options
             .map(|(name, value)| (name.clone(), Json::from(value.as_str())))
             .collect();
         let path = format!("{}/", entry.path);
-        let device = json!({
+        let mut device = json!({
             "type": entry.kind,
             "description": entry.description,
             "options": options,
@@ -129,9 +148,11 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
             "path": path,
             "accessor": entry.accessor,
         });
-        (path, device)
-    };
-    let devices: Object = settings(ctx)?.devices.iter().map(shown).collect();
+        if let Some(inert) = ctx.txn.load::<InertSettings>(&inert_name(&entry.path))? {
+            inert.0.show(&[LOCAL], &mut device);
+        }
+        devices.insert(path, device);
+    }
     Ok(Reply::doubled(Json::Object(devices)))
 }
 
@@ -196,6 +217,10 @@ fn enable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             "another device already writes there",
         ));
     }
+    let mut inert = InertFields::default();
+    inert.update(&[LOCAL], &call.fields);
+    ctx.txn
+        .store(&inert_name(&entry.path), &InertSettings(inert))?;
     settings.devices.push(entry);
     settings.store(ctx.txn)?;
     Ok(Reply::none())
@@ -208,6 +233,7 @@ fn disable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let count = settings.devices.len();
     settings.devices.retain(|device| device.path != path);
     if settings.devices.len() != count {
+        ctx.txn.delete(&inert_name(&path))?;
         settings.store(ctx.txn)?;
     }
     Ok(Reply::none())

@@ -7,11 +7,12 @@
 //! ```
 //! Mounts cannot be nested. Two concurrent changes that would nest mounts conflict, because both write the generation.
 
+use crate::inert::InertFields;
 use crate::kind::{Class as KindClass, Kind, Kinds};
 use crate::login::LockoutSettings;
 use crate::namespaces;
 use crate::refusal::Refusal;
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
 use holdfast_types::limits::{PATH_SEGMENTS_MAX, TXN_ASSERTS_MAX};
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
 use serde::de::DeserializeOwned;
@@ -73,28 +74,36 @@ pub struct MountEntry {
     pub audit_non_hmac_request_keys: Vec<String>,
     /// Fields of responses that audit records contain in plaintext.
     pub audit_non_hmac_response_keys: Vec<String>,
-    /// Request headers for the engine or method.
+    /// Inert: only read back.
     pub passthrough_request_headers: Vec<String>,
-    /// Headers that the engine or method may add to responses.
+    /// Inert: only read back.
     pub allowed_response_headers: Vec<String>,
     /// The path before the mount was last moved; empty if it never was.
     pub moved_from: String,
     /// The keys in hardware security modules that the mount may use.
     pub allowed_managed_keys: Vec<String>,
+    /// The type to read back, if the mount was enabled under an older name of its kind; otherwise empty.
+    pub type_alias: String,
+    /// Settings that are only read back, such as `seal_wrap`.
+    pub inert: InertFields,
 }
 
 impl Stored for MountEntry {
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["type_alias", "inert"],
+    }];
 
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
         decode_extended(version, bytes)
     }
 }
 
-/// Decodes version 1, which ends before [`MountEntry::token_type`], and version 2, which may end before
+/// Decodes version 1, which ends before [`MountEntry::token_type`], and later ones, which may end before
 /// [`MountEntry::allowed_managed_keys`]. The default values of all later fields are encoded as zeros.
 fn decode_extended<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Option<T> {
-    matches!(version, 1 | 2)
+    matches!(version, 1..=3)
         .then(|| postcard::from_bytes(&[bytes, &[0; 32]].concat()).ok())
         .flatten()
 }
@@ -152,6 +161,7 @@ enum Place {
     Removed(Box<MountEntry>),
 }
 
+// Nodes of the previous release read this too: the entry comes last, and they ignore the bytes after its last member.
 impl Stored for Place {
     const VERSION: u8 = 2;
 
@@ -201,6 +211,8 @@ impl MountEntry {
             allowed_response_headers: Vec::new(),
             moved_from: String::new(),
             allowed_managed_keys: Vec::new(),
+            type_alias: String::new(),
+            inert: InertFields::default(),
         }
     }
 
@@ -508,8 +520,8 @@ mod tests {
         assert!(!entry.lockout.disabled && entry.moved_from.is_empty());
         let again = postcard::to_allocvec(&entry).unwrap();
         assert_eq!(MountEntry::decode(2, &again).as_ref(), Some(&entry));
-        // The previous release wrote no allowed_managed_keys.
-        let shorter = &again[..again.len() - 1];
+        // Version 2 may end before allowed_managed_keys.
+        let shorter = &again[..again.len() - 3];
         assert_eq!(MountEntry::decode(2, shorter).as_ref(), Some(&entry));
     }
 }

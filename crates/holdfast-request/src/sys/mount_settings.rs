@@ -1,8 +1,8 @@
 //! The settings of a mount, in requests and responses.
 
 use holdfast_contract::{
-    Call, Field, FieldKind, Fields, LockoutSettings, MountEntry, MountTokenType, Object, Refusal,
-    Value, value_of,
+    Call, Field, FieldKind, Fields, LockoutSettings, MountEntry, MountTokenType, Refusal, Route,
+    decode, join,
 };
 use serde_json::{Map, Value as Json, json};
 
@@ -27,7 +27,10 @@ const RESPONSE_HEADERS: &str = "allowed_response_headers";
 const MANAGED_KEYS: &str = "allowed_managed_keys";
 
 /// At the top level to change a mount, in `config` to enable one.
-pub(super) const SETTINGS: [Field; 12] = [
+pub(super) const SETTINGS: [Field; OWN.len() + INERT.len()] = join(OWN, INERT);
+
+/// The settings that have members of their own in [`MountEntry`].
+const OWN: [Field; 11] = [
     field(
         "default_lease_ttl",
         FieldKind::Duration,
@@ -43,11 +46,6 @@ pub(super) const SETTINGS: [Field; 12] = [
         "listing_visibility",
         FieldKind::Text,
         "`unauth` to show the mount to all tokens; otherwise only tokens with rights in the mount see it.",
-    ),
-    field(
-        "options",
-        FieldKind::TextMap,
-        "Options of the mount, such as `version`.",
     ),
     field(
         "token_type",
@@ -70,15 +68,17 @@ pub(super) const SETTINGS: [Field; 12] = [
         FieldKind::TextList,
         "Fields of responses that audit records contain in plaintext.",
     ),
-    field(
+    Field::inert(
         REQUEST_HEADERS,
         FieldKind::TextList,
-        "Request headers for the engine or method.",
+        "[]",
+        "There are no plugins: built-in engines and methods read the headers that their protocols need.",
     ),
-    field(
+    Field::inert(
         RESPONSE_HEADERS,
         FieldKind::TextList,
-        "Headers that the engine or method may add to responses.",
+        "[]",
+        "There are no plugins: built-in engines and methods set the headers that their protocols need.",
     ),
     field(
         MANAGED_KEYS,
@@ -87,26 +87,109 @@ pub(super) const SETTINGS: [Field; 12] = [
     ),
 ];
 
-/// The settings in a call.
-fn given(call: &Call) -> Result<Fields, Refusal> {
-    let config = call.fields.json("config").and_then(Json::as_object);
-    let mut values = Vec::new();
-    for field in &SETTINGS {
-        let nested = config.and_then(|config| config.get(field.name));
-        let nested = nested.filter(|raw| !raw.is_null() && raw.as_str() != Some(""));
-        let value = match (call.fields.get(field.name), nested) {
-            (Some(value), _) => value.clone(),
-            (None, Some(raw)) => typed(&format!("config.{}", field.name), field.kind, raw)?,
-            (None, None) => continue,
-        };
-        values.push((field.name, value));
-    }
-    Ok(Fields::new(values, Map::new()))
+const NO_CACHE: Field = Field::inert(
+    "force_no_cache",
+    FieldKind::Boolean,
+    "false",
+    "Caches never return stale records.",
+);
+const PLUGIN_VERSION: Field = Field::inert(
+    "plugin_version",
+    FieldKind::Text,
+    "\"\"",
+    "There are no plugins: all engines and methods are built in.",
+);
+
+/// The settings in [`MountEntry::inert`].
+const INERT: [Field; 5] = [
+    NO_CACHE,
+    PLUGIN_VERSION,
+    Field::inert(
+        "delegated_auth_accessors",
+        FieldKind::TextList,
+        "[]",
+        "No engine delegates authentication to an auth method.",
+    ),
+    Field::inert(
+        "identity_token_key",
+        FieldKind::Text,
+        "\"\"",
+        "No engine or method uses plugin identity tokens.",
+    ),
+    Field::inert(
+        "trim_request_trailing_slashes",
+        FieldKind::Boolean,
+        "false",
+        "Only CMPv2 needs it, which Holdfast does not have.",
+    ),
+];
+
+/// The inert fields beside `config`. Terraform replaces a mount if one reads back differently. `tune` accepts them too, to
+/// set them on mounts of releases that did not store them.
+pub(super) const FLAGS: [Field; 3] = [
+    Field::inert(
+        "local",
+        FieldKind::Boolean,
+        "false",
+        "There is no replication between clusters.",
+    ),
+    Field::inert(
+        "seal_wrap",
+        FieldKind::Boolean,
+        "false",
+        "Every record is encrypted under the seal.",
+    ),
+    Field::inert(
+        "external_entropy_access",
+        FieldKind::Boolean,
+        "false",
+        "Random bytes always come from the operating system.",
+    ),
+];
+
+/// The members of `config`.
+static CONFIG: Route = Route::new("config", "", &SETTINGS, &[]);
+
+/// The members of `user_lockout_config`.
+static LOCKOUT: Route = Route::new(
+    "user_lockout_config",
+    "",
+    &[
+        field("lockout_threshold", FieldKind::Integer, ""),
+        field("lockout_duration", FieldKind::Duration, ""),
+        field("lockout_counter_reset_duration", FieldKind::Duration, "")
+            .formerly(&["lockout_counter_reset"]),
+        field("lockout_disable", FieldKind::Boolean, ""),
+    ],
+    &[],
+);
+
+/// Decodes the object in the field that `members` is named after. Unknown members give a warning.
+fn nested(
+    fields: &Fields,
+    members: &'static Route,
+    warnings: &mut Vec<String>,
+) -> Result<Fields, Refusal> {
+    let name = members.pattern;
+    let object = fields.json(name).and_then(Json::as_object);
+    let mut object = object.cloned().unwrap_or_default();
+    // Vault's Go client sends the members that are not set, too.
+    object.retain(|_, raw| !raw.is_null() && raw.as_str() != Some(""));
+    let (decoded, unknown) = decode(members, &[], &[], object)
+        .map_err(|why| Refusal::Invalid(why.to_string().replacen('"', &format!("\"{name}."), 1)))?;
+    warnings.extend(unknown.iter().map(|text| format!("{text} in {name}")));
+    Ok(decoded)
 }
 
-fn typed(name: &str, kind: FieldKind, raw: &Json) -> Result<Value, Refusal> {
-    let wrong = || Refusal::field(name, &format!("must be {}", kind.describe()));
-    value_of(kind, raw.clone()).ok_or_else(wrong)
+/// The settings in a call. Those at the top level take precedence over those in `config`.
+fn given(call: &Call, warnings: &mut Vec<String>) -> Result<Fields, Refusal> {
+    let config = nested(&call.fields, &CONFIG, warnings)?;
+    let values = call.fields.iter().chain(config.iter());
+    let values = values
+        // Vault's Go client sends `force_no_cache=false` with every change of another setting.
+        .filter(|(name, value)| *name != NO_CACHE.name || value.to_json() == true)
+        .map(|(name, value)| (name, value.clone()));
+    Ok(Fields::new(values.collect(), Map::new()))
 }
 
 /// Limits the size of options, because every request to the mount reads them.
@@ -122,9 +205,10 @@ pub(super) fn check_options(options: &[(String, String)]) -> Result<(), Refusal>
     Ok(())
 }
 
-/// Applies the settings in a call, except options.
-pub(super) fn apply(entry: &mut MountEntry, call: &Call) -> Result<(), Refusal> {
-    let fields = given(call)?;
+/// Applies the settings in a call, except options. Returns warnings.
+pub(super) fn apply(entry: &mut MountEntry, call: &Call) -> Result<Vec<String>, Refusal> {
+    let mut warnings = Vec::new();
+    let fields = given(call, &mut warnings)?;
     let seconds = |name: &str| fields.duration(name).map(|found| found.as_secs());
     entry.default_lease_s = seconds("default_lease_ttl").unwrap_or(entry.default_lease_s);
     entry.max_lease_s = seconds("max_lease_ttl").unwrap_or(entry.max_lease_s);
@@ -156,7 +240,21 @@ pub(super) fn apply(entry: &mut MountEntry, call: &Call) -> Result<(), Refusal> 
             *target = names.to_vec();
         }
     }
-    apply_to_auth(entry, &fields)
+    for field in &INERT {
+        let value = fields.get(field.name);
+        if value.is_some_and(|value| value.to_json().to_string().len() > NAMES_BYTES_MAX) {
+            let text = format!("is longer than {NAMES_BYTES_MAX} bytes");
+            return Err(Refusal::field(field.name, &text));
+        }
+    }
+    entry.inert.update(&INERT, &fields);
+    entry.inert.update(&FLAGS, &fields);
+    apply_to_auth(entry, &fields)?;
+    apply_lockout(
+        &mut entry.lockout,
+        &nested(&fields, &LOCKOUT, &mut warnings)?,
+    )?;
+    Ok(warnings)
 }
 
 const fn lists(entry: &mut MountEntry) -> [(&'static str, &mut Vec<String>); 5] {
@@ -171,10 +269,9 @@ const fn lists(entry: &mut MountEntry) -> [(&'static str, &mut Vec<String>); 5] 
 
 fn apply_to_auth(entry: &mut MountEntry, fields: &Fields) -> Result<(), Refusal> {
     let token_type = fields.text("token_type").filter(|text| !text.is_empty());
-    let lockout = fields.json("user_lockout_config").and_then(Json::as_object);
     for (name, given) in [
         ("token_type", token_type.is_some()),
-        ("user_lockout_config", lockout.is_some()),
+        ("user_lockout_config", fields.has("user_lockout_config")),
     ] {
         if given && !entry.is_auth() {
             return Err(Refusal::field(name, "is only for auth methods"));
@@ -185,43 +282,41 @@ fn apply_to_auth(entry: &mut MountEntry, fields: &Fields) -> Result<(), Refusal>
         entry.token_type =
             MountTokenType::parse(text).ok_or_else(|| Refusal::field("token_type", text_of_all))?;
     }
-    lockout.map_or(Ok(()), |config| apply_lockout(&mut entry.lockout, config))
+    Ok(())
 }
 
-fn apply_lockout(lockout: &mut LockoutSettings, config: &Object) -> Result<(), Refusal> {
-    let given = |names: &[&str], kind: FieldKind| -> Result<Option<Value>, Refusal> {
-        let mut found = names
-            .iter()
-            .filter_map(|name| Some((name, config.get(*name)?)));
-        match found.find(|(_, raw)| !raw.is_null() && raw.as_str() != Some("")) {
-            Some((name, raw)) => typed(&format!("user_lockout_config.{name}"), kind, raw).map(Some),
-            None => Ok(None),
-        }
-    };
-    let seconds = |names: &[&str]| match given(names, FieldKind::Duration)? {
-        Some(Value::Duration(time)) => Ok::<_, Refusal>(Some(time.as_secs())),
-        _ => Ok(None),
-    };
-    let threshold = match given(&["lockout_threshold"], FieldKind::Integer)? {
-        Some(Value::Integer(count)) => {
-            let count = u32::try_from(count).map_err(|_| {
-                Refusal::field("user_lockout_config.lockout_threshold", "is out of range")
-            })?;
-            Some(count)
-        }
-        _ => None,
-    };
-    let duration_s = seconds(&["lockout_duration"])?;
-    let reset_s = seconds(&["lockout_counter_reset_duration", "lockout_counter_reset"])?;
-    lockout.update(threshold, duration_s, reset_s);
-    if let Some(Value::Boolean(disabled)) = given(&["lockout_disable"], FieldKind::Boolean)? {
-        lockout.disabled = disabled;
-    }
+fn apply_lockout(lockout: &mut LockoutSettings, given: &Fields) -> Result<(), Refusal> {
+    let threshold = given
+        .integer("lockout_threshold")
+        .map(u32::try_from)
+        .transpose()
+        .map_err(|_| Refusal::field("user_lockout_config.lockout_threshold", "is out of range"))?;
+    let seconds = |name| given.duration(name).map(|time| time.as_secs());
+    lockout.update(
+        threshold,
+        seconds("lockout_duration"),
+        seconds("lockout_counter_reset_duration"),
+    );
+    lockout.disabled = given.boolean("lockout_disable").unwrap_or(lockout.disabled);
     Ok(())
+}
+
+/// Adds the inert fields that are beside `config` to a response.
+pub(super) fn show_flags(entry: &MountEntry, mount: &mut Json) {
+    entry.inert.show(&FLAGS, mount);
+    entry.inert.show(&[PLUGIN_VERSION], mount);
 }
 
 /// Adds the settings other than times to live and options to a response.
 pub(super) fn show(entry: &MountEntry, settings: &mut Json) {
+    let mut inert = json!({});
+    entry.inert.show(&INERT, &mut inert);
+    for field in &INERT {
+        // Vault leaves the others out unless they are set.
+        if field.name == NO_CACHE.name || field.default().as_ref() != inert.get(field.name) {
+            settings[field.name] = inert[field.name].take();
+        }
+    }
     if !entry.listing_visibility.is_empty() {
         settings["listing_visibility"] = Json::from(entry.listing_visibility.as_str());
     }

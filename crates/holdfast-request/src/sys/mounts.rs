@@ -1,7 +1,7 @@
 //! `sys/mounts` and `sys/auth`: manage secrets engines and auth methods.
 
 use super::leases::REVOKED_AT_ONCE;
-use super::mount_settings::{self, SETTINGS, check_options};
+use super::mount_settings::{self, FLAGS, SETTINGS, check_options};
 use crate::{jobs, removal};
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, FollowUp, Guard, Method, MountEntry, Object, Refusal,
@@ -11,7 +11,7 @@ use holdfast_lease::leases;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
-const ENABLE: [Field; 7] = [
+const ENABLE: [Field; 4] = [
     Field::new("path", FieldKind::Text, "Path of the mount.")
         .in_path()
         .public(),
@@ -25,32 +25,15 @@ const ENABLE: [Field; 7] = [
     )
     .public(),
     Field::new(
-        "local",
-        FieldKind::Boolean,
-        "Ignored: every mount is replicated.",
-    )
-    .public(),
-    Field::new(
-        "seal_wrap",
-        FieldKind::Boolean,
-        "Ignored: every record is encrypted.",
-    )
-    .public(),
-    Field::new(
-        "external_entropy_access",
-        FieldKind::Boolean,
-        "Ignored; accepted for older clients.",
-    )
-    .public(),
-    Field::new(
-        "plugin_version",
-        FieldKind::Text,
-        "Ignored; accepted for older clients.",
+        "options",
+        FieldKind::TextMap,
+        "Options of the mount, such as `version`. In `tune`, an empty value removes an option.",
     )
     .public(),
 ];
 
-static FIELDS: [Field; 7 + SETTINGS.len()] = join(ENABLE, SETTINGS);
+const TOP_LEVEL: [Field; ENABLE.len() + FLAGS.len()] = join(ENABLE, FLAGS);
+static FIELDS: [Field; TOP_LEVEL.len() + SETTINGS.len()] = join(TOP_LEVEL, SETTINGS);
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -88,39 +71,49 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
 ];
 
+/// The older name of KV version 1.
+const GENERIC: &str = "generic";
+
 /// Paths at which secrets engines cannot be mounted.
 const RESERVED: [&str; 5] = ["sys", "auth", "identity", "cubbyhole", "audit"];
 
-/// A mount in a response.
+/// A mount in a response, with the type and options that it was enabled with.
 pub(crate) fn shown(entry: &MountEntry) -> Json {
-    let options = match entry.options.is_empty() {
+    let options = match entry.is_builtin() && entry.options.is_empty() {
         true => Json::Null,
         false => options(entry),
     };
     let mut config = json!({
         "default_lease_ttl": entry.default_lease_s,
         "max_lease_ttl": entry.max_lease_s,
-        "force_no_cache": false,
     });
     mount_settings::show(entry, &mut config);
     if entry.is_auth() {
         config["user_lockout_config"] = mount_settings::lockout(entry);
     }
-    json!({
-        "type": entry.kind,
+    let mut mount = json!({
+        "type": if entry.type_alias.is_empty() { &entry.kind } else { &entry.type_alias },
         "description": entry.description,
         "accessor": entry.accessor,
         "uuid": entry.id.to_string(),
-        "local": false,
-        "seal_wrap": false,
-        "external_entropy_access": false,
         "options": options,
-        "plugin_version": "",
         "running_plugin_version": concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.holdfast"),
         "running_sha256": "",
         "deprecation_status": "supported",
         "config": config,
-    })
+    });
+    mount_settings::show_flags(entry, &mut mount);
+    mount
+}
+
+/// Like [`shown`], for clients that choose routes by type and version: both are those of the mount's kind.
+pub(super) fn shown_with_kind(entry: &MountEntry) -> Json {
+    let mut mount = shown(entry);
+    mount["type"] = entry.kind.as_str().into();
+    if !entry.version.is_empty() {
+        mount["options"]["version"] = entry.version.as_str().into();
+    }
+    mount
 }
 
 fn list_secrets(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -184,7 +177,6 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "default_lease_ttl": entry.default_ttl_s(),
         "max_lease_ttl": entry.max_ttl_s(),
         "description": entry.description,
-        "force_no_cache": false,
     });
     mount_settings::show(&entry, &mut settings);
     if let (true, Json::Object(lockout), Some(shown)) = (
@@ -236,15 +228,22 @@ fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refus
         Class::Secret
     };
     check_path("path", path)?;
-    let kind = call.fields.text("type").filter(|kind| !kind.is_empty());
-    let (kind, implied) = match kind.ok_or_else(|| Refusal::field("type", "is required"))? {
-        "kv-v1" | "generic" => ("kv", Some("1")),
+    let written = call.fields.text("type").filter(|kind| !kind.is_empty());
+    let written = written.ok_or_else(|| Refusal::field("type", "is required"))?;
+    let mut options = call.fields.text_map("options").unwrap_or_default().to_vec();
+    check_options(&options)?;
+    let (kind, implied) = match written {
+        "kv-v1" => ("kv", Some("1")),
         "kv-v2" => ("kv", Some("2")),
+        GENERIC => ("kv", None),
         kind => (kind, None),
     };
-    let requested = call.fields.text_map("options").unwrap_or_default();
-    let version = requested.iter().find(|(key, _)| key == "version");
-    let version = version.map(|(_, value)| value.as_str()).or(implied);
+    if let Some(version) = implied {
+        options.retain(|(key, _)| key != "version");
+        options.insert(0, ("version".to_owned(), version.to_owned()));
+    }
+    let version = options.iter().find(|(key, _)| key == "version");
+    let version = version.map(|(_, value)| value.as_str());
     let kind = ctx.kinds.find(class, kind, version.unwrap_or_default());
     let kind = kind.ok_or_else(|| {
         let text = match class {
@@ -254,17 +253,20 @@ fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refus
         Refusal::field("type", text)
     })?;
     let mut entry = MountEntry::new(ctx.txn, path, kind);
-    check_options(requested)?;
-    for (key, value) in requested.iter().filter(|(key, _)| key != "version") {
-        entry.options.push((key.clone(), value.clone()));
+    entry.options = options;
+    if written == GENERIC && kind.version == "1" {
+        written.clone_into(&mut entry.type_alias);
     }
-    mount_settings::apply(&mut entry, call)?;
+    let warnings = mount_settings::apply(&mut entry, call)?;
     mounts::add(ctx.txn, ctx.namespace, &entry)?;
     jobs::add(ctx.txn, ctx.namespace, entry.id, kind)?;
     if class == Class::Auth {
         holdfast_access::create_mount_root(ctx.txn, ctx.namespace, entry.id)?;
     }
-    Ok(Reply::none())
+    Ok(Reply {
+        warnings,
+        ..Reply::none()
+    })
 }
 
 fn tune_mount(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refusal> {
@@ -272,19 +274,30 @@ fn tune_mount(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, R
     let requested = call.fields.text_map("options").unwrap_or_default();
     check_options(requested)?;
     for (key, value) in requested {
-        if key == "version" && *value != entry.version {
+        // Version 1 is the default, so its option can be removed.
+        let is_same = *value == entry.version || value.is_empty() && entry.version == "1";
+        if key == "version" && !is_same {
             return Err(Refusal::field(
                 "options.version",
                 "cannot be changed after mounting",
             ));
         }
         entry.options.retain(|(known, _)| known != key);
-        entry.options.push((key.clone(), value.clone()));
+        if !value.is_empty() {
+            entry.options.push((key.clone(), value.clone()));
+        }
     }
     check_options(&entry.options)?;
-    mount_settings::apply(&mut entry, call)?;
+    // Earlier releases stored `generic` as `kv`. Operators must be able to correct this without losing the mount.
+    if call.fields.text("type") == Some(GENERIC) && entry.kind == "kv" && entry.version == "1" {
+        GENERIC.clone_into(&mut entry.type_alias);
+    }
+    let warnings = mount_settings::apply(&mut entry, call)?;
     mounts::replace(ctx.txn, ctx.namespace, &entry)?;
-    Ok(Reply::none())
+    Ok(Reply {
+        warnings,
+        ..Reply::none()
+    })
 }
 
 fn disable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -1,7 +1,7 @@
 //! `sys/internal/ui/mounts`: the mounts that are visible to the caller. Vault's CLI calls this before every `kv`
 //! command, to find out the engine's version.
 
-use super::mounts::shown;
+use super::mounts::shown_with_kind;
 use holdfast_access::Acl;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Method, Object, Refusal, Reply, Route, mounts,
@@ -48,8 +48,8 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
             continue;
         }
         match entry.path.strip_prefix("auth/") {
-            Some(path) => auth.insert(path.to_owned(), shown(&entry)),
-            None => secret.insert(entry.path.clone(), shown(&entry)),
+            Some(path) => auth.insert(path.to_owned(), shown_with_kind(&entry)),
+            None => secret.insert(entry.path.clone(), shown_with_kind(&entry)),
         };
     }
     // An empty list would reveal that the namespace exists.
@@ -73,7 +73,7 @@ fn one(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if entry.listing_visibility != "unauth" && !acl.grants_below(&shown_path) {
         return Err(Refusal::Denied);
     }
-    let mut data = shown(&entry);
+    let mut data = shown_with_kind(&entry);
     data["path"] = Json::from(shown_path);
     Ok(Reply::json(data))
 }

@@ -503,3 +503,18 @@ async fn approved_request_names_approvers_and_reason() {
         assert_eq!(record["auth"]["entity_id"], json!(ann.entity_id));
     }
 }
+
+#[tokio::test]
+async fn local_is_read_back() {
+    let audited = Audited::open().await;
+    let body = json!({ "type": "file", "local": true, "options": { "file_path": "local.log" } });
+    audited
+        .node
+        .post(audited.root(), "sys/audit/a/b", body)
+        .await;
+    let shown = audited.node.data(audited.root(), "sys/audit").await;
+    assert_eq!(
+        (&shown["a/b/"]["local"], &shown["file/"]["local"]),
+        (&json!(true), &json!(false))
+    );
+}

@@ -40,6 +40,7 @@ mod leases;
 mod managed_keys;
 mod members;
 mod mfa;
+mod mount_fields;
 mod mounts;
 mod namespaces;
 mod node;
