@@ -8,13 +8,16 @@
 //! Operators must be able to end an overload. Requests that show a node's state or unseal it have no limit, and neither have
 //! callers with `sudo` on the path whose token belongs to the quota's namespace or one above it.
 
+mod grouping;
+
+pub(crate) use grouping::Grouping;
+
 use crate::answer::RateState;
 use crate::core::Core;
 use crate::evaluate::{Request, authenticate};
 use crate::rate_limit::{Counters, Rate};
 use holdfast_access::acl_of_caller;
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
-use holdfast_contract::network;
+use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
 use holdfast_contract::{MountEntry, Namespace, Refusal, namespaces, normal_name};
 use holdfast_lease::limits::{self, Scope};
 use holdfast_types::{Class, MountId, NamespaceId};
@@ -54,10 +57,18 @@ pub(crate) struct Quotas {
     pub(crate) headers: bool,
     /// Whether refused requests are audited.
     pub(crate) audit: bool,
+    /// The groupings of the rate limits that do not have the default one, by name.
+    pub(crate) group_by: BTreeMap<Arc<str>, Grouping>,
+    /// More paths like [`Quotas::exempt`], from a field of their own.
+    pub(crate) absolute_exempt: Vec<String>,
 }
 
 impl Stored for Quotas {
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["group_by", "absolute_exempt"],
+    }];
 
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
         match version {
@@ -107,6 +118,7 @@ impl First {
             exempt: self.exempt,
             headers: self.headers,
             audit: self.audit,
+            ..Quotas::default()
         }
     }
 }
@@ -240,6 +252,9 @@ fn change(
     let known = load(txn, namespace)?;
     let mut quotas = (*known).clone();
     edit(&mut quotas);
+    quotas
+        .group_by
+        .retain(|name, _| quotas.rates.iter().any(|quota| quota.name == *name));
     if quotas == *known {
         return Ok(());
     }
@@ -265,6 +280,10 @@ fn covers(pattern: &str, path: &str) -> bool {
 }
 
 impl Quotas {
+    pub(crate) fn grouping(&self, name: &str) -> Grouping {
+        self.group_by.get(name).copied().unwrap_or_default()
+    }
+
     /// The most specific rate limit. `role` finds the role of a login, and `namespace` that of the request, if a quota
     /// needs them.
     fn rate_for(
@@ -298,13 +317,13 @@ impl RateQuota {
         self.namespace.is_some() && !self.inheritable
     }
 
-    fn per_client(&self) -> Rate {
+    fn per_client(&self, rate: f64) -> Rate {
         #[expect(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
             reason = "the rate is positive, and larger ones are as good as unlimited"
         )]
-        let limit = self.rate.ceil() as u64;
+        let limit = rate.ceil() as u64;
         Rate {
             limit,
             interval: Duration::from_secs(self.interval_s),
@@ -355,7 +374,7 @@ impl Core {
             || UNLIMITED.contains(&full)
             || global.is_some_and(|global| {
                 let path = normal_path(full);
-                let mut exempt = global.exempt.iter();
+                let mut exempt = global.exempt.iter().chain(&global.absolute_exempt);
                 exempt.any(|pattern| covers(pattern, &path))
             })
         {
@@ -374,10 +393,12 @@ impl Core {
                 || self.namespace_of(request),
             );
             let Some(quota) = found else { continue };
-            let client = request.client.ip().map(network);
+            let grouping = set_there.grouping(&quota.name);
+            let (client, rate) =
+                grouping.client(quota.rate, request.client.ip(), || self.entity_of(request));
             let counted = (*id, Arc::clone(&quota.name), client);
             let mut counters = self.limiter().counters.lock();
-            let (state, allowed) = counters.take(counted, quota.per_client(), Instant::now());
+            let (state, allowed) = counters.take(counted, quota.per_client(rate), Instant::now());
             drop(counters);
             let refused = !allowed && !self.is_operator(request, namespace, path);
             let is_closest =
@@ -437,6 +458,13 @@ impl Core {
         let above = namespaces::at(&mut txn, request.given_namespace()).ok()??;
         let found = namespaces::find_mount(&mut txn, above, &request.path).ok()?;
         Some(found.map_or_else(|last| last.id, |(namespace, _, _)| namespace.id))
+    }
+
+    /// The caller's entity, as far as this node knows.
+    fn entity_of(&self, request: &Request) -> Option<String> {
+        let mut txn = self.barrier().begin_local().ok()?;
+        let identity = authenticate(&mut txn, request).ok()?.identity?;
+        Some(identity.id.clone())
     }
 
     /// The role that a login request names: in the path as a user's name, or as a parameter.
@@ -523,7 +551,7 @@ mod tests {
         assert_eq!(known, [true, false]);
         assert!(quotas.leases[0].scope == Scope::Namespace && quotas.headers);
         let again = postcard::to_allocvec(&quotas).unwrap();
-        assert!(Quotas::decode(2, &again).unwrap() == quotas);
+        assert!(Quotas::decode(Quotas::VERSION, &again).unwrap() == quotas);
     }
 
     #[test]

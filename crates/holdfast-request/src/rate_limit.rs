@@ -34,8 +34,17 @@ struct Counter {
     blocked: bool,
 }
 
+/// The requests that share a counter.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Client {
+    /// All that have no counter of their own.
+    Shared,
+    Address(IpAddr),
+    Entity(String),
+}
+
 /// The namespace and name of a quota, and a client.
-pub(crate) type Counted = (NamespaceId, Arc<str>, Option<IpAddr>);
+pub(crate) type Counted = (NamespaceId, Arc<str>, Client);
 
 /// The counters by quota and client. Clients without an address, and those that exceed the memory, share one.
 #[derive(Default)]
@@ -48,7 +57,7 @@ impl Counters {
     /// Counts a request. Returns false if it exceeds the limit.
     pub(crate) fn take(&mut self, mut key: Counted, rate: Rate, now: Instant) -> (RateState, bool) {
         if !self.clients.contains_key(&key) && !self.has_room(now) {
-            key.2 = None;
+            key.2 = Client::Shared;
         }
         let fresh = Counter {
             until: now + rate.interval,
@@ -95,7 +104,11 @@ mod tests {
 
     fn client(number: usize) -> Counted {
         let address = Ipv4Addr::from_bits(u32::try_from(number).unwrap());
-        (NamespaceId::ROOT, "a".into(), Some(address.into()))
+        (
+            NamespaceId::ROOT,
+            "a".into(),
+            Client::Address(address.into()),
+        )
     }
 
     const RATE: Rate = Rate {

@@ -1,7 +1,7 @@
 //! `sys/quotas`: limits on the rate of requests and on the number of leases. Each namespace has its own quotas, for itself
 //! and those below it.
 
-use crate::quotas::{self, LeaseQuota, Quotas, RateQuota};
+use crate::quotas::{self, Grouping, LeaseQuota, Quotas, RateQuota};
 use holdfast_access::tokens;
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{
@@ -30,7 +30,7 @@ const INHERITABLE: Field = field(
     FieldKind::Boolean,
     "For the path of a namespace: also limit the namespaces below it. By default only a quota for the whole cluster does.",
 );
-const RATE: [Field; 7] = [
+const RATE: [Field; 10] = [
     NAME,
     field(
         "path",
@@ -58,6 +58,22 @@ const RATE: [Field; 7] = [
         "Limit only logins with this role. The path must be an auth method.",
     ),
     INHERITABLE,
+    field(
+        "group_by",
+        FieldKind::Text,
+        "What a client is: `ip` (default), `none` for all requests together, or `entity_then_ip` and `entity_then_none` for each entity and then the other requests.",
+    ),
+    field(
+        "secondary_rate",
+        FieldKind::Any,
+        "If `group_by` begins with `entity`: the rate of requests without an entity; `rate` by default.",
+    ),
+    Field::inert(
+        "type",
+        FieldKind::Text,
+        "\"rate-limit\"",
+        "The path determines the type.",
+    ),
 ];
 const LEASES: [Field; 5] = [
     NAME,
@@ -78,13 +94,17 @@ const LEASES: [Field; 5] = [
     ),
     INHERITABLE,
 ];
-const CONFIG: [Field; 3] = [
+const CONFIG: [Field; 4] = [
     field(
         "rate_limit_exempt_paths",
         FieldKind::TextList,
         "Paths without a rate limit, in addition to those that operators need in an emergency.",
-    )
-    .formerly(&["absolute_rate_limit_exempt_paths"]),
+    ),
+    field(
+        "absolute_rate_limit_exempt_paths",
+        FieldKind::TextList,
+        "More paths without a rate limit. Both lists are relative to the root namespace.",
+    ),
     field(
         "enable_rate_limit_response_headers",
         FieldKind::Boolean,
@@ -143,7 +163,11 @@ fn load(ctx: &mut Context<'_>) -> Result<Quotas, Refusal> {
 }
 
 fn store(ctx: &mut Context<'_>, quotas: &Quotas) -> Result<Reply, Refusal> {
-    let lengths = [quotas.rates.len(), quotas.leases.len(), quotas.exempt.len()];
+    let lengths = [
+        quotas.rates.len(),
+        quotas.leases.len(),
+        quotas.exempt.len() + quotas.absolute_exempt.len(),
+    ];
     let max = if ctx.namespace == NamespaceId::ROOT {
         QUOTAS_MAX
     } else {
@@ -238,7 +262,7 @@ fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let quotas = load(ctx)?;
     Ok(Reply::json(json!({
         "rate_limit_exempt_paths": quotas.exempt,
-        "absolute_rate_limit_exempt_paths": [],
+        "absolute_rate_limit_exempt_paths": quotas.absolute_exempt,
         "enable_rate_limit_response_headers": quotas.headers,
         "enable_rate_limit_audit_logging": quotas.audit,
     })))
@@ -247,13 +271,22 @@ fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let mut quotas = load(ctx)?;
-    if let Some(paths) = call.fields.texts("rate_limit_exempt_paths") {
+    for (name, exempt) in [
+        ("rate_limit_exempt_paths", &mut quotas.exempt),
+        (
+            "absolute_rate_limit_exempt_paths",
+            &mut quotas.absolute_exempt,
+        ),
+    ] {
+        let Some(paths) = call.fields.texts(name) else {
+            continue;
+        };
         if paths.iter().any(|path| path.trim_matches('/').is_empty()) {
             let text = "must not contain an empty path, which would turn all limits off";
-            return Err(Refusal::field("rate_limit_exempt_paths", text));
+            return Err(Refusal::field(name, text));
         }
         let path = |path: &String| path.trim_start_matches('/').to_owned();
-        quotas.exempt = paths.iter().map(path).collect();
+        *exempt = paths.iter().map(path).collect();
     }
     let flag = |name: &str, known: bool| call.fields.boolean(name).unwrap_or(known);
     quotas.headers = flag("enable_rate_limit_response_headers", quotas.headers);
@@ -277,6 +310,7 @@ fn read_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut rates = quotas.rates.iter();
     let quota = rates.find(|quota| *quota.name == *call.param("name"));
     let quota = quota.ok_or(Refusal::NotFound)?;
+    let grouping = quotas.grouping(&quota.name);
     Ok(Reply::json(json!({
         "name": *quota.name,
         "type": "rate-limit",
@@ -286,6 +320,8 @@ fn read_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "interval": quota.interval_s,
         "block_interval": quota.block_s,
         "inheritable": quota.inheritable,
+        "group_by": grouping.mode(),
+        "secondary_rate": grouping.secondary_rate,
     })))
 }
 
@@ -306,11 +342,8 @@ fn write_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             namespace: None,
         },
     };
-    if let Some(rate) = call.fields.json("rate") {
-        let text = || rate.as_str().and_then(|text| text.trim().parse().ok());
-        quota.rate = rate.as_f64().or_else(text).unwrap_or(0.0);
-    }
-    if !quota.rate.is_finite() || quota.rate <= 0.0 {
+    quota.rate = rate(call, "rate")?.unwrap_or(quota.rate);
+    if quota.rate <= 0.0 {
         return Err(Refusal::field("rate", "must be a positive number"));
     }
     if let Some(interval) = call.fields.duration("interval") {
@@ -332,13 +365,46 @@ fn write_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::field("role", text));
     }
     quota.path = target.path;
+    let grouping = grouping(call, quotas.grouping(name))?;
+    quotas.group_by.remove(name);
+    if grouping != Grouping::default() {
+        quotas.group_by.insert(name.into(), grouping);
+    }
     quotas.rates.push(quota);
     quotas.rates.sort_by(|a, b| a.name.cmp(&b.name));
     store(ctx, &quotas)
 }
 
+/// A number of requests per interval, if the call has it.
+fn rate(call: &Call, name: &str) -> Result<Option<f64>, Refusal> {
+    let Some(given) = call.fields.json(name) else {
+        return Ok(None);
+    };
+    let text = || given.as_str()?.trim().parse::<f64>().ok();
+    match given.as_f64().or_else(text) {
+        Some(rate) if rate.is_finite() && rate >= 0.0 => Ok(Some(rate)),
+        _ => Err(Refusal::field(name, "must be a positive number")),
+    }
+}
+
+fn grouping(call: &Call, mut grouping: Grouping) -> Result<Grouping, Refusal> {
+    if let Some(mode) = call.fields.text("group_by").filter(|mode| !mode.is_empty()) {
+        let text = "must be ip, none, entity_then_ip or entity_then_none";
+        grouping = grouping
+            .with_mode(mode)
+            .ok_or_else(|| Refusal::field("group_by", text))?;
+    }
+    grouping.secondary_rate = rate(call, "secondary_rate")?.unwrap_or(grouping.secondary_rate);
+    if grouping.secondary_rate > 0.0 && !grouping.by_entity {
+        let text = "requires group_by entity_then_ip or entity_then_none";
+        return Err(Refusal::field("secondary_rate", text));
+    }
+    Ok(grouping)
+}
+
 fn delete_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut quotas = load(ctx)?;
+    quotas.group_by.remove(call.param("name"));
     quotas
         .rates
         .retain(|quota| *quota.name != *call.param("name"));

@@ -312,3 +312,42 @@ async fn lease_limits_apply_to_paths_and_roles() {
         (&json!("web"), &json!(1))
     );
 }
+
+#[tokio::test]
+async fn group_by_decides_which_requests_share_a_counter() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    node.post(
+        root,
+        "auth/token/roles/r",
+        json!({ "allowed_entity_aliases": "*" }),
+    )
+    .await;
+    let mut tokens = Vec::new();
+    for alias in ["a", "a", "b"] {
+        let body = json!({ "entity_alias": alias, "policies": ["default"] });
+        let made = node.post(root, "auth/token/create/r", body).await;
+        tokens.push(made.auth.unwrap().client_token);
+    }
+    let path = "sys/quotas/rate-limit/kv";
+    let mut quota = json!({ "path": "kv", "rate": 1, "interval": "1h", "secondary_rate": 3 });
+    expect_refusal(node.call(root, Write, path, quota.clone()).await);
+    quota["group_by"] = json!("entity_then_none");
+    node.post(root, path, quota).await;
+    assert_eq!(node.data(root, path).await["group_by"], "entity_then_none");
+    until_limited(&cluster, "", "kv/a").await;
+    // The limit that a request exceeds, if any.
+    let exceeded = async |token: &str| {
+        let from_elsewhere = |incoming: &mut holdfast_contract::Incoming| {
+            incoming.client.address = Some(([192, 0, 2, 1], 1).into());
+        };
+        let answer = node
+            .adjusted(token, Read, "kv/a", json!({}), from_elsewhere)
+            .await;
+        answer.rate.map(|rate| rate.limit)
+    };
+    assert_eq!(exceeded("").await, Some(3));
+    for (token, expected) in tokens.iter().zip([None, Some(1), None]) {
+        assert_eq!(exceeded(token).await, expected);
+    }
+}
