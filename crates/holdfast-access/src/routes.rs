@@ -12,7 +12,7 @@ mod tokens;
 
 pub use policies::POLICY_ROUTES;
 pub use response::auth as auth_reply;
-pub use tokens::TOKENS;
+pub use tokens::{OWN_TOKEN, TOKENS};
 
 use crate::acl::Acl;
 use crate::token::{Valid, by_accessor, find, load, validate};

@@ -29,8 +29,8 @@ pub(crate) struct Schedule {
     pub(crate) enabled: bool,
     /// Age of the active key in seconds at which it is replaced; 0 for never.
     pub(crate) interval_s: u64,
-    /// Only shown.
-    pub(crate) max_operations: u64,
+    /// Unused; part of the stored format.
+    max_operations: u64,
 }
 
 impl Stored for Schedule {
@@ -39,7 +39,6 @@ impl Stored for Schedule {
 
 impl Schedule {
     pub(crate) const INTERVAL_S_MIN: u64 = 24 * 60 * 60;
-    pub(crate) const MAX_OPERATIONS_MIN: u64 = 1_000_000;
     /// Vault's default and maximum.
     pub(crate) const MAX_OPERATIONS: u64 = 3_865_470_566;
     const DEFAULT: Self = Self {

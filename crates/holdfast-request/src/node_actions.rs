@@ -83,7 +83,7 @@ impl Core {
             NodeAction::UnloadSnapshot => {
                 Ok(self.unload_snapshot(fields.text("id").unwrap_or_default()))
             }
-            NodeAction::OpenApi => Ok(Reply::bare(crate::openapi::document(self.kinds()))),
+            NodeAction::OpenApi => Ok(Reply::bare(crate::openapi::document(self.kinds(), fields))),
         }
     }
 

@@ -1,17 +1,23 @@
 //! Generates the OpenAPI 3 document from the route declarations.
 
 use holdfast_contract::{
-    Body, Class, Field, FieldKind, Guard, Kinds, Operation, Place, Route, Sensitivity,
+    Body, Class, Field, FieldKind, Fields, Guard, Kinds, Operation, Place, Route, Sensitivity,
+    Support,
 };
 use serde_json::{Map, Value as Json, json};
 
 /// The OpenAPI document.
-pub(crate) fn document(kinds: &Kinds) -> Json {
+pub(crate) fn document(kinds: &Kinds, fields: &Fields) -> Json {
+    let generic = fields.boolean("generic_mount_paths") == Some(true);
     let mut paths = Map::new();
     for kind in kinds.iter() {
         let (mount, tag) = match (kind.class, kind.name) {
             (Class::Builtin, "system") => ("/sys".to_owned(), "system"),
             (Class::Builtin, "token") => ("/auth/token".to_owned(), "auth"),
+            (Class::Auth, name) if generic => (format!("/auth/{{{name}_mount_path}}"), "auth"),
+            (Class::Secret, name) if generic && kind.version.is_empty() => {
+                (format!("/{{{name}_mount_path}}"), "secrets")
+            }
             (Class::Auth, name) => (format!("/auth/{name}"), "auth"),
             (_, name) if kind.version.is_empty() => (format!("/{name}"), "secrets"),
             (_, name) => (
@@ -92,17 +98,18 @@ fn describe(path: &str, tag: &str, route: &'static Route) -> Map<String, Json> {
 }
 
 fn operation(route: &'static Route, tag: &str, operation: Operation) -> Json {
+    let has_body = matches!(operation, Operation::Write | Operation::Patch);
     let inputs: Vec<&Field> = route
         .fields
         .iter()
-        .filter(|field| field.place == Place::Input)
+        .filter(|field| field.place == Place::Input || field.place == Place::Query && !has_body)
         .collect();
     let mut shown = json!({
         "summary": route.summary,
         "tags": [tag],
         "responses": { "200": { "description": "OK" }, "204": { "description": "no content" } },
     });
-    if matches!(operation, Operation::Write | Operation::Patch) {
+    if has_body {
         if !inputs.is_empty() || route.body == Body::Payload {
             let properties: Map<String, Json> = inputs
                 .iter()
@@ -153,6 +160,17 @@ fn schema(field: &Field) -> Json {
         FieldKind::Any => json!({}),
     };
     schema["description"] = Json::from(field.help);
+    schema["x-holdfast-support"] = Json::from(match field.support {
+        Support::Enforced => "enforced",
+        Support::Inert { .. } => "inert",
+        Support::Refused { .. } => "refused",
+    });
+    if let Some(default) = field.default() {
+        schema["default"] = default;
+    }
+    if !field.older.is_empty() {
+        schema["x-holdfast-older-names"] = Json::from(field.older);
+    }
     if field.sensitivity == Sensitivity::Sensitive {
         schema["x-vault-displayAttrs"] = json!({ "sensitive": true });
     }

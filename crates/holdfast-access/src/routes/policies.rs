@@ -128,6 +128,13 @@ const PASSWORD_POLICY: &[Field] = &[
         "The length and the rules in HCL or JSON, optionally base64-encoded.",
     )
     .public(),
+    Field::refused(
+        "entropy_source",
+        FieldKind::Text,
+        "\"platform\"",
+        "Random bytes always come from the operating system.",
+    )
+    .public(),
 ];
 const POLICY: &[Field] = &[NAME, TEXT, CAS, TTL, EXPIRATION, CAS_REQUIRED];
 const OLD_POLICY: &[Field] = &[

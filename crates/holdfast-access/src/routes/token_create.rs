@@ -8,7 +8,9 @@ use crate::token::{
     child_policies, create,
 };
 use holdfast_barrier::Txn;
-use holdfast_contract::{Call, Context, Fields, FollowUp, Refusal, Reply, TokenType};
+use holdfast_contract::{
+    Call, Context, Fields, FollowUp, Refusal, Reply, TokenSettings, TokenType,
+};
 use holdfast_types::limits::{TOKEN_META_BYTES_MAX, TOKEN_META_MAX};
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -94,15 +96,6 @@ pub(super) fn with_role(
     }
     let settings = &role.settings;
     let lifetime = requested_lifetime(fields);
-    let stricter = |own: u64, requested: u64| match (own, requested) {
-        (0, other) | (other, 0) => other,
-        (own, requested) => own.min(requested),
-    };
-    let seconds = Duration::from_secs;
-    let explicit_s = stricter(
-        settings.explicit_max_ttl_s,
-        lifetime.explicit_max_ttl.as_secs(),
-    );
     if fields.has("id") || !lifetime.period.is_zero() && settings.period_s == 0 {
         // The fourth segment is the role's name.
         let acl = super::caller_acl(ctx)?.with_names(&[3]);
@@ -114,14 +107,7 @@ pub(super) fn with_role(
         role: name.to_owned(),
         orphan: role.orphan,
         policies,
-        lifetime: LifetimeRequest {
-            explicit_max_ttl: seconds(explicit_s),
-            period: match settings.period_s {
-                0 => lifetime.period,
-                own => seconds(own),
-            },
-            ..lifetime
-        },
+        lifetime: within_role(lifetime, settings, ctx.mount.default_ttl_s()),
         renewable: role.renewable && fields.boolean("renewable").unwrap_or(true),
         batch: match settings.token_type {
             TokenType::Default => requested_type(fields)? == TokenType::Batch,
@@ -136,6 +122,36 @@ pub(super) fn with_role(
         alias: alias.to_owned(),
     };
     make(ctx, fields, &parent, preset)
+}
+
+/// The smaller of two limits, of which 0 means none.
+pub(super) fn stricter(own: u64, requested: u64) -> u64 {
+    match (own, requested) {
+        (0, other) | (other, 0) => other,
+        (own, requested) => own.min(requested),
+    }
+}
+
+/// A requested lifetime with a token role's default and limits. `default_s` is the mount's default TTL.
+fn within_role(
+    requested: LifetimeRequest,
+    role: &TokenSettings,
+    default_s: u64,
+) -> LifetimeRequest {
+    let limited = |limit_s: u64, time: Duration| match Duration::from_secs(limit_s) {
+        limit if limit_s > 0 && (time.is_zero() || limit < time) => limit,
+        _ => time,
+    };
+    let ttl = match (requested.ttl.is_zero(), role.ttl_s) {
+        (false, _) => requested.ttl,
+        (true, 0) if role.max_ttl_s > 0 => Duration::from_secs(default_s),
+        (true, own_s) => Duration::from_secs(own_s),
+    };
+    LifetimeRequest {
+        ttl: limited(role.max_ttl_s, ttl),
+        explicit_max_ttl: limited(role.explicit_max_ttl_s, requested.explicit_max_ttl),
+        period: limited(role.period_s, requested.period),
+    }
 }
 
 /// The calling token, if it may create tokens.

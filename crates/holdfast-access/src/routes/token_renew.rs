@@ -1,8 +1,10 @@
 //! Handlers of `renew`, `renew-self` and `renew-accessor`.
 
-use super::{caller, find_by_accessor, find_token, own_token, response};
+use super::token_create::stricter;
+use super::{caller, find_by_accessor, find_token, own_token, response, token_roles};
 use crate::token::{Bounds, Valid, renew};
 use holdfast_contract::{Call, Context, Issuer, Refusal, Reply, mounts};
+use std::sync::Arc;
 
 pub(super) fn calling_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let own = own_token(ctx)?;
@@ -31,11 +33,33 @@ fn run(ctx: &mut Context<'_>, call: &Call, valid: &Valid, token: &str) -> Result
         ));
     }
     let increment = call.fields.duration("increment").unwrap_or_default();
-    let bounds = match &valid.record.issuer {
-        Some(issuer) => issuer_bounds(ctx, issuer)?,
-        None => Bounds::of(ctx.mount),
+    let mut record = (*valid.record).clone();
+    let bounds = if let Some(issuer) = &valid.record.issuer {
+        let (bounds, period_s) = issuer_bounds(ctx, issuer)?;
+        // A role whose period was shortened or removed must not leave tokens that live for ever.
+        record.period_s = record.period_s.min(period_s);
+        bounds
+    } else if record.role.is_empty() {
+        Bounds::of(ctx.mount)
+    } else {
+        let role = token_roles::settings_of(ctx.txn, &record)?;
+        record.period_s = record.period_s.min(role.period_s);
+        record.explicit_max_ttl_s = stricter(role.explicit_max_ttl_s, record.explicit_max_ttl_s);
+        // As in Vault, the maximum TTL does not apply to periodic tokens.
+        Bounds::of_login(
+            ctx.mount,
+            if record.period_s > 0 {
+                0
+            } else {
+                role.max_ttl_s
+            },
+        )
     };
-    let (record, warnings) = renew(ctx.txn, valid, increment, bounds)?;
+    let valid = Valid {
+        key: valid.key.clone(),
+        record: Arc::new(record),
+    };
+    let (record, warnings) = renew(ctx.txn, &valid, increment, bounds)?;
     let auth = response::auth(token, &record, ctx.stamp_ms());
     Ok(Reply {
         auth: Some(auth),
@@ -44,12 +68,15 @@ fn run(ctx: &mut Context<'_>, call: &Call, valid: &Valid, token: &str) -> Result
     })
 }
 
-/// The limits that the issuing auth method sets now. It may also refuse the renewal.
-fn issuer_bounds(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<Bounds, Refusal> {
+/// The limits and the period that the issuing auth method sets now. It may also refuse the renewal.
+fn issuer_bounds(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<(Bounds, u64), Refusal> {
     let (mount, _) = mounts::by_id(ctx.txn, ctx.namespace, issuer.mount)?.ok_or(Refusal::Denied)?;
     let kind = mount.kind(ctx.kinds);
     let renew = kind.and_then(|kind| kind.renew_login);
     let renew = renew.ok_or(Refusal::Internal("auth method does not support renewal"))?;
     let settings = renew(&mut ctx.on_mount(&mount), issuer)?;
-    Ok(Bounds::of_login(&mount, settings.max_ttl_s))
+    Ok((
+        Bounds::of_login(&mount, settings.max_ttl_s),
+        settings.period_s,
+    ))
 }

@@ -2,11 +2,13 @@
 
 use super::token_create;
 use crate::policy::PolicyName;
-use holdfast_barrier::{Name, Stored};
+use crate::token::TokenRecord;
+use holdfast_barrier::{Name, Stored, Txn};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, TOKEN_FIELDS,
-    TokenSettings, join, pattern,
+    TOKEN_POLICIES, TokenSettings, join, mounts, pattern,
 };
+use holdfast_types::Class;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -65,7 +67,19 @@ const OWN: [Field; 9] = [
         "Entity aliases that tokens can have, with `*` for any text.",
     ),
 ];
-static FIELDS: [Field; OWN.len() + TOKEN_FIELDS.len()] = join(OWN, TOKEN_FIELDS);
+const SETTINGS: [Field; TOKEN_FIELDS.len()] = {
+    let mut fields = TOKEN_FIELDS;
+    // The first one is `token_policies`.
+    fields[0] = Field::inert(
+        TOKEN_POLICIES.name,
+        TOKEN_POLICIES.kind,
+        "[]",
+        "As in Vault, the request and `allowed_policies` choose the policies.",
+    )
+    .formerly(TOKEN_POLICIES.older);
+    fields
+};
+static FIELDS: [Field; OWN.len() + SETTINGS.len()] = join(OWN, SETTINGS);
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
@@ -188,6 +202,19 @@ fn roles(ctx: &Context<'_>) -> Name {
 pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
     let name = roles(ctx).with(name);
     Ok(ctx.txn.load(&name)?)
+}
+
+/// The settings that a token's role has now, for a renewal.
+pub(super) fn settings_of(txn: &mut Txn, token: &TokenRecord) -> Result<TokenSettings, Refusal> {
+    let root = Name::new(token.namespace, Class::Engine).with(mounts::TOKEN.to_string());
+    let role = txn.load::<Role>(&root.with("role").with(token.role.as_str()))?;
+    let role = role.ok_or_else(|| {
+        Refusal::Invalid(format!(
+            "original token role {:?} could not be found, not renewing; create the role again to renew its tokens",
+            token.role
+        ))
+    })?;
+    Ok(role.settings.clone())
 }
 
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {

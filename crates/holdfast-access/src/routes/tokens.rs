@@ -3,7 +3,8 @@
 use super::{token_create, token_lookup, token_renew, token_revoke, token_roles};
 use crate::token::accessors;
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Guard, Kind, Method, Refusal, Reply, Route, join,
+    Call, Class, Context, Field, FieldKind, Guard, Kind, Method, Refusal, Reply, Route,
+    Sensitivity, join,
 };
 
 /// The mount kind of `auth/token/`.
@@ -43,7 +44,7 @@ static TOKEN_ROUTES: &[Route] = &[
     Route::new(
         "lookup-self",
         "Shows the calling token.",
-        &[],
+        &[OWN_TOKEN],
         &[
             Method::read(token_lookup::calling_token),
             Method::query(token_lookup::calling_token),
@@ -64,7 +65,7 @@ static TOKEN_ROUTES: &[Route] = &[
     Route::new(
         "renew-self",
         "Renews the calling token.",
-        &[INCREMENT],
+        &[OWN_TOKEN, INCREMENT],
         &[Method::write(token_renew::calling_token)],
     ),
     Route::new(
@@ -115,6 +116,16 @@ static TOKEN_ROUTES: &[Route] = &[
 ];
 
 const TOKEN: Field = Field::new("token", FieldKind::Text, "The token.").required();
+/// The field `token` of routes about the calling token. Some of Vault's clients send it.
+pub const OWN_TOKEN: Field = Field {
+    sensitivity: Sensitivity::Sensitive,
+    ..Field::inert(
+        "token",
+        FieldKind::Text,
+        "\"\"",
+        "The route is always about the calling token.",
+    )
+};
 const ACCESSOR: Field = Field::new("accessor", FieldKind::Text, "The token's accessor.").required();
 const ACCESSOR_ONLY: &[Field] = &[ACCESSOR];
 const INCREMENT: Field = Field::new(
@@ -168,7 +179,9 @@ const CREATE_FIELDS: [Field; 13] = [
         "Whether the token can be renewed; true by default.",
     )
     .public(),
-    Field::new("ttl", FieldKind::Duration, "Time to live.").public(),
+    Field::new("ttl", FieldKind::Duration, "Time to live.")
+        .formerly(&["lease"])
+        .public(),
     Field::new("type", FieldKind::Text, "Token type: `service` or `batch`.").public(),
     Field::new(
         "explicit_max_ttl",

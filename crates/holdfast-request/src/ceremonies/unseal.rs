@@ -13,12 +13,6 @@ impl Core {
         fields: &Fields,
         from: Option<IpAddr>,
     ) -> Result<Reply, Refusal> {
-        if fields.boolean("migrate") == Some(true) {
-            return Err(Refusal::field(
-                "migrate",
-                "is not needed: add and remove automatic seals at sys/auto-unseal",
-            ));
-        }
         if self.barrier().replica().is_removed() {
             // Its shares would never count.
             let why = self.barrier().replica().status().trouble;

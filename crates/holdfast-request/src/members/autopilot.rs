@@ -3,7 +3,7 @@
 
 use super::plans::Plans;
 use crate::node_actions::member;
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
 use holdfast_machine::{MemberChange, MemberStatus, ReplicaStatus};
 use holdfast_types::{Class, NamespaceId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,8 @@ pub(super) struct Settings {
     pub(super) min_quorum: u64,
     /// How long a new node must be healthy before it gets a vote.
     pub(super) stabilization_ms: u64,
+    /// Inert: only read back.
+    pub(super) disable_upgrade_migration: bool,
 }
 
 impl Default for Settings {
@@ -39,12 +41,17 @@ impl Default for Settings {
             trailing_logs_max: 1_000,
             min_quorum: 0,
             stabilization_ms: 3_000,
+            disable_upgrade_migration: false,
         }
     }
 }
 
 impl Stored for Settings {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["disable_upgrade_migration"],
+    }];
 }
 
 fn name() -> Name {

@@ -127,7 +127,7 @@ pub(crate) fn read_settings(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Re
         "max_trailing_logs": settings.trailing_logs_max,
         "min_quorum": settings.min_quorum,
         "server_stabilization_time": time(settings.stabilization_ms),
-        "disable_upgrade_migration": false,
+        "disable_upgrade_migration": settings.disable_upgrade_migration,
     })))
 }
 
@@ -152,6 +152,9 @@ pub(crate) fn write_settings(ctx: &mut Context<'_>, call: &Call) -> Result<Reply
         trailing_logs_max: count("max_trailing_logs", old.trailing_logs_max)?,
         min_quorum: count("min_quorum", old.min_quorum)?,
         stabilization_ms: ms("server_stabilization_time", old.stabilization_ms),
+        disable_upgrade_migration: fields
+            .boolean("disable_upgrade_migration")
+            .unwrap_or(old.disable_upgrade_migration),
     };
     if settings.dead_after_ms < DEAD_AFTER_MS_MIN {
         let text = "must be at least 1 minute, so that no node is removed while it restarts";

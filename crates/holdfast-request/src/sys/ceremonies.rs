@@ -168,6 +168,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 "Keep the former shares valid until all holders have submitted the new ones to rekey/verify.",
             )
             .public(),
+            Field::inert("stored_shares", FieldKind::Integer, "0", "Automatic seals have a key of their own and store no shares."),
             STARTING_KEY,
         ],
         &[action(Operation::Write, CeremonyAction::RekeyStart)],
@@ -176,7 +177,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "rekey/init",
         "Cancels the replacement of the shares. The former ones stay valid.",
-        &[CANCELLING_KEY],
+        &[CANCELLING_KEY, Field::inert("nonce", FieldKind::Text, "\"\"", "Cancelling requires a share or a token with sudo instead.")],
         &[action(Operation::Delete, CeremonyAction::RekeyCancel)],
     )
     .guard(Guard::KeyHolder),

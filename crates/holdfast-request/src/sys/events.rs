@@ -49,8 +49,7 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         )
         .public()
         .in_query(),
-        Field::new("filter", FieldKind::Text, "Not supported.")
-            .public()
+        Field::refused("filter", FieldKind::Text, "\"\"", "Use `path` and the event type.").public()
             .in_query(),
     ],
     &[Method::read(subscribe)],
@@ -62,10 +61,6 @@ fn subscribe(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let event_type = call.param("type");
     if event_type.is_empty() {
         return Err(Refusal::field("type", "is required"));
-    }
-    if call.fields.has("filter") {
-        let text = "is not supported; use \"path\" and the event type";
-        return Err(Refusal::field("filter", text));
     }
     if call.fields.boolean("json") != Some(true) {
         return Err(Refusal::field("json", "must be true"));

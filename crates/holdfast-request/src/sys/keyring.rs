@@ -20,12 +20,13 @@ const CONFIG: &[Field] = &[
         "Age of the active key at which it is replaced, at least 24 hours; 0 for never.",
     )
     .public(),
-    Field::inert(
+    Field::refused(
         "max_operations",
         FieldKind::Integer,
         "3865470566",
-        "Nonces of 192 bits do not limit the number of encryptions. Use `interval` for regular rotation.",
-    ),
+        "Encryptions are not counted, because nonces have 192 bits. Use `interval`.",
+    )
+    .public(),
 ];
 const CONFIG_METHODS: &[Method] = &[Method::read(show_schedule), Method::write(set_schedule)];
 const CONFIG_HELP: &str = "Shows or sets when the key ring is rotated.";
@@ -90,7 +91,7 @@ fn show_schedule(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::json(json!({
         "enabled": schedule.enabled,
         "interval": interval,
-        "max_operations": schedule.max_operations,
+        "max_operations": Schedule::MAX_OPERATIONS,
     })))
 }
 
@@ -108,14 +109,6 @@ fn set_schedule(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
                 "must be at least 24 hours, or 0",
             ));
         }
-    }
-    if let Some(given) = call.fields.integer("max_operations") {
-        let range = Schedule::MAX_OPERATIONS_MIN..=Schedule::MAX_OPERATIONS;
-        let given = u64::try_from(given)
-            .ok()
-            .filter(|given| range.contains(given));
-        let why = "must be 1,000,000 to 3,865,470,566";
-        schedule.max_operations = given.ok_or_else(|| Refusal::field("max_operations", why))?;
     }
     schedule.store(ctx.txn)?;
     Ok(Reply::none())

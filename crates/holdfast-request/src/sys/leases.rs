@@ -80,7 +80,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "leases/renew/{id*}",
         "Renews a lease.",
-        &[ID_IN_PATH, INCREMENT],
+        &[ID_IN_PATH, ID, INCREMENT],
         &[Method::write(renew)],
     ),
     Route::new(
@@ -92,7 +92,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "leases/revoke/{id*}",
         "Revokes a lease.",
-        &[ID_IN_PATH, SYNC],
+        &[ID_IN_PATH, ID, SYNC],
         &[Method::write(revoke)],
     ),
     Route::new(
@@ -149,9 +149,19 @@ fn find_lease(
     ctx: &mut Context<'_>,
     call: &Call,
 ) -> Result<(Arc<MountEntry>, Arc<Lease>), Refusal> {
-    let text = match call.param("id") {
-        "" => call.fields.text("lease_id").unwrap_or_default(),
-        id => id,
+    let text = match (
+        call.param("id"),
+        call.fields.text("lease_id").unwrap_or_default(),
+    ) {
+        ("", id) | (id, "") => id,
+        (id, in_body) if id == in_body => id,
+        // Policies were checked on the path.
+        _ => {
+            return Err(Refusal::field(
+                "lease_id",
+                "differs from the id in the path",
+            ));
+        }
     };
     if text.is_empty() {
         return Err(Refusal::field("lease_id", "is required"));

@@ -153,11 +153,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 FieldKind::Duration,
                 "How long a new node must be healthy before it gets a vote; 3 seconds by default.",
             ),
-            field(
-                "disable_upgrade_migration",
-                FieldKind::Boolean,
-                "Ignored; accepted for older clients.",
-            ),
+            Field::inert("disable_upgrade_migration", FieldKind::Boolean, "false", "Autopilot never replaces voters because of their version."),
         ],
         &[
             Method::read(members::read_settings),

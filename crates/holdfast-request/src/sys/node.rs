@@ -39,12 +39,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 "Number of shares required to unseal.",
             )
             .public(),
-            Field::new(
-                "stored_shares",
-                FieldKind::Integer,
-                "Ignored; accepted for older clients.",
-            )
-            .public(),
+            Field::inert("stored_shares", FieldKind::Integer, "0", "Automatic seals have a key of their own and store no shares."),
             Field::new(
                 "pgp_keys",
                 FieldKind::TextList,
@@ -107,12 +102,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 "Discard the shares submitted from this address, or all if `key` is a valid share.",
             )
             .public(),
-            Field::new(
-                "migrate",
-                FieldKind::Boolean,
-                "Not needed: see `sys/auto-unseal`.",
-            )
-            .public(),
+            Field::refused("migrate", FieldKind::Boolean, "false", "Add and remove automatic seals at `sys/auto-unseal`.").public(),
         ],
         Guard::Open,
         &[Method::node(
@@ -155,15 +145,15 @@ pub(crate) static ROUTES: &[Route] = &[
                 "Status code of a follower.",
             )
             .public(),
-            Field::new("performancestandbycode", FieldKind::Integer, "Not used.").public(),
-            Field::new("drsecondarycode", FieldKind::Integer, "Not used.").public(),
+            Field::inert("performancestandbycode", FieldKind::Integer, "473", "Every follower answers with `standbycode`."),
+            Field::inert("drsecondarycode", FieldKind::Integer, "472", "There are no DR secondaries."),
             Field::new(
                 "haunhealthycode",
                 FieldKind::Integer,
                 "Status code if there is no leader.",
             )
             .public(),
-            Field::new("removedcode", FieldKind::Integer, "Not used.").public(),
+            Field::inert("removedcode", FieldKind::Integer, "530", "A removed node answers with `sealedcode` or `haunhealthycode`."),
             Field::new(
                 "sealedcode",
                 FieldKind::Integer,
@@ -231,7 +221,7 @@ pub(crate) static ROUTES: &[Route] = &[
     route(
         "metrics",
         "Shows the metrics of this node for Prometheus.",
-        &[Field::new("format", FieldKind::Text, "Only `prometheus` is supported.").public()],
+        &[Field::refused("format", FieldKind::Text, "\"prometheus\"", "The only format is `prometheus`.").public()],
         Guard::Token,
         &[Method::node(Operation::Read, NodeAction::Metrics)],
     ),
@@ -239,12 +229,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "internal/specs/openapi",
         "Returns the OpenAPI 3 document of this API.",
         &[
-            Field::new(
-                "context",
-                FieldKind::Text,
-                "Ignored; accepted for older clients.",
-            )
-            .public(),
+            Field::inert("context", FieldKind::Text, "\"\"", "Operations have no IDs to append it to."),
             Field::new(
                 "generic_mount_paths",
                 FieldKind::Boolean,

@@ -75,7 +75,17 @@ const PATH_LIST: Field = Field::new(
 )
 .formerly(&["path"])
 .public();
-const PATHS: &[Field] = &[PATH_LIST];
+const PATHS: &[Field] = &[
+    PATH_LIST,
+    holdfast_access::OWN_TOKEN,
+    Field::refused(
+        "namespace",
+        FieldKind::Text,
+        "\"\"",
+        "Send the header X-Vault-Namespace, or begin the paths with the namespace.",
+    )
+    .public(),
+];
 const TOKEN_PATHS: &[Field] = &[
     PATH_LIST,
     Field::new("token", FieldKind::Text, "The token.").required(),
