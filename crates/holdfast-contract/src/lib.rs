@@ -39,8 +39,8 @@ pub use kind::{
 };
 pub use lease::{Lease, LeaseState, NewLease};
 pub use login::{
-    Issuer, Lockout, LockoutSettings, Login, TOKEN_FIELDS, TOKEN_POLICIES, TokenSettings,
-    TokenType, admits, check_networks, contains_networks,
+    AliasMetadata, Issuer, Lockout, LockoutSettings, Login, TOKEN_FIELDS, TOKEN_POLICIES,
+    TokenSettings, TokenType, admits, check_networks, contains_networks,
 };
 pub use lookup::{
     Answered, BoxFuture, Lookup, LookupError, Lookups, Pause, Purpose, Waiting, Work,

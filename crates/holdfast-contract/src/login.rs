@@ -20,7 +20,7 @@ pub struct Login {
     pub groups: Vec<String>,
     /// Display name of the token.
     pub display_name: String,
-    /// Metadata of the token and of the identity's alias.
+    /// Metadata of the token. See also [`Login::alias_metadata`].
     pub metadata: Vec<(String, String)>,
     /// The role that the client used, if the auth method has roles. See [`Issuer::role`].
     pub role: String,
@@ -28,6 +28,30 @@ pub struct Login {
     pub proof: String,
     /// Settings of the token, including its policies.
     pub settings: TokenSettings,
+    /// Metadata of the identity's alias. Not stored with a login that waits for MFA codes: its alias is already written.
+    #[serde(skip, default = "AliasMetadata::unchanged")]
+    pub alias_metadata: AliasMetadata,
+    /// Custom metadata of the alias, if this login creates it: the `alias_metadata` of a user or role.
+    #[serde(skip)]
+    pub custom_metadata: Vec<(String, String)>,
+}
+
+/// The metadata that a login gives its alias.
+#[derive(Clone, Default)]
+pub enum AliasMetadata {
+    /// That of the token.
+    #[default]
+    OfToken,
+    /// These pairs.
+    Own(Vec<(String, String)>),
+    /// The alias keeps what it has.
+    Unchanged,
+}
+
+impl AliasMetadata {
+    const fn unchanged() -> Self {
+        Self::Unchanged
+    }
 }
 
 /// The login that created a token. It is stored with the token and passed to the auth method when the token is renewed.

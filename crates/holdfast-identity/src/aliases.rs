@@ -2,11 +2,12 @@
 
 use crate::input::{
     AFTER, ID, LIMIT, auth_mount, check_name, keys_with_info, map, metadata, new_subject, page,
-    public, rfc3339, text,
+    public, rfc3339, show_inert, text, update_inert,
 };
 use crate::store::{Entity, Group, Record, Store, StoredAlias};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, mounts,
+    Call, Context, Field, FieldKind, InertFields, Method, Object, Refusal, Reply, Route, join,
+    mounts,
 };
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -32,26 +33,43 @@ const CUSTOM_METADATA: Field = public(
     FieldKind::TextMap,
     "Metadata from an operator.",
 );
-const FIELDS: &[Field] = &[
+const FIELDS: [Field; 5] = [
     public("id", FieldKind::Text, "The id of an alias to change."),
     ALIAS_NAME,
     CANONICAL_ID,
     MOUNT_ACCESSOR,
     CUSTOM_METADATA,
 ];
-const BY_ID: &[Field] = &[
+const BY_ID: [Field; 5] = [
     ID,
     ALIAS_NAME,
     CANONICAL_ID,
     MOUNT_ACCESSOR,
     CUSTOM_METADATA,
 ];
+/// Only aliases of entities have them. Terraform replaces an alias if they read back differently.
+const INERT: [Field; 2] = [
+    Field::inert(
+        "external_id",
+        FieldKind::Text,
+        "\"\"",
+        "Logins find an alias only by its mount and name.",
+    ),
+    Field::inert(
+        "issuer",
+        FieldKind::Text,
+        "\"\"",
+        "Logins find an alias only by its mount and name.",
+    ),
+];
+static OF_ENTITY: [Field; 7] = join(FIELDS, INERT);
+static OF_ENTITY_BY_ID: [Field; 7] = join(BY_ID, INERT);
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "entity-alias",
         "Creates or changes an alias of an entity.",
-        FIELDS,
+        &OF_ENTITY,
         &[Method::write(write::<Entity>)],
     ),
     Route::new(
@@ -63,7 +81,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "entity-alias/id/{id}",
         "An alias of an entity.",
-        BY_ID,
+        &OF_ENTITY_BY_ID,
         &[
             Method::read(read::<Entity>),
             Method::write(write::<Entity>),
@@ -73,7 +91,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "group-alias",
         "Creates or changes the alias of an external group.",
-        FIELDS,
+        &FIELDS,
         &[Method::write(write::<Group>)],
     ),
     Route::new(
@@ -85,7 +103,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "group-alias/id/{id}",
         "The alias of an external group.",
-        BY_ID,
+        &BY_ID,
         &[
             Method::read(read::<Group>),
             Method::write(write::<Group>),
@@ -129,14 +147,14 @@ impl Aliased for Group {
 /// An alias for a response.
 pub(crate) fn show(
     ctx: &mut Context<'_>,
-    owner: &str,
+    owner: &impl Record,
     alias: &StoredAlias,
 ) -> Result<Object, Refusal> {
     let mount = mounts::by_id(ctx.txn, ctx.namespace, alias.mount)?;
     let mut data = Object::new();
     let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
     put("id", alias.id.as_str().into());
-    put("canonical_id", owner.into());
+    put("canonical_id", owner.subject().id.as_str().into());
     put("name", alias.name.as_str().into());
     put("mount_accessor", alias.accessor.as_str().into());
     put("mount_type", alias.kind.as_str().into());
@@ -148,6 +166,9 @@ pub(crate) fn show(
     put("last_update_time", rfc3339(alias.updated_ms).into());
     put("local", false.into());
     put("merged_from_canonical_ids", Json::Null);
+    if let Some(inert) = owner.alias_inert(&alias.id) {
+        show_inert(&inert, &INERT, &mut data);
+    }
     Ok(data)
 }
 
@@ -164,7 +185,7 @@ fn read<T: Record>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let found = find::<T>(&mut Store::of(ctx), call.param("id"))?;
     let (owner, at) = found.ok_or(Refusal::NotFound)?;
     let subject = owner.subject();
-    Ok(Reply::data(show(ctx, &subject.id, &subject.aliases[at])?))
+    Ok(Reply::data(show(ctx, &*owner, &subject.aliases[at])?))
 }
 
 fn list<T: Record>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -174,7 +195,7 @@ fn list<T: Record>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     keys_with_info(keys, |id| match find::<T>(&mut Store::of(ctx), id)? {
         Some((owner, at)) => {
             let subject = owner.subject();
-            Ok(Some(show(ctx, &subject.id, &subject.aliases[at])?.into()))
+            Ok(Some(show(ctx, &*owner, &subject.aliases[at])?.into()))
         }
         None => Ok(None),
     })
@@ -241,10 +262,12 @@ fn write<T: Aliased>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         None => known.as_ref().map(|(owner, _)| Arc::clone(owner)),
     };
     let mut alias = StoredAlias::new(store.txn, &mount, name);
+    let mut inert = InertFields::default();
     if let Some((owner, at)) = &known {
         let old = &owner.subject().aliases[*at];
         alias.id.clone_from(&old.id);
         alias.created_ms = old.created_ms;
+        inert = owner.alias_inert(&old.id).unwrap_or_default();
         alias.custom_metadata.clone_from(&old.custom_metadata);
         if old.accessor == alias.accessor && old.name == alias.name {
             alias.metadata.clone_from(&old.metadata);
@@ -253,7 +276,8 @@ fn write<T: Aliased>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     if let Some(given) = metadata(call, "custom_metadata")? {
         alias.custom_metadata = given;
     }
-    replace(&mut store, known, target, alias)
+    update_inert(&mut inert, &INERT, call)?;
+    replace(&mut store, known, target, alias, inert)
 }
 
 /// Stores an alias with its new owner.
@@ -262,6 +286,7 @@ fn replace<T: Aliased>(
     known: Option<(Arc<T>, usize)>,
     target: Option<Arc<T>>,
     alias: StoredAlias,
+    inert: InertFields,
 ) -> Result<Reply, Refusal> {
     let stays = |owner: &Arc<T>| {
         let target = target.as_ref();
@@ -293,6 +318,7 @@ fn replace<T: Aliased>(
         return Err(Refusal::Invalid(why.to_owned()));
     }
     let answer = json!({ "id": alias.id, "canonical_id": new.subject().id });
+    new.set_alias_inert(&alias.id, inert);
     new.subject_mut().aliases.insert(at, alias);
     store.put(old.as_deref(), &mut new)?;
     Ok(Reply::json(answer))

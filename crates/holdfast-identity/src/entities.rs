@@ -1,8 +1,8 @@
 //! Entities: people and services, with the names under which auth methods know them.
 
 use crate::input::{
-    AFTER, ID, LIMIT, METADATA, NAME, POLICIES, new_subject, public, show_subject, text,
-    update_subject,
+    AFTER, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, check_same_id, new_subject,
+    public, show_inert, show_subject, text, update_inert, update_subject,
 };
 use crate::mfa;
 use crate::records::{
@@ -24,6 +24,12 @@ const DISABLED: Field = public(
     FieldKind::Boolean,
     "Refuse logins and requests of the entity. Its tokens are not revoked.",
 );
+const EXTERNAL_ID: Field = Field::inert(
+    "external_id",
+    FieldKind::Text,
+    "\"\"",
+    "Only SCIM uses it, which Holdfast does not have.",
+);
 const LIST: &[Field] = &[AFTER, LIMIT];
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -36,6 +42,8 @@ pub(crate) static ROUTES: &[Route] = &[
             METADATA,
             POLICIES,
             DISABLED,
+            EXTERNAL_ID,
+            SCIM_CLIENT,
         ],
         &[Method::write(write)],
     ),
@@ -54,6 +62,8 @@ pub(crate) static ROUTES: &[Route] = &[
             METADATA,
             POLICIES,
             DISABLED,
+            EXTERNAL_ID,
+            SCIM_CLIENT,
         ],
         &[
             Method::read(read_by_id::<Entity>),
@@ -70,7 +80,15 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "entity/name/{name}",
         "An entity, by name.",
-        &[NAME, METADATA, POLICIES, DISABLED],
+        &[
+            NAME,
+            SAME_ID,
+            METADATA,
+            POLICIES,
+            DISABLED,
+            EXTERNAL_ID,
+            SCIM_CLIENT,
+        ],
         &[
             Method::read(read_by_name::<Entity>),
             Method::write(write_by_name),
@@ -102,7 +120,7 @@ pub(crate) static ROUTES: &[Route] = &[
             public(
                 "force",
                 FieldKind::Boolean,
-                "Accepted for compatibility; the remaining entity keeps its MFA secrets in any case.",
+                "If both entities have a secret for the same MFA method: keep that of the remaining entity.",
             ),
             public(
                 "conflicting_alias_ids_to_keep",
@@ -141,6 +159,7 @@ impl Managed for Entity {
         put("merged_entity_ids", json!(merged));
         put("mfa_secrets", json!({}));
         put("bucket_key_hash", "".into());
+        show_inert(&self.inert, &[EXTERNAL_ID], &mut data);
         Ok(data)
     }
 
@@ -173,7 +192,8 @@ fn write_by_id(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn write_by_name(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
-    let known = store.by_name(call.param("name"))?;
+    let known = store.by_name::<Entity>(call.param("name"))?;
+    check_same_id(call, known.as_deref())?;
     save(&mut store, call, known, Some(call.param("name")))
 }
 
@@ -192,6 +212,7 @@ fn save(
         },
     };
     update_subject(&mut entity.subject, call)?;
+    update_inert(&mut entity.inert, &[EXTERNAL_ID], call)?;
     if let Some(disabled) = call.fields.boolean("disabled") {
         entity.disabled = disabled;
     }
@@ -249,9 +270,18 @@ fn merge(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             return Err(Refusal::field("from_entity_ids", text));
         }
         let ids = (&source.subject.id, &target.subject.id);
+        if call.fields.boolean("force") != Some(true)
+            && mfa::share_a_method(store.txn, namespace, ids.0, ids.1)?
+        {
+            let text = "both entities have a secret for the same MFA method; set force=true to keep that of to_entity_id";
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
         mfa::follow_merge(store.txn, namespace, ids.0, ids.1)?;
         store.delete(&*source)?;
         merge_aliases(&mut target, &source, keep)?;
+        target
+            .inert_of_aliases
+            .extend(source.inert_of_aliases.clone());
         target.groups.extend_from_slice(&source.groups);
         target.merged.extend_from_slice(&source.merged);
         target.merged.push(source.subject.id.clone());

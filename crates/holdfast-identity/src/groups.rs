@@ -1,8 +1,8 @@
 //! Groups: their members get their policies.
 
 use crate::input::{
-    AFTER, ID, LIMIT, METADATA, NAME, POLICIES, new_subject, public, show_subject, text,
-    update_subject,
+    AFTER, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, check_same_id, new_subject,
+    public, show_subject, text, update_subject,
 };
 use crate::records::{
     Managed, delete_by_id, delete_by_name, list_ids, list_names, look_up, read_by_id, read_by_name,
@@ -55,6 +55,7 @@ pub(crate) static ROUTES: &[Route] = &[
             POLICIES,
             ENTITIES,
             GROUPS,
+            SCIM_CLIENT,
         ],
         &[Method::write(write)],
     ),
@@ -75,6 +76,7 @@ pub(crate) static ROUTES: &[Route] = &[
             POLICIES,
             ENTITIES,
             GROUPS,
+            SCIM_CLIENT,
         ],
         &[
             Method::read(read_by_id::<Group>),
@@ -91,7 +93,16 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "group/name/{name}",
         "A group, by name.",
-        &[NAME, TYPE, METADATA, POLICIES, ENTITIES, GROUPS],
+        &[
+            NAME,
+            SAME_ID,
+            TYPE,
+            METADATA,
+            POLICIES,
+            ENTITIES,
+            GROUPS,
+            SCIM_CLIENT,
+        ],
         &[
             Method::read(read_by_name::<Group>),
             Method::write(write_by_name),
@@ -201,7 +212,8 @@ fn write_by_id(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn write_by_name(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
-    let known = store.by_name(call.param("name"))?;
+    let known = store.by_name::<Group>(call.param("name"))?;
+    check_same_id(call, known.as_deref())?;
     save(&mut store, call, known, Some(call.param("name")))
 }
 

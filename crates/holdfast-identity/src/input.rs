@@ -4,7 +4,8 @@ use crate::store::{Record, Store, Subject, new_id};
 use holdfast_access::PolicyName;
 use holdfast_barrier::Txn;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, MountEntry, Object, Refusal, Reply, mounts, normal_name,
+    Call, Context, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, mounts,
+    normal_name,
 };
 use holdfast_types::NamespaceId;
 use holdfast_types::limits::{LIST_KEYS_MAX, TOKEN_POLICIES_MAX};
@@ -26,12 +27,24 @@ pub(crate) const fn public(name: &'static str, kind: FieldKind, help: &'static s
 
 pub(crate) const ID: Field = public("id", FieldKind::Text, "The id.").in_path();
 pub(crate) const NAME: Field = public("name", FieldKind::Name, "The name.").in_path();
+pub(crate) const SAME_ID: Field = public(
+    "id",
+    FieldKind::Text,
+    "If given, must be the id that belongs to the name.",
+);
 pub(crate) const METADATA: Field = public("metadata", FieldKind::TextMap, "Metadata.");
 pub(crate) const POLICIES: Field = public(
     "policies",
     FieldKind::NameList,
     "Policies that tokens get in addition to their own.",
 );
+pub(crate) const SCIM_CLIENT: Field = Field::refused(
+    "scim_client_id",
+    FieldKind::Text,
+    "\"\"",
+    "Holdfast has no SCIM server.",
+)
+.public();
 pub(crate) const AFTER: Field = public(
     "after",
     FieldKind::Text,
@@ -68,6 +81,45 @@ pub(crate) fn metadata(call: &Call, field: &str) -> Result<Option<Vec<(String, S
     let mut pairs = given.to_vec();
     pairs.sort();
     Ok(Some(pairs))
+}
+
+/// Takes the inert text fields that a call sets. Their length is limited, because every request reads the caller's entity.
+pub(crate) fn update_inert(
+    inert: &mut InertFields,
+    declared: &[Field],
+    call: &Call,
+) -> Result<(), Refusal> {
+    for field in declared {
+        if text(call, field.name).is_some_and(|text| text.len() > NAME_BYTES_MAX) {
+            let text = format!("is longer than {NAME_BYTES_MAX} bytes");
+            return Err(Refusal::field(field.name, &text));
+        }
+    }
+    inert.update(declared, &call.fields);
+    Ok(())
+}
+
+/// Adds inert fields to a response.
+pub(crate) fn show_inert(inert: &InertFields, declared: &[Field], data: &mut Object) {
+    let mut shown = Json::Null;
+    inert.show(declared, &mut shown);
+    if let Json::Object(shown) = shown {
+        data.extend(shown);
+    }
+}
+
+/// Refuses an `id` in the body that is not that of the record in the path, on which policies were checked.
+pub(crate) fn check_same_id<T: Record>(call: &Call, known: Option<&T>) -> Result<(), Refusal> {
+    match text(call, "id") {
+        Some(id) if known.is_none_or(|known| known.subject().id != id) => {
+            let text = format!(
+                "is not the id of the {0} with this name; rename it at {0}/id/ID",
+                T::KIND
+            );
+            Err(Refusal::field("id", &text))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Policy names in their normal form. `root` is refused in any spelling.
@@ -191,14 +243,21 @@ pub(crate) fn page(
     name: &holdfast_barrier::Name,
 ) -> Result<Vec<String>, Refusal> {
     let found = store.txn.list(name)?;
-    let mut keys: Vec<String> = found.into_iter().map(|child| child.segment).collect();
+    Ok(page_of(
+        found.into_iter().map(|child| child.segment).collect(),
+        call,
+    ))
+}
+
+/// The requested page of sorted keys.
+pub(crate) fn page_of(mut keys: Vec<String>, call: &Call) -> Vec<String> {
     if let Some(after) = text(call, "after") {
         keys.drain(..keys.partition_point(|key| key.as_str() <= after));
     }
     let limit = call.fields.integer("limit").filter(|limit| *limit > 0);
     let limit = limit.and_then(|limit| usize::try_from(limit).ok());
     keys.truncate(limit.unwrap_or(LIST_KEYS_MAX));
-    Ok(keys)
+    keys
 }
 
 /// The response to LIST, with details of each key if there are not too many.

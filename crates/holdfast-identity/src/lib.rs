@@ -13,7 +13,10 @@ mod store;
 
 pub use holders::{Holder, holders};
 pub use logins::{find, load, login, remove_aliases, update_groups};
-pub use mfa::{Codes, PendingLogin, Resumed, check as check_factors, check_request, resume_login};
+pub use mfa::{
+    Codes, PendingLogin, Resumed, check as check_factors, check_request, lockout as mfa_lockout,
+    resume_login,
+};
 
 use holdfast_contract::{Class, Kind};
 

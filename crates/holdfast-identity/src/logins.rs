@@ -4,7 +4,7 @@ use crate::aliases::{Aliased, remove};
 use crate::groups::GROUPS_MAX;
 use crate::store::{Entity, Group, Membership, Store, StoredAlias};
 use holdfast_barrier::{Txn, TxnError};
-use holdfast_contract::{Alias, Context, Identity, Login, MountEntry, Refusal};
+use holdfast_contract::{Alias, AliasMetadata, Context, Identity, Login, MountEntry, Refusal};
 use holdfast_types::NamespaceId;
 use std::sync::Arc;
 
@@ -27,7 +27,8 @@ pub fn login(ctx: &mut Context<'_>, login: &Login) -> Result<Option<Arc<Identity
         Some(known) => (**known).clone(),
         None => {
             let mut new = Entity::for_alias(&store);
-            let alias = StoredAlias::new(store.txn, mount, &login.alias);
+            let mut alias = StoredAlias::new(store.txn, mount, &login.alias);
+            alias.custom_metadata.clone_from(&login.custom_metadata);
             new.subject.aliases.push(alias);
             new
         }
@@ -36,10 +37,17 @@ pub fn login(ctx: &mut Context<'_>, login: &Login) -> Result<Option<Arc<Identity
         return Err(Refusal::Denied);
     }
     let now_ms = store.txn.stamp_ms();
-    let mut metadata = login.metadata.clone();
-    metadata.sort();
+    let mut metadata = match &login.alias_metadata {
+        AliasMetadata::OfToken => Some(login.metadata.clone()),
+        AliasMetadata::Own(metadata) => Some(metadata.clone()),
+        AliasMetadata::Unchanged => None,
+    };
+    if let Some(metadata) = &mut metadata {
+        metadata.sort();
+    }
     let mut aliases = entity.subject.aliases.iter_mut();
     if let Some(alias) = aliases.find(|alias| alias.accessor == mount.accessor)
+        && let Some(metadata) = metadata
         && alias.metadata != metadata
     {
         alias.metadata = metadata;

@@ -19,12 +19,13 @@ mod methods;
 
 pub(crate) use enforcements::ROUTES as ENFORCEMENT_ROUTES;
 pub(crate) use keys::ROUTES as KEY_ROUTES;
-pub(crate) use keys::move_keys;
+pub use keys::lockout;
+pub(crate) use keys::{move_keys, share_a_method};
 pub use logins::{PendingLogin, Resumed, resume as resume_login};
 pub(crate) use methods::ROUTES as METHOD_ROUTES;
 
 use enforcements::Enforcement;
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
 use holdfast_contract::{
     Client, Context, Identity, Lockout, Login, MfaFactor, MfaRequirement, Refusal, mounts,
 };
@@ -32,20 +33,29 @@ use holdfast_types::{CanonPath, Class, NamespaceId};
 use methods::MfaMethod;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// Maximum number of codes in a request.
 const CODES_MAX: usize = 16;
+/// Default number of wrong codes after which an entity is locked out.
+const ATTEMPTS: u32 = 5;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Settings {
     methods: Vec<MfaMethod>,
     enforcements: Vec<Enforcement>,
+    /// By the method's id, for the methods that do not have the default.
+    max_validation_attempts: BTreeMap<String, u32>,
 }
 
 impl Stored for Settings {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["max_validation_attempts"],
+    }];
 }
 
 impl Settings {
@@ -60,6 +70,14 @@ impl Settings {
 
     fn store_in(&self, txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
         txn.store(&root(namespace).with("settings"), self)
+    }
+
+    /// A method's `max_validation_attempts`.
+    fn attempts(&self, id: &str) -> u32 {
+        self.max_validation_attempts
+            .get(id)
+            .copied()
+            .unwrap_or(ATTEMPTS)
     }
 
     /// The method with this id or name.

@@ -104,6 +104,6 @@ pub(crate) fn show_aliases<T: Record>(
     let subject = record.subject();
     let aliases = subject.aliases.iter();
     aliases
-        .map(|alias| aliases::show(ctx, &subject.id, alias))
+        .map(|alias| aliases::show(ctx, record, alias))
         .collect()
 }

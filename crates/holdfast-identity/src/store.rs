@@ -13,8 +13,8 @@
 //! entities: it would change whenever a new user logs in.
 
 use crate::mfa;
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
-use holdfast_contract::{Context, MountEntry, Refusal, mounts, normal_name};
+use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
+use holdfast_contract::{Context, InertFields, MountEntry, Refusal, mounts, normal_name};
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,6 +76,9 @@ pub(crate) struct Entity {
     pub(crate) groups: Vec<Membership>,
     /// Ids of the entities that were merged into this one.
     pub(crate) merged: Vec<String>,
+    pub(crate) inert: InertFields,
+    /// The inert fields of the aliases that set any, by the alias's id.
+    pub(crate) inert_of_aliases: BTreeMap<String, InertFields>,
 }
 
 /// The membership of an entity in a group. Valid while the group has the same generation.
@@ -106,7 +109,11 @@ impl Stored for Id {
 }
 
 impl Stored for Entity {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["inert", "inert_of_aliases"],
+    }];
 }
 
 impl Stored for Group {
@@ -125,6 +132,11 @@ pub(crate) trait Record: Stored + Clone + Default + PartialEq {
     }
     /// Called before a changed record is stored.
     fn changed(&mut self) {}
+    /// The inert fields of the alias with this id; `None` if such aliases have none.
+    fn alias_inert(&self, _: &str) -> Option<InertFields> {
+        None
+    }
+    fn set_alias_inert(&mut self, _: &str, _: InertFields) {}
     /// Why the record cannot have this additional alias.
     fn conflict(&self, alias: &StoredAlias) -> Option<&'static str>;
 }
@@ -152,6 +164,24 @@ impl Record for Entity {
         };
         let merged = self.merged.iter().map(merged);
         merged.chain(self.groups.iter().map(member)).collect()
+    }
+
+    fn changed(&mut self) {
+        let aliases = &self.subject.aliases;
+        self.inert_of_aliases
+            .retain(|id, _| aliases.iter().any(|alias| alias.id == *id));
+    }
+
+    fn alias_inert(&self, id: &str) -> Option<InertFields> {
+        Some(self.inert_of_aliases.get(id).cloned().unwrap_or_default())
+    }
+
+    fn set_alias_inert(&mut self, id: &str, inert: InertFields) {
+        if inert == InertFields::default() {
+            self.inert_of_aliases.remove(id);
+        } else {
+            self.inert_of_aliases.insert(id.to_owned(), inert);
+        }
     }
 
     fn conflict(&self, alias: &StoredAlias) -> Option<&'static str> {

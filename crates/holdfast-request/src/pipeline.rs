@@ -29,8 +29,8 @@ use holdfast_audit::Settings;
 use holdfast_barrier::snapshot::Authority;
 use holdfast_barrier::{BeginError, CommitError, Freshness, Txn};
 use holdfast_contract::{
-    Effect, Guard, Incoming, Kind, LockoutSettings, Lookups, Matched, MountEntry, Namespace,
-    NodeAction, Refusal, Reply, Run, Work, mounts, route_call,
+    Effect, Guard, Incoming, Kind, Lookups, Matched, MountEntry, Namespace, NodeAction, Refusal,
+    Reply, Run, Work, mounts, route_call,
 };
 use holdfast_machine::Unavailable;
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
@@ -551,7 +551,7 @@ fn count_failed_login(
         entity: Some((home, entity)),
     } = &*refusal
     {
-        let settings = LockoutSettings::default();
+        let settings = holdfast_identity::mfa_lockout(txn, *home, entity)?;
         lockout::count_failure(txn, *home, mounts::IDENTITY, &settings, entity)?;
     }
     if let (Refusal::LoginFailed { alias, .. }, Some(mount)) = (&*refusal, mount)

@@ -4,7 +4,8 @@ use super::methods::{METHOD_ID, MfaMethod};
 use super::{Settings, root};
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Identity, Method, Refusal, Reply, Route, mounts,
+    Call, Context, Field, FieldKind, Identity, LockoutSettings, Method, Refusal, Reply, Route,
+    mounts,
 };
 use holdfast_lease::{Expiring, schedule};
 use holdfast_totp::{Key, Redeemed};
@@ -76,6 +77,44 @@ pub(crate) fn move_keys(
         }
     }
     Ok(())
+}
+
+/// Whether two entities have a key for the same method.
+pub(crate) fn share_a_method(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    one: &str,
+    other: &str,
+) -> Result<bool, TxnError> {
+    for method in &Settings::load(txn, namespace)?.methods {
+        let of = |entity| of_method(namespace, &method.id).with(entity);
+        if txn.contains(&of(one))? && txn.contains(&of(other))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// When wrong codes lock an entity out. They are counted for all methods together, so the lowest
+/// `max_validation_attempts` of the methods for which it has a key applies.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn lockout(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    entity: &str,
+) -> Result<LockoutSettings, TxnError> {
+    let settings = Settings::load(txn, namespace)?;
+    let mut limits = Vec::new();
+    for method in &settings.methods {
+        if txn.contains(&of_method(namespace, &method.id).with(entity))? {
+            limits.push(settings.attempts(&method.id));
+        }
+    }
+    let mut lockout = LockoutSettings::default();
+    lockout.update(limits.into_iter().min(), None, None);
+    Ok(lockout)
 }
 
 /// Checks a code of an entity, given with its namespace, and marks it as used.

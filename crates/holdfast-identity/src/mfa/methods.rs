@@ -1,6 +1,6 @@
 //! MFA methods: settings of the TOTP keys that are created for entities.
 
-use super::{Settings, keys};
+use super::{ATTEMPTS, Settings, keys};
 use crate::store::new_id;
 use holdfast_barrier::Txn;
 use holdfast_contract::{
@@ -14,8 +14,6 @@ use serde_json::{Value as Json, json};
 const METHODS_MAX: usize = 20;
 /// Maximum length of issuer and name in bytes.
 const TEXT_BYTES_MAX: usize = 128;
-/// Number of wrong codes after which an entity is locked out. The limit of all lockouts.
-const ATTEMPTS_MAX: i64 = 5;
 
 pub(super) const METHOD_ID: Field = Field::new(
     "method_id",
@@ -28,7 +26,7 @@ const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field
     Field::new(name, kind, help).public()
 }
 
-const SETTINGS: [Field; 9] = [
+const SETTINGS: [Field; 10] = [
     field("method_name", FieldKind::Text, "A unique name."),
     field(
         "issuer",
@@ -68,8 +66,15 @@ const SETTINGS: [Field; 9] = [
     field(
         "max_validation_attempts",
         FieldKind::Integer,
-        "Number of wrong codes after which an entity is locked out; always 5.",
+        "Number of wrong codes after which an entity is locked out; 5 by default. The lowest of an entity's methods applies.",
     ),
+    Field::refused(
+        "enable_self_enrollment",
+        FieldKind::Boolean,
+        "false",
+        "Users enroll after a login, with `holdfast mfa enroll`.",
+    )
+    .public(),
 ];
 static SETTINGS_BY_ID: [Field; 1 + SETTINGS.len()] = join([METHOD_ID.in_path()], SETTINGS);
 
@@ -216,7 +221,7 @@ impl MfaMethod {
         Ok(())
     }
 
-    fn show(&self) -> Json {
+    fn show(&self, settings: &Settings) -> Json {
         json!({
             "id": self.id,
             "type": "totp",
@@ -228,7 +233,7 @@ impl MfaMethod {
             "algorithm": self.algorithm.name(),
             "digits": self.digits,
             "skew": self.skew,
-            "max_validation_attempts": ATTEMPTS_MAX,
+            "max_validation_attempts": settings.attempts(&self.id),
         })
     }
 }
@@ -237,7 +242,7 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let methods = settings.methods.iter();
     let info: Object = methods
-        .map(|method| (method.id.clone(), method.show()))
+        .map(|method| (method.id.clone(), method.show(&settings)))
         .collect();
     let mut reply = Reply::keys(info.keys().cloned().collect())?;
     if let Some(data) = &mut reply.data {
@@ -249,7 +254,9 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let method = settings.method(call.param("method_id"));
-    Ok(Reply::json(method.ok_or(Refusal::NotFound)?.show()))
+    Ok(Reply::json(
+        method.ok_or(Refusal::NotFound)?.show(&settings),
+    ))
 }
 
 fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -277,14 +284,22 @@ fn store(ctx: &mut Context<'_>, call: &Call, mut method: MfaMethod) -> Result<Re
         return Err(Refusal::Invalid(text));
     }
     settings.methods.push(method);
+    match call
+        .fields
+        .integer("max_validation_attempts")
+        .map(u32::try_from)
+    {
+        None => {}
+        Some(Ok(0 | ATTEMPTS)) => {
+            settings.max_validation_attempts.remove(&id);
+        }
+        Some(Ok(count)) => {
+            settings.max_validation_attempts.insert(id.clone(), count);
+        }
+        Some(Err(_)) => return Err(Refusal::field("max_validation_attempts", "is out of range")),
+    }
     settings.store(ctx)?;
-    let reply = Reply::json(json!({ "method_id": id }));
-    let attempts = call.fields.integer("max_validation_attempts");
-    Ok(if attempts.is_none_or(|count| count == ATTEMPTS_MAX) {
-        reply
-    } else {
-        reply.warn("max_validation_attempts is always 5")
-    })
+    Ok(Reply::json(json!({ "method_id": id })))
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -305,6 +320,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::Invalid(text));
     }
     settings.methods.retain(|other| other.id != id);
+    settings.max_validation_attempts.remove(&id);
     settings.store(ctx)?;
     keys::delete_all(ctx, &id)?;
     Ok(Reply::none())

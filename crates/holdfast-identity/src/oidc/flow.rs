@@ -4,7 +4,7 @@
 
 use super::keys::{NAME, load_or_default, public_keys, sign_token, verify_token};
 use super::provider::{Client, Provider, Scope, client, client_name, random_text};
-use super::tokens::{ID_TOKEN, algorithms, base_url, caller, check_published, claims, url_below};
+use super::tokens::{ID_TOKEN, algorithms, caller, check_published, claims};
 use super::{settings, template};
 use crate::input::{public, text};
 use aws_lc_rs::digest::{SHA256, digest};
@@ -55,7 +55,13 @@ const REQUEST: &[Field] = &[
     ),
     public("state", FieldKind::Text, "Is returned as it is."),
     public("nonce", FieldKind::Text, "Becomes a claim of the ID token."),
-    public("max_age", FieldKind::Text, "Not supported."),
+    Field::refused(
+        "max_age",
+        FieldKind::Duration,
+        "0",
+        "The time of the last login is not checked. Give tokens a short TTL instead.",
+    )
+    .public(),
     // With the method `plain` it is the verifier itself.
     Field::new("code_challenge", FieldKind::Text, "The PKCE challenge."),
     public(
@@ -193,15 +199,6 @@ fn provider(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Provider>, Refusal
     settings::load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)
 }
 
-fn issuer(ctx: &mut Context<'_>, call: &Call, provider: &Provider) -> Result<String, Refusal> {
-    let base = if provider.issuer.is_empty() {
-        base_url(ctx)?
-    } else {
-        url_below(ctx, &provider.issuer)
-    };
-    Ok(format!("{base}/provider/{}", call.param("name")))
-}
-
 fn codes_name(ctx: &mut Context<'_>, client_id: &str) -> Name {
     settings::names(ctx, "code").with(client_id)
 }
@@ -288,9 +285,6 @@ fn requested(call: &Call, client: &Client, provider: &Provider) -> Result<Code, 
     if given("response_type") != "code" {
         let text = "response_type must be code";
         return Err(failure("unsupported_response_type", text));
-    }
-    if !given("max_age").is_empty() {
-        return Err(invalid("max_age is not supported"));
     }
     let scopes: BTreeSet<&str> = given("scope").split(' ').collect();
     if !scopes.contains("openid") {
@@ -390,7 +384,7 @@ fn exchange(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "the client's key does not allow its client_id";
         return Ok(failure("unauthorized_client", text).reply());
     }
-    let issuer = issuer(ctx, call, &provider)?;
+    let issuer = provider.issuer_url(ctx, call.param("name"))?;
     issue(ctx, &client, &code, &identity, &issuer)
 }
 
@@ -496,7 +490,7 @@ fn user_info(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let header = text(call, "authorization").and_then(|header| header.split_once(' '));
     let token = header.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
     let token = token.map_or("", |(_, token)| token.trim());
-    let issuer = issuer(ctx, call, &provider)?;
+    let issuer = provider.issuer_url(ctx, call.param("name"))?;
     // The client is named by the token, and its key must have signed the token.
     let client = client(ctx, &client_of(token).unwrap_or_default())?;
     let client = client.filter(|client| provider.allows(&client.id));
@@ -550,7 +544,7 @@ fn keys(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn describe(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let provider = provider(ctx, call)?;
-    let issuer = issuer(ctx, call, &provider)?;
+    let issuer = provider.issuer_url(ctx, call.param("name"))?;
     let scopes = provider.scopes.iter().map(String::as_str);
     let scopes: Vec<&str> = scopes.chain(["openid"]).collect();
     // Browsers have no token for the API. This page of the web UI has the same path as in Vault.

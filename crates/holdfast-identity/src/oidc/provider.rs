@@ -3,8 +3,8 @@
 use super::keys::{DEFAULT, NAME, load_or_default};
 use super::settings::{self, Setting, seconds, texts};
 use super::template;
-use super::tokens::{TEMPLATE, fix_address, issuer_field};
-use crate::input::{public, text};
+use super::tokens::{TEMPLATE, base_url, fix_address, is_origin, issuer_field, url_below};
+use crate::input::{AFTER, LIMIT, keys_with_info, page_of, public, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{Name, Stored};
@@ -112,8 +112,16 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "oidc/provider",
         "Lists the providers.",
-        settings::LIST,
-        &[Method::list(settings::list::<Provider>)],
+        &[
+            AFTER,
+            LIMIT,
+            public(
+                "allowed_client_id",
+                FieldKind::Text,
+                "List only the providers that this client may use.",
+            ),
+        ],
+        &[Method::list(list_providers)],
     ),
     Route::new(
         "oidc/provider/{name}",
@@ -137,7 +145,7 @@ pub(crate) static ROUTES: &[Route] = &[
             ),
         ],
         &[
-            Method::read(settings::read::<Provider>),
+            Method::read(read_provider),
             Method::write(write_provider),
             Method::delete(settings::delete::<Provider>),
         ],
@@ -314,6 +322,23 @@ impl Setting for Provider {
 }
 
 impl Provider {
+    /// The `iss` of its tokens.
+    pub(crate) fn issuer_url(&self, ctx: &mut Context<'_>, name: &str) -> Result<String, Refusal> {
+        let base = if self.issuer.is_empty() {
+            base_url(ctx)?
+        } else {
+            url_below(ctx, &self.issuer)
+        };
+        Ok(format!("{base}/provider/{name}"))
+    }
+
+    /// Vault returns the whole URL as `issuer`, and clients are configured with it.
+    fn show_with_url(&self, ctx: &mut Context<'_>, name: &str) -> Result<Object, Refusal> {
+        let mut data = self.show(false);
+        data.insert("issuer".to_owned(), self.issuer_url(ctx, name)?.into());
+        Ok(data)
+    }
+
     pub(crate) fn allows(&self, client_id: &str) -> bool {
         let mut allowed = self.allowed_client_ids.iter();
         allowed.any(|id| id == "*" || id == client_id)
@@ -478,11 +503,41 @@ fn delete_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     settings::delete::<Client>(ctx, call)
 }
 
+fn read_provider(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let name = call.param("name");
+    let provider = settings::load::<Provider>(ctx, name)?.ok_or(Refusal::NotFound)?;
+    Ok(Reply::data(provider.show_with_url(ctx, name)?))
+}
+
+fn list_providers(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let mut keys = Vec::new();
+    for name in settings::all::<Provider>(ctx)? {
+        let is_listed = match text(call, "allowed_client_id") {
+            Some(id) => {
+                settings::load::<Provider>(ctx, &name)?.is_some_and(|found| found.allows(id))
+            }
+            None => true,
+        };
+        keys.extend(is_listed.then_some(name));
+    }
+    keys_with_info(page_of(keys, call), |name| {
+        let found = settings::load::<Provider>(ctx, name)?;
+        found
+            .map(|found| Ok(found.show_with_url(ctx, name)?.into()))
+            .transpose()
+    })
+}
+
 fn write_provider(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let known = settings::load::<Provider>(ctx, name)?;
     let mut provider = known.map_or_else(Provider::default, |known| (*known).clone());
-    if let Some(issuer) = issuer_field(call)? {
+    // What was read can be written again.
+    let path = format!("{}/provider/{name}", url_below(ctx, ""));
+    let origin = text(call, "issuer").and_then(|url| url.strip_suffix(&path));
+    if let Some(origin) = origin.filter(|origin| is_origin(origin)) {
+        origin.clone_into(&mut provider.issuer);
+    } else if let Some(issuer) = issuer_field(call)? {
         provider.issuer = issuer;
     }
     if let Some(ids) = texts(call, "allowed_client_ids")? {

@@ -186,7 +186,7 @@ pub(crate) fn issuer_field(call: &Call) -> Result<Option<String>, Refusal> {
 }
 
 /// Whether a text is a URL without a path.
-fn is_origin(text: &str) -> bool {
+pub(crate) fn is_origin(text: &str) -> bool {
     let host = text
         .strip_prefix("https://")
         .or_else(|| text.strip_prefix("http://"));

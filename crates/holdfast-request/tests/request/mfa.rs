@@ -397,3 +397,39 @@ async fn pending_login_ends_with_its_password() {
             .await,
     );
 }
+
+#[tokio::test]
+async fn max_validation_attempts_decides_when_an_entity_is_locked_out() {
+    let fixture = Fixture::open().await;
+    let (node, root) = (&fixture.cluster.node, &fixture.cluster.root);
+    let path = format!("identity/mfa/method/totp/{}", fixture.method);
+    node.post(root, &path, json!({ "max_validation_attempts": 2 }))
+        .await;
+    assert_eq!(node.data(root, &path).await["max_validation_attempts"], 2);
+    for _ in 0..2 {
+        expect_refusal(login(node, "alice", &["phone:wrong"]).await);
+    }
+    let header = format!("phone:{}", fixture.code().await);
+    expect_denied(login(node, "alice", &[&header]).await);
+}
+
+#[tokio::test]
+async fn merge_drops_a_key_only_with_force() {
+    let fixture = Fixture::open().await;
+    let (node, root) = (&fixture.cluster.node, &fixture.cluster.root);
+    let other = node
+        .post(root, "identity/entity", json!({}))
+        .await
+        .data
+        .unwrap()["id"]
+        .clone();
+    let key = json!({ "method_id": fixture.method, "entity_id": other });
+    node.post(root, "identity/mfa/method/totp/admin-generate", key)
+        .await;
+    let mut merge = json!({ "from_entity_ids": [fixture.entity], "to_entity_id": other });
+    let path = "identity/entity/merge";
+    let refusal = expect_refusal(node.call(root, Write, path, merge.clone()).await);
+    assert!(refusal.to_string().contains("force=true"), "{refusal}");
+    merge["force"] = json!(true);
+    node.post(root, path, merge).await;
+}
