@@ -1,7 +1,8 @@
 //! JWT and OIDC: services log in with a signed token, people with a browser at their identity provider.
 //!
 //! `jwt` and `oidc` are two names of one method. The type of a role decides how its users log in. Tokens are refused
-//! with one text for all reasons; the reason is in this node's log.
+//! with one text for all reasons; the reason is in this node's log. Only a token that a setting of the role would admit
+//! learns the name of that setting.
 
 mod browser;
 mod claims;
@@ -9,9 +10,10 @@ mod config;
 mod lookups;
 mod role;
 
+use crate::fields::inert_secret;
 use crate::requests::{display_name, log_refused};
 use crate::short;
-use claims::{Reason, User, check_bounds, check_times};
+use claims::{Reason, User, check_bounds, check_strictly, check_times};
 use config::Config;
 use holdfast_connectors::jwt::Claims;
 use holdfast_contract::{
@@ -50,6 +52,10 @@ static ROUTES: &[Route] = &[Route::new(
     &[
         ROLE,
         Field::new("jwt", FieldKind::Text, "The signed token."),
+        inert_secret(
+            "distributed_claim_access_token",
+            "Only `provider_config` uses it, which is not supported.",
+        ),
     ],
     &[Method::write(login)],
 )
@@ -103,10 +109,13 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         (_, None) => Err("there is no such role of type jwt".to_owned()),
         (Some(claims), Some(role)) => check(claims, &config, role, now_s)
             .and_then(|()| User::of(claims, role))
-            .map(|user| (user, role)),
+            .map(|user| (user, role, claims)),
     };
     match checked {
-        Ok((user, role)) => Ok(admitted(ctx, name, role, user)),
+        Ok((user, role, claims)) => {
+            check_strictly(claims, role)?;
+            Ok(admitted(ctx, name, role, user))
+        }
         Err(why) => Err(refused(ctx, &why)),
     }
 }
@@ -139,6 +148,7 @@ fn admitted(ctx: &Context<'_>, name: String, role: &Role, user: User) -> Reply {
         metadata,
         role: name,
         settings: role.settings.clone(),
+        custom_metadata: role.alias_metadata.pairs(),
         ..Login::default()
     })
 }

@@ -3,16 +3,20 @@
 //! The API server checks each token (`TokenReview`), so deleted accounts and pods cannot log in. Every refusal is the same
 //! 403 and comes after the same request to the API server; the reason is in this node's log.
 
+mod annotations;
+
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, login_fields_with};
 use crate::requests::{display_name, log_refused, texts};
 use crate::short;
-use holdfast_barrier::{Name, Stored};
+use annotations::Annotations;
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::http::{Error, is_ca_pem};
 use holdfast_connectors::jwt::{self, Claims, Keys};
 use holdfast_connectors::kubernetes::{Cluster, Selector, ServiceAccount};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
-    BoxFuture, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Lookup,
-    LookupError, Method, Refusal, Reply, Route, TOKEN_FIELDS, TokenSettings, Work, join,
+    AliasMetadata, BoxFuture, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login,
+    Lookup, LookupError, Method, Refusal, Reply, Route, TokenSettings, Work, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -35,7 +39,7 @@ const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field
 
 const ROLE: Field = field("name", FieldKind::Name, "Name of the role.").in_path();
 
-static CONFIG: [Field; 7] = [
+static CONFIG: [Field; 8] = [
     field("kubernetes_host", FieldKind::Text, "URL of the API server."),
     field(
         "kubernetes_ca_cert",
@@ -67,9 +71,14 @@ static CONFIG: [Field; 7] = [
         FieldKind::Boolean,
         "Do not use the CA certificate and token of this server's pod.",
     ),
+    field(
+        "use_annotations_as_alias_metadata",
+        FieldKind::Boolean,
+        "Add the service account's annotations vault.hashicorp.com/alias-metadata-KEY to the metadata of its entity alias.",
+    ),
 ];
 
-static ROLE_FIELDS: [Field; 6 + TOKEN_FIELDS.len()] = join(
+static ROLE_FIELDS: [Field; 6 + LOGIN_FIELDS.len()] = join(
     [
         ROLE,
         field(
@@ -98,7 +107,7 @@ static ROLE_FIELDS: [Field; 6 + TOKEN_FIELDS.len()] = join(
             "Name of the identity's alias: serviceaccount_uid (default) or serviceaccount_name.",
         ),
     ],
-    TOKEN_FIELDS,
+    login_fields_with("token_num_uses", &["num_uses"]),
 );
 
 static ROUTES: &[Route] = &[
@@ -141,10 +150,30 @@ struct Config {
     issuer: String,
     any_issuer: bool,
     local: bool,
+    use_annotations_as_alias_metadata: bool,
+}
+
+impl Config {
+    fn cluster(&self) -> Cluster {
+        Cluster {
+            host: if self.host.contains("://") {
+                self.host.clone()
+            } else {
+                format!("https://{}", self.host)
+            },
+            ca_pem: self.ca_pem.clone(),
+            token: Zeroizing::new(self.reviewer.clone()),
+            local: self.local,
+        }
+    }
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["use_annotations_as_alias_metadata"],
+    }];
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -157,10 +186,15 @@ struct Role {
     /// The alias is the account's name instead of its id.
     alias_is_name: bool,
     settings: TokenSettings,
+    alias_metadata: CustomMetadata,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["alias_metadata"],
+    }];
 }
 
 fn config_name(ctx: &Context<'_>) -> Name {
@@ -182,6 +216,7 @@ fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         "issuer": config.issuer,
         "disable_iss_validation": config.any_issuer,
         "disable_local_ca_jwt": !config.local,
+        "use_annotations_as_alias_metadata": config.use_annotations_as_alias_metadata,
     })))
 }
 
@@ -198,6 +233,10 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             .boolean("disable_iss_validation")
             .unwrap_or(true),
         local: !call.fields.boolean("disable_local_ca_jwt").unwrap_or(false),
+        use_annotations_as_alias_metadata: call
+            .fields
+            .boolean("use_annotations_as_alias_metadata")
+            .unwrap_or(false),
     };
     if config.host.is_empty() {
         return Err(Refusal::Invalid("no host provided".to_owned()));
@@ -256,6 +295,7 @@ fn read_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "alias_name_source": source,
     }));
     role.settings.show(reply.data.get_or_insert_default());
+    role.alias_metadata.show(reply.data.get_or_insert_default());
     Ok(reply)
 }
 
@@ -264,6 +304,7 @@ fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let known = load_role(ctx, name)?;
     let mut role = known.map_or_else(Role::default, |role| (*role).clone());
     role.settings.update(&call.fields)?;
+    role.alias_metadata.update(&call.fields)?;
     for (list, field) in [
         (&mut role.names, "bound_service_account_names"),
         (&mut role.namespaces, "bound_service_account_namespaces"),
@@ -377,7 +418,19 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         .ok_or_else(|| Refusal::Invalid("could not load backend configuration".to_owned()))?;
     let role = load_role(ctx, &role_name)?;
     match check(ctx, &config, role.as_deref(), &token)? {
-        Ok((role, account, claims)) => Ok(admitted(ctx, role_name, role, account, &claims)),
+        Ok((role, account, claims)) => {
+            let mut login = admitted(ctx, role_name, role, account.clone(), &claims);
+            if config.use_annotations_as_alias_metadata {
+                let annotations = Annotations {
+                    cluster: config.cluster(),
+                    token: Zeroizing::new(token),
+                    account,
+                };
+                login.alias_metadata =
+                    AliasMetadata::Own(annotations.added_to(ctx, &login.metadata)?);
+            }
+            Ok(Reply::login(login))
+        }
         Err(why) => {
             log_refused(ctx, why);
             Err(Refusal::Denied)
@@ -397,16 +450,7 @@ fn check<'a>(
     let Some(claims) = jwt::claims_without_verification(token) else {
         return Ok(Err("the token is malformed"));
     };
-    let cluster = Cluster {
-        host: if config.host.contains("://") {
-            config.host.clone()
-        } else {
-            format!("https://{}", config.host)
-        },
-        ca_pem: config.ca_pem.clone(),
-        token: Zeroizing::new(config.reviewer.clone()),
-        local: config.local,
-    };
+    let cluster = config.cluster();
     let audience = role.map_or("", |role| role.audience.as_str());
     let token = Zeroizing::new(token.to_owned());
     let review = Review {
@@ -470,7 +514,7 @@ fn admitted(
     role: &Role,
     account: ServiceAccount,
     claims: &Claims,
-) -> Reply {
+) -> Login {
     let ServiceAccount {
         namespace,
         name,
@@ -487,7 +531,7 @@ fn admitted(
         ("service_account_uid", &uid),
     ];
     let metadata = metadata.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    Reply::login(Login {
+    Login {
         alias: if role.alias_is_name {
             format!("{namespace}/{name}")
         } else {
@@ -497,8 +541,9 @@ fn admitted(
         metadata: metadata.to_vec(),
         role: role_name,
         settings: role.settings.clone(),
+        custom_metadata: role.alias_metadata.pairs(),
         ..Login::default()
-    })
+    }
 }
 
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {

@@ -7,6 +7,7 @@ mod approle;
 mod aws;
 mod cert;
 mod device;
+mod fields;
 mod jwt;
 mod kubernetes;
 mod ldap;

@@ -3,11 +3,12 @@
 //! Names are not case-sensitive. Wrong passwords and unknown users get the same answer after the same work,
 //! except that the time reveals users with a bcrypt hash until their password is changed.
 
+use crate::fields::{CustomMetadata, LOGIN_FIELDS};
 use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, is_bcrypt};
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Object, Refusal,
-    Reply, Route, TOKEN_FIELDS, TOKEN_POLICIES, TokenSettings, join,
+    Reply, Route, TOKEN_POLICIES, TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -34,8 +35,8 @@ const PASSWORD_HASH: Field = Field::new(
     "A bcrypt hash instead of the password.",
 );
 
-static USER: [Field; 3 + TOKEN_FIELDS.len()] =
-    join([USERNAME, PASSWORD, PASSWORD_HASH], TOKEN_FIELDS);
+static USER: [Field; 3 + LOGIN_FIELDS.len()] =
+    join([USERNAME, PASSWORD, PASSWORD_HASH], LOGIN_FIELDS);
 
 static ROUTES: &[Route] = &[
     Route::new("users", "Lists the users.", &[], &[Method::list(list)]),
@@ -71,14 +72,19 @@ static ROUTES: &[Route] = &[
     .guard(Guard::Open),
 ];
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct User {
     hash: String,
     settings: TokenSettings,
+    alias_metadata: CustomMetadata,
 }
 
 impl Stored for User {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["alias_metadata"],
+    }];
 }
 
 fn username(call: &Call) -> Result<&str, Refusal> {
@@ -115,6 +121,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let user = load(ctx, call.param("username"))?.ok_or(Refusal::NotFound)?;
     let mut data = Object::new();
     user.settings.show(&mut data);
+    user.alias_metadata.show(&mut data);
     // Older clients read these names.
     data.insert(
         "policies".to_owned(),
@@ -152,13 +159,12 @@ fn new_hash(ctx: &mut Context<'_>, call: &Call) -> Result<Option<String>, Refusa
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let known = load(ctx, username(call)?)?;
-    let mut settings = known
-        .as_ref()
-        .map_or_else(TokenSettings::default, |user| user.settings.clone());
-    settings.update(&call.fields)?;
+    let mut user = known.as_deref().cloned().unwrap_or_default();
+    user.settings.update(&call.fields)?;
+    user.alias_metadata.update(&call.fields)?;
     let hash = new_hash(ctx, call)?.or_else(|| known.map(|user| user.hash.clone()));
-    let hash = hash.ok_or_else(|| Refusal::Invalid("missing password".to_owned()))?;
-    store(ctx, call, &User { hash, settings })
+    user.hash = hash.ok_or_else(|| Refusal::Invalid("missing password".to_owned()))?;
+    store(ctx, call, &user)
 }
 
 fn known(ctx: &mut Context<'_>, call: &Call) -> Result<User, Refusal> {
@@ -213,6 +219,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         metadata: vec![("username".to_owned(), username.clone())],
         proof: password_id(ctx, &user),
         settings: user.settings.clone(),
+        custom_metadata: user.alias_metadata.pairs(),
         alias: username,
         ..Login::default()
     }))

@@ -122,6 +122,26 @@ impl Cluster {
         Ok(serde_json::from_value(labels).unwrap_or_default())
     }
 
+    /// The annotations of a service account. `token` is used if there is no other.
+    ///
+    /// # Errors
+    /// As [`Cluster::review`].
+    pub async fn annotations(
+        &self,
+        token: &str,
+        account: &ServiceAccount,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        let ServiceAccount {
+            namespace, name, ..
+        } = account;
+        let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{name}");
+        let request = Request::get(self.url(&path));
+        let answer = self.authorised(request, token).await.0.send().await?;
+        let mut found = answer.successful()?.json::<Json>()?;
+        let annotations = found["metadata"]["annotations"].take();
+        Ok(serde_json::from_value(annotations).unwrap_or_default())
+    }
+
     fn url(&self, path: &str) -> String {
         format!("{}{path}", self.host.trim_end_matches('/'))
     }

@@ -65,6 +65,7 @@ fn verify(ctx: &mut Context<'_>, role_id: &str, secret_id: &str) -> Result<Optio
         metadata,
         role: role.name.clone(),
         settings,
+        custom_metadata: role.alias_metadata.pairs(),
         ..Login::default()
     }))
 }

@@ -17,8 +17,9 @@ mod login;
 mod role;
 mod secret_id;
 
+use crate::fields::{LOGIN_FIELDS, token_field};
 use holdfast_contract::{
-    Class, Field, FieldKind, Guard, Kind, Method, Route, TOKEN_FIELDS, TOKEN_POLICIES, join,
+    Class, Field, FieldKind, Guard, Kind, Method, Route, TOKEN_POLICIES, join,
 };
 
 /// The kind.
@@ -69,17 +70,17 @@ const NUM_USES: Field = Field::new(
 const TTL: Field = Field::new(
     "secret_id_ttl",
     FieldKind::Duration,
-    "Time to live of secret IDs; 0 means that they do not expire.",
+    "Time to live of secret IDs, at most the mount's `max_lease_ttl`; 0 means that they do not expire.",
 )
 .public();
-const LOCAL: Field = Field::new(
+const LOCAL: Field = Field::inert(
     "local_secret_ids",
     FieldKind::Boolean,
-    "Accepted for Vault's clients and can only be set on creation: all secret IDs are replicated.",
-)
-.public();
+    "false",
+    "There is no replication between clusters. It can only be set on creation.",
+);
 
-static ROLE_FIELDS: [Field; 7 + TOKEN_FIELDS.len()] = join(
+static ROLE_FIELDS: [Field; 7 + LOGIN_FIELDS.len()] = join(
     [
         ROLE,
         ROLE_ID,
@@ -89,7 +90,7 @@ static ROLE_FIELDS: [Field; 7 + TOKEN_FIELDS.len()] = join(
         TTL,
         LOCAL,
     ],
-    TOKEN_FIELDS,
+    LOGIN_FIELDS,
 );
 
 /// Fields of a new secret ID.
@@ -126,26 +127,6 @@ const NEW_SECRET_ID: [Field; 6] = [
     .public(),
 ];
 static CUSTOM_SECRET_ID: [Field; 7] = join([SECRET_ID], NEW_SECRET_ID);
-
-/// One of the settings that all auth methods share.
-const fn token_field(name: &str) -> Field {
-    let mut at = 0;
-    while at < TOKEN_FIELDS.len() {
-        if equal(TOKEN_FIELDS[at].name.as_bytes(), name.as_bytes()) {
-            return TOKEN_FIELDS[at];
-        }
-        at += 1;
-    }
-    panic!("unknown field")
-}
-
-const fn equal(left: &[u8], right: &[u8]) -> bool {
-    let mut at = 0;
-    while at < left.len() && at < right.len() && left[at] == right[at] {
-        at += 1;
-    }
-    at == left.len() && at == right.len()
-}
 
 /// A route for one setting of a role. Its handlers find the field by the last segment of the path.
 const fn setting(pattern: &'static str, fields: &'static [Field]) -> Route {

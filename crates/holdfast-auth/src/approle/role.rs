@@ -1,7 +1,8 @@
 //! Roles: their record and the routes that change it.
 
 use super::secret_id;
-use holdfast_barrier::{Name, Stored};
+use crate::fields::CustomMetadata;
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
     Call, Context, Fields, Object, Refusal, Reply, TokenSettings, check_networks,
 };
@@ -26,10 +27,15 @@ pub(super) struct Role {
     local_secret_ids: bool,
     /// Settings of issued tokens.
     pub(super) settings: TokenSettings,
+    pub(super) alias_metadata: CustomMetadata,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["alias_metadata"],
+    }];
 }
 
 #[derive(Serialize, Deserialize)]
@@ -92,12 +98,14 @@ impl Role {
             secret_id_ttl_s: 0,
             local_secret_ids: false,
             settings: TokenSettings::default(),
+            alias_metadata: CustomMetadata::default(),
         })
     }
 
     /// Changes the settings for which the call has a field.
     fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
         self.settings.update(fields)?;
+        self.alias_metadata.update(fields)?;
         if let Some(bind) = fields.boolean("bind_secret_id") {
             self.bind_secret_id = bind;
         }
@@ -141,6 +149,7 @@ impl Role {
     fn show(&self) -> Object {
         let mut data = Object::new();
         self.settings.show(&mut data);
+        self.alias_metadata.show(&mut data);
         let own = [
             ("bind_secret_id", Json::from(self.bind_secret_id)),
             ("secret_id_bound_cidrs", self.secret_id_cidrs.clone().into()),

@@ -172,6 +172,11 @@ fn add(ctx: &mut Context<'_>, call: &Call, role: &Role, text: &str) -> Result<Re
         return Err(Refusal::Invalid(text.to_owned()));
     }
     let mut secret_id = requested(call, role)?;
+    let max_s = ctx.mount.max_ttl_s();
+    let warning = (secret_id.ttl_s > max_s).then(|| {
+        format!("the TTL of the secret ID is reduced to {max_s} seconds, the mount's max_lease_ttl")
+    });
+    secret_id.ttl_s = secret_id.ttl_s.min(max_s);
     let accessor = accessor(ctx, &role.key, text);
     if load(ctx, &role.key, &accessor)?.is_some() {
         return Err(Refusal::field("secret_id", "exists already"));
@@ -189,12 +194,14 @@ fn add(ctx: &mut Context<'_>, call: &Call, role: &Role, text: &str) -> Result<Re
         schedule(ctx.txn, ctx.namespace, secret_id.expires_ms, &what)?;
     }
     ctx.txn.store(&name, &secret_id)?;
-    Ok(Reply::json(json!({
+    let mut reply = Reply::json(json!({
         "secret_id": text,
         "secret_id_accessor": accessor,
         "secret_id_ttl": secret_id.ttl_s,
         "secret_id_num_uses": secret_id.uses,
-    })))
+    }));
+    reply.warnings.extend(warning);
+    Ok(reply)
 }
 
 /// The requested settings, within those of the role.

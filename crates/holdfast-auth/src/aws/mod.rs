@@ -2,17 +2,18 @@
 
 mod arn;
 mod request;
+mod role;
+mod unused;
 
 use crate::short;
-use holdfast_barrier::Stored;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Refusal, Reply,
-    Route, TOKEN_FIELDS, TokenSettings, join,
+    Call, Class, Context, Field, FieldKind, Guard, InertFields, Issuer, Kind, Login, Method,
+    Refusal, Reply, Route, TokenSettings, join,
 };
 use request::{Signer, WhoSigned};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use std::sync::Arc;
 use url::Url;
 
 /// The kind.
@@ -20,7 +21,7 @@ pub(crate) static AWS: Kind = Kind::new(
     "aws",
     Class::Auth,
     "Log in as a user or role of AWS.",
-    &[ROUTES],
+    &[ROUTES, role::ROUTES],
 )
 .renew_login(renew)
 .without_lockout();
@@ -46,60 +47,62 @@ const fn list(name: &'static str, help: &'static str) -> Field {
     Field::new(name, FieldKind::TextList, help).public()
 }
 
-const NAME: Field = Field::new("role", FieldKind::Name, "Name of the role.")
-    .public()
-    .in_path();
-const EC2: &str = "Must be empty: only the type `iam` is supported.";
-/// Settings that would restrict logins. They are refused, because they have no effect here.
-const UNSUPPORTED: [Field; 10] = [
-    list("bound_ami_id", EC2),
-    list("bound_account_id", EC2),
-    list("bound_region", EC2),
-    list("bound_vpc_id", EC2),
-    list("bound_subnet_id", EC2),
-    list("bound_iam_role_arn", EC2),
-    list("bound_iam_instance_profile_arn", EC2),
-    list("bound_ec2_instance_id", EC2),
-    text("inferred_entity_type", EC2),
-    text("role_tag", EC2),
-];
-const OWN: [Field; 4] = [
-    NAME,
-    text("auth_type", "`iam`, the only supported type."),
-    list(
-        "bound_iam_principal_arn",
-        "ARNs of the users and roles that can log in. `*` is allowed at the end.",
-    ),
-    Field::new(
-        "resolve_aws_unique_ids",
-        FieldKind::Boolean,
-        "Not supported: principals are compared by ARN.",
-    )
-    .public(),
-];
-static OWN_AND_UNSUPPORTED: [Field; OWN.len() + UNSUPPORTED.len()] = join(OWN, UNSUPPORTED);
-static ROLE: [Field; OWN_AND_UNSUPPORTED.len() + TOKEN_FIELDS.len()] =
-    join(OWN_AND_UNSUPPORTED, TOKEN_FIELDS);
+static CLIENT: [Field; 5 + unused::CLIENT.len()] = join(
+    [
+        text(
+            "sts_endpoint",
+            "URL of AWS STS; by default that of the region or the global one.",
+        ),
+        text("sts_region", "Region of AWS STS."),
+        text(
+            "iam_server_id_header_value",
+            "Value that X-Vault-AWS-IAM-Server-ID must have in signed requests, so that requests for other servers are not accepted.",
+        ),
+        list(
+            "allowed_sts_header_values",
+            "Additional headers that signed requests can have.",
+        ),
+        unused::SECRET_KEY,
+    ],
+    unused::CLIENT,
+);
+
+static IDENTITY: [Field; 2 + unused::IDENTITY.len()] = join(
+    [
+        text(
+            "iam_alias",
+            "Name of the identity: `role_id`, `unique_id`, `canonical_arn` or `full_arn`.",
+        ),
+        list("iam_metadata", "Metadata of issued tokens."),
+    ],
+    unused::IDENTITY,
+);
+
+static LOGIN: [Field; 5 + unused::LOGIN.len()] = join(
+    [
+        Field::new(
+            "role",
+            FieldKind::Name,
+            "Name of the role; by default that of the AWS principal.",
+        )
+        .public(),
+        text("iam_http_request_method", "`POST`."),
+        text("iam_request_url", "URL of the signed request, base64."),
+        text("iam_request_body", "Body of the signed request, base64."),
+        Field::new(
+            "iam_request_headers",
+            FieldKind::Any,
+            "Headers of the signed request: an object, or its JSON text in base64.",
+        ),
+    ],
+    unused::LOGIN,
+);
 
 static ROUTES: &[Route] = &[
     Route::new(
         "config/client",
         "How to reach AWS, and what requests of clients must contain.",
-        &[
-            text(
-                "sts_endpoint",
-                "URL of AWS STS; by default that of the region or the global one.",
-            ),
-            text("sts_region", "Region of AWS STS."),
-            text(
-                "iam_server_id_header_value",
-                "Value that X-Vault-AWS-IAM-Server-ID must have in signed requests, so that requests for other servers are not accepted.",
-            ),
-            list(
-                "allowed_sts_header_values",
-                "Additional headers that signed requests can have.",
-            ),
-        ],
+        &CLIENT,
         &[
             Method::read(read_config),
             Method::write(write_config),
@@ -109,52 +112,13 @@ static ROUTES: &[Route] = &[
     Route::new(
         "config/identity",
         "What identities and metadata are made of.",
-        &[
-            text(
-                "iam_alias",
-                "Name of the identity: `role_id`, `unique_id`, `canonical_arn` or `full_arn`.",
-            ),
-            list("iam_metadata", "Metadata of issued tokens."),
-        ],
+        &IDENTITY,
         &[Method::read(read_identity), Method::write(write_identity)],
     ),
-    Route::new("role", "Lists the roles.", &[], &[Method::list(list_roles)]),
-    Route::new(
-        "roles",
-        "Lists the roles.",
-        &[],
-        &[Method::list(list_roles)],
-    ),
-    Route::new(
-        "role/{role}",
-        "A role: who can log in, and settings of issued tokens.",
-        &ROLE,
-        &[
-            Method::read(read_role),
-            Method::write(write_role),
-            Method::delete(delete_role),
-        ],
-    )
-    .exists(exists),
     Route::new(
         "login",
         "Logs in with a signed request to AWS STS.",
-        &[
-            Field::new(
-                "role",
-                FieldKind::Name,
-                "Name of the role; by default that of the AWS principal.",
-            )
-            .public(),
-            text("iam_http_request_method", "`POST`."),
-            text("iam_request_url", "URL of the signed request, base64."),
-            text("iam_request_body", "Body of the signed request, base64."),
-            Field::new(
-                "iam_request_headers",
-                FieldKind::Any,
-                "Headers of the signed request: an object, or its JSON text in base64.",
-            ),
-        ],
+        &LOGIN,
         &[Method::write(login)],
     )
     .guard(Guard::Open),
@@ -168,10 +132,16 @@ struct Config {
     allowed_sts_header_values: Vec<String>,
     iam_alias: String,
     iam_metadata: Vec<String>,
+    inert_of_client: InertFields,
+    inert_of_identity: InertFields,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["inert_of_client", "inert_of_identity"],
+    }];
 }
 
 impl Default for Config {
@@ -183,6 +153,8 @@ impl Default for Config {
             allowed_sts_header_values: Vec::new(),
             iam_alias: "role_id".to_owned(),
             iam_metadata: vec!["account_id".to_owned(), "auth_type".to_owned()],
+            inert_of_client: InertFields::default(),
+            inert_of_identity: InertFields::default(),
         }
     }
 }
@@ -194,24 +166,6 @@ impl Config {
             ("", region) => format!("https://sts.{region}.amazonaws.com/"),
             (endpoint, _) => endpoint.to_owned(),
         }
-    }
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Role {
-    /// A random name of the identity, so that a role that is created again gets a new one.
-    id: String,
-    bound: Vec<String>,
-    settings: TokenSettings,
-}
-
-impl Stored for Role {
-    const VERSION: u8 = 1;
-}
-
-impl Role {
-    fn admits(&self, principal: &str) -> bool {
-        self.bound.iter().any(|bound| arn::covers(bound, principal))
     }
 }
 
@@ -229,12 +183,14 @@ fn store_config(ctx: &mut Context<'_>, config: &Config) -> Result<Reply, Refusal
 
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let config = config(ctx)?;
-    Ok(Reply::json(json!({
+    let mut shown = json!({
         "sts_endpoint": config.sts_endpoint,
         "sts_region": config.sts_region,
         "iam_server_id_header_value": config.iam_server_id_header_value,
         "allowed_sts_header_values": config.allowed_sts_header_values,
-    })))
+    });
+    config.inert_of_client.show(&unused::CLIENT, &mut shown);
+    Ok(Reply::json(shown))
 }
 
 /// Whether requests to this endpoint are protected: by TLS, or because they stay on this host.
@@ -264,6 +220,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if let Some(names) = call.fields.texts("allowed_sts_header_values") {
         config.allowed_sts_header_values = limited("allowed_sts_header_values", names)?;
     }
+    config.inert_of_client.update(&unused::CLIENT, &call.fields);
     if !is_safe_endpoint(&config.endpoint()) {
         let field = if config.sts_endpoint.is_empty() {
             "sts_region"
@@ -289,6 +246,7 @@ fn delete_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let reset = Config {
         iam_alias: known.iam_alias,
         iam_metadata: known.iam_metadata,
+        inert_of_identity: known.inert_of_identity,
         ..Config::default()
     };
     store_config(ctx, &reset)
@@ -296,14 +254,19 @@ fn delete_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn read_identity(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let config = config(ctx)?;
-    Ok(Reply::json(json!({
+    let mut shown = json!({
         "iam_alias": config.iam_alias,
         "iam_metadata": config.iam_metadata,
-    })))
+    });
+    config.inert_of_identity.show(&unused::IDENTITY, &mut shown);
+    Ok(Reply::json(shown))
 }
 
 fn write_identity(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = config(ctx)?;
+    config
+        .inert_of_identity
+        .update(&unused::IDENTITY, &call.fields);
     if let Some(alias) = call
         .fields
         .text("iam_alias")
@@ -329,88 +292,6 @@ fn write_identity(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
     store_config(ctx, &config)
 }
 
-fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = ctx.root().with("role").with(name);
-    Ok(ctx.txn.load(&name)?)
-}
-
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = ctx.root().with("role").with(call.param("role"));
-    Ok(ctx.txn.contains(&name)?)
-}
-
-fn list_roles(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let directory = ctx.root().with("role");
-    let found = ctx.txn.list(&directory)?;
-    Reply::keys(found.into_iter().map(|child| child.segment).collect())
-}
-
-fn read_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("role"))?.ok_or(Refusal::NotFound)?;
-    let mut reply = Reply::json(json!({
-        "auth_type": "iam",
-        "role_id": role.id,
-        "bound_iam_principal_arn": role.bound,
-        "resolve_aws_unique_ids": false,
-    }));
-    role.settings.show(reply.data.get_or_insert_default());
-    Ok(reply)
-}
-
-fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = short("role", call.param("role"))?;
-    let given = |name| {
-        let text = call.fields.text(name).is_some_and(|text| !text.is_empty());
-        text || call.fields.texts(name).is_some_and(|list| !list.is_empty())
-    };
-    if let Some(field) = UNSUPPORTED.iter().find(|field| given(field.name)) {
-        let text = "is not supported: logins have the type iam";
-        return Err(Refusal::field(field.name, text));
-    }
-    if !matches!(
-        call.fields.text("auth_type").unwrap_or_default(),
-        "" | "iam"
-    ) {
-        return Err(Refusal::field("auth_type", "must be iam"));
-    }
-    let mut role = match load(ctx, name)? {
-        Some(known) => (*known).clone(),
-        None => {
-            let mut random = [0; 16];
-            ctx.txn.fill_random(&mut random);
-            Role {
-                id: format!("{:032x}", u128::from_be_bytes(random)),
-                ..Role::default()
-            }
-        }
-    };
-    if let Some(bound) = call.fields.texts("bound_iam_principal_arn") {
-        if !bound.iter().all(|bound| arn::is_bound(bound)) {
-            let text =
-                "must be ARNs such as arn:aws:iam::123456789012:role/web, with * only at the end";
-            return Err(Refusal::field("bound_iam_principal_arn", text));
-        }
-        role.bound = limited("bound_iam_principal_arn", bound)?;
-    }
-    if role.bound.is_empty() {
-        return Err(Refusal::field("bound_iam_principal_arn", "is required"));
-    }
-    role.settings.update(&call.fields)?;
-    let name = ctx.root().with("role").with(name);
-    ctx.txn.store(&name, &role)?;
-    Ok(match call.fields.boolean("resolve_aws_unique_ids") {
-        Some(true) => Reply::none()
-            .warn("resolve_aws_unique_ids has no effect: principals are compared by ARN"),
-        _ => Reply::none(),
-    })
-}
-
-fn delete_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = ctx.root().with("role").with(call.param("role"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
-}
-
 /// AWS is asked first, so that only those with an AWS account learn anything about roles.
 fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let refused = |text: &str| Refusal::Invalid(text.to_owned());
@@ -425,11 +306,12 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "" => holdfast_contract::normal_name(arn::short_name(&principal)),
         name => short("role", name)?.to_owned(),
     };
-    let role = load(ctx, &name)?;
+    let role = role::load(ctx, &name)?;
     let role = role.filter(|role| role.admits(&principal) && role.settings.admits(ctx.client.ip()));
     let role =
         role.ok_or_else(|| refused("the role does not exist, or is not for this AWS principal"))?;
     let unique_id = signer.user_id.split(':').next().unwrap_or_default();
+    role.check_unique_id(ctx, &name, &principal, unique_id)?;
     let alias = match config.iam_alias.as_str() {
         "unique_id" => unique_id,
         "canonical_arn" => &principal,
@@ -442,6 +324,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         metadata: metadata(&config, signer, &principal),
         role: name,
         settings: role.settings.clone(),
+        custom_metadata: role.alias_metadata.pairs(),
         proof: principal,
         ..Login::default()
     }))
@@ -461,7 +344,7 @@ fn metadata(config: &Config, signer: &Signer, principal: &str) -> Vec<(String, S
 
 /// A token is renewed only while its role has the same policies and is still for its AWS principal.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let role = load(ctx, &issuer.role)?.filter(|role| role.admits(&issuer.proof));
+    let role = role::load(ctx, &issuer.role)?.filter(|role| role.admits(&issuer.proof));
     let role = role.ok_or_else(|| {
         Refusal::Invalid(
             "the role does not exist any more, or is not for this AWS principal".to_owned(),

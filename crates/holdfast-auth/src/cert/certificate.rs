@@ -159,6 +159,11 @@ impl<'a> Certificate<'a> {
         units.filter_map(|unit| unit.as_str().ok()).collect()
     }
 
+    pub(super) fn organizations(&self) -> Vec<&str> {
+        let names = self.0.subject().iter_organization();
+        names.filter_map(|name| name.as_str().ok()).collect()
+    }
+
     /// The text in an extension that contains one of ASN.1's string types.
     pub(super) fn extension_text(&self, oid: &str) -> Option<String> {
         let (rest, value) = Any::from_der(self.extension(oid)?).ok()?;

@@ -7,12 +7,13 @@ mod ocsp;
 mod role;
 mod trust;
 
+use crate::fields::{LOGIN_FIELDS, login_fields_with};
 use crate::{ROLES_MAX, short};
 use certificate::Certificate;
-use holdfast_barrier::Stored;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Refusal, Reply,
-    Route, TOKEN_FIELDS, TokenSettings, join,
+    AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, InertFields, Issuer, Kind, Login,
+    Method, Refusal, Reply, Route, TokenSettings, join,
 };
 use holdfast_keys::{PemKind, pem_block};
 use role::Role;
@@ -50,7 +51,18 @@ const CRL_NAME: Field = Field::new("name", FieldKind::Name, "Name of the revocat
     .public()
     .in_path();
 static ROLE_FIELDS: [Field; 1 + role::FIELDS.len()] = join([NAME], role::FIELDS);
-static ROLE: [Field; ROLE_FIELDS.len() + TOKEN_FIELDS.len()] = join(ROLE_FIELDS, TOKEN_FIELDS);
+static ROLE: [Field; ROLE_FIELDS.len() + LOGIN_FIELDS.len()] = join(
+    ROLE_FIELDS,
+    login_fields_with("token_ttl", &["ttl", "lease"]),
+);
+
+static CONFIG: &[Field] = &[
+    Field::new("disable_binding", FieldKind::Boolean, "Allow renewals of tokens without the certificate that they were issued for.").public(),
+    Field::new("enable_identity_alias_metadata", FieldKind::Boolean, "Give the entity alias the metadata of the certificate, for templated policies. Unlike in Vault, true by default.").public(),
+    Field::refused("enable_metadata_on_failures", FieldKind::Boolean, "false", "Failed logins do not return details of the certificate.").public(),
+    Field::inert("ocsp_cache_size", FieldKind::Integer, "0", "OCSP responses are not cached."),
+    Field::inert("role_cache_size", FieldKind::Integer, "0", "Roles share the cache of all records."),
+];
 
 static ROUTES: &[Route] = &[
     Route::new("certs", "Lists the roles.", &[], &[Method::list(list)]),
@@ -77,10 +89,11 @@ static ROUTES: &[Route] = &[
         &[
             CRL_NAME,
             Field::new("crl", FieldKind::Text, "The list in PEM form.").public(),
-            Field::new(
+            Field::refused(
                 "url",
                 FieldKind::Text,
-                "Not supported yet: upload the list.",
+                "\"\"",
+                "CRLs are not fetched. Upload the list in `crl`.",
             )
             .public(),
         ],
@@ -93,12 +106,7 @@ static ROUTES: &[Route] = &[
     Route::new(
         "config",
         "Settings of the auth method.",
-        &[Field::new(
-            "disable_binding",
-            FieldKind::Boolean,
-            "Allow renewals of tokens without the certificate that they were issued for.",
-        )
-        .public()],
+        CONFIG,
         &[Method::read(read_config), Method::write(write_config)],
     ),
     Route::new(
@@ -118,10 +126,17 @@ static ROUTES: &[Route] = &[
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Config {
     disable_binding: bool,
+    /// The opposite of `enable_identity_alias_metadata`.
+    no_alias_metadata: bool,
+    inert: InertFields,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["no_alias_metadata", "inert"],
+    }];
 }
 
 impl Stored for Crl {
@@ -196,7 +211,7 @@ fn read_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = short("name", call.param("name"))?;
     let Some(pem) = call.fields.text("crl").filter(|pem| !pem.is_empty()) else {
-        let text = "is missing; lists cannot be fetched from a url yet";
+        let text = "is required";
         return Err(Refusal::field("crl", text));
     };
     let others = names(ctx, "crl")?;
@@ -254,15 +269,22 @@ fn config(ctx: &mut Context<'_>) -> Result<Config, Refusal> {
 
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let config = config(ctx)?;
-    Ok(Reply::json(
-        json!({ "disable_binding": config.disable_binding }),
-    ))
+    let mut shown = json!({
+        "disable_binding": config.disable_binding,
+        "enable_identity_alias_metadata": !config.no_alias_metadata,
+    });
+    config.inert.show(CONFIG, &mut shown);
+    Ok(Reply::json(shown))
 }
 
 fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = config(ctx)?;
     let given = call.fields.boolean("disable_binding");
     config.disable_binding = given.unwrap_or(config.disable_binding);
+    if let Some(enabled) = call.fields.boolean("enable_identity_alias_metadata") {
+        config.no_alias_metadata = !enabled;
+    }
+    config.inert.update(CONFIG, &call.fields);
     let name = ctx.root().with("config");
     ctx.txn.store(&name, &config)?;
     Ok(Reply::none())
@@ -318,6 +340,12 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         role: name,
         proof: fingerprint(&chain),
         settings: role.settings.clone(),
+        alias_metadata: if config(ctx)?.no_alias_metadata {
+            AliasMetadata::Own(Vec::new())
+        } else {
+            AliasMetadata::OfToken
+        },
+        custom_metadata: role.alias_metadata.pairs(),
         ..Login::default()
     }))
 }

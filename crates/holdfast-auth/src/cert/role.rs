@@ -2,7 +2,8 @@
 
 use super::certificate::Certificate;
 use super::ocsp;
-use holdfast_barrier::Stored;
+use crate::fields::CustomMetadata;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{Field, FieldKind, Fields, Object, Refusal, TokenSettings, join, pattern};
 use holdfast_keys::{PemKind, pem_blocks};
 use serde::{Deserialize, Serialize};
@@ -40,7 +41,7 @@ const fn list(name: &'static str, help: &'static str) -> Field {
 
 pub(super) const FIELDS: [Field; OWN.len() + ocsp::FIELDS.len()] = join(OWN, ocsp::FIELDS);
 
-const OWN: [Field; 10] = [
+const OWN: [Field; 11] = [
     Field::new(
         "certificate",
         FieldKind::Text,
@@ -75,6 +76,10 @@ const OWN: [Field; 10] = [
         "Patterns, one of which an organizational unit must match.",
     ),
     list(
+        "allowed_organizations",
+        "Patterns, one of which an organization must match.",
+    ),
+    list(
         "required_extensions",
         "Extensions with patterns for their text, as `oid:pattern`, or `hex:oid:pattern` for any value. All must match.",
     ),
@@ -97,17 +102,26 @@ pub(super) struct Role {
     pub(super) metadata_extensions: Vec<String>,
     pub(super) settings: TokenSettings,
     pub(super) ocsp: ocsp::Settings,
+    /// Not in `allowed`, where nodes of the previous release would ignore it.
+    allowed_organizations: Vec<String>,
+    pub(super) alias_metadata: CustomMetadata,
 }
 
 /// What [`Role::ocsp`] adds to the first format: its default values.
 const ADDED_IN_2: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 4];
+/// The members that version 3 appended, unset.
+const ADDED_IN_3: [u8; 2] = [0, 0];
 
 impl Stored for Role {
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &["allowed_organizations", "alias_metadata"],
+    }];
 
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
         match version {
-            1 => postcard::from_bytes(&[bytes, &ADDED_IN_2].concat()).ok(),
+            1 => postcard::from_bytes(&[bytes, &ADDED_IN_2, &ADDED_IN_3].concat()).ok(),
             Self::VERSION => postcard::from_bytes(bytes).ok(),
             _ => None,
         }
@@ -130,6 +144,10 @@ impl Role {
                 self.allowed.insert(name.to_owned(), patterns);
             }
         }
+        if let Some(patterns) = texts(fields, "allowed_organizations")? {
+            self.allowed_organizations = patterns;
+        }
+        self.alias_metadata.update(fields)?;
         if let Some(given) = texts(fields, "required_extensions")? {
             if given.iter().any(|rule| required(rule).is_none()) {
                 let text = "must be entries such as 1.2.3.4:pattern";
@@ -160,6 +178,11 @@ impl Role {
             "allowed_metadata_extensions",
             self.metadata_extensions.clone().into(),
         );
+        put(
+            "allowed_organizations",
+            self.allowed_organizations.clone().into(),
+        );
+        self.alias_metadata.show(&mut data);
         self.ocsp.show(&mut data);
         self.settings.show(&mut data);
         data
@@ -168,16 +191,11 @@ impl Role {
     /// Whether the names and extensions of a certificate satisfy all rules. Does not check who issued it.
     pub(super) fn admits(&self, client: &Certificate<'_>) -> bool {
         let allowed = RULES.iter().all(|(field, names)| {
-            let patterns = self.allowed.get(*field).filter(|list| !list.is_empty());
-            let matches = |patterns: &Vec<String>| {
-                let names = names(client);
-                patterns
-                    .iter()
-                    .any(|pattern| names.iter().any(|name| pattern::matches(pattern, name)))
-            };
-            patterns.is_none_or(matches)
+            let patterns = self.allowed.get(*field);
+            patterns.is_none_or(|patterns| allows(patterns, &names(client)))
         });
         allowed
+            && allows(&self.allowed_organizations, &owned(client.organizations()))
             && self.required_extensions.iter().all(|rule| {
                 required(rule).is_some_and(|(hex, oid, wanted)| {
                     let value = if hex {
@@ -189,6 +207,12 @@ impl Role {
                 })
             })
     }
+}
+
+/// Whether one of the names matches one of the patterns, if there are any.
+fn allows(patterns: &[String], names: &[String]) -> bool {
+    let matches = |pattern: &String| names.iter().any(|name| pattern::matches(pattern, name));
+    patterns.is_empty() || patterns.iter().any(matches)
 }
 
 /// Splits `[hex:]oid:pattern`.

@@ -12,7 +12,7 @@
 //! - a state is valid for ten minutes on its mount;
 //! - the transaction that issues a token also creates a record for the state, so each state works once.
 
-use super::claims::{self, Reason, User, check_bounds, check_times};
+use super::claims::{self, Reason, User, check_bounds, check_strictly, check_times};
 use super::config::Config;
 use super::lookups::{Discover, Exchange, StartDevice};
 use super::role::{self, Mode, Role};
@@ -53,13 +53,29 @@ const CLIENT_NONCE: Field = Field::new(
     "A random text of the client. The login can only be continued with the same one.",
 );
 
-static CALLBACK: [Field; 7] = [
+static CALLBACK: [Field; 8] = [
     STATE,
     Field::new("code", FieldKind::Text, "The provider's code."),
     CLIENT_NONCE,
     field("error", FieldKind::Text, "The provider's error code."),
-    field("error_description", FieldKind::Text, "Not used."),
-    field("error_uri", FieldKind::Text, "Not used."),
+    Field::inert(
+        "error_description",
+        FieldKind::Text,
+        "\"\"",
+        "Anyone can send it, so it is not shown.",
+    ),
+    Field::inert(
+        "error_uri",
+        FieldKind::Text,
+        "\"\"",
+        "Anyone can send it, so it is not shown.",
+    ),
+    Field::refused(
+        "id_token",
+        FieldKind::Text,
+        "\"\"",
+        "Only the authorization code flow is supported.",
+    ),
     field(
         "confirm",
         FieldKind::Boolean,
@@ -469,6 +485,7 @@ fn finish(
     claims: &Claims,
 ) -> Result<Reply, Refusal> {
     let user = User::of(claims, role).map_err(|why| refused(ctx, &why))?;
+    check_strictly(claims, role)?;
     let name = attempt.record(ctx);
     let claims = String::new();
     ctx.txn.store(&name, &Used { claims })?;

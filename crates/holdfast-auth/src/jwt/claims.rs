@@ -1,10 +1,12 @@
 //! Checks the claims of a token whose signature is valid.
 //!
-//! Errors are reasons for the log. Clients do not see them.
+//! A [`Reason`] is for the log. Clients do not see it.
 
 use super::role::Role;
 use holdfast_connectors::jwt::Claims;
+use holdfast_contract::Refusal;
 use serde_json::Value as Json;
+use std::mem::discriminant;
 
 /// Default leeway for clocks that differ, in seconds.
 const SKEW_S: i64 = 60;
@@ -119,9 +121,42 @@ pub(super) fn check_bounds(claims: &Claims, role: &Role) -> Result<(), Reason> {
         let found = find(claims, &bound.claim);
         let found = found.ok_or_else(|| format!("claim {} is missing", bound.claim))?;
         let mut given = items(found).iter().filter_map(scalar);
-        if !given.any(|text| role.allows(bound, &text)) {
+        if !given.any(|text| bound.values.iter().any(|value| role.allows(value, &text))) {
             return Err(format!("claim {} does not match", bound.claim));
         }
+    }
+    Ok(())
+}
+
+/// The checks of Vault that a role can turn off. They come after all others, because their errors name the setting.
+pub(super) fn check_strictly(claims: &Claims, role: &Role) -> Result<(), Refusal> {
+    let written = role.typed_claims().filter(|_| !role.bound_claims_as_text);
+    for (claim, bound) in written.iter().flatten() {
+        let given = find(claims, claim).map(items).unwrap_or_default();
+        let matches = |bound: &Json, given: &Json| {
+            let texts = scalar(bound).zip(scalar(given));
+            discriminant(bound) == discriminant(given)
+                && texts.is_some_and(|(bound, given)| role.allows(&bound, &given))
+        };
+        if !items(bound)
+            .iter()
+            .any(|bound| given.iter().any(|given| matches(bound, given)))
+        {
+            return Err(Refusal::Invalid(format!(
+                "error validating claims: claim {claim:?} does not match any associated bound claim values, because \
+                 its JSON type differs; correct bound_claims, or set bound_claims_as_text=true on the role"
+            )));
+        }
+    }
+    let claim = &role.groups_claim;
+    if !claim.is_empty()
+        && !role.groups_claim_optional
+        && find(claims, claim).is_none_or(Json::is_null)
+    {
+        return Err(Refusal::Invalid(format!(
+            "failed to fetch groups: {claim:?} claim not found in token; to admit users without groups, set \
+             groups_claim_optional=true on the role"
+        )));
     }
     Ok(())
 }
@@ -144,10 +179,10 @@ impl User {
         let is_name = |name: &&str| !name.is_empty() && name.len() <= NAME_BYTES_MAX;
         let name = found.and_then(Json::as_str).filter(is_name);
         let name = name.ok_or_else(|| format!("claim {claim} is no name of a user"))?;
-        // Providers omit the claim for users without groups.
+        // `check_strictly` decides whether the claim may be missing.
         let groups = match role.groups_claim.as_str() {
             "" => None,
-            claim => find(claims, claim),
+            claim => find(claims, claim).filter(|groups| !groups.is_null()),
         };
         let groups = groups.map(items).unwrap_or_default();
         if groups.len() > GROUPS_MAX {
@@ -235,6 +270,16 @@ mod tests {
             ..role
         };
         assert!(check_bounds(&claims(good), &literal).is_err());
+    }
+
+    #[test]
+    fn roles_stored_without_types_compare_bound_claims_as_text() {
+        let role = Role {
+            bound_claims: vec![Bound::new("verified", &["true"])],
+            ..Role::default()
+        };
+        let token = claims(json!({ "verified": true }));
+        assert!(check_bounds(&token, &role).is_ok() && check_strictly(&token, &role).is_ok());
     }
 
     #[test]

@@ -7,13 +7,41 @@ use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::documents::Document;
 use holdfast_connectors::jwt::{ALGORITHMS, Keys, check_public_keys};
 use holdfast_connectors::oidc::Provider;
-use holdfast_contract::{Call, Context, Field, FieldKind, Method, Refusal, Reply, Route};
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route, join,
+};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value as Json, json};
+use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-static FIELDS: [Field; 15] = [
+static FIELDS: [Field; OWN.len() + REFUSED.len()] = join(OWN, REFUSED);
+
+const REFUSED: [Field; 3] = [
+    Field::refused(
+        "provider_config",
+        FieldKind::TextMap,
+        "{}",
+        "Groups are read only from the token and the UserInfo endpoint.",
+    )
+    .public(),
+    Field::refused(
+        "jwks_pairs",
+        FieldKind::Any,
+        "[]",
+        "Use `jwks_url`, with one mount for each key set.",
+    )
+    .public(),
+    Field::refused(
+        "unsupported_critical_cert_extensions",
+        FieldKind::TextList,
+        "[]",
+        "Certificates with unknown critical extensions are always rejected.",
+    )
+    .public(),
+];
+
+const OWN: [Field; 14] = [
     field(
         "oidc_discovery_url",
         FieldKind::Text,
@@ -70,15 +98,11 @@ static FIELDS: [Field; 15] = [
         FieldKind::Name,
         "Role for logins that name none.",
     ),
-    field(
-        "provider_config",
-        FieldKind::TextMap,
-        "Accepted for compatibility, and not used.",
-    ),
-    field(
+    Field::inert(
         "namespace_in_state",
         FieldKind::Boolean,
-        "Accepted for compatibility: the state always belongs to its namespace.",
+        "true",
+        "The state always belongs to its namespace.",
     ),
     field(
         "skip_jwks_validation",
@@ -107,6 +131,7 @@ pub(super) struct Config {
     bound_issuer: String,
     pub(super) algorithms: Vec<String>,
     pub(super) default_role: String,
+    /// Unused; part of the stored format.
     provider_config: Vec<(String, String)>,
     namespace_in_state: bool,
 }
@@ -189,11 +214,7 @@ impl Config {
             bound_issuer: text("bound_issuer"),
             algorithms: list("jwt_supported_algs")?,
             default_role: text("default_role"),
-            provider_config: call
-                .fields
-                .text_map("provider_config")
-                .unwrap_or_default()
-                .to_vec(),
+            provider_config: Vec::new(),
             namespace_in_state: call.fields.boolean("namespace_in_state").unwrap_or(true),
         };
         let sources = [
@@ -258,9 +279,6 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         reply =
             reply.warn("The URL uses plain HTTP: who controls the network can log in as anyone.");
     }
-    if !config.provider_config.is_empty() {
-        reply = reply.warn("provider_config is not used: groups are read from the ID token and the user information.");
-    }
     let name = stored_name(ctx);
     ctx.txn.store(&name, &config)?;
     Ok(reply)
@@ -269,11 +287,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let name = stored_name(ctx);
     let config = ctx.txn.load::<Config>(&name)?.ok_or(Refusal::NotFound)?;
-    let pairs = config.provider_config.iter();
-    let provider_config: Map<String, Json> = pairs
-        .map(|(key, value)| (key.clone(), Json::from(value.as_str())))
-        .collect();
-    Ok(Reply::json(json!({
+    let mut shown = json!({
         "oidc_discovery_url": config.discovery_url,
         "oidc_discovery_ca_pem": config.discovery_ca_pem,
         "oidc_client_id": config.client_id,
@@ -285,7 +299,8 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         "bound_issuer": config.bound_issuer,
         "jwt_supported_algs": config.algorithms,
         "default_role": config.default_role,
-        "provider_config": provider_config,
         "namespace_in_state": config.namespace_in_state,
-    })))
+    });
+    InertFields::default().show(&REFUSED, &mut shown);
+    Ok(Reply::json(shown))
 }

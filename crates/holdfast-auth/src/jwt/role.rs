@@ -1,22 +1,26 @@
 //! Roles: whose tokens are accepted, and the settings of the tokens that they get.
 
 use super::field;
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, login_fields_with};
 use crate::requests::texts;
 use crate::short;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Method, Refusal, Reply, Route, TOKEN_FIELDS,
-    TokenSettings, join,
+    Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, TokenSettings,
+    join,
 };
 use holdfast_types::parse_duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
+/// The cluster format from which roles store the JSON types of `bound_claims`.
+const TYPED_CLAIMS: u32 = 3;
+
 const NAME: Field = field("name", FieldKind::Name, "Name of the role.").in_path();
 
-static FIELDS: [Field; 20 + TOKEN_FIELDS.len()] = join(
+static FIELDS: [Field; 22 + LOGIN_FIELDS.len()] = join(
     [
         NAME,
         field(
@@ -41,6 +45,11 @@ static FIELDS: [Field; 20 + TOKEN_FIELDS.len()] = join(
             "string (default) or glob: * in bound_claims matches any characters.",
         ),
         field(
+            "bound_claims_as_text",
+            FieldKind::Boolean,
+            "Compare bound_claims without regard to JSON types, so that \"true\" matches true.",
+        ),
+        field(
             "claim_mappings",
             FieldKind::TextMap,
             "Claims to copy into the token's metadata, with the metadata's names.",
@@ -59,6 +68,11 @@ static FIELDS: [Field; 20 + TOKEN_FIELDS.len()] = join(
             "groups_claim",
             FieldKind::Text,
             "Claim with the user's groups.",
+        ),
+        field(
+            "groups_claim_optional",
+            FieldKind::Boolean,
+            "Accept tokens without groups_claim. Some providers omit it for users without groups.",
         ),
         field(
             "clock_skew_leeway",
@@ -100,10 +114,11 @@ static FIELDS: [Field; 20 + TOKEN_FIELDS.len()] = join(
             FieldKind::Duration,
             "Time between polls in the modes direct and device.",
         ),
-        field(
+        Field::inert(
             "verbose_oidc_logging",
             FieldKind::Boolean,
-            "Accepted for compatibility. Claims are never logged.",
+            "false",
+            "Claims are never logged.",
         ),
         field(
             "oidc_disable_confirmation",
@@ -111,7 +126,7 @@ static FIELDS: [Field; 20 + TOKEN_FIELDS.len()] = join(
             "In the mode direct, do not ask users whether they started the login.",
         ),
     ],
-    TOKEN_FIELDS,
+    login_fields_with("token_num_uses", &["num_uses"]),
 );
 
 pub(super) static ROUTES: &[Route] = &[
@@ -179,10 +194,24 @@ pub(super) struct Role {
     pub(super) verbose: bool,
     pub(super) unconfirmed: bool,
     pub(super) settings: TokenSettings,
+    /// `bound_claims` as it was written, in JSON. Empty if an earlier release stored it: the types are lost then.
+    pub(super) typed_claims: String,
+    pub(super) bound_claims_as_text: bool,
+    pub(super) groups_claim_optional: bool,
+    pub(super) alias_metadata: CustomMetadata,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &[
+            "typed_claims",
+            "bound_claims_as_text",
+            "groups_claim_optional",
+            "alias_metadata",
+        ],
+    }];
 }
 
 impl Bound {
@@ -197,16 +226,47 @@ impl Bound {
 }
 
 impl Role {
-    /// Whether a claim may have this value.
-    pub(super) fn allows(&self, bound: &Bound, text: &str) -> bool {
-        let equal = |value: &String| {
-            if self.glob {
-                matches(value, text)
-            } else {
-                value == text
-            }
+    /// Whether a claim's text matches one value of `bound_claims`.
+    pub(super) fn allows(&self, bound: &str, text: &str) -> bool {
+        if self.glob {
+            matches(bound, text)
+        } else {
+            bound == text
+        }
+    }
+
+    /// `bound_claims` with the JSON types of its values, if they are known.
+    pub(super) fn typed_claims(&self) -> Option<Object> {
+        serde_json::from_str(&self.typed_claims).ok()
+    }
+
+    fn show_bound_claims(&self) -> Object {
+        let as_text = |bound: &Bound| {
+            let values = match bound.values.as_slice() {
+                [one] if !bound.is_list => Json::from(one.as_str()),
+                list => Json::from(list),
+            };
+            (bound.claim.clone(), values)
         };
-        bound.values.iter().any(equal)
+        self.typed_claims()
+            .unwrap_or_else(|| self.bound_claims.iter().map(as_text).collect())
+    }
+
+    /// `format` is the cluster's. Before the upgrade is complete, all nodes compare claims as text.
+    fn update_bound_claims(&mut self, fields: &Fields, format: u32) -> Result<(), Refusal> {
+        let as_text = fields.boolean("bound_claims_as_text");
+        self.bound_claims_as_text = as_text.unwrap_or(self.bound_claims_as_text);
+        let written = match fields.json("bound_claims") {
+            Some(claims) => claims.clone(),
+            None if as_text == Some(false) => self.show_bound_claims().into(),
+            None => return Ok(()),
+        };
+        self.bound_claims = bounds(&written)?;
+        self.typed_claims.clear();
+        if format >= TYPED_CLAIMS && !self.bound_claims.is_empty() {
+            self.typed_claims = written.to_string();
+        }
+        Ok(())
     }
 
     /// Checks that the role can be used, and does not accept every token of an issuer.
@@ -233,6 +293,7 @@ impl Role {
     fn update(&mut self, call: &Call) -> Result<(), Refusal> {
         let fields = &call.fields;
         self.settings.update(fields)?;
+        self.alias_metadata.update(fields)?;
         match fields.text("role_type") {
             None => {}
             Some("" | "oidc") => self.oidc = true,
@@ -271,13 +332,11 @@ impl Role {
         }
         for (flag, name) in [
             (&mut self.user_claim_json_pointer, "user_claim_json_pointer"),
+            (&mut self.groups_claim_optional, "groups_claim_optional"),
             (&mut self.verbose, "verbose_oidc_logging"),
             (&mut self.unconfirmed, "oidc_disable_confirmation"),
         ] {
             *flag = fields.boolean(name).unwrap_or(*flag);
-        }
-        if let Some(claims) = fields.json("bound_claims") {
-            self.bound_claims = bounds(claims)?;
         }
         if let Some(mappings) = fields.text_map("claim_mappings") {
             self.claim_mappings = mappings.to_vec();
@@ -371,6 +430,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         },
         |role| (*role).clone(),
     );
+    role.update_bound_claims(&call.fields, ctx.txn.format()?)?;
     role.update(call)?;
     let stored = stored_name(ctx, name);
     ctx.txn.store(&stored, &role)?;
@@ -385,14 +445,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    let bound = |bound: &Bound| {
-        let values = match bound.values.as_slice() {
-            [one] if !bound.is_list => Json::from(one.as_str()),
-            list => Json::from(list),
-        };
-        (bound.claim.clone(), values)
-    };
-    let bound_claims: serde_json::Map<String, Json> = role.bound_claims.iter().map(bound).collect();
+    let has_no_types = role.typed_claims.is_empty() && !role.bound_claims.is_empty();
     let mappings = role.claim_mappings.iter();
     let mappings = mappings.map(|(claim, key)| (claim.clone(), Json::from(key.as_str())));
     let mappings: serde_json::Map<String, Json> = mappings.collect();
@@ -401,12 +454,14 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "role_type": if role.oidc { "oidc" } else { "jwt" },
         "bound_audiences": role.bound_audiences,
         "bound_subject": role.bound_subject,
-        "bound_claims": bound_claims,
+        "bound_claims": role.show_bound_claims(),
+        "bound_claims_as_text": role.bound_claims_as_text || has_no_types,
         "bound_claims_type": if role.glob { "glob" } else { "string" },
         "claim_mappings": mappings,
         "user_claim": role.user_claim,
         "user_claim_json_pointer": role.user_claim_json_pointer,
         "groups_claim": role.groups_claim,
+        "groups_claim_optional": role.groups_claim_optional,
         "clock_skew_leeway": role.clock_skew_leeway_s,
         "expiration_leeway": role.expiration_leeway_s,
         "not_before_leeway": role.not_before_leeway_s,
@@ -419,5 +474,6 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "oidc_disable_confirmation": role.unconfirmed,
     }));
     role.settings.show(reply.data.get_or_insert_default());
+    role.alias_metadata.show(reply.data.get_or_insert_default());
     Ok(reply)
 }

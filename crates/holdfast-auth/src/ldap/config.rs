@@ -1,10 +1,11 @@
 //! Settings of the method. The names are Vault's.
 
 use super::template::render;
-use holdfast_barrier::Stored;
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, ROTATION_FIELDS, show_inert};
+use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::ldap::{Server, is_url};
 use holdfast_contract::{
-    Field, FieldKind, Fields, Object, Refusal, TOKEN_FIELDS, TokenSettings, join,
+    Field, FieldKind, Fields, InertFields, Object, Refusal, TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -20,7 +21,7 @@ const fn flag(name: &'static str, help: &'static str) -> Field {
     Field::new(name, FieldKind::Boolean, help).public()
 }
 
-static OWN: [Field; 27] = [
+const OWN: [Field; 28] = [
     text(
         "url",
         "URLs of the directory's servers, with commas. They are tried in order.",
@@ -81,13 +82,19 @@ static OWN: [Field; 27] = [
         "Do not verify the servers' certificates. Do not use this.",
     ),
     flag("discoverdn", "Search for users without an account."),
-    flag(
+    Field::inert(
         "deny_null_bind",
-        "Has no effect: an empty password never logs in.",
+        FieldKind::Boolean,
+        "true",
+        "An empty password never logs in.",
     ),
     flag(
-        "case_sensitive_names",
-        "Has no effect: names of users and groups ignore case, as in directories.",
+        "enable_samaccountname_login",
+        "With `upndomain` and the default `userfilter`, also find users by `sAMAccountName`.",
+    ),
+    flag(
+        "allow_missing_user_entry",
+        "With `upndomain`, admit users whose password is correct but who have no entry below `userdn`.",
     ),
     flag(
         "anonymous_group_search",
@@ -120,7 +127,50 @@ static OWN: [Field; 27] = [
     )
     .public(),
 ];
-pub(super) static FIELDS: [Field; OWN.len() + TOKEN_FIELDS.len()] = join(OWN, TOKEN_FIELDS);
+
+/// The inert and refused fields that have no member of their own in [`Config`].
+const UNUSED: [Field; 5 + ROTATION_FIELDS.len()] = join(
+    [
+        Field::refused(
+            "case_sensitive_names",
+            FieldKind::Boolean,
+            "false",
+            "Names of users and groups always ignore case, as in directories.",
+        )
+        .public(),
+        Field::refused(
+            "use_pre111_group_cn_behavior",
+            FieldKind::Boolean,
+            "false",
+            "The attribute type `cn` in a DN always ignores case.",
+        )
+        .public(),
+        Field::inert(
+            "password_policy",
+            FieldKind::Text,
+            "\"\"",
+            "Only root rotation uses it, which is not supported.",
+        ),
+        Field::inert(
+            "rotation_url",
+            FieldKind::Text,
+            "\"\"",
+            "Only root rotation uses it, which is not supported.",
+        ),
+        Field::inert(
+            "schema",
+            FieldKind::Text,
+            "\"openldap\"",
+            "Only root rotation uses it, which is not supported.",
+        ),
+    ],
+    ROTATION_FIELDS,
+);
+const SETTINGS: [Field; OWN.len() + UNUSED.len()] = join(OWN, UNUSED);
+pub(super) static FIELDS: [Field; SETTINGS.len() + LOGIN_FIELDS.len()] =
+    join(SETTINGS, LOGIN_FIELDS);
+
+const DEFAULT_USERFILTER: &str = "({{.UserAttr}}={{.Username}})";
 
 /// The settings. Has no `Debug`, because it contains secrets.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -145,6 +195,7 @@ pub(super) struct Config {
     insecure_tls: bool,
     pub(super) discoverdn: bool,
     deny_null_bind: bool,
+    /// Unused; part of the stored format.
     case_sensitive_names: bool,
     pub(super) anonymous_group_search: bool,
     pub(super) use_token_groups: bool,
@@ -153,10 +204,23 @@ pub(super) struct Config {
     connection_timeout_s: u64,
     pub(super) max_page_size: u32,
     pub(super) settings: TokenSettings,
+    enable_samaccountname_login: bool,
+    allow_missing_user_entry: bool,
+    pub(super) alias_metadata: CustomMetadata,
+    inert: InertFields,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 3,
+        members: &[
+            "enable_samaccountname_login",
+            "allow_missing_user_entry",
+            "alias_metadata",
+            "inert",
+        ],
+    }];
 }
 
 impl Default for Config {
@@ -168,7 +232,7 @@ impl Default for Config {
             bindpass: none(),
             userdn: none(),
             userattr: "cn".to_owned(),
-            userfilter: "({{.UserAttr}}={{.Username}})".to_owned(),
+            userfilter: DEFAULT_USERFILTER.to_owned(),
             groupdn: none(),
             groupfilter:
                 "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))"
@@ -193,6 +257,10 @@ impl Default for Config {
             connection_timeout_s: 30,
             max_page_size: 0,
             settings: TokenSettings::default(),
+            enable_samaccountname_login: false,
+            allow_missing_user_entry: false,
+            alias_metadata: CustomMetadata::default(),
+            inert: InertFields::default(),
         }
     }
 }
@@ -225,13 +293,20 @@ impl Config {
         ]
     }
 
-    fn flags(&mut self) -> [(&'static str, &mut bool); 8] {
+    fn flags(&mut self) -> [(&'static str, &mut bool); 9] {
         [
             ("starttls", &mut self.starttls),
             ("insecure_tls", &mut self.insecure_tls),
             ("discoverdn", &mut self.discoverdn),
             ("deny_null_bind", &mut self.deny_null_bind),
-            ("case_sensitive_names", &mut self.case_sensitive_names),
+            (
+                "enable_samaccountname_login",
+                &mut self.enable_samaccountname_login,
+            ),
+            (
+                "allow_missing_user_entry",
+                &mut self.allow_missing_user_entry,
+            ),
             ("anonymous_group_search", &mut self.anonymous_group_search),
             ("use_token_groups", &mut self.use_token_groups),
             ("username_as_alias", &mut self.username_as_alias),
@@ -269,6 +344,8 @@ impl Config {
             self.max_page_size = u32::try_from(size.max(0)).unwrap_or(u32::MAX);
         }
         self.settings.update(fields)?;
+        self.alias_metadata.update(fields)?;
+        self.inert.update(&UNUSED, fields);
         self.check()
     }
 
@@ -327,6 +404,8 @@ impl Config {
         }
         data.insert("max_page_size".to_owned(), self.max_page_size.into());
         self.settings.show(&mut data);
+        self.alias_metadata.show(&mut data);
+        show_inert(&self.inert, &UNUSED, &mut data);
         data
     }
 
@@ -352,6 +431,20 @@ impl Config {
         }
     }
 
+    /// Whether there is an account for searches.
+    pub(super) const fn has_account(&self) -> bool {
+        !self.binddn.is_empty() && !self.bindpass.is_empty()
+    }
+
+    pub(super) fn has_own_user_filter(&self) -> bool {
+        self.userfilter != DEFAULT_USERFILTER
+    }
+
+    /// Whether a user who binds as NAME@DOMAIN must have an entry below `userdn`. Any user of the domain can bind so.
+    pub(super) const fn requires_entry(&self) -> bool {
+        !self.upndomain.is_empty() && !self.userdn.is_empty() && !self.allow_missing_user_entry
+    }
+
     /// The filter that finds a user. The name is already escaped.
     pub(super) fn user_filter(&self, username: &str) -> Option<String> {
         if self.upndomain.is_empty() {
@@ -359,6 +452,11 @@ impl Config {
             return render(&self.userfilter, &values);
         }
         let name = format!("{username}@{}", self.upndomain);
+        if self.enable_samaccountname_login && !self.has_own_user_filter() {
+            return Some(format!(
+                "(|(userPrincipalName={name})(sAMAccountName={username}))"
+            ));
+        }
         let values = [("UserAttr", "userPrincipalName"), ("Username", &name)];
         render(&self.userfilter, &values)
     }

@@ -23,6 +23,8 @@ pub(super) struct Ask {
 pub(super) struct Found {
     /// Whether the user exists and has this password.
     pub(super) accepted: bool,
+    /// The password is correct, but the user has no entry although the settings require one.
+    pub(super) lacks_entry: bool,
     /// The name of the identity, normalised. The same for all spellings that the directory accepts, if it could be
     /// searched.
     pub(super) alias: String,
@@ -46,7 +48,7 @@ impl Ask {
     async fn answer(&self) -> Result<Found, Error> {
         let config = &*self.config;
         let mut directory = Connection::open(&config.server()).await?;
-        let searches = self.has_account() || config.discoverdn || self.password.is_none();
+        let searches = self.config.has_account() || config.discoverdn || self.password.is_none();
         let mut entry = None;
         if searches {
             self.become_account(&mut directory).await?;
@@ -64,29 +66,28 @@ impl Ask {
             entry = self.find_self(&mut directory, &dn).await?;
             dn = entry.as_ref().map_or(dn, |entry| entry.dn.clone());
         }
+        let lacks_entry = accepted && entry.is_none() && config.requires_entry();
+        accepted &= !lacks_entry;
         let mut groups = Vec::new();
         if accepted && !config.groupdn.is_empty() {
             if config.anonymous_group_search {
                 directory.become_anonymous().await?;
-            } else if self.has_account() {
+            } else if self.config.has_account() {
                 self.become_account(&mut directory).await?;
             }
             groups = self.find_groups(&mut directory, &dn).await?;
         }
         Ok(Found {
             accepted,
+            lacks_entry,
             alias: self.alias(entry.as_ref()),
             groups,
         })
     }
 
-    fn has_account(&self) -> bool {
-        !self.config.binddn.is_empty() && !self.config.bindpass.is_empty()
-    }
-
     /// Continues with the account for searches or, if there is none, without one.
     async fn become_account(&self, directory: &mut Connection) -> Result<(), Error> {
-        if !self.has_account() {
+        if !self.config.has_account() {
             return directory.become_anonymous().await;
         }
         let bound = directory.bind(&self.config.binddn, &self.config.bindpass);

@@ -121,6 +121,11 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     config.update(&call.fields)?;
     let name = ctx.root().with("config");
     ctx.txn.store(&name, &config)?;
+    let searches = config.has_account() || config.discoverdn || !config.upndomain.is_empty();
+    if config.has_own_user_filter() && !searches {
+        let text = "userfilter does not restrict logins without binddn and bindpass, discoverdn or upndomain";
+        return Ok(Reply::none().warn(text));
+    }
     Ok(Reply::none())
 }
 
@@ -238,6 +243,11 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if ctx.is_locked_out(&found.alias)? {
         return Err(Refusal::Denied);
     }
+    if found.lacks_entry {
+        let text = "the user has no entry below userdn that matches userfilter; to admit such users, set \
+                    allow_missing_user_entry=true in the method's configuration";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
     if !found.accepted {
         return Err(failed(&found.alias));
     }
@@ -249,6 +259,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         metadata: vec![("username".to_owned(), username.clone())],
         proof: username,
         settings,
+        custom_metadata: config.alias_metadata.pairs(),
         ..Login::default()
     }))
 }

@@ -17,8 +17,9 @@ const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 const ID: &str = "X-Vault-AWS-IAM-Server-ID";
 const SIGNED: &str = "host;x-amz-date;x-vault-aws-iam-server-id";
 /// Access keys with the ARNs of their owners. Each is its own secret.
-const KEYS: [(&str, &str); 3] = [
+const KEYS: [(&str, &str); 4] = [
     ("KEYWEB", "arn:aws:sts::123456789012:assumed-role/Web/i-1"),
+    ("KEYNEW", "arn:aws:sts::123456789012:assumed-role/Web/i-2"),
     ("KEYANN", "arn:aws:iam::123456789012:user/dev/ann"),
     ("KEYOTHER", "arn:aws:sts::210987654321:assumed-role/Web/i-1"),
 ];
@@ -81,8 +82,8 @@ async fn answer(mut stream: TcpStream) {
         given.contains(&format!("Credential={key}/")) && given.ends_with(&expected)
     });
     let (status, answer) = match owner {
-        Some((_, arn)) => {
-            let found = json!({ "Account": "123456789012", "Arn": arn, "UserId": "AROAX:i-1" });
+        Some((key, arn)) => {
+            let found = json!({ "Account": "123456789012", "Arn": arn, "UserId": format!("AROA{key}:i-1") });
             (
                 "200 OK",
                 json!({ "GetCallerIdentityResponse": { "GetCallerIdentityResult": found } }),
@@ -282,4 +283,25 @@ async fn roles_with_unsupported_bounds_are_refused() {
             .await;
         assert!(matches!(expect_refusal(made), Refusal::Invalid(_)));
     }
+}
+
+#[tokio::test]
+async fn principal_that_was_created_again_is_refused_until_the_role_is_written() {
+    let aws = Aws::open().await;
+    let write = |body: Json| {
+        aws.cluster
+            .node
+            .post(&aws.cluster.root, "auth/aws/role/web", body)
+    };
+    expect_ok(aws.login(aws.request("KEYWEB")).await);
+    let refusal = expect_refusal(aws.login(aws.request("KEYNEW")).await);
+    assert!(
+        refusal.to_string().contains("resolve_aws_unique_ids"),
+        "{refusal}"
+    );
+    write(json!({ "bound_iam_principal_arn": "arn:aws:iam::123456789012:role/Web" })).await;
+    expect_ok(aws.login(aws.request("KEYNEW")).await);
+    expect_refusal(aws.login(aws.request("KEYWEB")).await);
+    write(json!({ "resolve_aws_unique_ids": false })).await;
+    expect_ok(aws.login(aws.request("KEYWEB")).await);
 }

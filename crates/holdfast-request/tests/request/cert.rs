@@ -421,3 +421,37 @@ async fn required_extensions_must_match() {
         }
     }
 }
+
+#[tokio::test]
+async fn role_restricts_organizations_and_alias_metadata_can_be_turned_off() {
+    let cluster = open().await;
+    let root = authority("root");
+    let settings =
+        json!({ "allowed_organizations": "Acme*", "lease": 600, "alias_metadata": { "a": "b" } });
+    role(&cluster, "web", settings, &root.pem()).await;
+    let of = |organization: Option<&str>| {
+        let mut params = params("web", 2);
+        if let Some(name) = organization {
+            params
+                .distinguished_name
+                .push(DnType::OrganizationName, name);
+        }
+        der(&[&issue(&root, &params)])
+    };
+    expect_rejected(login(&cluster, &of(None), "").await);
+    expect_rejected(login(&cluster, &of(Some("Other")), "").await);
+    for enabled in [true, false] {
+        let config = json!({ "enable_identity_alias_metadata": enabled });
+        cluster
+            .node
+            .post(&cluster.root, "auth/cert/config", config)
+            .await;
+        let auth = expect_ok(login(&cluster, &of(Some("Acme Inc")), "").await)
+            .auth
+            .unwrap();
+        assert_eq!(auth.lease_duration_s, 600);
+        let alias = crate::auth_fields::alias_of(&cluster, &auth.entity_id).await;
+        assert_eq!(alias["metadata"]["common_name"] == "web", enabled);
+        assert_eq!(alias["custom_metadata"], json!({ "a": "b" }));
+    }
+}

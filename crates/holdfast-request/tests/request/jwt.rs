@@ -337,3 +337,41 @@ async fn device_login_waits_for_the_user() {
     );
     expect_refusal(poll().await);
 }
+
+#[tokio::test]
+async fn missing_groups_and_other_claim_types_need_a_setting_of_the_role() {
+    let signer = Signer::new();
+    let config = json!({ "jwt_validation_pubkeys": signer.0.public_key_pem() });
+    let role = json!({
+        "role_type": "jwt", "user_claim": "sub", "groups_claim": "groups", "bound_audiences": "vault",
+        "bound_claims": { "text": "true", "flag": true, "number": [7, 8] }, "alias_metadata": { "a": "b" },
+    });
+    let cluster = cluster_with("jwt", config, role).await;
+    let mut good = claims("alice");
+    (good["text"], good["flag"], good["number"]) = (json!("true"), json!(true), json!(8));
+    let auth = expect_ok(login(&cluster, "dev", &signer.sign(&good)).await).auth;
+    let alias = crate::auth_fields::alias_of(&cluster, &auth.unwrap().entity_id).await;
+    assert_eq!(alias["custom_metadata"], json!({ "a": "b" }));
+    for (claim, value, setting) in [
+        ("groups", None, "groups_claim_optional"),
+        ("groups", Some(Json::Null), "groups_claim_optional"),
+        ("text", Some(json!(true)), "bound_claims_as_text"),
+        ("flag", Some(json!("true")), "bound_claims_as_text"),
+        ("number", Some(json!(["7"])), "bound_claims_as_text"),
+    ] {
+        let mut changed = good.as_object().unwrap().clone();
+        changed.remove(claim);
+        changed.extend(value.map(|value| (claim.to_owned(), value)));
+        let token = signer.sign(&changed.into());
+        let refusal = expect_refusal(login(&cluster, "dev", &token).await);
+        assert!(refusal.to_string().contains(setting), "{refusal}");
+        let set = |on: bool| {
+            cluster
+                .node
+                .post(&cluster.root, "auth/jwt/role/dev", json!({ setting: on }))
+        };
+        set(true).await;
+        expect_ok(login(&cluster, "dev", &token).await);
+        set(false).await;
+    }
+}

@@ -17,6 +17,13 @@ fn api(_: &str, received: &Received) -> (u16, Json) {
     if !received.headers.contains("Bearer reviewer") {
         return (401, json!({}));
     }
+    if let Some((_, account)) = received.line.split_once("/serviceaccounts/") {
+        let key = format!("vault.hashicorp.com/alias-metadata-{account}");
+        return (
+            200,
+            json!({ "metadata": { "annotations": { key: "x", "other": "y" } } }),
+        );
+    }
     if let Some(namespace) = received.line.strip_prefix("GET /api/v1/namespaces/") {
         let labels = json!({ "stage": namespace });
         return (200, json!({ "metadata": { "labels": labels } }));
@@ -51,6 +58,7 @@ async fn cluster_with_kubernetes() -> TestCluster {
         .await;
     let config = json!({
         "kubernetes_host": api.url, "kubernetes_ca_cert": api.ca_pem, "token_reviewer_jwt": "reviewer",
+        "use_annotations_as_alias_metadata": true,
     });
     node.post(root, "auth/kubernetes/config", config).await;
     let app = json!({
@@ -137,4 +145,27 @@ async fn namespace_selector_admits_labelled_namespaces() {
     let own = token("system:serviceaccount:test:any", "x", "valid");
     let auth = expect_ok(login(&cluster, "staged", &own).await).auth;
     assert!(!auth.unwrap().client_token.is_empty());
+}
+
+#[tokio::test]
+async fn annotations_become_alias_metadata_but_replace_none() {
+    let cluster = cluster_with_kubernetes().await;
+    let of = |account: &str| {
+        token(
+            &format!("system:serviceaccount:test:{account}"),
+            "x",
+            "valid",
+        )
+    };
+    let auth = expect_ok(login(&cluster, "staged", &of("team")).await)
+        .auth
+        .unwrap();
+    assert!(auth.metadata.unwrap().iter().all(|(key, _)| key != "team"));
+    let metadata = &crate::auth_fields::alias_of(&cluster, &auth.entity_id).await["metadata"];
+    assert_eq!(
+        (&metadata["team"], &metadata["other"]),
+        (&json!("x"), &Json::Null)
+    );
+    let refusal = expect_refusal(login(&cluster, "staged", &of("role")).await);
+    assert!(refusal.to_string().contains("reserved"), "{refusal}");
 }

@@ -20,6 +20,7 @@ dn: ou=people,dc=example\nobjectClass: organizationalUnit\nou: people\n
 dn: ou=groups,dc=example\nobjectClass: organizationalUnit\nou: groups\n
 dn: uid=alice,ou=people,dc=example\nobjectClass: inetOrgPerson\nobjectClass: tokens\nuid: alice\ncn: Alice\nsn: A\nuserPassword: correct\ntokenGroups:: AQUAAAD/\n
 dn: uid=lee\\2C bo,ou=people,dc=example\nobjectClass: inetOrgPerson\nuid: lee, bo\ncn: Bo\nsn: L\nuserPassword: correct\n
+dn: cn=ann@corp,ou=people,dc=example\nobjectClass: person\nobjectClass: tokens\ncn: ann@corp\nsn: A\nuserPassword: correct\nsAMAccountName: cn=ann\n
 dn: cn=Ops,ou=groups,dc=example\nobjectClass: groupOfNames\ncn: Ops\nmember: uid=alice,ou=people,dc=example\n
 dn: cn=Nested,ou=groups,dc=example\nobjectClass: groupOfNames\nobjectClass: tokens\ncn: Nested\nmember: cn=Ops,ou=groups,dc=example\nobjectSid:: AQUAAAD/\n
 dn: cn=Other,ou=groups,dc=example\nobjectClass: groupOfNames\ncn: Other\nmember: cn=search,dc=example\n";
@@ -54,9 +55,9 @@ impl Directory {
              include /etc/ldap/schema/inetorgperson.schema\n\
              attributetype ( 1.3.6.1.4.1.99999.1 NAME 'tokenGroups' EQUALITY octetStringMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.40 )\n\
              attributetype ( 1.3.6.1.4.1.99999.2 NAME 'objectSid' EQUALITY octetStringMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.40 )\n\
-             objectclass ( 1.3.6.1.4.1.99999.3 NAME 'tokens' SUP top AUXILIARY MAY ( tokenGroups $ objectSid ) )\n\
-             modulepath /usr/lib/ldap\n\
-             moduleload back_mdb\n\
+             attributetype ( 1.3.6.1.4.1.99999.4 NAME 'sAMAccountName' SUP name )\n\
+             objectclass ( 1.3.6.1.4.1.99999.3 NAME 'tokens' SUP top AUXILIARY MAY ( tokenGroups $ objectSid $ sAMAccountName ) )\n\
+             modulepath /usr/lib/ldap\nmoduleload back_mdb\n\
              pidfile {dir}/pid\n\
              TLSCACertificateFile {dir}/ca.pem\n\
              TLSCertificateFile {dir}/server.pem\n\
@@ -292,4 +293,33 @@ async fn untrusted_directory_gets_no_password() {
         text.contains("certificate") && !text.contains("localhost"),
         "{text}"
     );
+}
+
+/// OpenLDAP binds only by DN, so the name and the domain are chosen to form one: `cn=ann@corp,ou=people,dc=example`.
+#[tokio::test(flavor = "multi_thread")]
+async fn user_of_upndomain_needs_an_entry_below_userdn() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let dn = "cn=ann@corp,ou=people,dc=example";
+    let settings =
+        json!({ "url": directory.url, "userdn": dn, "upndomain": "corp,ou=people,dc=example" });
+    let cluster = open(settings).await;
+    let refusal = expect_refusal(login(&cluster, "cn=ann", "correct").await);
+    assert!(
+        refusal.to_string().contains("allow_missing_user_entry"),
+        "{refusal}"
+    );
+    let refusal = expect_refusal(login(&cluster, "cn=ann", "wrong").await);
+    assert_eq!(refusal.to_string(), "invalid username or password");
+    for setting in ["enable_samaccountname_login", "allow_missing_user_entry"] {
+        let set = |on: bool| {
+            cluster
+                .node
+                .post(&cluster.root, "auth/ldap/config", json!({ setting: on }))
+        };
+        set(true).await;
+        expect_ok(login(&cluster, "cn=ann", "correct").await);
+        set(false).await;
+    }
 }

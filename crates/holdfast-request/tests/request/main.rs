@@ -8,6 +8,7 @@ mod acme;
 mod approle;
 mod approvals;
 mod audit;
+mod auth_fields;
 mod aws;
 mod aws_keys;
 mod azure;

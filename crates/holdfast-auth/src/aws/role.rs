@@ -1,0 +1,182 @@
+//! Roles: which AWS principals can log in.
+
+use super::{arn, limited, list, unused};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, show_inert};
+use crate::short;
+use holdfast_barrier::{Appended, Name, Stored};
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route, TokenSettings,
+    join,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The cluster format from which roles store unique IDs.
+const UNIQUE_IDS: u32 = 3;
+
+const OWN: [Field; 3 + unused::ROLE.len()] = join(
+    [
+        Field::new("role", FieldKind::Name, "Name of the role.").public().in_path(),
+        list("bound_iam_principal_arn", "ARNs of the users and roles that can log in. `*` is allowed at the end."),
+        Field::new(
+            "resolve_aws_unique_ids",
+            FieldKind::Boolean,
+            "Refuse a principal that was deleted and created again; true by default. Its unique ID is recorded at its first login, until bound_iam_principal_arn is written again.",
+        )
+        .public(),
+    ],
+    unused::ROLE,
+);
+static FIELDS: [Field; OWN.len() + LOGIN_FIELDS.len()] = join(OWN, LOGIN_FIELDS);
+
+pub(super) static ROUTES: &[Route] = &[
+    Route::new("role", "Lists the roles.", &[], &[Method::list(list_roles)]),
+    Route::new(
+        "roles",
+        "Lists the roles.",
+        &[],
+        &[Method::list(list_roles)],
+    ),
+    Route::new(
+        "role/{role}",
+        "A role: who can log in, and settings of issued tokens.",
+        &FIELDS,
+        &[
+            Method::read(read),
+            Method::write(write),
+            Method::delete(delete),
+        ],
+    )
+    .exists(exists),
+];
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Role {
+    /// A random name of the identity, so that a role that is created again gets a new one.
+    pub(super) id: String,
+    bound: Vec<String>,
+    pub(super) settings: TokenSettings,
+    pub(super) alias_metadata: CustomMetadata,
+    resolve_aws_unique_ids: bool,
+    /// The unique IDs of the principals that have logged in, by ARN. At most one for each entry of `bound`.
+    unique_ids: BTreeMap<String, String>,
+}
+
+impl Stored for Role {
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: UNIQUE_IDS,
+        members: &["alias_metadata", "resolve_aws_unique_ids", "unique_ids"],
+    }];
+}
+
+impl Role {
+    pub(super) fn admits(&self, principal: &str) -> bool {
+        self.bound.iter().any(|bound| arn::covers(bound, principal))
+    }
+
+    /// Compares the unique ID of an admitted principal with that of its first login. As in Vault, wildcards admit any ID.
+    pub(super) fn check_unique_id(
+        &self,
+        ctx: &mut Context<'_>,
+        name: &str,
+        principal: &str,
+        id: &str,
+    ) -> Result<(), Refusal> {
+        let is_wildcard = |bound: &String| bound.ends_with('*') && arn::covers(bound, principal);
+        if !self.resolve_aws_unique_ids || self.bound.iter().any(is_wildcard) {
+            return Ok(());
+        }
+        match self.unique_ids.get(principal) {
+            Some(known) if known == id => Ok(()),
+            Some(_) => {
+                let text = "the AWS principal was created again since its first login; write the role's \
+                            bound_iam_principal_arn again, or set resolve_aws_unique_ids=false";
+                Err(Refusal::Invalid(text.to_owned()))
+            }
+            None => {
+                let mut role = self.clone();
+                role.unique_ids.insert(principal.to_owned(), id.to_owned());
+                let name = stored_name(ctx, name);
+                Ok(ctx.txn.store(&name, &role)?)
+            }
+        }
+    }
+}
+
+fn stored_name(ctx: &Context<'_>, role: &str) -> Name {
+    ctx.root().with("role").with(role)
+}
+
+pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
+    let name = stored_name(ctx, name);
+    Ok(ctx.txn.load(&name)?)
+}
+
+fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+    let name = stored_name(ctx, call.param("role"));
+    Ok(ctx.txn.contains(&name)?)
+}
+
+fn list_roles(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    let directory = ctx.root().with("role");
+    let found = ctx.txn.list(&directory)?;
+    Reply::keys(found.into_iter().map(|child| child.segment).collect())
+}
+
+fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let role = load(ctx, call.param("role"))?.ok_or(Refusal::NotFound)?;
+    let mut reply = Reply::json(json!({
+        "role_id": role.id,
+        "bound_iam_principal_arn": role.bound,
+        "resolve_aws_unique_ids": role.resolve_aws_unique_ids,
+    }));
+    let data = reply.data.get_or_insert_default();
+    role.settings.show(data);
+    role.alias_metadata.show(data);
+    show_inert(&InertFields::default(), &unused::ROLE, data);
+    Ok(reply)
+}
+
+fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let name = short("role", call.param("role"))?;
+    let mut role = match load(ctx, name)? {
+        Some(known) => (*known).clone(),
+        None => {
+            let mut random = [0; 16];
+            ctx.txn.fill_random(&mut random);
+            Role {
+                id: format!("{:032x}", u128::from_be_bytes(random)),
+                resolve_aws_unique_ids: ctx.txn.format()? >= UNIQUE_IDS,
+                ..Role::default()
+            }
+        }
+    };
+    if let Some(bound) = call.fields.texts("bound_iam_principal_arn") {
+        if !bound.iter().all(|bound| arn::is_bound(bound)) {
+            let text =
+                "must be ARNs such as arn:aws:iam::123456789012:role/web, with * only at the end";
+            return Err(Refusal::field("bound_iam_principal_arn", text));
+        }
+        role.bound = limited("bound_iam_principal_arn", bound)?;
+        role.unique_ids.clear();
+    }
+    if role.bound.is_empty() {
+        return Err(Refusal::field("bound_iam_principal_arn", "is required"));
+    }
+    let resolve = call.fields.boolean("resolve_aws_unique_ids");
+    role.resolve_aws_unique_ids = resolve.unwrap_or(role.resolve_aws_unique_ids);
+    role.settings.update(&call.fields)?;
+    role.alias_metadata.update(&call.fields)?;
+    let name = stored_name(ctx, name);
+    ctx.txn.store(&name, &role)?;
+    Ok(Reply::none())
+}
+
+fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let name = stored_name(ctx, call.param("role"));
+    ctx.txn.delete(&name)?;
+    Ok(Reply::none())
+}

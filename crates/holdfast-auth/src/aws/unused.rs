@@ -1,0 +1,67 @@
+//! The inert and refused fields: those of the type `ec2`, and those with which Vault calls AWS in its own name.
+
+use crate::fields::{ROTATION_FIELDS, inert_secret};
+use holdfast_contract::{Field, FieldKind, join};
+
+const NO_EC2: &str = "Only the type `iam` is supported, without inference of EC2 instances.";
+const NO_CALLS: &str = "The method only forwards the signed requests of clients, once each.";
+
+const fn ec2(name: &'static str, kind: FieldKind, default: &'static str) -> Field {
+    Field::refused(name, kind, default, NO_EC2).public()
+}
+
+pub(super) const ROLE: [Field; 14] = [
+    ec2("auth_type", FieldKind::Text, "\"iam\""),
+    ec2("bound_ami_id", FieldKind::TextList, "[]"),
+    ec2("bound_account_id", FieldKind::TextList, "[]"),
+    ec2("bound_region", FieldKind::TextList, "[]"),
+    ec2("bound_vpc_id", FieldKind::TextList, "[]"),
+    ec2("bound_subnet_id", FieldKind::TextList, "[]"),
+    ec2("bound_iam_role_arn", FieldKind::TextList, "[]"),
+    ec2("bound_iam_instance_profile_arn", FieldKind::TextList, "[]"),
+    ec2("bound_ec2_instance_id", FieldKind::TextList, "[]"),
+    ec2("inferred_entity_type", FieldKind::Text, "\"\""),
+    ec2("inferred_aws_region", FieldKind::Text, "\"\""),
+    ec2("role_tag", FieldKind::Text, "\"\""),
+    ec2("allow_instance_migration", FieldKind::Boolean, "false"),
+    ec2("disallow_reauthentication", FieldKind::Boolean, "false"),
+];
+
+pub(super) const LOGIN: [Field; 4] = [
+    Field::refused("identity", FieldKind::Text, "\"\"", NO_EC2),
+    Field::refused("nonce", FieldKind::Text, "\"\"", NO_EC2),
+    Field::refused("pkcs7", FieldKind::Text, "\"\"", NO_EC2),
+    Field::refused("signature", FieldKind::Text, "\"\"", NO_EC2),
+];
+
+pub(super) const IDENTITY: [Field; 2] = [
+    Field::inert("ec2_alias", FieldKind::Text, "\"role_id\"", NO_EC2),
+    Field::inert(
+        "ec2_metadata",
+        FieldKind::TextList,
+        r#"["account_id", "auth_type"]"#,
+        NO_EC2,
+    ),
+];
+
+pub(super) const SECRET_KEY: Field = inert_secret("secret_key", NO_CALLS);
+
+pub(super) const CLIENT: [Field; 8 + ROTATION_FIELDS.len()] = join(
+    [
+        Field::inert("access_key", FieldKind::Text, "\"\"", NO_CALLS),
+        Field::inert("endpoint", FieldKind::Text, "\"\"", NO_CALLS),
+        Field::inert("iam_endpoint", FieldKind::Text, "\"\"", NO_CALLS),
+        Field::inert("max_retries", FieldKind::Integer, "-1", NO_CALLS),
+        Field::inert("role_arn", FieldKind::Text, "\"\"", NO_CALLS),
+        Field::inert("identity_token_audience", FieldKind::Text, "\"\"", NO_CALLS),
+        Field::inert("identity_token_ttl", FieldKind::Duration, "0", NO_CALLS),
+        Field::refused(
+            "use_sts_region_from_client",
+            FieldKind::Boolean,
+            "false",
+            "Clients cannot choose where requests are sent. Set `sts_region`.",
+        )
+        .public(),
+    ],
+    ROTATION_FIELDS,
+);

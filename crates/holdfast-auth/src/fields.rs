@@ -1,0 +1,123 @@
+//! Fields that the users and roles of several auth methods share.
+
+use holdfast_contract::{
+    Field, FieldKind, Fields, InertFields, Object, Refusal, Sensitivity, TOKEN_FIELDS, join,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+/// Maximum number of pairs in an alias's metadata, and the longest key and value in bytes. The same as in `identity/`.
+const PAIRS_MAX: usize = 64;
+const KEY_BYTES_MAX: usize = 128;
+const VALUE_BYTES_MAX: usize = 512;
+
+const ALIAS_METADATA: Field = Field::new(
+    "alias_metadata",
+    FieldKind::TextMap,
+    "Custom metadata of the entity alias that a first login creates. Existing aliases are not changed.",
+)
+.public();
+
+const LOGIN_FIELDS_LEN: usize = TOKEN_FIELDS.len() + 1;
+/// The settings of the token and of the alias of a login.
+pub(crate) const LOGIN_FIELDS: [Field; LOGIN_FIELDS_LEN] = join(TOKEN_FIELDS, [ALIAS_METADATA]);
+
+const NO_ROTATION: &str = "Credentials of auth methods are not rotated. Change them with a write.";
+/// Vault's schedule for rotating a method's own credentials.
+pub(crate) const ROTATION_FIELDS: [Field; 5] = [
+    Field::refused("rotation_period", FieldKind::Duration, "0", NO_ROTATION).public(),
+    Field::refused("rotation_schedule", FieldKind::Text, "\"\"", NO_ROTATION).public(),
+    Field::refused("rotation_window", FieldKind::Duration, "0", NO_ROTATION).public(),
+    Field::refused("rotation_policy", FieldKind::Text, "\"\"", NO_ROTATION).public(),
+    Field::inert(
+        "disable_automated_rotation",
+        FieldKind::Boolean,
+        "false",
+        NO_ROTATION,
+    ),
+];
+
+/// One of [`LOGIN_FIELDS`].
+pub(crate) const fn token_field(name: &str) -> Field {
+    LOGIN_FIELDS[position(name)]
+}
+
+/// [`LOGIN_FIELDS`] for a method in which one of them has other deprecated names.
+pub(crate) const fn login_fields_with(
+    name: &str,
+    older: &'static [&'static str],
+) -> [Field; LOGIN_FIELDS_LEN] {
+    let mut fields = LOGIN_FIELDS;
+    fields[position(name)].older = older;
+    fields
+}
+
+/// Does not compile for an unknown name.
+const fn position(name: &str) -> usize {
+    let mut at = 0;
+    while !LOGIN_FIELDS[at]
+        .name
+        .as_bytes()
+        .eq_ignore_ascii_case(name.as_bytes())
+    {
+        at += 1;
+    }
+    at
+}
+
+/// An inert field with a secret value, which is neither stored nor read back.
+pub(crate) const fn inert_secret(name: &'static str, why: &'static str) -> Field {
+    Field {
+        sensitivity: Sensitivity::Sensitive,
+        ..Field::inert(name, FieldKind::Text, "\"\"", why)
+    }
+}
+
+/// Adds the inert and refused fields among `declared` to a response.
+pub(crate) fn show_inert(inert: &InertFields, declared: &[Field], data: &mut Object) {
+    let mut shown = Json::Null;
+    inert.show(declared, &mut shown);
+    if let Json::Object(shown) = shown {
+        data.extend(shown);
+    }
+}
+
+/// Whether pairs are within the limits for the metadata of an alias.
+pub(crate) fn fits_alias(pairs: &[(String, String)]) -> bool {
+    let fits = |(key, value): &(String, String)| {
+        key.len() <= KEY_BYTES_MAX && value.len() <= VALUE_BYTES_MAX
+    };
+    pairs.len() <= PAIRS_MAX && pairs.iter().all(fits)
+}
+
+/// The `alias_metadata` of a user or role, sorted.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct CustomMetadata(Vec<(String, String)>);
+
+impl CustomMetadata {
+    pub(crate) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
+        let Some(pairs) = fields.text_map(ALIAS_METADATA.name) else {
+            return Ok(());
+        };
+        if !fits_alias(pairs) {
+            let text = format!(
+                "can have {PAIRS_MAX} members with keys of {KEY_BYTES_MAX} and values of {VALUE_BYTES_MAX} bytes"
+            );
+            return Err(Refusal::field(ALIAS_METADATA.name, &text));
+        }
+        self.0 = pairs.to_vec();
+        self.0.sort();
+        Ok(())
+    }
+
+    pub(crate) fn show(&self, data: &mut Object) {
+        data.insert(
+            ALIAS_METADATA.name.to_owned(),
+            self.0.iter().cloned().collect(),
+        );
+    }
+
+    pub(crate) fn pairs(&self) -> Vec<(String, String)> {
+        self.0.clone()
+    }
+}
