@@ -148,7 +148,9 @@ impl Core {
         &self.metrics
     }
 
-    pub(crate) const fn kinds(&self) -> &Kinds {
+    /// The kinds of mounts, with their routes.
+    #[must_use]
+    pub const fn kinds(&self) -> &Kinds {
         &self.kinds
     }
 

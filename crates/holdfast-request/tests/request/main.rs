@@ -68,4 +68,5 @@ mod totp;
 mod transit;
 mod unusual;
 mod userpass;
+mod vault_fields;
 mod wrapping;
