@@ -157,6 +157,9 @@ async fn requests(stream: Stream, shared: Arc<Shared>, rules: Rules) {
 impl Shared {
     /// Answers one request.
     async fn answer(&self, mut request: Request<Incoming>, rules: Rules) -> Response<Body> {
+        if let Err(why) = holdfast_sanitize::check_host(&request) {
+            return refusal(StatusCode::BAD_REQUEST, why);
+        }
         let protocol = request.headers().get(UPGRADE);
         let is_websocket =
             protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket"));

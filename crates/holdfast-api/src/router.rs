@@ -8,7 +8,8 @@ use crate::limits::Limits;
 use crate::{render, ui};
 use axum::body::Body;
 use holdfast_contract::Refusal;
-use http::header::{CONTENT_TYPE, HOST};
+use holdfast_sanitize::check_host;
+use http::header::CONTENT_TYPE;
 use http::{Request, Response};
 use std::sync::Arc;
 
@@ -33,12 +34,10 @@ impl Router {
     }
 
     pub(crate) async fn answer(&self, request: Request<Body>, origin: Origin) -> Response<Body> {
-        let headers = request.headers();
-        // A proxy in front could have read the other one.
-        if headers.get_all(HOST).iter().nth(1).is_some() {
-            let refusal = Refusal::Invalid("the request has more than one Host header".to_owned());
-            return render::refusal(refusal).map(Body::from);
+        if let Err(why) = check_host(&request) {
+            return render::refusal(Refusal::Invalid(why.to_owned())).map(Body::from);
         }
+        let headers = request.headers();
         let kind = headers.get(CONTENT_TYPE).map(http::HeaderValue::as_bytes);
         if kind.is_some_and(|kind| kind.starts_with(b"application/grpc")) {
             self.grpc.answer(request, origin).await

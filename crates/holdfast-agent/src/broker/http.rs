@@ -186,6 +186,9 @@ impl Api {
     }
 
     async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+        if let Err(why) = holdfast_sanitize::check_host(&request) {
+            return refusal(StatusCode::BAD_REQUEST, why);
+        }
         let (parts, body) = request.into_parts();
         if is_of_page(&parts.headers, self.has_port) {
             return refusal(StatusCode::FORBIDDEN, "web pages cannot use this proxy");

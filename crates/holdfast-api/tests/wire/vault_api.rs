@@ -129,14 +129,22 @@ async fn null_body_is_read_as_empty() {
 }
 
 #[tokio::test]
-async fn two_host_headers_are_refused() {
+async fn request_needs_one_valid_host_header() {
     let (served, _) = scripted(Limits::default()).await;
-    let mut stream = TcpStream::connect(served.addr).await.unwrap();
-    let request = "GET /v1/a HTTP/1.1\r\nhost: a\r\nhost: b\r\nconnection: close\r\n\r\n";
-    stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+    for (version, headers, status) in [
+        ("1.1", "host: a\r\n", "200"),
+        ("1.0", "", "200"),
+        ("1.1", "", "400"),
+        ("1.1", "host: a\r\nhost: b\r\n", "400"),
+        ("1.1", "host: a/b\r\n", "400"),
+    ] {
+        let mut stream = TcpStream::connect(served.addr).await.unwrap();
+        let request = format!("GET /v1/a HTTP/{version}\r\n{headers}connection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.unwrap();
+        assert_eq!(answer.split(' ').nth(1), Some(status), "{request}{answer}");
+    }
 }
 
 #[tokio::test]

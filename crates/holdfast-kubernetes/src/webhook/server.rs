@@ -3,9 +3,10 @@
 use super::{Defaults, WebhookError, review};
 use axum::Router;
 use axum::body::Bytes;
-use axum::extract::DefaultBodyLimit;
+use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
+use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -45,7 +46,8 @@ pub(super) async fn serve(
     let router = Router::new()
         .route("/healthz", get(|| async { "ok" }))
         .route("/mutate", post(move |body: Bytes| answer(body, defaults)))
-        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(from_fn(with_valid_host));
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let turns = Turns::default();
     loop {
@@ -110,6 +112,13 @@ async fn connection(stream: TcpStream, acceptor: TlsAcceptor, router: Router) {
     let _ended = builder
         .serve_connection(TokioIo::new(stream), service)
         .await;
+}
+
+async fn with_valid_host(request: Request, next: Next) -> Response {
+    match holdfast_sanitize::check_host(&request) {
+        Ok(()) => next.run(request).await,
+        Err(why) => (StatusCode::BAD_REQUEST, why).into_response(),
+    }
 }
 
 async fn answer(body: Bytes, defaults: Arc<Defaults>) -> Response {
