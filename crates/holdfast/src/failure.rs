@@ -89,7 +89,8 @@ pub(crate) fn is_outcome_unknown(text: &str) -> bool {
 }
 
 fn refused(refusal: ServerRefusal) -> Failure {
-    let text = refusal.to_string();
+    // It can repeat names that others chose. Its further lines must not pass for hints.
+    let text = refusal.to_string().replace('\n', "\n  ");
     let hint = match refusal.status {
         503 if is_outcome_unknown(&text) => REPEATED,
         // `explain` asks the cluster for the cause.

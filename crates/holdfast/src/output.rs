@@ -1,9 +1,12 @@
 //! Output: the server's JSON unchanged, or aligned tables.
 //!
-//! Tables escape control characters, so that stored text cannot send commands to the terminal. Only a terminal gets shortened
-//! names.
+//! Control characters are escaped here, so that stored text cannot send commands to the terminal or
+//! add rows to a table. Only data for programs (JSON, a value, a document) is written exactly, and
+//! only into a file or a pipe. Only a terminal gets shortened names.
 
 use crate::failure::Failure;
+use holdfast_sanitize::printable_json;
+pub(crate) use holdfast_sanitize::{one_line, printable};
 use serde_json::{Map, Value as Json};
 use std::io::{ErrorKind, IsTerminal, Write};
 
@@ -30,7 +33,12 @@ impl Output {
 
     /// Prints indented JSON.
     pub(crate) fn json(self, value: &Json) -> Result<(), Failure> {
-        write_out(&format!("{value:#}\n"))
+        write_data(&format!("{value:#}\n"), printable_json)
+    }
+
+    /// Prints JSON on one line.
+    pub(crate) fn json_line(self, value: &Json) -> Result<(), Failure> {
+        write_data(&format!("{value}\n"), printable_json)
     }
 
     /// Prints the body of a response as JSON, if it has one.
@@ -38,9 +46,14 @@ impl Output {
         body.map_or(Ok(()), |body| self.json(body))
     }
 
-    /// Prints a line without escaping.
+    /// Prints text for people. It can have several lines: pass names in it through [`one_line`].
     pub(crate) fn line(self, text: &str) -> Result<(), Failure> {
-        write_out(&format!("{text}\n"))
+        write_out(&format!("{}\n", printable(text)))
+    }
+
+    /// Prints the content of a file, such as a policy, and a line break.
+    pub(crate) fn document(self, text: &str) -> Result<(), Failure> {
+        write_data(&format!("{text}\n"), printable_file)
     }
 
     /// Prints a value. Only a terminal gets a line break after it, so that a file contains exactly the value.
@@ -50,7 +63,7 @@ impl Output {
         } else {
             ""
         };
-        write_out(&format!("{text}{end}"))
+        write_data(&format!("{text}{end}"), printable_file)
     }
 
     /// Prints a confirmation; nothing with `--json`.
@@ -63,25 +76,27 @@ impl Output {
         write_out(&table(headings, rows, terminal_width()))
     }
 
+    /// Prints rows of which nothing may be shortened: a table, or one block for each row if the
+    /// terminal is too narrow for that.
+    pub(crate) fn records(self, headings: &[&str], rows: &[Vec<String>]) -> Result<(), Failure> {
+        write_out(&records(headings, rows, terminal_width()))
+    }
+
     /// Prints an object's fields in two columns.
     pub(crate) fn pairs(self, fields: &Map<String, Json>) -> Result<(), Failure> {
-        let rows: Vec<Vec<String>> = fields
-            .iter()
-            .map(|(key, value)| vec![key.clone(), plain_text(value)])
-            .collect();
-        self.table(&["Key", "Value"], &rows)
+        self.table(&["Key", "Value"], &pair_rows(fields))
     }
 
     /// Prints a section heading.
     pub(crate) fn heading(self, text: &str) -> Result<(), Failure> {
-        write_out(&format!("== {text} ==\n"))
+        write_out(&format!("== {} ==\n", one_line(text)))
     }
 }
 
 /// Prints a warning or an error to standard error.
 pub(crate) fn print_stderr(text: &str) {
     // If standard error is closed, the message cannot be reported anywhere else.
-    drop(writeln!(std::io::stderr(), "{text}"));
+    drop(writeln!(std::io::stderr(), "{}", printable(text)));
 }
 
 /// Formats a value for a table: strings without quotes, everything else as JSON.
@@ -110,6 +125,69 @@ pub(crate) fn quoted(text: &str) -> String {
         return text.to_owned();
     }
     format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// Writes data exactly, unless a terminal gets it.
+fn write_data(text: &str, escape: fn(&str) -> String) -> Result<(), Failure> {
+    if std::io::stdout().is_terminal() {
+        write_out(&escape(text))
+    } else {
+        write_out(text)
+    }
+}
+
+fn printable_file(text: &str) -> String {
+    printable(&text.replace("\r\n", "\n"))
+}
+
+/// Further lines of a value, such as a certificate, stay in its column.
+fn pair_rows(fields: &Map<String, Json>) -> Vec<Vec<String>> {
+    let mut rows = Vec::new();
+    for (key, value) in fields {
+        let mut key = key.clone();
+        for line in plain_text(value).split('\n') {
+            rows.push(vec![std::mem::take(&mut key), line.to_owned()]);
+        }
+    }
+    rows
+}
+
+fn records(headings: &[&str], rows: &[Vec<String>], terminal: Option<usize>) -> String {
+    let whole = table(headings, rows, None);
+    let is_too_narrow = |width: &usize| whole.lines().any(|line| columns(line) > *width);
+    let Some(width) = terminal.filter(is_too_narrow) else {
+        return whole;
+    };
+    let indent = headings
+        .iter()
+        .map(|heading| heading.len())
+        .max()
+        .unwrap_or(0)
+        + GAP.len();
+    let block = |row: &Vec<String>| {
+        let mut block = String::new();
+        for (heading, cell) in headings.iter().zip(row) {
+            let mut line = format!("{heading:indent$}");
+            // If the terminal wrapped it, a value could begin a line of its own.
+            for c in one_line(cell).chars() {
+                if columns(&line) + 2 > width && line.len() > indent {
+                    block.push_str(&line);
+                    block.push('\n');
+                    line = " ".repeat(indent);
+                }
+                line.push(c);
+            }
+            block.push_str(line.trim_end());
+            block.push('\n');
+        }
+        block
+    };
+    rows.iter().map(block).collect::<Vec<_>>().join("\n")
+}
+
+/// The most columns that a terminal can need for a text.
+fn columns(text: &str) -> usize {
+    text.chars().map(|c| if c.is_ascii() { 1 } else { 2 }).sum()
 }
 
 fn write_out(text: &str) -> Result<(), Failure> {
@@ -166,7 +244,7 @@ fn shortened(text: &str, width: usize) -> String {
 fn table(headings: &[&str], rows: &[Vec<String>], terminal: Option<usize>) -> String {
     let mut cells: Vec<Vec<String>> = rows
         .iter()
-        .map(|row| row.iter().map(|cell| printable(cell)).collect())
+        .map(|row| row.iter().map(|cell| one_line(cell)).collect())
         .collect();
     let width = |column: usize| {
         let of_rows = cells
@@ -211,22 +289,6 @@ fn underlines(headings: &[&str]) -> Vec<String> {
     headings
         .iter()
         .map(|heading| "-".repeat(heading.len()))
-        .collect()
-}
-
-pub(crate) fn printable(text: &str) -> String {
-    let escape = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
-    if !text.contains(escape) {
-        return text.to_owned();
-    }
-    text.chars()
-        .map(|c| {
-            if escape(c) {
-                c.escape_default().to_string()
-            } else {
-                c.to_string()
-            }
-        })
         .collect()
 }
 
@@ -284,6 +346,32 @@ mod tests {
         assert!(
             !text.contains('\u{1b}') && !text.contains('\u{9b}') && text.contains("\\u{1b}[2Jx"),
             "{text}"
+        );
+    }
+
+    #[test]
+    fn text_cannot_add_a_row() {
+        let row = vec!["a\nforged\t\u{202e}".to_owned()];
+        assert_eq!(
+            table(&["Key"], &[row], None),
+            "Key\n---\na\\nforged\\t\\u{202e}\n"
+        );
+        let fields = serde_json::json!({ "a": "1\nb    2" });
+        let rows = pair_rows(fields.as_object().unwrap());
+        assert!(table(&["Key", "Value"], &rows, None).ends_with("\na      1\n       b    2\n"));
+    }
+
+    #[test]
+    fn records_are_wrapped_and_never_shortened() {
+        let rows = [vec!["ann".to_owned(), "0123456789abcdef".to_owned()]];
+        let headings = ["Who", "Reason"];
+        assert_eq!(
+            records(&headings, &rows, Some(80)),
+            table(&headings, &rows, None)
+        );
+        assert_eq!(
+            records(&headings, &rows, Some(20)),
+            "Who       ann\nReason    012345678\n          9abcdef\n"
         );
     }
 

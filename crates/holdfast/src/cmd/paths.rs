@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use crate::input;
-use crate::output::plain_text;
+use crate::output::{one_line, plain_text};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::{Request, Response};
@@ -131,7 +131,7 @@ pub(crate) fn print_field(
 ) -> Result<(), Failure> {
     let missing = || {
         let names: Vec<&str> = data.keys().map(String::as_str).collect();
-        let names = names.join(", ");
+        let names = one_line(&names.join(", "));
         Failure::local(format!(
             "the response has no field \"{name}\"; it has: {names}"
         ))
@@ -166,7 +166,7 @@ pub(crate) fn print_response(
         return print_field(session, found.or(first).unwrap_or(&Map::new()), name);
     }
     if let Some(text) = &response.text {
-        return session.out.line(text.trim_end());
+        return session.out.document(text.trim_end());
     }
     if session.out.is_json() {
         return session.out.body(body);

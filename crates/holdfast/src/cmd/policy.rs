@@ -76,7 +76,7 @@ impl Policy {
                     .data()
                     .and_then(|data| data.get("policy"))
                     .and_then(Json::as_str);
-                session.out.line(text.unwrap_or_default().trim_end())
+                session.out.document(text.unwrap_or_default().trim_end())
             }
             Self::Write { name, file } => {
                 let text = if file.as_os_str() == "-" {

@@ -1,7 +1,7 @@
 //! `holdfast unusual`: who has read secrets in an unusual way.
 
 use crate::failure::Failure;
-use crate::output::{plain_text, printable, quoted};
+use crate::output::{one_line, plain_text, quoted};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
@@ -65,7 +65,7 @@ async fn list(session: &Session) -> Result<(), Failure> {
         return session.out.line("No unusual access.");
     }
     let shown: Vec<String> = findings.iter().map(show).collect();
-    session.out.line(&printable(&shown.join("\n\n")))
+    session.out.line(&shown.join("\n\n"))
 }
 
 /// A finding with the commands that may follow.
@@ -95,7 +95,7 @@ fn show(finding: &Json) -> String {
         "  Change the secret:  holdfast incident revoke --path {secret}"
     ));
     // Whoever chooses a name could otherwise add commands.
-    let lines = lines.iter().map(|line| line.replace('\n', "\\n"));
+    let lines = lines.iter().map(|line| one_line(line));
     lines.collect::<Vec<String>>().join("\n")
 }
 

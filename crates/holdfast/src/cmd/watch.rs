@@ -1,7 +1,7 @@
 //! `holdfast watch`: changes of secrets as they happen.
 
 use crate::failure::Failure;
-use crate::output::{print_stderr, printable};
+use crate::output::{one_line, print_stderr};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::{Change, Event};
@@ -31,31 +31,30 @@ impl Watch {
         if !session.out.is_json() {
             print_stderr("Waiting for changes. Ctrl-C ends.");
         }
+        let out = session.out;
         loop {
-            let line = match watch.next().await? {
-                Event::Changed(change) if session.out.is_json() => {
+            match watch.next().await? {
+                Event::Changed(change) if out.is_json() => {
                     let Change {
                         path,
                         operation,
                         version,
                         index,
                     } = change;
-                    json!({ "path": path, "operation": operation, "version": version, "index": index })
-                        .to_string()
+                    out.json_line(&json!({ "path": path, "operation": operation, "version": version, "index": index }))
                 }
-                Event::Missed if session.out.is_json() => json!({ "missed": true }).to_string(),
+                Event::Missed if out.is_json() => out.json_line(&json!({ "missed": true })),
                 Event::Changed(change) => {
                     let version = change.version.map(|version| format!("  version {version}"));
-                    let path = printable(&change.path);
-                    format!(
-                        "{:<16}{path}{}",
+                    out.line(&one_line(&format!(
+                        "{:<16}{}{}",
                         change.operation,
+                        change.path,
                         version.unwrap_or_default()
-                    )
+                    )))
                 }
-                Event::Missed => "Some changes may be missing.".to_owned(),
-            };
-            session.out.line(&line)?;
+                Event::Missed => out.line("Some changes may be missing."),
+            }?;
         }
     }
 }

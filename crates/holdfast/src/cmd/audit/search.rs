@@ -2,7 +2,7 @@
 
 use crate::cmd::incident::entity_id;
 use crate::failure::Failure;
-use crate::output::{plain_text, print_stderr};
+use crate::output::{one_line, plain_text, print_stderr};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
@@ -85,7 +85,7 @@ impl Search {
             session.out.table(&headings, &rows)?;
         }
         for gap in data["gaps"].as_array().into_iter().flatten() {
-            let (node, reason) = (&gap["node"], plain_text(&gap["reason"]));
+            let (node, reason) = (&gap["node"], one_line(&plain_text(&gap["reason"])));
             print_stderr(&format!("incomplete: node {node}: {reason}"));
         }
         if let Some(time) = data["searched_since"].as_str() {

@@ -2,6 +2,7 @@
 
 use super::samples::Samples;
 use crate::failure::Failure;
+use crate::output::one_line;
 use crate::session::Session;
 use futures::future::join_all;
 use holdfast_client::{CallError, Client, Request};
@@ -43,10 +44,9 @@ pub(super) struct Node {
     pub(super) samples: Option<Samples>,
 }
 
-/// Text of a server without characters that control a terminal.
+/// Text of a server, with control characters escaped.
 fn text(value: &Json) -> String {
-    let text = value.as_str().unwrap_or_default().chars();
-    text.filter(|c| !c.is_control()).collect()
+    one_line(value.as_str().unwrap_or_default())
 }
 
 impl Facts {

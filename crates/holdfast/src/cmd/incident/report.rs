@@ -72,7 +72,7 @@ impl Report {
         let digest = report_digest(report.as_bytes());
         let signature = ask(session, "sign", json!({ "digest": digest })).await?;
         let last = json!({ "signature": signature });
-        session.out.line(&format!("{report}{last}"))?;
+        session.out.document(&format!("{report}{last}"))?;
         if timeline.problems.is_empty() {
             return Ok(());
         }

@@ -91,7 +91,7 @@ impl Fmt {
     pub(crate) fn run(self, out: Output) -> Result<(), Failure> {
         if self.files == [PathBuf::from("-")] {
             let text = formatted(&input::stdin_text()?, "standard input")?;
-            return out.line(text.trim_end());
+            return out.document(text.trim_end());
         }
         let mut changed = Vec::new();
         let (files, unread) = policy_files(&self.files, &self.exclude)?;
