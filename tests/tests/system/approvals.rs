@@ -63,7 +63,8 @@ async fn colleague_approves_an_elevated_token() {
     root.post("auth/token/roles/oncall", role).await.expect(204);
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);
 
-    let elevate = ["elevate", "oncall", "--reason", "INC-7", "--for", "1h"];
+    let reason = "INC-7\nforged row";
+    let elevate = ["elevate", "oncall", "--reason", reason, "--for", "1h"];
     let shown = run(&cluster, leader, &ann, &elevate, 2);
     let id = after(&shown, "holdfast approve ");
     let token = after(&shown, "holdfast unwrap ");
@@ -75,6 +76,8 @@ async fn colleague_approves_an_elevated_token() {
         waiting.contains("INC-7") && waiting.contains(&id),
         "{waiting}"
     );
+    assert!(waiting.contains(" ttl=1h0m0s "), "{waiting}");
+    assert_eq!(waiting.lines().count(), 3, "{waiting}");
     run(&cluster, leader, &ann, &["approve", &id], 2);
     cluster.node(leader).kill();
     cluster.leader().await;

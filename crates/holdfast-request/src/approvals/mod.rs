@@ -13,6 +13,7 @@
 //! - All of this belongs to the namespace of the requester's token, because its policies name groups of that namespace.
 
 mod notify;
+mod summary;
 
 pub(crate) use notify::{JOBS, Settings, Trouble};
 
@@ -25,8 +26,8 @@ use holdfast_access::{
 use holdfast_barrier::{Freshness, Name, Stored, Txn};
 use holdfast_connectors::http;
 use holdfast_contract::{
-    Call, Caller, Client, Context, Guard, Identity, InlineAuth, Matched, Object, Operation, Place,
-    Refusal, Reply, Sensitivity, WrapReply, mounts,
+    Call, Caller, Client, Context, FieldKind, Guard, Identity, InlineAuth, Matched, Object,
+    Operation, Place, Refusal, Reply, Sensitivity, WrapReply, mounts,
 };
 use holdfast_lease::{Expiring, schedule, unschedule};
 use holdfast_types::{CanonPath, Class, NamespaceId};
@@ -384,6 +385,15 @@ fn shown(matched: &Matched, call: &Call) -> Result<String, Refusal> {
         let Some(field) = field else { continue };
         let value = match field.sensitivity {
             Sensitivity::Public => value.to_json(),
+            // These cannot hold a secret, and decide what is granted and for how long.
+            Sensitivity::Sensitive
+                if matches!(
+                    field.kind,
+                    FieldKind::Duration | FieldKind::Boolean | FieldKind::NameList
+                ) =>
+            {
+                value.to_json()
+            }
             Sensitivity::Sensitive => {
                 // Approvers must know where data goes. The path and query of an address often contain a token.
                 let is_address = name.ends_with("url");
@@ -474,6 +484,12 @@ impl Waiting {
         Ok(self.factors.iter().filter_map(missing).collect())
     }
 
+    /// The parameters as one line of text.
+    fn parameters(&self) -> String {
+        let data: Object = serde_json::from_str(&self.data).unwrap_or_default();
+        summary::parameters(&self.path, &data)
+    }
+
     /// Describes the request without any secret.
     pub(crate) fn show(&self) -> Object {
         let mut shown = Object::new();
@@ -490,6 +506,7 @@ impl Waiting {
         put("request_operation", operation.into());
         put("request_path", self.path.as_str().into());
         put("request_data", data);
+        put("request_summary", self.parameters().into());
         put(
             "request_entity",
             serde_json::json!({ "id": self.entity_id, "name": self.entity_name }),

@@ -2,12 +2,14 @@
 //!
 //! A job on the leader sends one message for each request, until the webhook accepts it or the request ends.
 
+use super::summary::is_word;
 use super::{Waiting, all, name};
 use holdfast_access::tokens;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_connectors::http::Request;
 use holdfast_contract::{BoxFuture, Context, Job, Lookup, LookupError, Refusal, Work, mounts};
 use holdfast_lease::jobs;
+use holdfast_sanitize::one_line;
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -17,6 +19,8 @@ use std::time::Duration;
 const ANNOUNCE: &str = "announce approvals";
 /// Most messages of one run. Each is a lookup.
 const MESSAGES_MAX: usize = 20;
+/// Most characters of a quotation in the text. Chats cut long messages.
+const QUOTED_CHARS_MAX: usize = 1_000;
 /// Time until the next run after a failure.
 const RETRY: Duration = Duration::from_secs(30);
 
@@ -161,15 +165,32 @@ impl Message {
 
 /// The message as a sentence, which chats show.
 fn text(accessor: &str, waiting: &Waiting) -> String {
+    let parameters = match waiting.parameters().as_str() {
+        "" => String::new(),
+        parameters => format!(" Parameters: {}.", quoted(parameters)),
+    };
     let text = format!(
-        "{} asks for access to {}, which needs {}. To approve: holdfast approve {accessor}",
-        waiting.display_name,
-        waiting.path,
-        super::list(&waiting.factors)
+        "{} asks for access to {}, which needs {}.{parameters} To approve: holdfast approve {accessor}",
+        quoted(&waiting.display_name),
+        quoted(&waiting.path),
+        one_line(&super::list(&waiting.factors))
     );
-    // Requesters choose paths. In chats, these characters begin links and mentions.
+    // In chats, these characters begin links and mentions.
     let text = text.replace('&', "&amp;");
     text.replace('<', "&lt;").replace('>', "&gt;")
+}
+
+/// The requester's text as inline code, in which chats format nothing.
+fn quoted(text: &str) -> String {
+    if is_word(text) {
+        return text.to_owned();
+    }
+    let escaped = one_line(text).replace('`', r"\u{60}");
+    let shown: String = escaped.chars().take(QUOTED_CHARS_MAX).collect();
+    if shown.len() < escaped.len() {
+        return format!("`{shown}` (shortened; `holdfast approvals` shows all)");
+    }
+    format!("`{shown}`")
 }
 
 impl Lookup for Message {
@@ -185,5 +206,17 @@ impl Lookup for Message {
                 |why: holdfast_connectors::http::Error| LookupError::Failed(why.to_string());
             answer.map(drop).map_err(failed)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requester_cannot_leave_the_quotation() {
+        assert_eq!(quoted("kv/one"), "kv/one");
+        assert_eq!(quoted("a`\n@all"), r"`a\u{60}\n@all`");
+        assert!(quoted(&" ".repeat(QUOTED_CHARS_MAX + 1)).contains("shortened"));
     }
 }

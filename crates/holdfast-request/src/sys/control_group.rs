@@ -168,6 +168,7 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let viewer = viewer(ctx, "sys/control-group/request")?;
     let mut keys = Vec::new();
     let mut details = Object::new();
+    let mut is_cut = false;
     for (accessor, waiting) in approvals::all(ctx.txn, ctx.namespace)? {
         let is_for = |identity: &Arc<Identity>| {
             identity.id != waiting.entity_id
@@ -183,13 +184,19 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         if shown["approved"] == true {
             continue;
         }
-        details.insert(accessor.clone(), shown.into());
-        keys.push(accessor);
         if keys.len() == LISTED_MAX {
+            is_cut = true;
             break;
         }
+        details.insert(accessor.clone(), shown.into());
+        keys.push(accessor);
     }
     let mut reply = Reply::keys(keys)?;
+    if is_cut {
+        reply = reply.warn(format!(
+            "More requests wait. These are the oldest {LISTED_MAX}."
+        ));
+    }
     if let Some(data) = &mut reply.data {
         data.insert("key_info".to_owned(), details.into());
     }
@@ -220,11 +227,7 @@ fn authorize(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let name = approvals::name(ctx.namespace, &accessor);
         ctx.txn.store(&name, &waiting)?;
     }
-    let missing = waiting.missing(ctx.txn, ctx.namespace)?;
-    Ok(Reply::json(json!({
-        "approved": missing.is_empty(),
-        "missing": approvals::list(&missing),
-    })))
+    show(ctx, &waiting).map(Reply::data)
 }
 
 fn read_settings(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {

@@ -2,7 +2,7 @@
 
 use super::paths::print_response;
 use crate::failure::Failure;
-use crate::output::{plain_text, print_stderr};
+use crate::output::{one_line, plain_text, print_stderr};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::{Request, Response};
@@ -14,6 +14,9 @@ Use the client_token for one command:  HOLDFAST_TOKEN=… holdfast …
 Or for all commands of this shell:     export HOLDFAST_TOKEN=…";
 
 /// Show the requests that wait for your approval.
+///
+/// The parameters are what will be carried out, such as the TTL and the policies of a token. A reason in `meta` is only the
+/// requester's own text.
 #[derive(Args)]
 pub(crate) struct Approvals {}
 
@@ -63,22 +66,27 @@ impl Approvals {
             }
             answer => answer?,
         };
+        let warnings = response
+            .body
+            .iter()
+            .filter_map(|body| body["warnings"].as_array());
+        for warning in warnings.flatten() {
+            print_stderr(&format!("warning: {}", plain_text(warning)));
+        }
         if session.out.is_json() {
             return session.out.body(response.body.as_ref());
         }
+        let data = Json::Object(response.data().cloned().unwrap_or_default());
         let row = |id: String| {
-            let shown = |pointer: &str| {
-                let details = response.data().and_then(|data| data["key_info"].get(&id));
-                let found = details.and_then(|details| details.pointer(pointer));
-                found.map(plain_text).unwrap_or_default()
-            };
+            let request = &data["key_info"][&id];
+            let text = |name: &str| plain_text(&request[name]);
             vec![
-                shown("/requested_by"),
-                shown("/request_operation"),
-                shown("/request_path"),
-                shown("/request_data/meta/reason"),
-                shown("/missing"),
-                shown("/expire_time").chars().take(19).collect(),
+                text("requested_by"),
+                text("request_operation"),
+                text("request_path"),
+                parameters(request),
+                text("missing"),
+                text("expire_time").chars().take(19).collect(),
                 id,
             ]
         };
@@ -87,12 +95,20 @@ impl Approvals {
             "Who",
             "Operation",
             "Path",
-            "Reason",
+            "Parameters",
             "Needs",
             "Until (UTC)",
             "Id",
         ];
-        session.out.table(&headings, &rows)
+        session.out.records(&headings, &rows)
+    }
+}
+
+/// What a request asks for. Servers of earlier releases send no summary.
+fn parameters(request: &Json) -> String {
+    match request["request_summary"].as_str() {
+        Some(summary) => summary.to_owned(),
+        None => request["request_data"].to_string(),
     }
 }
 
@@ -104,7 +120,13 @@ impl Approve {
         if session.out.is_json() {
             return session.out.body(response.body.as_ref());
         }
-        let data = response.data().cloned().unwrap_or_default();
+        let data = Json::Object(response.data().cloned().unwrap_or_default());
+        if let Some(path) = data["request_path"].as_str() {
+            let who = plain_text(&data["requested_by"]);
+            let operation = plain_text(&data["request_operation"]);
+            let request = format!("Request of {who}: {operation} {path} {}", parameters(&data));
+            session.out.line(one_line(&request).trim_end())?;
+        }
         let text = match data.get("missing").and_then(Json::as_str) {
             Some(missing) if !missing.is_empty() => format!("Approved. Still needed: {missing}."),
             _ => "Approved. The requester can now unwrap the response.".to_owned(),
