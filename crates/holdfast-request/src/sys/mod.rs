@@ -8,6 +8,7 @@ mod incident;
 mod keyring;
 mod leases;
 mod lockouts;
+mod logins;
 mod members;
 mod mfa;
 mod mount_settings;

@@ -2,6 +2,7 @@
 //!
 //! All answers come from the evaluation that also decides about requests.
 
+use super::logins;
 use crate::issue::add_policies;
 use holdfast_access::policies::{self, StoredPolicy};
 use holdfast_access::{
@@ -13,7 +14,7 @@ use holdfast_contract::{
     Operation, Refusal, Reply, Route, decode, namespaces, route_call,
 };
 use holdfast_types::CanonPath;
-use holdfast_types::limits::CAPABILITY_PATHS_MAX;
+use holdfast_types::limits::{CAPABILITY_PATHS_MAX, TXN_ASSERTS_MAX};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
@@ -23,6 +24,9 @@ const POLICIES_MAX: usize = 2_000;
 const EXAMINED_MAX: usize = 10_000;
 /// Maximum number of tokens and of identities in its response.
 const SHOWN_MAX: usize = 1_000;
+/// Maximum number of policies, tokens, users and roles that it reads. The rest of the read set is
+/// for parent tokens and the pipeline.
+const READS_MAX: usize = TXN_ASSERTS_MAX * 3 / 4;
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -57,7 +61,7 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "access/{path*}",
-        "Shows which policies apply to a path, and which tokens, entities and groups have them.",
+        "Shows which policies apply to a path, and which tokens, entities, groups, users and roles have them.",
         &[Field::new("path", FieldKind::Text, "The full path.")
             .in_path()
             .public()],
@@ -299,7 +303,11 @@ pub(crate) fn filter_keys(acl: &Acl, mount: &MountEntry, call: &Call, data: &mut
 }
 
 /// The full path of a path within a mount. `below` is the path of the mount's namespace with a trailing slash.
-fn full_path(below: &str, mount: &MountEntry, path: &CanonPath) -> Result<CanonPath, Refusal> {
+pub(super) fn full_path(
+    below: &str,
+    mount: &MountEntry,
+    path: &CanonPath,
+) -> Result<CanonPath, Refusal> {
     let full = format!("{below}{}{}", mount.path, path.as_str());
     let full = CanonPath::parse(full.trim_end_matches('/'))
         .map_err(|why| Refusal::field("path", &why.to_string()))?;
@@ -511,7 +519,25 @@ fn shown_rule((policy, rule): (&str, &Rule)) -> Json {
 
 fn access(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let path = parse_path("path", call.param("path"))?;
-    Ok(Reply::data(who(ctx, path)?))
+    let mut data = who(ctx, path)?;
+    let applying = data["policies"].as_array().into_iter().flatten();
+    let applying: Vec<String> = applying
+        .filter_map(|policy| policy["policy"].as_str().map(str::to_owned))
+        .collect();
+    let policies_read = policies::list(ctx.txn, ctx.namespace)?
+        .len()
+        .min(POLICIES_MAX);
+    let tokens_read = data["tokens"].as_array().map_or(0, Vec::len);
+    let reads_left = READS_MAX.saturating_sub(policies_read + tokens_read);
+    let mut logins = logins::holders(ctx, &applying, reads_left)?;
+    if data["complete"] == false {
+        let gap = "there are too many policies, tokens, entities or groups to examine all";
+        logins.gaps.insert(gap.to_owned());
+    }
+    data.insert("complete".to_owned(), logins.gaps.is_empty().into());
+    data.insert("logins".to_owned(), logins.found.into());
+    data.insert("gaps".to_owned(), logins.gaps.into_iter().collect());
+    Ok(Reply::data(data))
 }
 
 /// The policies that apply to a path, and the tokens, entities and groups that have them.

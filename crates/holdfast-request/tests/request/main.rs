@@ -4,6 +4,7 @@
     reason = "helpers of tests fail the test that calls them"
 )]
 
+mod access_logins;
 mod acme;
 mod approle;
 mod approvals;

@@ -5,6 +5,7 @@ use crate::browser::Browser;
 use crate::frame::Tab;
 use crate::reply::Reply;
 use askama::Template;
+use holdfast_sanitize::one_line;
 use http::StatusCode;
 use serde_json::{Value as Json, json};
 
@@ -38,6 +39,12 @@ struct Holder {
     policies: String,
 }
 
+/// Who can use the path, and why others can be missing.
+struct Holders {
+    found: Vec<Holder>,
+    gaps: Vec<String>,
+}
+
 #[derive(Template)]
 #[template(path = "access.html")]
 struct Access<'a> {
@@ -47,7 +54,7 @@ struct Access<'a> {
     policies: &'a str,
     verdict: Option<Verdict>,
     /// Who else can use the path, if the user may know.
-    holders: Option<Vec<Holder>>,
+    holders: Option<Holders>,
     error: String,
 }
 
@@ -168,11 +175,11 @@ fn rules(list: &Json) -> Vec<Rule> {
 }
 
 /// `None` if the user may not know.
-async fn holders(client: Client<'_>, path: &str) -> Option<Vec<Holder>> {
+async fn holders(client: Client<'_>, path: &str) -> Option<Holders> {
     let data = client.read(&format!("sys/access/{path}")).await.ok()?;
     let holder = |kind: String, name: &Json, holder: &Json| Holder {
         kind,
-        name: name.as_str().unwrap_or_default().to_owned(),
+        name: one_line(name.as_str().unwrap_or_default()),
         policies: texts(&holder["policies"]).join(", "),
     };
     let identities = data["identities"].as_array().into_iter().flatten();
@@ -185,5 +192,14 @@ async fn holders(client: Client<'_>, path: &str) -> Option<Vec<Holder>> {
     });
     let tokens = data["tokens"].as_array().into_iter().flatten();
     let tokens = tokens.map(|one| holder("token".to_owned(), &one["display_name"], one));
-    Some(identities.chain(tokens).collect())
+    let logins = data["logins"].as_array().into_iter().flatten();
+    let logins = logins.map(|one| {
+        let text = |name: &str| one_line(one[name].as_str().unwrap_or_default());
+        let kind = format!("{} at {}", text("type"), text("path"));
+        holder(kind, &one["name"], one)
+    });
+    Some(Holders {
+        found: logins.chain(identities).chain(tokens).collect(),
+        gaps: texts(&data["gaps"]),
+    })
 }

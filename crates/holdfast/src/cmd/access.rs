@@ -2,13 +2,16 @@
 
 use super::policy::list;
 use crate::failure::Failure;
-use crate::output::plain_text;
+use crate::output::{one_line, plain_text};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
 use serde_json::Value as Json;
 
-/// Show which policies grant what on a path, and which tokens, entities and groups have these policies. Requires sudo.
+/// Show which policies grant what on a path, and who has these policies. Requires sudo.
+///
+/// It lists entities, groups and tokens, and the users and roles of auth methods that can log in with the policies. For users
+/// and roles, your token must be able to list and read them. The output ends with what is missing, if anything is.
 #[derive(Args)]
 pub(crate) struct Access {
     /// The path, such as secret/data/app.
@@ -37,6 +40,18 @@ impl Access {
         };
         let policies: Vec<_> = items("policies").iter().map(policy).collect();
         out.table(&["Policy", "Capabilities", "Rule"], &policies)?;
+        let login = |login: &Json| {
+            let mut row: Vec<String> = ["name", "type", "path"]
+                .map(|name| plain_text(&login[name]))
+                .into();
+            row.push(list(&login["policies"]));
+            row
+        };
+        let logins: Vec<_> = items("logins").iter().map(login).collect();
+        if !logins.is_empty() {
+            out.line("")?;
+            out.table(&["User or role", "Type", "Path", "Policies"], &logins)?;
+        }
         let identity = |identity: &Json| {
             let name = plain_text(&identity["name"]);
             let kind = plain_text(&identity["type"]);
@@ -55,8 +70,15 @@ impl Access {
         let tokens: Vec<_> = items("tokens").iter().map(token).collect();
         out.line("")?;
         out.table(&["Token", "Accessor", "Policies"], &tokens)?;
-        if data["complete"] == false {
-            out.line("\nThere are more: not everything was examined.")?;
+        let mut gaps: Vec<String> = items("gaps").iter().map(plain_text).collect();
+        if data["logins"].is_null() {
+            gaps.push("this server is too old to list users and roles".to_owned());
+        }
+        if data["complete"] == false && data["gaps"].is_null() {
+            gaps.push("not everything was examined".to_owned());
+        }
+        for gap in gaps {
+            out.line(&format!("\nThis list is incomplete: {}.", one_line(&gap)))?;
         }
         Ok(())
     }
