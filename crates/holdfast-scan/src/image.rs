@@ -2,29 +2,25 @@
 //! contain environment variables. Files that a later layer deletes are scanned as well.
 
 use crate::Error;
+use crate::format::{Format, START_BYTES};
 use crate::report::{Place, Report};
 use crate::scanner::Scanner;
+use crate::tar_files::for_each_file;
 use flate2::read::MultiGzDecoder;
 use std::cell::Cell;
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
-use tar::{Archive, Entry, EntryType, PaxExtensions};
 
 /// Bytes of all layers together, decompressed.
 const BYTES_MAX: u64 = 64 << 30;
 const ENTRIES_MAX: u32 = 4_000_000;
-/// Headers with long names and other properties. Go, in which container engines are written, has the same limit.
-const PROPERTIES_BYTES_MAX: u64 = 1 << 20;
-/// Longer names are cut, because each finding has one.
-const NAME_BYTES_MAX: usize = 4 << 10;
-const TAR_HEADER: usize = 512;
 const LAYER_CHARS: usize = 12;
 
 /// Scans the files in all layers.
 ///
 /// # Errors
-/// When the file is no image, or larger than the limits.
+/// When the file is no image. Parts of an image that cannot be read are listed in the report.
 pub fn scan_image(scanner: &Scanner, path: &Path, report: &Report) -> Result<(), Error> {
     let name = path.display().to_string();
     let file = File::open(path).map_err(Error::read(&*name))?;
@@ -34,8 +30,11 @@ pub fn scan_image(scanner: &Scanner, path: &Path, report: &Report) -> Result<(),
         entries: Cell::new(0),
         bytes: Cell::new(0),
     };
-    let scanned = image.scan_archive(&mut BufReader::new(file), None);
-    scanned.map_err(Error::read(name))
+    match image.scan_archive(&mut BufReader::new(file), None) {
+        Err(error) if image.entries.get() > 0 => report.skip(&name, &error.to_string()),
+        scanned => scanned.map_err(Error::read(name))?,
+    }
+    Ok(())
 }
 
 struct Image<'a> {
@@ -45,84 +44,37 @@ struct Image<'a> {
     bytes: Cell<u64>,
 }
 
-/// What a file in the image is.
-enum Format {
-    Archive,
-    Gzip,
-    Zstd,
-    Other,
-}
-
-impl Format {
-    fn of(start: &[u8]) -> Self {
-        match start {
-            [0x1f, 0x8b, ..] => Self::Gzip,
-            [0x28, 0xb5, 0x2f, 0xfd, ..] => Self::Zstd,
-            _ if start.get(257..262) == Some(b"ustar") => Self::Archive,
-            _ => Self::Other,
-        }
-    }
-}
-
 impl Image<'_> {
     fn scan_archive(&self, from: &mut dyn Read, layer: Option<&str>) -> io::Result<()> {
-        let mut archive = Archive::new(from);
-        let mut name = None;
-        // Raw entries, because long names would be read without a limit.
-        for entry in archive.entries()?.raw(true) {
-            let mut entry = entry?;
+        for_each_file(from, &mut |name, content| {
             self.entries.set(self.entries.get() + 1);
             if self.entries.get() > ENTRIES_MAX {
                 return Err(io::Error::other("it has more than 4 million files"));
             }
-            match entry.header().entry_type() {
-                EntryType::GNULongName | EntryType::XHeader => {
-                    name = long_name(&mut entry)?.or(name)
-                }
-                EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                    let name = name
-                        .take()
-                        .unwrap_or_else(|| entry.path_bytes().into_owned());
-                    let name = String::from_utf8_lossy(&name).into_owned();
-                    self.scan_file(&mut entry, name, layer)?;
-                }
-                _ => name = None,
+            if layer.is_some() {
+                return self.scan_plain(content, name, layer);
             }
-        }
-        Ok(())
+            if let Err(error) = self.scan_blob(content, &name, true) {
+                self.report.skip(&name, &error.to_string());
+            }
+            Ok(())
+        })
     }
 
-    fn scan_file(&self, entry: &mut dyn Read, file: String, layer: Option<&str>) -> io::Result<()> {
-        if layer.is_some() {
-            return self.scan_plain(entry, file, layer);
-        }
+    /// Scans a layer, or a file with settings.
+    fn scan_blob(&self, from: &mut dyn Read, file: &str, can_be_gzip: bool) -> io::Result<()> {
         let mut limited = Limited {
-            from: entry,
+            from,
             bytes: &self.bytes,
         };
         let start = beginning(&mut limited)?;
         let mut whole = start.as_slice().chain(limited);
         match Format::of(&start) {
-            Format::Archive => self.scan_archive(&mut whole, Some(&layer_name(&file))),
-            Format::Gzip => {
-                let from = &mut MultiGzDecoder::new(whole);
-                let mut limited = Limited {
-                    from,
-                    bytes: &self.bytes,
-                };
-                let start = beginning(&mut limited)?;
-                let mut whole = start.as_slice().chain(limited);
-                match Format::of(&start) {
-                    Format::Archive => self.scan_archive(&mut whole, Some(&layer_name(&file))),
-                    _ => self.scan_plain(&mut whole, file, None),
-                }
+            Format::Tar => self.scan_archive(&mut whole, Some(&layer_name(file))),
+            Format::Gzip if can_be_gzip => {
+                self.scan_blob(&mut MultiGzDecoder::new(whole), file, false)
             }
-            Format::Zstd => {
-                self.report
-                    .skip(&file, "layers with zstd compression cannot be read");
-                Ok(())
-            }
-            Format::Other => self.scan_plain(&mut whole, file, None),
+            _ => self.scan_plain(&mut whole, file.to_owned(), None),
         }
     }
 
@@ -156,39 +108,9 @@ impl Read for Limited<'_> {
 
 /// Enough of a file to recognise its format.
 fn beginning(from: &mut dyn Read) -> io::Result<Vec<u8>> {
-    let mut start = Vec::with_capacity(TAR_HEADER);
-    from.take(TAR_HEADER as u64).read_to_end(&mut start)?;
+    let mut start = Vec::with_capacity(START_BYTES);
+    from.take(START_BYTES as u64).read_to_end(&mut start)?;
     Ok(start)
-}
-
-/// The name of the next file, if it does not fit into its header.
-fn long_name<R: Read>(entry: &mut Entry<'_, R>) -> io::Result<Option<Vec<u8>>> {
-    if entry.size() > PROPERTIES_BYTES_MAX {
-        return Err(io::Error::other("the properties of a file are too long"));
-    }
-    let is_plain = entry.header().entry_type() == EntryType::GNULongName;
-    let mut text = Vec::new();
-    entry.read_to_end(&mut text)?;
-    if is_plain {
-        text.retain(|byte| *byte != 0);
-        text.truncate(NAME_BYTES_MAX);
-        return Ok(Some(text));
-    }
-    let mut name = None;
-    for property in PaxExtensions::new(&text).flatten() {
-        match property.key_bytes() {
-            b"path" => {
-                let path = property.value_bytes();
-                name = Some(path.iter().copied().take(NAME_BYTES_MAX).collect());
-            }
-            // Raw entries have the size in the header, so what follows would be read at the wrong place.
-            b"size" => {
-                return Err(io::Error::other("files of more than 8 GiB cannot be read"));
-            }
-            _ => {}
-        }
-    }
-    Ok(name)
 }
 
 /// `ID/layer.tar` or `blobs/sha256/ID`, shortened as Docker shows it.

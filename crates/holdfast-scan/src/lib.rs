@@ -6,6 +6,7 @@
 //! | `scanner` | finds secrets in bytes of any length |
 //! | `index` | recognises the values of your own secrets without containing them |
 //! | `tree`, `git`, `image` | read files, Git repositories and container images |
+//! | `unpack`, `format`, `zip`, `tar_files`, `input`, `utf16` | read archives, compressed files and UTF-16 |
 //! | `report`, `allowed`, `sarif` | what was found, what is allowed, and the format for CI |
 //! | `mask`, `redact`, `encodings` | hide values in streams, also when they are encoded |
 //!
@@ -14,9 +15,11 @@
 mod allowed;
 mod checks;
 mod encodings;
+mod format;
 mod git;
 mod image;
 mod index;
+mod input;
 mod mask;
 mod redact;
 mod report;
@@ -24,7 +27,11 @@ mod rules;
 mod sarif;
 mod scanner;
 mod strength;
+mod tar_files;
 mod tree;
+mod unpack;
+mod utf16;
+mod zip;
 
 pub use allowed::{Allowed, FILE_NAME as ALLOWED_FILE};
 pub use git::{scan_history, scan_staged};
@@ -48,6 +55,9 @@ pub enum Error {
         /// The cause.
         source: std::io::Error,
     },
+    /// A stream is packed, so secrets in it cannot be hidden.
+    #[error("the input is not plain text but {0}; unpack or convert it first")]
+    NotText(&'static str),
     /// `git` failed.
     #[error("git: {0}")]
     Git(String),

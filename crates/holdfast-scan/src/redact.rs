@@ -1,7 +1,10 @@
 //! Copies a log without its secrets: known values, those of an index, and everything that has the format of a secret.
 
+use crate::Error;
+use crate::format::Format;
 use crate::mask::{Masker, SHOWN};
 use crate::scanner::{SECRET_BYTES_MAX, Scanner};
+use crate::utf16::{Order, find_run};
 
 /// Longer lines are handled in parts.
 const LINE_BYTES_MAX: usize = 1 << 20;
@@ -10,10 +13,26 @@ const CONTEXT_BYTES: usize = 256;
 /// Lines of a private key. If its end is missing, the log goes on after them.
 const KEY_LINES_MAX: usize = 400;
 
-/// Hides secrets in one stream.
+/// The encoding is known after this many bytes, or the first line.
+const START_BYTES: usize = 32;
+
+/// The encoding of a stream.
+#[derive(Clone, Copy)]
+enum Encoding {
+    Unknown,
+    /// ASCII, UTF-8 and the like.
+    Bytes,
+    Utf16(Order),
+}
+
+/// Hides secrets in one stream. A stream in UTF-16 is returned as UTF-8.
 pub struct Redactor {
     masker: Masker,
     scanner: Scanner,
+    encoding: Encoding,
+    /// What cannot be decoded without more bytes.
+    undecoded: Vec<u8>,
+    unread_lines: u64,
     /// An incomplete line.
     line: Vec<u8>,
     /// The end of what was shown.
@@ -29,6 +48,9 @@ impl Redactor {
         Self {
             masker,
             scanner,
+            encoding: Encoding::Unknown,
+            undecoded: Vec::new(),
+            unread_lines: 0,
             line: Vec::new(),
             context: Vec::new(),
             key_lines: 0,
@@ -36,27 +58,69 @@ impl Redactor {
     }
 
     /// Takes the next bytes of the stream and returns the lines that are complete.
-    pub fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
-        let masked = self.masker.push(bytes);
+    ///
+    /// # Errors
+    /// When the stream is compressed or an archive.
+    pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<u8>, Error> {
+        let text = self.decode(bytes, false)?;
+        let masked = self.masker.push(&text);
         let last_break = masked.iter().rposition(|byte| *byte == b'\n');
         let former = self.line.len();
         self.line.extend(masked);
         let end = match last_break {
             Some(last) => former + last + 1,
             None if self.line.len() > LINE_BYTES_MAX => between_values(&self.line),
-            None => return Vec::new(),
+            None => return Ok(Vec::new()),
         };
         let rest = self.line.split_off(end);
         let lines = std::mem::replace(&mut self.line, rest);
-        self.redact(&lines)
+        Ok(self.redact(&lines))
     }
 
     /// Returns the rest at the end of the stream.
-    pub fn finish(&mut self) -> Vec<u8> {
+    ///
+    /// # Errors
+    /// As [`Self::push`].
+    pub fn finish(&mut self) -> Result<Vec<u8>, Error> {
+        let text = self.decode(&[], true)?;
+        self.line.extend(self.masker.push(&text));
         let masked = self.masker.finish();
         self.line.extend(masked);
         let lines = std::mem::take(&mut self.line);
-        self.redact(&lines)
+        Ok(self.redact(&lines))
+    }
+
+    /// Lines that were hidden whole, because they contain UTF-16 although the stream has another
+    /// encoding.
+    #[must_use]
+    pub const fn unread_lines(&self) -> u64 {
+        self.unread_lines
+    }
+
+    fn decode(&mut self, bytes: &[u8], is_end: bool) -> Result<Vec<u8>, Error> {
+        let undecoded = &mut self.undecoded;
+        undecoded.extend_from_slice(bytes);
+        let is_enough = is_end || undecoded.len() >= START_BYTES || undecoded.contains(&b'\n');
+        if matches!(self.encoding, Encoding::Unknown) && is_enough {
+            self.encoding = match Format::of(undecoded) {
+                Format::Other => {
+                    Order::of_start(undecoded).map_or(Encoding::Bytes, Encoding::Utf16)
+                }
+                Format::Gzip | Format::Zlib => return Err(Error::NotText("compressed")),
+                Format::Tar | Format::Zip => return Err(Error::NotText("an archive")),
+                Format::Unsupported(name) => return Err(Error::NotText(name)),
+            };
+        }
+        Ok(match self.encoding {
+            Encoding::Unknown => Vec::new(),
+            Encoding::Bytes => std::mem::take(undecoded),
+            Encoding::Utf16(order) => {
+                let mut text = Vec::new();
+                let used = order.decode(undecoded, &mut text);
+                undecoded.drain(..used);
+                text
+            }
+        })
     }
 
     fn redact(&mut self, lines: &[u8]) -> Vec<u8> {
@@ -83,13 +147,15 @@ impl Redactor {
         redacted
     }
 
-    /// Hides the lines of private keys, which often arrive one by one.
+    /// Hides the lines of private keys, which often arrive one by one, and lines with UTF-16.
     fn copy_without_keys(&mut self, lines: &[u8], to: &mut Vec<u8>) {
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
             let contains = |part: &[u8]| line.windows(part.len()).any(|window| window == part);
             let ends = contains(b"-----END ");
-            if self.key_lines > 0 && !ends {
-                self.key_lines -= 1;
+            let is_unread = find_run(line).is_some();
+            self.unread_lines += u64::from(is_unread);
+            if is_unread || self.key_lines > 0 && !ends {
+                self.key_lines = self.key_lines.saturating_sub(1);
                 to.extend_from_slice(SHOWN);
                 to.extend(line.last().filter(|byte| **byte == b'\n'));
                 continue;
@@ -121,9 +187,9 @@ mod tests {
         let mut redactor = Redactor::new(masker, Scanner::new(index));
         let mut shown: Vec<Vec<u8>> = parts
             .iter()
-            .map(|part| redactor.push(part.as_bytes()))
+            .map(|part| redactor.push(part.as_bytes()).unwrap())
             .collect();
-        shown.push(redactor.finish());
+        shown.push(redactor.finish().unwrap());
         shown
             .into_iter()
             .map(|part| String::from_utf8(part).unwrap())
@@ -136,6 +202,36 @@ mod tests {
         masker.add(["hunter2"]);
         let shown = redacted(masker, None, &["one hunter2\ntw", "o\n", "three"]);
         assert_eq!(shown, ["one *****\n", "two\n", "", "three"]);
+    }
+
+    #[test]
+    fn utf16_is_decoded_or_hidden() {
+        let line = format!("ok \u{1f511} api_key={VALUE} done\n");
+        let wide: Vec<u8> = format!("a long line\n{line}")
+            .encode_utf16()
+            .flat_map(u16::to_be_bytes)
+            .collect();
+        let mut redactor = Redactor::new(Masker::default(), Scanner::new(None));
+        let shown: Vec<u8> = wide
+            .chunks(3)
+            .flat_map(|part| redactor.push(part).unwrap())
+            .collect();
+        assert_eq!(
+            shown,
+            "a long line\nok \u{1f511} api_key=***** done\n".as_bytes()
+        );
+
+        let mut redactor = Redactor::new(Masker::default(), Scanner::new(None));
+        let shown = redactor.push(&[&b"first\n"[..], &wide].concat()).unwrap();
+        assert_eq!(shown, b"first\n*****\n*****\n");
+        assert_eq!(redactor.unread_lines(), 2);
+    }
+
+    #[test]
+    fn compressed_stream_is_refused() {
+        let mut redactor = Redactor::new(Masker::default(), Scanner::new(None));
+        assert!(redactor.push(b"\x1f\x8b\x08").unwrap().is_empty());
+        assert!(redactor.finish().is_err());
     }
 
     #[test]

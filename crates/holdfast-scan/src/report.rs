@@ -3,7 +3,9 @@
 use crate::allowed::Allowed;
 use crate::index::Owned;
 use crate::scanner::{Found, Scanner};
+use crate::unpack::scan_file;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -11,8 +13,6 @@ use std::sync::{Mutex, PoisonError};
 /// Findings that are listed. More are only counted.
 const FINDINGS_MAX: usize = 10_000;
 const SKIPPED_MAX: usize = 1_000;
-/// Bytes of one file that are read.
-const FILE_BYTES_MAX: u64 = 1 << 30;
 /// Characters of a value that are shown, and at most one in six.
 const SHOWN_CHARS_MAX: usize = 4;
 /// Shorter values are often passwords that people chose, for which each character and each bit would help to guess them.
@@ -21,7 +21,7 @@ const SHORT_BYTES: usize = 16;
 /// Where something was found.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Place {
-    /// Path of the file, relative to what was scanned.
+    /// Path of the file, relative to what was scanned; `archive!/name` for an entry of an archive.
     pub file: String,
     /// The commit that added it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,7 +60,7 @@ pub(crate) type Key = [u8; 32];
 pub struct Report {
     allowed: Allowed,
     findings: Mutex<Vec<Finding>>,
-    skipped: Mutex<Vec<String>>,
+    skipped: Mutex<BTreeSet<String>>,
     found: AtomicU64,
     files: AtomicU64,
     bytes: AtomicU64,
@@ -100,16 +100,18 @@ impl Report {
     /// What was not read, or not completely, and why.
     #[must_use]
     pub fn skipped(&self) -> Vec<String> {
-        let mut skipped = lock(&self.skipped).clone();
-        skipped.sort();
-        skipped
+        lock(&self.skipped).iter().cloned().collect()
     }
 
     pub(crate) fn skip(&self, what: &str, why: &str) {
         let mut skipped = lock(&self.skipped);
         if skipped.len() < SKIPPED_MAX {
-            skipped.push(format!("{what}: {why}"));
+            skipped.insert(format!("{what}: {why}"));
         }
+    }
+
+    pub(crate) fn add_bytes(&self, count: u64) {
+        self.bytes.fetch_add(count, Ordering::Relaxed);
     }
 
     pub(crate) fn add(&self, finding: Finding) {
@@ -138,17 +140,13 @@ impl Report {
         &self,
         scanner: &Scanner,
         place: &Place,
-        from: impl Read,
+        mut from: impl Read,
     ) -> io::Result<Vec<(Key, Finding)>> {
         if self.allows_file(&place.file) {
             return Ok(Vec::new());
         }
         let mut findings = Vec::new();
-        let counted = Counted {
-            from,
-            bytes: &self.bytes,
-        };
-        let is_complete = scanner.scan(counted, FILE_BYTES_MAX, &mut |found| {
+        scan_file(scanner, self, place, &mut from, &mut |place, found| {
             let (key, finding) = finding(place, &found);
             if findings.len() < FINDINGS_MAX && !self.allowed.contains(&finding.fingerprint) {
                 findings.push((key, finding));
@@ -157,9 +155,6 @@ impl Report {
         if findings.len() == FINDINGS_MAX {
             self.skip(&place.file, "it has too many secrets to compare them all");
         }
-        if !is_complete {
-            self.skip(&place.file, "only the first GiB was read");
-        }
         self.files.fetch_add(1, Ordering::Relaxed);
         Ok(findings)
     }
@@ -167,21 +162,6 @@ impl Report {
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Counts what is read.
-struct Counted<'a, R> {
-    from: R,
-    bytes: &'a AtomicU64,
-}
-
-impl<R: Read> Read for Counted<'_, R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.from.read(buffer)?;
-        let count = u64::try_from(read).unwrap_or(u64::MAX);
-        self.bytes.fetch_add(count, Ordering::Relaxed);
-        Ok(read)
-    }
 }
 
 fn finding(place: &Place, found: &Found<'_>) -> (Key, Finding) {
@@ -276,7 +256,7 @@ mod tests {
     fn fingerprints_do_not_identify_values() {
         for (name, max) in [("value", 16), ("value-of-a-secret", 4096)] {
             let all = (0..20_000).map(|number| found(&format!("{name}-{number}"), "a").fingerprint);
-            let different: std::collections::BTreeSet<String> = all.collect();
+            let different: BTreeSet<String> = all.collect();
             assert!(different.len() <= max, "{}", different.len());
         }
     }

@@ -5,6 +5,7 @@
 
 use crate::index::{Index, Owned, PART_CHARS};
 use crate::rules::{RULES, Rule};
+use crate::utf16::Extractor;
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use regex::bytes::{Regex, RegexBuilder};
 use std::io::{self, Read};
@@ -51,6 +52,16 @@ pub(crate) struct Found<'a> {
     /// Number of the line, from 1.
     pub(crate) line: u64,
     pub(crate) value: &'a [u8],
+}
+
+/// The part of a stream that is in memory.
+#[derive(Default)]
+struct Window {
+    text: Vec<u8>,
+    /// Lines before `text`.
+    lines: u64,
+    /// How much of `text` was searched.
+    done: usize,
 }
 
 impl Kind {
@@ -193,6 +204,7 @@ impl Scanner {
     }
 
     /// Reports the secrets in a stream, of which it reads at most `bytes_max`. Returns whether that was everything.
+    /// The stream is searched as it is, and its parts in UTF-16 also after decoding.
     pub(crate) fn scan(
         &self,
         from: impl Read,
@@ -200,41 +212,56 @@ impl Scanner {
         report: &mut dyn FnMut(Found<'_>),
     ) -> io::Result<bool> {
         let mut from = from.take(bytes_max);
-        let mut text = Vec::new();
-        // The number of the first line in `text`, and how much of `text` is done.
-        let (mut line, mut done) = (1, 0);
+        let (mut plain, mut decoded) = (Window::default(), Window::default());
+        let mut utf16 = Extractor::default();
         loop {
-            let wanted = BLOCK_BYTES.saturating_sub(text.len());
-            let wanted = u64::try_from(wanted).unwrap_or(u64::MAX);
-            let read = from.by_ref().take(wanted).read_to_end(&mut text)?;
-            let is_end = u64::try_from(read).is_ok_and(|read| read < wanted);
-            let end = match is_end {
-                true => text.len(),
-                false => text.len().saturating_sub(SECRET_BYTES_MAX),
-            };
-            let (mut counted, mut number) = (0, line);
-            for hit in self.find(&text) {
-                let start = hit.range.start;
-                if start < done || start >= end || is_allowed(&text, start) {
-                    continue;
-                }
-                number += count_lines(text.get(counted..start).unwrap_or_default());
-                counted = start;
-                report(Found {
-                    kind: hit.kind,
-                    line: number,
-                    value: text.get(hit.range).unwrap_or_default(),
-                });
+            let known = plain.text.len();
+            let wanted = BLOCK_BYTES.saturating_sub(known) as u64;
+            let read = from.by_ref().take(wanted).read_to_end(&mut plain.text)?;
+            let is_end = (read as u64) < wanted;
+            utf16.push(&plain.text[known..], is_end, &mut decoded.text);
+            self.search(&mut plain, is_end, report);
+            if !utf16.has_text {
+                decoded.lines += count_lines(&decoded.text);
+                decoded.text.clear();
+            } else if is_end || decoded.text.len() >= BLOCK_BYTES {
+                self.search(&mut decoded, is_end, report);
             }
             if is_end {
                 return Ok(from.limit() > 0 || from.into_inner().read(&mut [0])? == 0);
             }
-            // Patterns look at what is before a secret.
-            let kept = end.saturating_sub(LINE_BYTES_MAX);
-            line += count_lines(text.get(..kept).unwrap_or_default());
-            text.drain(..kept);
-            done = end - kept;
         }
+    }
+
+    /// Reports the secrets in a window, and keeps its end for those that continue behind it.
+    fn search(&self, window: &mut Window, is_end: bool, report: &mut dyn FnMut(Found<'_>)) {
+        let Window { text, lines, done } = window;
+        let end = match is_end {
+            true => text.len(),
+            false => text.len().saturating_sub(SECRET_BYTES_MAX),
+        };
+        let (mut counted, mut number) = (0, *lines + 1);
+        for hit in self.find(text) {
+            let start = hit.range.start;
+            if start < *done || start >= end || is_allowed(text, start) {
+                continue;
+            }
+            number += count_lines(text.get(counted..start).unwrap_or_default());
+            counted = start;
+            report(Found {
+                kind: hit.kind,
+                line: number,
+                value: text.get(hit.range).unwrap_or_default(),
+            });
+        }
+        if is_end {
+            return;
+        }
+        // Patterns look at what is before a secret.
+        let kept = end.saturating_sub(LINE_BYTES_MAX);
+        *lines += count_lines(text.get(..kept).unwrap_or_default());
+        text.drain(..kept);
+        *done = end - kept;
     }
 }
 

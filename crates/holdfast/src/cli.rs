@@ -18,7 +18,7 @@ pub(crate) const EXIT_INCOMPLETE: u8 = 4;
 
 const AFTER_HELP: &str = "\
 Exit codes: 0 success, 1 local error (usage, files, connection), 2 refused by the server (`status`: sealed),
-3 found something (`scan`, `operator check`, `sync`), 4 left something out (`scan`, `apply`, `diff`, `policy`, `import`).
+3 found something (`scan`, `operator check`, `sync`), 4 left something out (`scan`, `redact`, `apply`, `diff`, `policy`, `import`).
 
 Environment: HOLDFAST_ADDR (comma-separated), HOLDFAST_TOKEN, HOLDFAST_CACERT, HOLDFAST_NAMESPACE and
 HOLDFAST_SKIP_VERIFY, or the same names with VAULT_. If no token is set, ~/.holdfast-token or ~/.vault-token is used,

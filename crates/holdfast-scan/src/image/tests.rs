@@ -66,6 +66,23 @@ fn environment_variables_of_the_image_are_found() {
 }
 
 #[test]
+fn packed_files_in_layers_are_found() {
+    let layer = archive(&[("app.tgz", &gzip(&archive(&[("a.env", SECRET)])))]);
+    let image = archive(&[("abc/layer.tar", &layer)]);
+    let expected = (Some("abc".to_owned()), "app.tgz!/a.env".to_owned(), 2);
+    assert_eq!(found(&image), [expected]);
+}
+
+#[test]
+fn truncated_layer_is_reported_and_others_are_read() {
+    let layer = archive(&[("a.env", SECRET)]);
+    let image = archive(&[("a/layer.tar", &layer[..515]), ("b/layer.tar", &layer)]);
+    let (report, scanned) = scan(&image);
+    assert!(scanned.is_ok());
+    assert_eq!((report.count(), report.skipped().len()), (1, 1));
+}
+
+#[test]
 fn unreadable_layer_is_reported() {
     let (report, scanned) = scan(&archive(&[(
         "blobs/sha256/abc",

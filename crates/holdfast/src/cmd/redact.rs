@@ -2,6 +2,7 @@
 
 use super::kv::read_below;
 use super::scan::scanner;
+use crate::cli::EXIT_INCOMPLETE;
 use crate::failure::Failure;
 use crate::session::Session;
 use clap::Args;
@@ -17,7 +18,8 @@ const READ_BYTES: usize = 64 * 1024;
 /// It replaces by ***** the values of the given secrets, also when they are
 /// encoded or split over two lines, those of an index, and everything that
 /// `holdfast scan` would find. Values that are too short or common to be secrets,
-/// such as a port or `true`, stay.
+/// such as a port or `true`, stay. UTF-16 is written as UTF-8, and compressed
+/// input is refused.
 ///
 /// holdfast redact secret/app secret/db < app.log
 /// ./deploy.sh 2>&1 | holdfast redact --index secrets.index
@@ -74,8 +76,8 @@ impl Redact {
                 }
             };
             let shown = match length {
-                0 => redactor.finish(),
-                _ => redactor.push(buffer.get(..length).unwrap_or_default()),
+                0 => redactor.finish()?,
+                _ => redactor.push(buffer.get(..length).unwrap_or_default())?,
             };
             match to.write_all(&shown).and_then(|()| to.flush()) {
                 // `| head` closes the pipe early, which needs no message.
@@ -89,8 +91,17 @@ impl Redact {
                 }
             }
             if length == 0 {
-                return Ok(());
+                break;
             }
+        }
+        match redactor.unread_lines() {
+            0 => Ok(()),
+            count => Err(Failure {
+                code: EXIT_INCOMPLETE,
+                ..Failure::local(format!(
+                    "{count} lines were hidden whole, because they contain UTF-16 in a stream of another encoding"
+                ))
+            }),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! `holdfast scan learn`: makes an index of the values of secrets.
 
+use crate::cli::EXIT_INCOMPLETE;
 use crate::cmd::kv::{SecretValues, read_below};
 use crate::failure::Failure;
 use crate::output::{plain_text, print_stderr, quoted};
@@ -17,7 +18,7 @@ use std::path::{Path, PathBuf};
 /// It contains no values, and names only for those who already have the value.
 /// Only generated values of at least 20 characters are included, because others
 /// could be guessed with it. The owner is the field `owner` of a secret's custom
-/// metadata.
+/// metadata. Exits with 4 if your token cannot read some of the secrets.
 ///
 /// holdfast scan learn secret/ --out secrets.index
 /// holdfast scan --index secrets.index
@@ -36,12 +37,13 @@ impl Learn {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let rotated = rotated(session).await;
         let mut builder = IndexBuilder::default();
-        let mut count = 0;
+        let (mut count, mut unread) = (0, 0);
         for path in &self.paths {
             let found = read_below(session, path).await?;
             for refused in &found.refused {
                 print_stderr(&format!("warning: your token cannot read {refused}"));
             }
+            unread += found.refused.len();
             count += found.secrets.len();
             for secret in &found.secrets {
                 add(&mut builder, secret, &rotated);
@@ -60,14 +62,23 @@ impl Learn {
         })?;
         let (values, refused) = (builder.len(), builder.refused());
         if session.out.is_json() {
-            return session
-                .out
-                .json(&json!({ "secrets": count, "values": values, "left_out": refused }));
+            session.out.json(
+                &json!({ "secrets": count, "values": values, "left_out": refused, "unread": unread }),
+            )?;
         }
-        session.out.line(&format!(
+        session.out.done(&format!(
             "Written: {} with {values} values of {count} secrets. {refused} values are left out, because they have less than 20 characters or can be guessed.",
             self.out.display()
-        ))
+        ))?;
+        if unread == 0 {
+            return Ok(());
+        }
+        Err(Failure {
+            code: EXIT_INCOMPLETE,
+            ..Failure::local(format!(
+                "the index lacks {unread} secrets that your token cannot read"
+            ))
+        })
     }
 }
 

@@ -5,7 +5,7 @@ mod progress;
 
 use crate::cli::{EXIT_FOUND, EXIT_INCOMPLETE};
 use crate::failure::Failure;
-use crate::output::{Output, print_stderr};
+use crate::output::{Output, one_line, print_stderr};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_scan::{Allowed, Finding, Index, Report, Scanner};
@@ -21,9 +21,12 @@ const SKIPPED_MAX: usize = 20;
 /// Find secrets in files, Git repositories, container images and logs.
 ///
 /// Exits with 3 if it finds any, and with 4 if it finds none but could not read
-/// everything. Files that .gitignore excludes are left out. To allow a finding,
-/// write `holdfast-scan:allow` into a comment on its line, or its fingerprint or a
-/// pattern of files into .holdfast-scan.
+/// everything. It reads UTF-16, gzip, tar and zip (jar, war), also within each
+/// other, and names what it cannot read, such as xz or an encrypted zip. Files
+/// that .gitignore excludes are left out. To allow a finding, write
+/// `holdfast-scan:allow` into a comment on its line, or its fingerprint or a
+/// pattern of files into .holdfast-scan. Such a pattern also allows files that
+/// cannot be read.
 ///
 /// holdfast scan                                      # this directory
 /// holdfast scan --history main..HEAD                 # what these commits add
@@ -106,14 +109,11 @@ impl Scan {
         }
         let skipped = report.skipped();
         for one in skipped.iter().take(SKIPPED_MAX) {
-            print_stderr(&format!(
-                "warning: not scanned: {}",
-                one.replace(char::is_control, "?")
-            ));
+            print_stderr(&format!("warning: not scanned: {}", one_line(one)));
         }
         if skipped.len() > SKIPPED_MAX {
             print_stderr(&format!(
-                "warning: {} files were not scanned",
+                "warning: at least {} files were not scanned; --json lists them",
                 skipped.len()
             ));
         }
@@ -183,7 +183,7 @@ impl Scan {
                     finding.place.file, finding.line, secret.key, secret.path, secret.rotate
                 );
                 // A name with a line break could pretend to be another command.
-                out.line(&format!("\n{}", text.replace(char::is_control, "?")))?;
+                out.line(&format!("\n{}", one_line(&text)))?;
             }
         }
         out.line(&format!("\nSecrets: {}, in {files} files.", report.count()))
@@ -194,7 +194,7 @@ fn row(finding: &Finding, has_origin: bool) -> Vec<String> {
     let place = &finding.place;
     let mut row = vec![
         finding.rule.to_owned(),
-        place.file.replace(char::is_control, "?"),
+        place.file.clone(),
         finding.line.to_string(),
         finding.value.clone(),
         finding.fingerprint.clone(),
