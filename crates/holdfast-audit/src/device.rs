@@ -6,6 +6,7 @@ use crate::log::Log;
 use crate::send;
 use crate::settings::{Entry, Target};
 use crate::spool::Spool;
+use crate::stream::Stream;
 use aws_lc_rs::signature::Ed25519KeyPair;
 use holdfast_types::NodeId;
 use std::fs::OpenOptions;
@@ -34,7 +35,8 @@ const KEY_FILE: &str = ".checkpoint-key";
 /// A running device. Its thread ends when it is dropped.
 pub struct Device {
     pub(crate) entry: Entry,
-    queue: Sender<Job>,
+    /// `None` only makes the thread open its file again.
+    queue: Sender<Option<Job>>,
     load: Arc<Load>,
     spool: Option<Arc<Spool>>,
 }
@@ -79,19 +81,30 @@ impl Device {
     pub(crate) fn start(entry: &Entry, place: Place, last: Option<Link>) -> Result<Self> {
         let invalid = |_| Error::new(ErrorKind::InvalidInput, "invalid options");
         let directory = place.directory.clone();
-        let (path, spool) = match entry.target().map_err(invalid)? {
-            Target::File(name) => (directory.join(name), None),
+        if entry.has_misleading_file() {
+            tracing::warn!(
+                device = entry.path,
+                "audit device of an earlier release writes to a file; enable it again to use the stream"
+            );
+        }
+        let (sink, spool) = match entry.target().map_err(invalid)? {
+            Target::File(name) => (Sink::File(Log::new(directory.join(name))), None),
+            Target::Stream(to) => {
+                let position = directory.join(format!(".position-{}", entry.accessor));
+                (Sink::Stream(Stream::new(to, position)), None)
+            }
+            Target::Discard => (Sink::Discard, None),
             Target::Network { to, spool_bytes } => {
                 let path = directory.join(format!(".spool-{}", entry.accessor));
                 let spool = Arc::new(Spool::new(path.clone(), spool_bytes));
                 send::start(Arc::clone(&spool), to, directory)?;
-                (path, Some(spool))
+                (Sink::File(Log::new(path)), Some(spool))
             }
         };
         let (queue, jobs) = channel();
         let load = Arc::new(Load::default());
         let writer = Writer {
-            log: Log::new(path),
+            sink,
             spool,
             device: entry.accessor.clone(),
             place,
@@ -136,12 +149,19 @@ impl Device {
         let waiting = self.load.bytes.fetch_add(length, Ordering::SeqCst);
         let (done, receiver) = oneshot::channel();
         let refused = self.load.stalled.load(Ordering::SeqCst) || waiting > QUEUE_BYTES_MAX;
-        if refused || self.queue.send(Job { record, done }).is_err() {
+        if refused || self.queue.send(Some(Job { record, done })).is_err() {
             self.load.bytes.fetch_sub(length, Ordering::SeqCst);
             self.load.failures.fetch_add(1, Ordering::Relaxed);
             return None;
         }
         Some(receiver)
+    }
+
+    /// Opens the file again now if it was rotated. Otherwise the next record does that.
+    pub(crate) fn reopen(&self) {
+        if self.entry.writes_file() && !self.load.stalled.load(Ordering::SeqCst) {
+            let _ended = self.queue.send(None);
+        }
     }
 
     /// Stops waiting for the device until it finishes its current batch.
@@ -154,9 +174,16 @@ impl Device {
     }
 }
 
+/// Where a device's thread puts the lines.
+enum Sink {
+    File(Log),
+    Stream(Stream),
+    Discard,
+}
+
 /// The thread's state.
 struct Writer {
-    log: Log,
+    sink: Sink,
     spool: Option<Arc<Spool>>,
     device: String,
     place: Place,
@@ -170,16 +197,16 @@ struct Writer {
 }
 
 impl Writer {
-    fn run(mut self, jobs: &Receiver<Job>, load: &Load) {
+    fn run(mut self, jobs: &Receiver<Option<Job>>, load: &Load) {
         let mut failing = false;
         loop {
             let wait = match self.since {
                 0 => Duration::from_secs(3600),
                 _ => CHECKPOINT_TIME.saturating_sub(self.checkpoint_at.elapsed()),
             };
-            let mut batch = Vec::new();
+            let mut batch: Vec<Job> = Vec::new();
             match jobs.recv_timeout(wait) {
-                Ok(job) => batch.push(job),
+                Ok(job) => batch.extend(job),
                 Err(RecvTimeoutError::Timeout) if self.since == 0 => continue,
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
@@ -188,8 +215,8 @@ impl Writer {
             while bytes < BATCH_BYTES_MAX
                 && let Ok(job) = jobs.try_recv()
             {
-                bytes += job.record.len();
-                batch.push(job);
+                bytes += job.as_ref().map_or(0, |job| job.record.len());
+                batch.extend(job);
             }
             let written = self.write(&batch);
             load.bytes.fetch_sub(bytes, Ordering::SeqCst);
@@ -241,7 +268,11 @@ impl Writer {
         if let Some(spool) = &self.spool {
             spool.make_room()?;
         }
-        let opened = self.log.open()?;
+        let opened = match &mut self.sink {
+            Sink::File(log) => log.open()?,
+            Sink::Stream(stream) => stream.open()?,
+            Sink::Discard => return Ok(()),
+        };
         if let Some(found) = opened.as_ref().filter(|found| found.seq >= self.last.seq) {
             self.last = found.clone();
         }
@@ -261,9 +292,15 @@ impl Writer {
             checkpoint = Some(signer.append(&mut link, &mut lines, now_ms()));
             since = 0;
         }
-        let length = self.log.append(&lines)?;
-        if let Some(spool) = &self.spool {
-            spool.written(length);
+        match &mut self.sink {
+            Sink::File(log) => {
+                let length = log.append(&lines)?;
+                if let Some(spool) = &self.spool {
+                    spool.written(length);
+                }
+            }
+            Sink::Stream(stream) => stream.append(&lines, &link)?,
+            Sink::Discard => {}
         }
         self.last = link;
         if self.since == 0 || since == 0 {

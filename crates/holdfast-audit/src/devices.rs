@@ -78,6 +78,13 @@ impl Devices {
         devices.iter().map(|device| device.state()).collect()
     }
 
+    /// Makes file devices close files that were rotated, and create new ones.
+    pub fn reopen(&self) {
+        for device in self.running.read().devices.iter() {
+            device.reopen();
+        }
+    }
+
     /// The checkpoints of all devices. Returns the receiver once.
     #[must_use]
     pub fn take_checkpoints(&self) -> Option<mpsc::Receiver<Checkpoint>> {

@@ -1,6 +1,7 @@
 //! Audit records, the devices that store them, and their verification.
 //!
-//! Each device appends its records to a file on every node and syncs it. Network devices then send them from there. The
+//! Each device appends its records to a file on every node and syncs it. Network devices then send them from there. A
+//! file device can instead write to a standard stream of the node, or discard its records. The
 //! lines of a file form a hash chain with signed checkpoints, so that [`Verifier`] finds changes.
 //!
 //! # Caller contract
@@ -22,6 +23,7 @@ mod search;
 mod send;
 mod settings;
 mod spool;
+mod stream;
 mod syslog;
 #[cfg(feature = "testing")]
 pub mod testing;

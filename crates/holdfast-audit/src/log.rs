@@ -96,7 +96,7 @@ impl Log {
 }
 
 /// Two writers would break the chain. A device that was disabled may still write its last records.
-fn lock(file: &File) -> Result<()> {
+pub(crate) fn lock(file: &File) -> Result<()> {
     let start = Instant::now();
     loop {
         match file.try_lock() {

@@ -3,7 +3,7 @@
 use crate::checkpoints;
 use crate::hasher::Hasher;
 use crate::record::rfc3339;
-use crate::settings::{DEVICES_MAX, Entry, HEADERS_MAX, Settings};
+use crate::settings::{DEVICES_MAX, Entry, HEADERS_MAX, IS_STREAM, Settings};
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, InertFields, Method, Object, Refusal, Reply, Route,
@@ -16,8 +16,8 @@ use serde_json::{Value as Json, json};
 const TEXT_BYTES_MAX: usize = 16 * 1024;
 const PATH_BYTES_MAX: usize = 128;
 const OPTIONS_MAX: usize = 32;
-/// Options with credentials. They are never shown.
-const SECRET_OPTIONS: [&str; 1] = ["authorization"];
+/// Options that are never shown: credentials, and what the operator has not set.
+const HIDDEN_OPTIONS: [&str; 2] = ["authorization", IS_STREAM];
 
 const PATH: Field = Field::new("path", FieldKind::Text, "Path of the device.")
     .public()
@@ -133,8 +133,9 @@ fn settings(ctx: &mut Context<'_>) -> Result<Settings, Refusal> {
 
 fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut devices = Object::new();
-    for entry in &settings(ctx)?.devices {
-        let is_shown = |(name, _): &&(String, String)| !SECRET_OPTIONS.contains(&name.as_str());
+    let entries = settings(ctx)?.devices;
+    for entry in &entries {
+        let is_shown = |(name, _): &&(String, String)| !HIDDEN_OPTIONS.contains(&name.as_str());
         let options = entry.options.iter().filter(is_shown);
         let options: Object = options
             .map(|(name, value)| (name.clone(), Json::from(value.as_str())))
@@ -153,7 +154,14 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         }
         devices.insert(path, device);
     }
-    Ok(Reply::doubled(Json::Object(devices)))
+    let mut reply = Reply::doubled(Json::Object(devices));
+    for entry in entries.iter().filter(|entry| entry.has_misleading_file()) {
+        reply = reply.warn(format!(
+            "{}/ was enabled by an earlier release and still writes to a file in the audit directory. To use the stream that its file_path names, disable it and enable it again.",
+            entry.path
+        ));
+    }
+    Ok(reply)
 }
 
 fn path(call: &Call) -> Result<String, Refusal> {
@@ -201,7 +209,7 @@ fn enable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     let id = Hasher::new(ctx.txn.audit_key(), "").text(&format!("{kind}/{path}"));
     let id: String = id.chars().rev().take(16).collect();
-    let entry = Entry {
+    let mut entry = Entry {
         path,
         kind: kind.to_owned(),
         description: description.to_owned(),
@@ -209,6 +217,7 @@ fn enable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         accessor: format!("{kind}_{id}"),
         required,
     };
+    entry.resolve_stream(ctx.txn)?;
     let target = entry.target()?;
     let same = |device: &Entry| device.target().is_ok_and(|known| known == target);
     if settings.devices.iter().any(same) {

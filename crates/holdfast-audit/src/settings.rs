@@ -1,5 +1,6 @@
 //! The audit devices of the cluster. All nodes have the same ones.
 
+use crate::stream::Standard;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_types::{Class, NamespaceId};
@@ -13,6 +14,12 @@ pub(crate) const HEADERS_MAX: usize = 32;
 /// Default and maximum size in bytes of the records that wait to be sent to another system.
 const SPOOL_BYTES: u64 = 256 * 1024 * 1024;
 const SPOOL_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
+
+/// An option that only the server sets: `file_path` is a stream, not the name of a file. A device
+/// of an earlier release lacks it and keeps its file, even if that is called `stdout` or `discard`.
+pub(crate) const IS_STREAM: &str = "is_stream";
+/// The cluster's format from which all nodes know that option.
+const STREAMS_FORMAT: u32 = 3;
 
 /// All settings, in one record: every request reads them.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -84,6 +91,46 @@ impl Entry {
         self.option(name).is_some_and(|value| value == "true")
     }
 
+    /// Whether its records are in a file that can be searched.
+    #[must_use]
+    pub fn writes_file(&self) -> bool {
+        matches!(self.target(), Ok(Target::File(_)))
+    }
+
+    /// Whether an earlier release enabled it with a file name that now means a stream.
+    pub(crate) fn has_misleading_file(&self) -> bool {
+        self.writes_file() && Target::stream(self.file_path()).is_some()
+    }
+
+    fn file_path(&self) -> &str {
+        let given = self.option("file_path").filter(|path| !path.is_empty());
+        given.or_else(|| self.option("path")).unwrap_or_default()
+    }
+
+    /// Marks a new device whose `file_path` names a stream.
+    pub(crate) fn resolve_stream(&mut self, txn: &Txn) -> Result<(), Refusal> {
+        if self.option(IS_STREAM).is_some() {
+            return Err(wrong(UNKNOWN_OPTION));
+        }
+        let Some(target) = Target::stream(self.file_path()) else {
+            return Ok(());
+        };
+        if txn.format()? < STREAMS_FORMAT {
+            return Err(TxnError::NeedsUpgrade("file_path").into());
+        }
+        if target == Target::Discard {
+            if self.is_set("required") {
+                return Err(wrong(
+                    "a device that discards its records cannot be required",
+                ));
+            }
+            // Otherwise requests would go on although no other device has stored their records.
+            self.required = false;
+        }
+        self.options.push((IS_STREAM.to_owned(), "true".to_owned()));
+        Ok(())
+    }
+
     /// Where it writes.
     pub(crate) fn target(&self) -> Result<Target, Refusal> {
         Target::parse(self)
@@ -95,6 +142,10 @@ impl Entry {
 pub(crate) enum Target {
     /// A file in the node's audit directory.
     File(String),
+    /// A standard stream of the node.
+    Stream(Standard),
+    /// Nowhere.
+    Discard,
     /// Another system. The records wait in a file of limited size.
     Network { to: Remote, spool_bytes: u64 },
 }
@@ -132,12 +183,23 @@ const COMMON: &[&str] = &[
     "elide_list_responses",
 ];
 const NETWORK: &[&str] = &["address", "socket_type", "ca_cert", "spool_bytes"];
+const UNKNOWN_OPTION: &str = "contains an option that this type does not have";
 
 impl Target {
+    /// Vault's names, which ignore case, and the device files that people use for the same purpose.
+    fn stream(file_path: &str) -> Option<Self> {
+        match file_path.to_ascii_lowercase().as_str() {
+            "stdout" | "/dev/stdout" => Some(Self::Stream(Standard::Output)),
+            "stderr" | "/dev/stderr" => Some(Self::Stream(Standard::Error)),
+            "discard" | "/dev/null" => Some(Self::Discard),
+            _ => None,
+        }
+    }
+
     fn parse(entry: &Entry) -> Result<Self, Refusal> {
         let option = |name: &str| entry.option(name).unwrap_or_default();
         let own: &[&str] = match entry.kind.as_str() {
-            "file" => &["file_path", "path", "mode"],
+            "file" => &["file_path", "path", "mode", IS_STREAM],
             "syslog" => &["facility", "tag"],
             "socket" => &["write_timeout"],
             "http" => &["url", "authorization"],
@@ -150,7 +212,7 @@ impl Target {
             let name = name.as_str();
             let of_network = entry.kind != "file" && NETWORK.contains(&name);
             if !COMMON.contains(&name) && !own.contains(&name) && !of_network {
-                return Err(wrong("contains an option that this type does not have"));
+                return Err(wrong(UNKNOWN_OPTION));
             }
         }
         if !matches!(option("format"), "" | "json" | "ecs") || entry.is_set("log_raw") {
@@ -162,14 +224,13 @@ impl Target {
             return Err(wrong("accessors are always hashed"));
         }
         if entry.kind == "file" {
-            let given = match option("file_path") {
-                "" => option("path"),
-                path => path,
-            };
             if !matches!(option("mode"), "" | "0600" | "600") {
                 return Err(wrong("`mode` must be 0600"));
             }
-            return Ok(Self::File(file_name(given)?));
+            return match Self::stream(entry.file_path()) {
+                Some(stream) if entry.is_set(IS_STREAM) => Ok(stream),
+                _ => file_name(entry.file_path()).map(Self::File),
+            };
         }
         let to = remote(entry)?;
         let spool_bytes = match option("spool_bytes") {
@@ -198,7 +259,7 @@ fn file_name(given: &str) -> Result<String, Refusal> {
         || !given.bytes().all(allowed)
     {
         return Err(wrong(
-            "`file_path` must be the name of a file, such as audit.log, in the directory `audit.directory` of each node's configuration",
+            "`file_path` must be stdout, stderr, discard, or the name of a file, such as audit.log, in the directory `audit.directory` of each node's configuration",
         ));
     }
     Ok(given.to_owned())
@@ -307,6 +368,16 @@ mod tests {
             }
             let socket = [("socket_type", "unix"), ("address", path)];
             assert!(entry("socket", &socket).target().is_err(), "{path}");
+        }
+    }
+
+    #[test]
+    fn device_of_an_earlier_release_keeps_its_file() {
+        for name in ["stdout", "discard"] {
+            let former = entry("file", &[("file_path", name)]);
+            assert!(former.writes_file() && former.has_misleading_file());
+            let new = entry("file", &[("file_path", name), (IS_STREAM, "true")]);
+            assert!(new.target().is_ok() && !new.writes_file());
         }
     }
 

@@ -101,6 +101,11 @@ impl Trail {
 }
 
 impl Core {
+    /// Closes audit files that were rotated, and creates new ones.
+    pub fn reopen_audit_files(&self) {
+        self.devices().reopen();
+    }
+
     /// Records a request, unless this was done already.
     pub(crate) async fn audit_request(
         &self,

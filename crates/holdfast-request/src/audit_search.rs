@@ -178,7 +178,7 @@ impl Core {
                 .begin_local()
                 .map_err(|why| why.to_string())?;
             let settings = Settings::load(&mut txn).map_err(|why| why.to_string())?;
-            let files = settings.devices.iter().filter(|one| one.kind == "file");
+            let files = settings.devices.iter().filter(|one| one.writes_file());
             // An optional device may have left out records.
             let device = files.max_by_key(|one| one.required).cloned();
             let device = device.ok_or("no audit device writes to a file")?;

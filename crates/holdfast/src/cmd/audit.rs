@@ -37,7 +37,8 @@ pub(crate) enum Audit {
 
 /// Enable an audit device on all nodes.
 ///
-/// file:    file_path=audit.log, the name of a file in the directory audit.directory of each node's configuration
+/// file:    file_path=audit.log, the name of a file in the directory audit.directory of each node's configuration;
+///          or stdout or stderr of each node, or discard
 /// syslog:  without options the local daemon; or address=HOST:PORT, socket_type=tcp or tls, ca_cert=PEM
 /// socket:  address=HOST:PORT, socket_type=tcp, tls or unix
 /// http:    url=URL, authorization=TEXT, ca_cert=PEM
