@@ -36,6 +36,7 @@ mod sources;
 mod ssh;
 mod supervise;
 mod template;
+mod variable_names;
 mod writer;
 
 pub use agent::agent;

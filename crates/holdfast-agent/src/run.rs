@@ -7,6 +7,7 @@ use crate::memory_files::MemoryFiles;
 use crate::signals::{self, Signals};
 use crate::sources::{Query, Sources, fields};
 use crate::supervise::{OnChange, Supervisor, Variables};
+use crate::variable_names;
 use holdfast_client::Client;
 use rustix::process::Signal;
 use serde_json::Value as Json;
@@ -21,52 +22,6 @@ use zeroize::Zeroizing;
 pub(crate) const INTERVAL: Duration = Duration::from_secs(30);
 /// A command that gets secrets does not need the token that can read more.
 pub(crate) const TOKENS: [&str; 2] = ["HOLDFAST_TOKEN", "VAULT_TOKEN"];
-/// Variables with which a key of a secret could make common programs start others, load code or trust another server. Those
-/// who may write a secret are not always those who may run programs where it is read. No such list is complete; `--prefix`
-/// and `--env` need none.
-const DANGEROUS: [&str; 21] = [
-    "BROWSER",
-    "CLASSPATH",
-    "EDITOR",
-    "ENV",
-    "GCONV_PATH",
-    "GRADLE_OPTS",
-    "HOME",
-    "IFS",
-    "LESSCLOSE",
-    "LESSOPEN",
-    "MANPAGER",
-    "MAVEN_OPTS",
-    "PAGER",
-    "PATH",
-    "PROMPT_COMMAND",
-    "PS4",
-    "SHELL",
-    "SHELLOPTS",
-    "TERMINFO",
-    "VISUAL",
-    "ZDOTDIR",
-];
-/// The same for all variables that begin so.
-const DANGEROUS_PREFIXES: [&str; 17] = [
-    "BASH",
-    "CARGO_",
-    "DYLD_",
-    "GIT_",
-    "JAVA_",
-    "JDK_",
-    "LD_",
-    "NODE_",
-    "NPM_CONFIG_",
-    "OPENSSL_",
-    "PERL",
-    "PIP_",
-    "PYTHON",
-    "RUBY",
-    "SSH_",
-    "XDG_",
-    "_JAVA_",
-];
 
 /// When output is masked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +57,9 @@ pub struct RunOptions {
     pub prefix: String,
     /// Whether these names are in upper case.
     pub uppercase: bool,
+    /// Variables that `secrets` may set although they control programs or are inherited. A `*` at
+    /// either end matches any text.
+    pub allowed: Vec<String>,
     /// Whether secrets are files in memory instead of variables.
     pub files: bool,
     /// Masking of the output.
@@ -177,16 +135,12 @@ fn on_change(options: &RunOptions) -> Result<OnChange, Error> {
 async fn collect(sources: &Sources, options: &RunOptions) -> Result<Variables, Error> {
     let mut all = Variables::new();
     let mut add = |name: String, value: &Json| {
-        let value = Zeroizing::new(match value {
-            Json::String(text) => text.clone(),
-            other => other.to_string(),
-        });
         if all.contains_key(&name) {
             return Err(Error::invalid(format!(
                 "two secrets set {name}: use --prefix or --env"
             )));
         }
-        all.insert(name, value);
+        all.insert(name, text(value));
         Ok(())
     };
     for path in &options.secrets {
@@ -194,7 +148,11 @@ async fn collect(sources: &Sources, options: &RunOptions) -> Result<Variables, E
         let fields = fields(&body)
             .ok_or_else(|| Error::invalid(format!("{path} is not a secret with keys")))?;
         for (key, value) in fields {
-            add(variable_name(options, path, key)?, value)?;
+            let name = variable_name(options, key);
+            let inherited = |name: &str| std::env::var_os(name);
+            check_name(options, &name, value, inherited)
+                .map_err(|why| Error::invalid(format!("{path} has a key that would {why}")))?;
+            add(name, value)?;
         }
     }
     for Variable { name, path, key } in &options.variables {
@@ -206,7 +164,14 @@ async fn collect(sources: &Sources, options: &RunOptions) -> Result<Variables, E
     Ok(all)
 }
 
-fn variable_name(options: &RunOptions, path: &str, key: &str) -> Result<String, Error> {
+fn text(value: &Json) -> Zeroizing<String> {
+    Zeroizing::new(match value {
+        Json::String(text) => text.clone(),
+        other => other.to_string(),
+    })
+}
+
+fn variable_name(options: &RunOptions, key: &str) -> String {
     let valid = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
     let mut name: String = options
         .prefix
@@ -220,18 +185,37 @@ fn variable_name(options: &RunOptions, path: &str, key: &str) -> Result<String, 
     if name.starts_with(|c: char| c.is_ascii_digit()) {
         name.insert(0, '_');
     }
-    // Some programs read `npm_config_…` as well.
-    let upper = name.to_ascii_uppercase();
-    let begins = DANGEROUS_PREFIXES
-        .iter()
-        .any(|start| upper.starts_with(start));
-    if begins || DANGEROUS.contains(&upper.as_str()) {
-        let text = format!(
-            "{path} has a key that would set {name}, which changes what programs do: use --prefix or --env"
-        );
-        return Err(Error::invalid(text));
+    name
+}
+
+/// Refuses a name that a secret's writer has chosen, if it would give them control of the command.
+/// Those who may write a secret are not always those who may run programs where it is read.
+fn check_name(
+    options: &RunOptions,
+    name: &str,
+    value: &Json,
+    inherited: impl Fn(&str) -> Option<OsString>,
+) -> Result<(), String> {
+    // With files, `SSL_CERT` sets `SSL_CERT_FILE` to a file with the writer's content.
+    let name = if options.files {
+        format!("{name}_FILE")
+    } else {
+        name.to_owned()
+    };
+    let mut allowed = options.allowed.iter();
+    if allowed.any(|pattern| variable_names::matches(pattern, &name)) {
+        return Ok(());
     }
-    Ok(name)
+    let effect = match variable_names::effect(&name, !options.prefix.is_empty()) {
+        Some(effect) => effect,
+        None if inherited(&name).is_some_and(|old| old != text(value).as_str()) => {
+            "is already set in the environment"
+        }
+        None => return Ok(()),
+    };
+    Err(format!(
+        "set {name}, which {effect}. To allow it, add `--allow-env {name}`; or choose the names with --prefix or --env"
+    ))
 }
 
 #[cfg(test)]
@@ -245,6 +229,7 @@ mod tests {
             variables: Vec::new(),
             prefix: String::new(),
             uppercase: false,
+            allowed: Vec::new(),
             files: false,
             masking: Masking::Automatic,
             on_change: None,
@@ -252,19 +237,63 @@ mod tests {
         }
     }
 
+    /// Whether a key with the value `new` is accepted in an environment with two variables.
+    fn is_accepted(options: &RunOptions, key: &str) -> bool {
+        let inherited = |name: &str| match name {
+            "API_URL" => Some("old".into()),
+            "SAME" => Some("new".into()),
+            _ => None,
+        };
+        let name = variable_name(options, key);
+        check_name(options, &name, &"new".into(), inherited).is_ok()
+    }
+
     #[test]
     fn keys_become_names_of_variables() {
         let mut options = options();
-        let name = |options: &RunOptions, key| variable_name(options, "a", key).ok();
-        assert_eq!(name(&options, "db-password").unwrap(), "db_password");
-        assert_eq!(name(&options, "1st").unwrap(), "_1st");
-        for dangerous in ["LD_PRELOAD", "GIT_CONFIG_COUNT", "npm_config_script-shell"] {
-            assert_eq!(name(&options, dangerous), None);
-        }
+        assert_eq!(variable_name(&options, "db-password"), "db_password");
+        assert_eq!(variable_name(&options, "1st"), "_1st");
         options.uppercase = true;
-        assert_eq!(name(&options, "path"), None);
         options.prefix = "app_".to_owned();
-        assert_eq!(name(&options, "path").unwrap(), "APP_PATH");
+        assert_eq!(variable_name(&options, "path"), "APP_PATH");
+    }
+
+    #[test]
+    fn writer_cannot_control_the_command() {
+        let options = options();
+        let refused = "LD_PRELOAD GIT_CONFIG_COUNT npm_config_script-shell path https-proxy Http_Proxy NO_PROXY \
+            SSL_CERT_FILE CURL_CA_BUNDLE REQUESTS_CA_BUNDLE VAULT_ADDR HOLDFAST_CACERT KUBECONFIG DOCKER_HOST \
+            AWS_ENDPOINT_URL_S3 AWS_CONFIG_FILE GOOGLE_APPLICATION_CREDENTIALS PGSSLMODE SOME_TOOL_OPTS API_URL";
+        for key in refused.split(' ') {
+            assert!(!is_accepted(&options, key), "{key}");
+        }
+        let accepted = "user password host ca_cert DATABASE_URL PGPASSWORD AWS_SECRET_ACCESS_KEY AWS_REGION \
+            AZURE_CLIENT_SECRET GITHUB_TOKEN TF_VAR_password DOCKER_PASSWORD PROXY_PASSWORD SAME";
+        for key in accepted.split(' ') {
+            assert!(is_accepted(&options, key), "{key}");
+        }
+    }
+
+    #[test]
+    fn whole_name_of_the_variable_is_checked() {
+        let mut options = options();
+        options.files = true;
+        assert!(!is_accepted(&options, "SSL_CERT") && is_accepted(&options, "path"));
+        options.files = false;
+        options.prefix = "AWS_".to_owned();
+        assert!(!is_accepted(&options, "CA_BUNDLE") && is_accepted(&options, "ACCESS_KEY_ID"));
+        options.prefix = "APP_".to_owned();
+        assert!(is_accepted(&options, "HTTPS_PROXY"));
+    }
+
+    #[test]
+    fn caller_can_allow_names() {
+        let mut options = options();
+        options.allowed = vec!["API_URL".to_owned(), "VAULT_*".to_owned()];
+        assert!(is_accepted(&options, "API_URL") && is_accepted(&options, "VAULT_ADDR"));
+        assert!(!is_accepted(&options, "HTTPS_PROXY"));
+        options.allowed = vec!["*".to_owned()];
+        assert!(is_accepted(&options, "HTTPS_PROXY"));
     }
 
     #[test]

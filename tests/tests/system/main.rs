@@ -49,5 +49,6 @@ mod sync;
 mod ui;
 mod unusual;
 mod upgrade;
+mod users_text;
 mod vaultrs;
 mod watch;

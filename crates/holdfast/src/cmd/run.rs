@@ -36,6 +36,10 @@ pub(crate) struct Run {
     /// Write the names of the variables for --secret in upper case.
     #[arg(long)]
     upper: bool,
+    /// Let --secret set this variable, although it can load code, redirect traffic or change trust (such as PATH, HTTPS_PROXY or
+    /// SSL_CERT_FILE), or is already set. A `*` at either end matches any text. Can be repeated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    allow_env: Vec<String>,
     /// Put secrets into files in memory. NAME_FILE is the path of each, HOLDFAST_SECRETS_DIR their directory.
     #[arg(long)]
     files: bool,
@@ -92,6 +96,7 @@ impl Run {
             variables: self.env,
             prefix: self.prefix,
             uppercase: self.upper,
+            allowed: self.allow_env,
             files: self.files,
             masking: match (self.mask, self.no_mask) {
                 (true, _) => Masking::Always,
