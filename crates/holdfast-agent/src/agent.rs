@@ -202,6 +202,9 @@ pub(crate) async fn stopped(signals: &mut Signals) -> Result<u8, Error> {
             tracing::info!("stopped by a signal");
             return Ok(0);
         }
+        if signal != Signal::WINCH {
+            tracing::info!(signal = signal.as_raw(), "signal ignored");
+        }
     }
 }
 

@@ -9,6 +9,8 @@ pub fn start_logging(level: &str, is_json: bool) {
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_target(false)
+        // It would report a closed standard error to standard error, and panic.
+        .log_internal_errors(false)
         .with_writer(std::io::stderr);
     let _already_set = if is_json {
         builder.json().try_init()

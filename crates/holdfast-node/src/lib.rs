@@ -5,6 +5,7 @@ mod assembly;
 mod config;
 mod join;
 mod node_dir;
+mod reload;
 mod seals;
 mod start;
 mod telemetry;
@@ -20,5 +21,6 @@ pub use config::{
 };
 pub use join::JoinOptions;
 pub use node_dir::{NodeDir, SetupError};
+pub use reload::reload_config;
 pub use start::{Ended, StartError, run};
 pub use telemetry::{start_logging, start_telemetry};

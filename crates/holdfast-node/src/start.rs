@@ -29,6 +29,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 /// Why a node did not start.
@@ -147,20 +148,22 @@ impl Drop for RaftThreads {
     }
 }
 
-/// Runs a node until `asked` resolves or the node fails, then stops it in order.
+/// Runs a node until `asked` resolves or the node fails, then stops it in order. When `reload` is
+/// notified, it reopens its audit files and reloads its certificates.
 ///
 /// # Errors
 /// When it cannot start; nothing is left running then.
 pub async fn run(
     config: Config,
     asked: impl Future<Output = ()> + Send,
+    reload: Arc<Notify>,
 ) -> Result<Ended, StartError> {
     config.check()?;
     // Open until the databases are closed. Otherwise a new process could start in an emptied directory while this one still
     // writes files there.
     let port = open_peer_port(&config).await?;
     let raft_threads = RaftThreads::start()?;
-    let ended = run_with(&raft_threads, config, &port, asked).await;
+    let ended = run_with(&raft_threads, config, &port, asked, reload).await;
     raft_threads.stop().await;
     ended
 }
@@ -191,6 +194,7 @@ async fn run_with(
     config: Config,
     port: &UdpSocket,
     asked: impl Future<Output = ()> + Send,
+    reload: Arc<Notify>,
 ) -> Result<Ended, StartError> {
     let listener = Listener::bind(listener_options(&config)).await?;
     let tls = listener.tls();
@@ -223,7 +227,7 @@ async fn run_with(
         tls,
         expires_at,
     };
-    background.spawn(upkeep.run());
+    background.spawn(upkeep.run(reload));
 
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let serving = tokio::spawn(listener.serve(Arc::clone(&node.core), async move {

@@ -4,11 +4,15 @@
 
 use crate::config::{Config, Level, LogFormat, LogSection};
 use crate::traces;
+use std::sync::OnceLock;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::{Directive, EnvFilter};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{Layer, Registry, fmt};
+use tracing_subscriber::{Layer, Registry, fmt, reload};
+
+/// Replaces the filter of the process's log.
+static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 
 /// Starts only logging, for programs that are not a node. Does nothing if a subscriber is already set.
 pub fn start_logging(section: &LogSection) {
@@ -17,9 +21,15 @@ pub fn start_logging(section: &LogSection) {
         .try_init();
 }
 
-/// The layer that writes log messages.
-fn lines(section: &LogSection) -> Box<dyn Layer<Registry> + Send + Sync> {
-    let level = match section.level {
+/// Changes the level of the running log.
+pub(crate) fn set_log_level(level: Level) {
+    if let Some(Err(error)) = FILTER.get().map(|handle| handle.reload(filter(level))) {
+        tracing::error!(%error, "log level not changed");
+    }
+}
+
+fn filter(level: Level) -> EnvFilter {
+    let level = match level {
         Level::Error => LevelFilter::ERROR,
         Level::Warn => LevelFilter::WARN,
         Level::Info => LevelFilter::INFO,
@@ -27,7 +37,7 @@ fn lines(section: &LogSection) -> Box<dyn Layer<Registry> + Send + Sync> {
         Level::Trace => LevelFilter::TRACE,
     };
     // Libraries log only errors and warnings, because their other messages may contain secrets.
-    let filter = EnvFilter::new(format!(
+    EnvFilter::new(format!(
         "warn,openraft=error,quinn=error,rustls=error,h2=error,hyper=error,holdfast={level}"
     ))
     .add_directive(directive("holdfast_node", level))
@@ -36,7 +46,13 @@ fn lines(section: &LogSection) -> Box<dyn Layer<Registry> + Send + Sync> {
     .add_directive(directive("holdfast_barrier", level))
     .add_directive(directive("holdfast_consensus", level))
     .add_directive(directive("holdfast_store", level))
-    .add_directive(directive("holdfast_transport", level));
+    .add_directive(directive("holdfast_transport", level))
+}
+
+/// The layer that writes log messages.
+fn lines(section: &LogSection) -> Box<dyn Layer<Registry> + Send + Sync> {
+    let (filter, handle) = reload::Layer::new(filter(section.level));
+    let _already_set = FILTER.set(handle);
     let lines = fmt::layer().with_writer(std::io::stderr);
     match section.format {
         LogFormat::Text => lines

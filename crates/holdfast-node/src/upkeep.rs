@@ -17,6 +17,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Rounds in which most peers must refuse this node before it counts as removed. A restarting peer refuses everybody for a
@@ -45,14 +47,14 @@ fn stamp(path: &Path) -> Stamp {
 
 impl Upkeep {
     /// Runs until dropped.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, reload: Arc<Notify>) {
         self.report_certificates();
         let mut files = self.stamps();
         let mut members = self.config.cluster.members.clone();
         let mut refused_rounds = 0;
         let mut failures = BTreeSet::new();
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            self.wait_for_round(&reload).await;
             let mut results = vec![
                 self.restore_members().await,
                 self.move_authority_key().await,
@@ -80,6 +82,21 @@ impl Upkeep {
             if is_removed && !self.core.barrier().is_sealed() {
                 tracing::warn!("discarding the keys of a removed node");
                 self.core.barrier().forget_keys();
+            }
+        }
+    }
+
+    /// Waits until the next round, and meanwhile reloads whenever an operator asks for it.
+    async fn wait_for_round(&mut self, reload: &Notify) {
+        let next = Instant::now() + INTERVAL;
+        loop {
+            tokio::select! {
+                () = sleep_until(next) => return,
+                () = reload.notified() => {}
+            }
+            self.core.reopen_audit_files();
+            if let Err(error) = self.reload() {
+                tracing::error!(error, "certificates not reloaded");
             }
         }
     }

@@ -14,6 +14,7 @@ mod new_file;
 mod output;
 mod recipient;
 mod session;
+mod signals;
 mod token_file;
 
 use std::process::ExitCode;
@@ -23,10 +24,20 @@ use std::process::ExitCode;
 static ALLOCATOR: holdfast_memory::ZeroizingAllocator = holdfast_memory::ZeroizingAllocator;
 
 fn main() -> ExitCode {
+    // A node has no moment in which SIGHUP ends it, and parsing takes milliseconds.
+    if std::env::args_os()
+        .nth(1)
+        .is_some_and(|arg| arg == "server")
+    {
+        signals::survive();
+    }
     let cli = match cli::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(code) => return code,
     };
+    if cli.command.is_service() {
+        signals::survive();
+    }
     let hardening = if cli.command.starts_programs() {
         holdfast_memory::harden_launcher()
     } else {

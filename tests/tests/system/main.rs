@@ -43,6 +43,7 @@ mod refusals;
 mod releases;
 mod scan;
 mod secrecy;
+mod signals;
 mod signing;
 mod snapshots;
 mod sync;

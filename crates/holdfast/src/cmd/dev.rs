@@ -9,10 +9,12 @@ mod files;
 mod nodes;
 mod startup;
 
+use crate::output::Output;
 use anyhow::Context;
 use clap::Args;
 use files::Files;
 use nodes::Nodes;
+use std::io::{IsTerminal, stderr, stdin, stdout};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -53,7 +55,7 @@ pub(crate) struct DevArgs {
     root_token: Option<String>,
 }
 
-/// Runs until SIGINT or SIGTERM, or until all servers have exited.
+/// Runs until SIGINT or SIGTERM, until its terminal is closed, or until all servers have exited.
 pub(crate) fn run(args: &DevArgs) -> anyhow::Result<ExitCode> {
     holdfast_memory::keep_new_files_private();
     // The servers exit with the thread that started them. With a single-threaded runtime that is the main thread.
@@ -77,7 +79,7 @@ async fn serve(args: &DevArgs) -> anyhow::Result<ExitCode> {
     let mut nodes = Nodes::start(&mut files)?;
     let ready = tokio::select! {
         ready = prepare(args, &mut files, &mut nodes) => Some(ready),
-        () = signals.received() => None,
+        () = signals.stopped() => None,
     };
     let code = if let Some(ready) = ready {
         ready?;
@@ -114,15 +116,26 @@ async fn watch(nodes: &mut Nodes, signals: &mut Signals) -> ExitCode {
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
-            () = signals.received() => return ExitCode::SUCCESS,
+            received = signals.next() => match received {
+                Received::Stop => return ExitCode::SUCCESS,
+                Received::Reload => {
+                    report("SIGHUP: the nodes reload their files.");
+                    nodes.signal(rustix::process::Signal::HUP);
+                }
+            },
         }
         for exit in nodes.newly_exited() {
-            println!("{exit}");
+            report(&exit);
         }
         if nodes.all_exited() {
             return ExitCode::FAILURE;
         }
     }
+}
+
+fn report(text: &str) {
+    // A closed pipe is no reason to stop the cluster.
+    drop(Output::new(false).line(text));
 }
 
 /// Prints addresses, keys and next steps. The keys can be shown: a development cluster protects nothing.
@@ -171,10 +184,18 @@ fn print_summary(files: &Files, sealed: bool, took: Duration) {
     println!("\nNot for production: the keys are printed above. Press Ctrl-C to stop.");
 }
 
-/// SIGINT and SIGTERM.
+/// What a signal asks for.
+enum Received {
+    Stop,
+    Reload,
+}
+
+/// SIGINT, SIGTERM and SIGHUP.
 struct Signals {
     interrupt: Signal,
     terminate: Signal,
+    hangup: Signal,
+    had_terminal: bool,
 }
 
 impl Signals {
@@ -182,13 +203,30 @@ impl Signals {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
+            hangup: signal(SignalKind::hangup())?,
+            had_terminal: has_terminal(),
         })
     }
 
-    async fn received(&mut self) {
+    async fn next(&mut self) -> Received {
         tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => Received::Stop,
+            _ = self.terminate.recv() => Received::Stop,
+            // A cluster must not outlive the window in which it was started.
+            _ = self.hangup.recv() => if self.had_terminal && !has_terminal() {
+                Received::Stop
+            } else {
+                Received::Reload
+            },
         }
     }
+
+    async fn stopped(&mut self) {
+        while matches!(self.next().await, Received::Reload) {}
+    }
+}
+
+/// False after the terminal was closed.
+fn has_terminal() -> bool {
+    stdin().is_terminal() || stdout().is_terminal() || stderr().is_terminal()
 }

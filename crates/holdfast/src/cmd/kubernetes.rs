@@ -102,6 +102,8 @@ impl Kubernetes {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         holdfast_node::start_logging(&LogSection::default());
         let stop = shutdown_signal().map_err(|error| Failure::local(format!("{error:#}")))?;
+        crate::signals::log_ignored(None)
+            .map_err(|error| Failure::caused_by("cannot listen for signals", &error))?;
         let connection = session.connection();
         match self {
             Self::Csi(csi) => {

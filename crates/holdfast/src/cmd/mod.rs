@@ -136,6 +136,18 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Whether it is a service, which SIGHUP must not end.
+    pub(crate) const fn is_service(&self) -> bool {
+        matches!(
+            self,
+            Self::Server(_)
+                | Self::Dev(_)
+                | Self::Agent(_)
+                | Self::Kubernetes(_)
+                | Self::Pkcs11Worker
+        )
+    }
+
     /// Whether it starts programs of the user.
     pub(crate) const fn starts_programs(&self) -> bool {
         matches!(

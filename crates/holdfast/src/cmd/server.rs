@@ -2,12 +2,16 @@
 
 mod first_start;
 
+use crate::signals;
 use anyhow::Context;
 use clap::Args;
 use holdfast_memory::{DeathSignal, Hardening, Protection};
-use holdfast_node::{Config, Ended};
+use holdfast_node::{Config, Ended, NodeDir};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::{Notify, watch};
 
 /// Exit code after a storage failure. The supervisor should restart the node.
 const EXIT_STORAGE: u8 = 74;
@@ -19,6 +23,8 @@ const STACK_BYTES: usize = 2 * 1024 * 1024;
 /// The first start creates a cluster of one node (--address) or joins one (--join, with the command that `holdfast cluster
 /// invite` prints). Everything that belongs to the node is in --data-dir, also its configuration, holdfast.toml. Later starts
 /// need no other flags. Clients use port 8200 (TCP) and other nodes the next port (UDP), unless --address says otherwise.
+///
+/// SIGHUP reopens the audit files, and reloads the certificates and the log level.
 #[derive(Args)]
 pub(crate) struct ServerArgs {
     /// Directory of the node.
@@ -70,6 +76,11 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
         .enable_all()
         .thread_stack_size(STACK_BYTES)
         .build()?;
+    // Before the configuration is read, so that no later change of it is missed.
+    let hangups = runtime.block_on(async {
+        signals::log_ignored(Some(rustix::process::Signal::HUP))?;
+        signal(SignalKind::hangup())
+    })?;
     let config = match &args.config {
         Some(file) => Some(Config::load(file)?),
         None => runtime.block_on(first_start::prepare(args))?,
@@ -83,10 +94,20 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
     if let Err(error) = holdfast_memory::raise_nofile_limit() {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
+    let reload = Arc::new(Notify::new());
+    let (started, running) = watch::channel(config.clone());
+    let own_file = || NodeDir::new(&args.data_dir).file("holdfast.toml");
+    let file = args.config.clone().unwrap_or_else(own_file);
+    runtime.spawn(reload_on_hangup(
+        hangups,
+        file,
+        running,
+        Arc::clone(&reload),
+    ));
     loop {
         let ended = runtime.block_on(async {
             let shutdown = shutdown_signal()?;
-            anyhow::Ok(holdfast_node::run(config, shutdown).await?)
+            anyhow::Ok(holdfast_node::run(config, shutdown, Arc::clone(&reload)).await?)
         })?;
         match ended {
             Ended::Asked => return Ok(ExitCode::SUCCESS),
@@ -106,13 +127,27 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
         let Some(again) = again else {
             return Ok(ExitCode::SUCCESS);
         };
+        started.send_replace(again.clone());
         config = again;
+    }
+}
+
+/// Applies the configuration file at each SIGHUP, and tells the node to reload its other files.
+async fn reload_on_hangup(
+    mut hangups: Signal,
+    file: PathBuf,
+    running: watch::Receiver<Config>,
+    reload: Arc<Notify>,
+) {
+    while hangups.recv().await.is_some() {
+        tracing::info!("SIGHUP received, reloading");
+        reload.notify_one();
+        holdfast_node::reload_config(&file, &running.borrow());
     }
 }
 
 /// Resolves at the first SIGTERM or SIGINT.
 pub(super) fn shutdown_signal() -> anyhow::Result<impl Future<Output = ()> + Send> {
-    use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     Ok(async move {

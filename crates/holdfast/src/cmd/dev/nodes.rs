@@ -70,15 +70,20 @@ impl Nodes {
         self.0.iter().all(|node| node.exited)
     }
 
-    /// Sends SIGTERM and waits. Kills servers that do not exit in time.
-    pub(super) async fn stop(&mut self) {
+    /// Sends a signal to all servers that run.
+    pub(super) fn signal(&self, signal: Signal) {
         for node in self.0.iter().filter(|node| !node.exited) {
             let pid = i32::try_from(node.child.id()).ok().and_then(Pid::from_raw);
             if let Some(pid) = pid {
                 // The ID cannot have been reused: this process has not waited for the child yet.
-                let _may_have_exited = kill_process(pid, Signal::TERM);
+                let _may_have_exited = kill_process(pid, signal);
             }
         }
+    }
+
+    /// Sends SIGTERM and waits. Kills servers that do not exit in time.
+    pub(super) async fn stop(&mut self) {
+        self.signal(Signal::TERM);
         let deadline = Instant::now() + STOP_MAX;
         while !self.all_exited() && Instant::now() < deadline {
             tokio::time::sleep(STOP_POLL).await;

@@ -1,0 +1,50 @@
+//! Applies the settings of the configuration file that can change while a node runs.
+
+use crate::config::Config;
+use crate::telemetry::set_log_level;
+use std::path::Path;
+
+/// Reads the configuration file again and applies its log level. An invalid file changes nothing.
+/// Logs the sections that differ from `started`, because they need a restart.
+pub fn reload_config(file: &Path, started: &Config) {
+    let config = match Config::load(file) {
+        Ok(config) => config,
+        Err(error) => {
+            let error = without_excerpt(&error.to_string());
+            tracing::error!(error, "configuration not reloaded, nothing changed");
+            return;
+        }
+    };
+    set_log_level(config.log.level);
+    tracing::info!(log_level = ?config.log.level, "configuration reloaded");
+    let sections = changed_sections(started, config).join(", ");
+    if !sections.is_empty() {
+        tracing::warn!(sections, "changed settings need a restart");
+    }
+}
+
+/// A syntax error quotes its line, which can contain the credentials of a seal.
+fn without_excerpt(error: &str) -> String {
+    let is_excerpt = |line: &&str| {
+        line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit())
+            .starts_with('|')
+    };
+    let lines: Vec<&str> = error.lines().filter(|line| !is_excerpt(line)).collect();
+    lines.join(": ")
+}
+
+fn changed_sections(started: &Config, mut config: Config) -> Vec<String> {
+    config.log.level = started.log.level;
+    if config.cluster.members_file.is_some() {
+        // The node itself keeps that file up to date.
+        config.cluster.members.clone_from(&started.cluster.members);
+    }
+    let sections = |config: &Config| toml::Table::try_from(config).unwrap_or_default();
+    let (old, new) = (sections(started), sections(&config));
+    let added = new.keys().filter(|name| !old.contains_key(*name));
+    old.keys()
+        .filter(|name| old.get(*name) != new.get(*name))
+        .chain(added)
+        .cloned()
+        .collect()
+}

@@ -1,0 +1,37 @@
+//! Signals that must not end a service. logrotate and certificate hooks send SIGHUP, and operators
+//! of Vault send SIGUSR1 and SIGUSR2. SIGPIPE needs nothing: Rust ignores it.
+
+use rustix::process::Signal;
+use std::sync::Arc;
+use tokio::signal::unix::{SignalKind, signal};
+
+const SURVIVED: [(Signal, &str); 4] = [
+    (Signal::HUP, "SIGHUP"),
+    (Signal::USR1, "SIGUSR1"),
+    (Signal::USR2, "SIGUSR2"),
+    (Signal::ALARM, "SIGALRM"),
+];
+
+/// From now on, these signals do not end the process. Needs no runtime. It installs handlers,
+/// because child processes would inherit that a signal is ignored.
+pub(crate) fn survive() {
+    for (number, _) in SURVIVED {
+        // Fails only for signals that cannot have a handler.
+        let _registered = signal_hook::flag::register(number.as_raw(), Arc::default());
+    }
+}
+
+/// Logs these signals as ignored, except for `handled`. Must be called on a runtime.
+pub(crate) fn log_ignored(handled: Option<Signal>) -> std::io::Result<()> {
+    for (number, name) in SURVIVED {
+        if Some(number) != handled {
+            let mut received = signal(SignalKind::from_raw(number.as_raw()))?;
+            tokio::spawn(async move {
+                while received.recv().await.is_some() {
+                    tracing::info!(signal = name, "signal ignored");
+                }
+            });
+        }
+    }
+    Ok(())
+}
