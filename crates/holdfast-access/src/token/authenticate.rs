@@ -99,15 +99,15 @@ pub fn authenticate(
 /// # Errors
 /// When the state cannot be read.
 pub(crate) fn find(txn: &mut Txn, token: &str) -> Result<Option<Valid>, TxnError> {
-    if !batch::is_batch(token) {
-        let key = token_key(txn, token);
-        return validate(txn, key);
+    if batch::is_batch(token)
+        && let Some(record) = batch::open(txn, token)?
+    {
+        let (key, record) = (String::new(), Arc::new(record));
+        return Ok(Some(Valid { key, record }));
     }
-    let record = batch::open(txn, token)?;
-    Ok(record.map(|record| Valid {
-        key: String::new(),
-        record: Arc::new(record),
-    }))
+    // A token whose ID the client chose may have the prefix of batch tokens.
+    let key = token_key(txn, token);
+    validate(txn, key)
 }
 
 fn take_use(txn: &mut Txn, valid: &Valid) -> Result<(), TxnError> {
