@@ -74,6 +74,8 @@ pub(crate) struct Inner {
     pub(crate) needs_tick: Arc<dyn Fn() -> bool + Send + Sync>,
     pub(crate) log: Arc<LogStore>,
     pub(crate) state: Arc<StateStore>,
+    /// See [`holdfast_store::Stores::vote_floor`].
+    pub(crate) vote_floor: Option<Vec<u8>>,
     pub(crate) applied: Arc<AppliedIndex>,
     pub(crate) phase: watch::Sender<Phase>,
     pub(crate) peers: Peers,

@@ -330,6 +330,7 @@ fn assemble(options: Options) -> (Arc<Inner>, Rounds) {
         needs_tick: options.needs_tick,
         log: options.stores.log,
         state: options.stores.state,
+        vote_floor: options.stores.vote_floor,
         applied: Arc::new(AppliedIndex::new(applied)),
         phase: watch::Sender::new(Phase::Joining("starting".to_owned())),
         peers: Peers::default(),

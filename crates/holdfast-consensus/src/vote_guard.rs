@@ -54,5 +54,50 @@ pub(crate) fn check(
         let text = "the candidate's data directory has lost entries that it had acknowledged";
         return Err(refusal(Reason::NotServing, text));
     }
+    if !reaches_floor(inner.vote_floor.as_deref(), request.last.as_ref()) {
+        let text = "the candidate lacks data that this node has migrated";
+        return Err(refusal(Reason::NotServing, text));
+    }
     Ok(())
+}
+
+/// After a migration, the first leader replaces the logs of the others with its own. Until it has finished, their logs
+/// do not show which writes they had acknowledged. The floor does.
+fn reaches_floor(floor: Option<&[u8]>, last: Option<&pb::LogId>) -> bool {
+    floor.is_none_or(
+        |floor| match (codec::to_log_id_bytes(floor), codec::to_log_id_opt(last)) {
+            (Ok(floor), Ok(last)) => last >= Some(floor),
+            _ => false,
+        },
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use prost::Message as _;
+
+    fn id(term: u64, node: u64, index: u64) -> pb::LogId {
+        let leader = Some(pb::LeaderId { term, node });
+        pb::LogId { leader, index }
+    }
+
+    #[test]
+    fn candidate_below_the_floor_gets_no_vote() {
+        let floor = id(256, 70, 5).encode_to_vec();
+        for (last, reaches) in [
+            (None, false),
+            (Some(id(1, 99, 900)), false),
+            (Some(id(256, 69, 6)), false),
+            (Some(id(256, 71, 4)), true),
+            (Some(id(513, 1, 4)), true),
+        ] {
+            assert_eq!(
+                reaches_floor(Some(&floor), last.as_ref()),
+                reaches,
+                "{last:?}"
+            );
+            assert!(reaches_floor(None, last.as_ref()));
+        }
+    }
 }

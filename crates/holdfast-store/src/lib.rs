@@ -26,9 +26,9 @@ mod snapshot;
 mod state;
 
 pub use fault::FaultHook;
-pub use local::check_owner;
+pub use local::{check_owner, lock, read_entries, read_row};
 pub use log::{Batches, DurableCallback, LogBounds, LogStore, Purged, SyncTimings};
-pub use open::{OpenError, Quarantine, Stores, open};
+pub use open::{OpenError, Quarantine, Stores, VOTE_FLOOR_FILE, create, open};
 pub use options::Options;
 pub use snapshot::{
     ReceiveError, SNAPSHOT_CHUNK_BYTES_MAX, SnapshotChunk, SnapshotCursor, SnapshotFile,

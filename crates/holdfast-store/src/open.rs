@@ -8,6 +8,7 @@
 //! <data>/state/      `current` and one numbered RocksDB directory per generation
 //! <data>/snapshots/  complete and incoming snapshots
 //! <data>/retired     why the directory must not be used any more; usually absent
+//! <data>/vote-floor  see [`Stores::vote_floor`]; only after a migration
 //! ```
 //! Directories have mode 0700 and the files named here 0600. RocksDB's files are inside those directories.
 
@@ -29,6 +30,8 @@ const IDENTITY_FILE: &str = "store-id";
 /// Named after what it contained in older versions, which must find it.
 pub(crate) const JOURNAL_FILE: &str = "watermark";
 pub(crate) const RETIRED_FILE: &str = "retired";
+/// The file with [`Stores::vote_floor`].
+pub const VOTE_FLOOR_FILE: &str = "vote-floor";
 const IDENTITY_HEAD: &str = "holdfast data directory, format 1\n";
 
 /// An open data directory.
@@ -43,6 +46,8 @@ pub struct Stores {
     pub pristine: bool,
     /// Why this node must not vote. All writes are refused then.
     pub quarantine: Option<Quarantine>,
+    /// A log id of the caller. This node must not vote for a candidate whose log ends before it.
+    pub vote_floor: Option<Vec<u8>>,
 }
 
 /// The directory has lost data that was acknowledged as durable, or was retired.
@@ -113,6 +118,17 @@ pub fn open(dir: &Path, options: &Options) -> Result<Stores, OpenError> {
     open_on(&disk, dir, options)
 }
 
+/// Like [`open`], but a new directory gets this identity.
+///
+/// # Errors
+/// As [`open`].
+pub fn create(dir: &Path, options: &Options, store_id: StoreId) -> Result<Stores, OpenError> {
+    let mut local = Local::new(options);
+    local.store_id = Some(store_id);
+    let disk: Arc<dyn Disk> = Arc::new(local);
+    open_on(&disk, dir, options)
+}
+
 /// Opens a data directory on any kind of disk.
 pub(crate) fn open_on(
     disk: &Arc<dyn Disk>,
@@ -165,6 +181,7 @@ pub(crate) fn open_on(
         store_id,
         pristine,
         quarantine,
+        vote_floor: files::read_if_there(&**disk, &dir.join(VOTE_FLOOR_FILE))?,
     })
 }
 

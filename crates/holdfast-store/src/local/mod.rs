@@ -2,11 +2,13 @@
 
 mod log;
 mod permissions;
+mod read_only;
 mod state;
 mod thread;
 mod tuning;
 
 pub use permissions::check_owner;
+pub use read_only::{lock, read_entries, read_row};
 
 use crate::disk::{Access, CommitterHandle, Disk, DiskFile, Listed, Lock, LogTable, StateTable};
 use crate::fault::Faults;
@@ -30,6 +32,8 @@ pub(crate) struct Local {
     options: Options,
     /// Shared by both databases, so that one limit covers both.
     cache: Cache,
+    /// The identity of a new data directory; random if `None`.
+    pub(crate) store_id: Option<StoreId>,
 }
 
 impl Local {
@@ -37,6 +41,7 @@ impl Local {
         Self {
             options: options.clone(),
             cache: Cache::new_lru_cache(options.block_cache_bytes),
+            store_id: None,
         }
     }
 }
@@ -71,6 +76,9 @@ impl Disk for Local {
     }
 
     fn new_store_id(&self) -> Result<StoreId, OpenError> {
+        if let Some(store_id) = self.store_id {
+            return Ok(store_id);
+        }
         let mut bytes = [0; 16];
         getrandom::fill(&mut bytes).map_err(|error| OpenError::Io(error.to_string()))?;
         Ok(StoreId(bytes))

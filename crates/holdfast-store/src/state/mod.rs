@@ -14,4 +14,5 @@ pub use store::StateStore;
 pub use verify::{DigestCheck, DigestMismatch, VerifyError};
 pub use view::StateView;
 
+pub(crate) use generation::current as current_generation;
 pub(crate) use open::open_state;
