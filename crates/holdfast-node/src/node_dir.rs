@@ -48,6 +48,14 @@ pub enum SetupError {
         "{0} has data of a node but no holdfast.toml; restore the file, or empty the directory"
     )]
     NoConfiguration(PathBuf),
+    /// The directory is the `node.data_dir` of a node that has a configuration file elsewhere.
+    #[error(
+        "{0} is the data directory of a node with a configuration file; start it with --config FILE"
+    )]
+    DataDirectory(PathBuf),
+    /// The directory has data that must be migrated first.
+    #[error("{0}, with --config FILE")]
+    Format0(holdfast_format0::NeedsMigration),
     /// The node belongs to another user.
     #[error(transparent)]
     Owner(#[from] holdfast_store::OpenError),
@@ -136,9 +144,23 @@ impl NodeDir {
     pub fn config(&self) -> Result<Option<Config>, SetupError> {
         let file = self.file("holdfast.toml");
         if !file.exists() {
+            self.check_not_a_store()?;
             return Ok(None);
         }
         Ok(Some(Config::load(&file)?))
+    }
+
+    /// A node of format 0 has a configuration file elsewhere. No new node is created beside its data.
+    fn check_not_a_store(&self) -> Result<(), SetupError> {
+        for dir in [self.0.clone(), self.file("data")] {
+            if let Some(needed) = holdfast_format0::detect(&dir)? {
+                return Err(SetupError::Format0(needed));
+            }
+        }
+        if self.file("store-id").exists() {
+            return Err(SetupError::DataDirectory(self.0.clone()));
+        }
+        Ok(())
     }
 
     /// Creates the first node of a new cluster, with a new certificate authority.

@@ -15,6 +15,7 @@ use holdfast_consensus::{
     Consensus, HomeRegion, Host, Member, MemberInfo, Options, Preset, StartError as ConsensusError,
     SystemHost, TraceLinks,
 };
+use holdfast_format0::NeedsMigration;
 use holdfast_machine::{Replica, Role};
 use holdfast_request::{Core, NodeInfo, NodeSettings};
 use holdfast_store::{OpenError, Options as StoreOptions, Stores};
@@ -62,6 +63,9 @@ pub enum StartError {
         /// The cause.
         source: OpenError,
     },
+    /// The data must be migrated first.
+    #[error(transparent)]
+    Format0(#[from] NeedsMigration),
     /// The threads for consensus cannot be started.
     #[error("cannot start the threads for consensus")]
     Threads(#[source] std::io::Error),
@@ -387,7 +391,10 @@ async fn open_stores(dir: &Path) -> Result<Stores, StartError> {
         if let Some(parent) = at.parent() {
             std::fs::create_dir_all(parent)?;
         }
-        holdfast_store::open(&at, &StoreOptions::default())
+        match holdfast_format0::detect(&at)? {
+            Some(needed) => Ok(Err(needed)),
+            None => holdfast_store::open(&at, &StoreOptions::default()).map(Ok),
+        }
     })
     .await;
     let opened = opened.unwrap_or_else(|_| {
@@ -395,10 +402,11 @@ async fn open_stores(dir: &Path) -> Result<Stores, StartError> {
             "opening the data directory panicked".to_owned(),
         ))
     });
-    opened.map_err(|source| StartError::Store {
+    let opened = opened.map_err(|source| StartError::Store {
         dir: dir.to_owned(),
         source,
-    })
+    });
+    Ok(opened??)
 }
 
 fn members(config: &Config) -> Vec<Member> {

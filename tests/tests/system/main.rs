@@ -23,6 +23,7 @@ mod dev;
 mod device;
 mod durability;
 mod envoy;
+mod format0;
 mod go_client;
 mod grpc;
 mod guidance;

@@ -97,6 +97,10 @@ async fn data_of_released_versions_can_be_opened() {
     }
     for release in fs::read_dir(releases()).unwrap() {
         let release = release.unwrap().path();
+        // It must be migrated first; see `format0.rs`.
+        if release.ends_with("format-0") {
+            continue;
+        }
         let known = fs::read(release.join("keys.json")).unwrap();
         let known: Value = serde_json::from_slice(&known).unwrap();
         let mut cluster = Cluster::configured(1);

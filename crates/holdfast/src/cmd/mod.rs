@@ -170,6 +170,9 @@ pub(crate) fn run(cli: Cli, hardening: &Hardening) -> ExitCode {
         Command::Cluster(cluster::Cluster::Certs(certs)) => {
             certs.run(out).map(|()| ExitCode::SUCCESS)
         }
+        Command::Operator(operator::Operator::MigrateData(command)) => {
+            command.run(out).map(|()| ExitCode::SUCCESS)
+        }
         Command::Ceremony(command) => match command.run_offline(out) {
             Ok(Some(command)) => run_client(Command::Ceremony(command), cli.global),
             Ok(None) => Ok(ExitCode::SUCCESS),

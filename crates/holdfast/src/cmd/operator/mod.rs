@@ -6,6 +6,7 @@ pub(crate) mod generate_root;
 mod init;
 mod members;
 mod members_wait;
+mod migrate_data;
 pub(crate) mod recover;
 pub(crate) mod rekey;
 mod resume;
@@ -43,6 +44,7 @@ pub(crate) enum Operator {
     StepDown(StepDown),
     Recover(recover::Recover),
     Resume(resume::Resume),
+    MigrateData(migrate_data::MigrateData),
     /// Save, check and restore snapshots of the whole state. They are encrypted like the state itself.
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
@@ -91,6 +93,7 @@ impl Operator {
             Self::AutoUnseal(command) => command.run(session).await,
             Self::Recover(recover) => recover.run(session).await,
             Self::Resume(resume) => resume.run(session).await,
+            Self::MigrateData(_) => unreachable!("it needs no server and runs without a session"),
             Self::Members(members) => members.run(session).await,
             Self::Check(check) => check.run(session).await,
             Self::Snapshot(command) | Self::Raft(Raft::Snapshot(command)) => {
