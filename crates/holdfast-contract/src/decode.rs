@@ -116,8 +116,36 @@ fn refuse_unless_default(field: &Field, raw: Json) -> Result<(), Refusal> {
     if is_empty || is_default(field, &typed(field, raw)?) {
         return Ok(());
     }
-    let why = format!("is not supported; leave it out. {}", field.help);
+    let why = format!(
+        "is not supported; leave it out. {} (compatibility.ignore_unsupported_fields in the node \
+         configuration ignores the field instead)",
+        field.help
+    );
     Err(Refusal::field(field.name, &why))
+}
+
+/// Removes the fields that [`decode`] would refuse, and returns a warning for each.
+pub fn ignore_refused(
+    route: &Route,
+    query: &mut Vec<(String, String)>,
+    body: &mut Map<String, Json>,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for field in route.fields {
+        if !matches!(field.support, Support::Refused { .. }) {
+            continue;
+        }
+        let raw = match field.place {
+            Place::Query => from_query(query, field.name),
+            _ => from_input(body, query, field),
+        };
+        query.retain(|(name, _)| !field.is_called(name));
+        if raw.is_some_and(|raw| refuse_unless_default(field, raw).is_err()) {
+            let (name, why) = (field.name, field.help);
+            warnings.push(format!("{name} is not supported and was ignored. {why}"));
+        }
+    }
+    warnings
 }
 
 /// Whether an inert or refused field has Vault's default, in any notation.

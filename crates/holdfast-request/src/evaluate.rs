@@ -11,7 +11,8 @@ use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{
     AUTHORIZATION, Call, Caller, Class, Client, Compatibility, Context, Effect, Fields, FollowUp,
     Guard, Incoming, Lookups, Matched, MountEntry, Namespace, NodeAction, Operation, Place,
-    Refusal, Reply, Run, Subscription, Work, decode, mounts, namespaces, route_call,
+    Refusal, Reply, Run, Subscription, Work, decode, ignore_refused, mounts, namespaces,
+    route_call,
 };
 use holdfast_identity::Codes;
 use holdfast_lease::LeaseId;
@@ -66,7 +67,7 @@ impl Request {
     pub(crate) fn decode(
         &self,
         matched: &Matched,
-        _compatibility: Compatibility,
+        compatibility: Compatibility,
     ) -> Result<(Fields, Vec<String>), Refusal> {
         let mut query = Cow::from(&self.query);
         let mut fields = matched.route.fields.iter();
@@ -76,7 +77,14 @@ impl Request {
             let pair = (AUTHORIZATION.to_owned(), format!("Bearer {token}"));
             query.to_mut().push(pair);
         }
-        decode(matched.route, &matched.params, &query, self.body.clone())
+        let mut body = self.body.clone();
+        let mut ignored = Vec::new();
+        if compatibility.ignore_unsupported_fields {
+            ignored = ignore_refused(matched.route, query.to_mut(), &mut body);
+        }
+        let (fields, mut warnings) = decode(matched.route, &matched.params, &query, body)?;
+        warnings.append(&mut ignored);
+        Ok((fields, warnings))
     }
 }
 

@@ -5,7 +5,6 @@ use crate::fixture::{TestCluster, Write, expect_denied, expect_ok, expect_refusa
 use holdfast_contract::{Refusal, Reply};
 use serde_json::{Value as Json, json};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;

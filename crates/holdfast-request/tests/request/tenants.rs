@@ -369,3 +369,16 @@ async fn full_tree_leaves_room_for_other_tenants() {
     tenant.as_operator("sys/namespaces/other").await;
     tenant.as_operator("other/sys/namespaces/a").await;
 }
+
+#[tokio::test]
+async fn unsupported_field_is_refused_unless_the_node_ignores_it() {
+    let (path, body) = ("identity/entity", json!({ "scim_client_id": "a" }));
+    let strict = Tenant::new(NodeSettings::DEFAULT, json!({})).await;
+    let error = strict.error(path, body.clone()).await;
+    assert!(error.contains("ignore_unsupported_fields"), "{error}");
+    let mut settings = NodeSettings::DEFAULT;
+    settings.compatibility.ignore_unsupported_fields = true;
+    let lenient = Tenant::new(settings, json!({})).await;
+    let warnings = lenient.post(path, body).await.warnings;
+    assert!(warnings[0].contains("scim_client_id"), "{warnings:?}");
+}
