@@ -41,7 +41,7 @@ impl Allowed {
                     "it must be a regular file of at most 1 MiB",
                 ));
             }
-            std::fs::read_to_string(&path)
+            holdfast_text::read(&path)
         });
         match text {
             Ok(text) => Self::parse(&text),

@@ -35,6 +35,8 @@ pub(super) fn is_same(name: &str, wanted: &Json, found: &Json, is_duration: bool
                 || seconds(&wanted).is_some_and(|time| seconds(&found_text) == Some(time));
             let is_same_number = || wanted.parse::<f64>().ok() == found.as_f64();
             wanted.trim_end() == found_text.trim_end()
+                // An OIDC provider adds its path to the issuer.
+                || name == "issuer" && found_text.starts_with(&format!("{wanted}/v1/"))
                 || found.is_number() && is_same_number()
                 || (is_duration || found.is_number()) && is_same_time()
         }
@@ -101,6 +103,7 @@ mod tests {
             ("token_policies", json!("b, a"), json!(["a", "b"])),
             ("token_policies", json!(["b", "a"]), json!(["a", "b"])),
             ("enabled", json!("true"), json!(true)),
+            ("issuer", json!("https://a"), json!("https://a/v1/identity")),
             ("rate", json!(100), json!(100.0)),
             (
                 "options",

@@ -66,7 +66,7 @@ pub(crate) fn scanner(index: Option<&Path>) -> Result<Scanner, Failure> {
     let from_env = std::env::var_os(INDEX).filter(|path| !path.is_empty());
     let path = index.map(Path::to_owned).or(from_env.map(PathBuf::from));
     let read = |path: PathBuf| {
-        let text = std::fs::read_to_string(&path).map_err(|error| {
+        let text = holdfast_text::read(&path).map_err(|error| {
             Failure::caused_by(&format!("cannot read {}", path.display()), &error)
         })?;
         let attempted = format!("cannot use {}", path.display());
