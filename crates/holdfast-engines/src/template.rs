@@ -3,12 +3,20 @@
 //! ```text
 //! {{ printf "v-%s-%s" (.DisplayName | truncate 8) (random 20) | truncate 63 }}
 //! ```
+//!
+//! Every value is charged to a [`Budget`] before it is allocated, and is read by at most one function.
+//! So memory and time are linear in the size of the template plus the budget.
 
 use data_encoding::{BASE64, HEXLOWER};
 use holdfast_contract::{Context, Refusal};
 use sha2::{Digest, Sha256};
+use std::cell::Cell;
 use time::OffsetDateTime;
 
+/// Longest template, in bytes.
+const TEMPLATE_BYTES_MAX: usize = 64 * 1024;
+/// Most bytes of all values that one evaluation computes, including intermediate ones.
+pub(crate) const COMPUTED_BYTES_MAX: usize = 256 * 1024;
 /// Deepest nesting of parentheses.
 const DEPTH_MAX: u32 = 8;
 /// Longest name, in characters.
@@ -26,9 +34,38 @@ pub(crate) struct Facts<'a> {
     pub(crate) fill: &'a dyn Fn(&mut [u8]),
 }
 
+/// The bytes that an evaluation may still compute. The templates of one LDIF text share a budget.
+pub(crate) struct Budget(Cell<usize>);
+
+impl Budget {
+    pub(crate) const fn new() -> Self {
+        Self(Cell::new(COMPUTED_BYTES_MAX))
+    }
+
+    fn charge(&self, bytes: usize) -> Result<(), &'static str> {
+        let left = self.0.get().checked_sub(bytes);
+        self.0.set(left.ok_or(
+            "the template computes more than 256 KiB, including intermediate values; use fewer or shorter replacements",
+        )?);
+        Ok(())
+    }
+
+    /// Computes a value of at most `bytes` bytes, if the budget allows it.
+    fn compute(
+        &self,
+        bytes: usize,
+        value: impl FnOnce() -> String,
+    ) -> Result<String, &'static str> {
+        self.charge(bytes)?;
+        let value = value();
+        debug_assert!(value.len() <= bytes, "a value is larger than its charge");
+        Ok(value)
+    }
+}
+
 /// Creates a name. The error says what is wrong with the template.
 pub(crate) fn render(template: &str, facts: &Facts<'_>) -> Result<String, &'static str> {
-    let name = expand(template, facts, &[], &str::to_owned)?;
+    let name = expand(template, facts, &[], &str::to_owned, &Budget::new())?;
     // Other characters could have a meaning in statements.
     let plain = |c: char| {
         if c.is_ascii_alphanumeric() || "-_.@".contains(c) {
@@ -51,7 +88,11 @@ pub(crate) fn expand(
     facts: &Facts<'_>,
     fields: &[(&str, &str)],
     insert: &dyn Fn(&str) -> String,
+    budget: &Budget,
 ) -> Result<String, &'static str> {
+    if template.len() > TEMPLATE_BYTES_MAX {
+        return Err("the template is longer than 64 KiB");
+    }
     let mut text = String::new();
     let mut rest = template;
     while let Some((before, after)) = rest.split_once("{{") {
@@ -62,6 +103,7 @@ pub(crate) fn expand(
             tokens,
             facts,
             fields,
+            budget,
         };
         text.push_str(before);
         text.push_str(&insert(&evaluation.pipeline(0)?));
@@ -72,6 +114,28 @@ pub(crate) fn expand(
     }
     text.push_str(rest);
     Ok(text)
+}
+
+/// Replaces fixed placeholders such as `{{role_name}}`. Other text is copied, and inserted values are not
+/// searched for placeholders. `None` if the result would be longer than `bytes_max`.
+pub(crate) fn substitute(
+    template: &str,
+    values: &[(&str, &str)],
+    bytes_max: usize,
+) -> Option<String> {
+    let mut text = String::new();
+    let mut rest = template;
+    while let Some(next) = rest.chars().next() {
+        let known = values.iter().find(|(name, _)| rest.starts_with(name));
+        let literal = &rest[..next.len_utf8()];
+        let (read, piece) = known.copied().unwrap_or((literal, literal));
+        if text.len() + piece.len() > bytes_max {
+            return None;
+        }
+        text.push_str(piece);
+        rest = &rest[read.len()..];
+    }
+    Some(text)
 }
 
 /// A name for a new account of the caller.
@@ -163,6 +227,7 @@ struct Evaluation<'a> {
     tokens: Vec<Token>,
     facts: &'a Facts<'a>,
     fields: &'a [(&'a str, &'a str)],
+    budget: &'a Budget,
 }
 
 impl Evaluation<'_> {
@@ -218,35 +283,69 @@ impl Evaluation<'_> {
 
     fn field(&self, name: &str) -> Result<String, &'static str> {
         let known = self.fields.iter().find(|(known, _)| *known == name);
-        match (name, known) {
-            (_, Some((_, value))) => Ok((*value).to_owned()),
-            ("DisplayName", None) => Ok(self.facts.display_name.to_owned()),
-            ("RoleName", None) => Ok(self.facts.role_name.to_owned()),
-            _ if self.fields.is_empty() => Err("the fields are .DisplayName and .RoleName"),
-            _ => Err("there is an unknown field"),
-        }
+        let value = match (name, known) {
+            (_, Some((_, value))) => *value,
+            ("DisplayName", None) => self.facts.display_name,
+            ("RoleName", None) => self.facts.role_name,
+            _ if self.fields.is_empty() => return Err("the fields are .DisplayName and .RoleName"),
+            _ => return Err("there is an unknown field"),
+        };
+        self.budget.compute(value.len(), || value.to_owned())
     }
 
     fn call(&self, name: &str, values: &[String]) -> Result<String, &'static str> {
         let values: Vec<&str> = values.iter().map(String::as_str).collect();
-        let seconds = self.facts.now_ms / 1000;
-        Ok(match (name, values.as_slice()) {
-            ("printf", [form, values @ ..]) => printf(form, values)?,
-            ("uppercase", [text]) => text.to_uppercase(),
-            ("lowercase", [text]) => text.to_lowercase(),
-            ("replace", [from, to, text]) => text.replace(from, to),
-            ("truncate", [length, text]) => text.chars().take(number(length)?).collect(),
-            ("truncate_sha256", [length, text]) => truncate_sha256(number(length)?, text)?,
-            ("sha256", [text]) => HEXLOWER.encode(&Sha256::digest(text.as_bytes())),
-            ("base64", [text]) => BASE64.encode(text.as_bytes()),
-            ("utf16le", [text]) => utf16le(text)?,
-            ("random", [length]) => self.random(number(length)?),
-            ("unix_time", []) => seconds.to_string(),
-            ("unix_time_millis", []) => self.facts.now_ms.to_string(),
-            ("timestamp", [form]) => timestamp(form, seconds),
-            ("uuid", []) => self.uuid(),
-            _ => return Err("there is an unknown function, or the wrong number of arguments"),
-        })
+        let (budget, now_ms) = (self.budget, self.facts.now_ms);
+        match (name, values.as_slice()) {
+            ("printf", [form, values @ ..]) => {
+                // `%q` adds two quotes, which take the place of the verb.
+                budget.charge(form.len() + values.iter().map(|one| one.len()).sum::<usize>())?;
+                printf(form, values)
+            }
+            ("uppercase", [text]) => {
+                let bytes = text.chars().flat_map(char::to_uppercase);
+                budget.compute(bytes.map(char::len_utf8).sum(), || text.to_uppercase())
+            }
+            ("lowercase", [text]) => {
+                let bytes = text.chars().flat_map(char::to_lowercase);
+                budget.compute(bytes.map(char::len_utf8).sum(), || text.to_lowercase())
+            }
+            ("replace", [from, to, text]) => {
+                let count = text.matches(from).count();
+                let kept = text.len() - count * from.len();
+                let bytes = count.saturating_mul(to.len()).saturating_add(kept);
+                budget.compute(bytes, || text.replace(from, to))
+            }
+            ("truncate", [length, text]) => {
+                let end = text.char_indices().nth(number(length)?);
+                let kept = &text[..end.map_or(text.len(), |(at, _)| at)];
+                budget.compute(kept.len(), || kept.to_owned())
+            }
+            ("truncate_sha256", [length, text]) => {
+                let length = number(length)?;
+                budget.charge(text.len().min(4 * length))?;
+                truncate_sha256(length, text)
+            }
+            ("sha256", [text]) => {
+                budget.compute(64, || HEXLOWER.encode(&Sha256::digest(text.as_bytes())))
+            }
+            ("base64", [text]) => budget.compute(BASE64.encode_len(text.len()), || {
+                BASE64.encode(text.as_bytes())
+            }),
+            ("utf16le", [text]) => {
+                budget.charge(2 * text.len())?;
+                utf16le(text)
+            }
+            ("random", [length]) => {
+                let length = number(length)?;
+                budget.compute(length, || self.random(length))
+            }
+            ("unix_time", []) => budget.compute(20, || (now_ms / 1000).to_string()),
+            ("unix_time_millis", []) => budget.compute(20, || now_ms.to_string()),
+            ("timestamp", [form]) => budget.compute(form.len(), || timestamp(form, now_ms / 1000)),
+            ("uuid", []) => budget.compute(36, || self.uuid()),
+            _ => Err("there is an unknown function, or the wrong number of arguments"),
+        }
     }
 
     fn random(&self, length: usize) -> String {
@@ -434,5 +533,38 @@ mod tests {
         ] {
             assert!(name(template).is_err(), "{template}");
         }
+    }
+
+    #[test]
+    fn every_function_is_charged_to_the_budget() {
+        let tenfold = " | replace \"a\" \"aaaaaaaaaa\"";
+        let large = format!("\"a\"{}", tenfold.repeat(4));
+        assert!(name(&format!("{{{{{large} | truncate 8}}}}")).is_ok());
+        for code in [
+            format!("\"a\"{}", tenfold.repeat(30)),
+            format!("\"a\"{}", " | replace \"\" \"bbbbbbbbbb\"".repeat(30)),
+            format!("\"a\"{}", " | base64".repeat(200)),
+            format!("\"a\"{}", " | utf16le".repeat(64)),
+            format!("{large}{}", " | uppercase".repeat(30)),
+            format!("{large}{}", " | lowercase".repeat(30)),
+            format!("{large}{}", " | timestamp".repeat(30)),
+            format!("{large}{}", " | printf \"%s\"".repeat(30)),
+            format!("printf \"\"{}", " (random 255)".repeat(2000)),
+            format!("printf \"\"{}", " uuid".repeat(10_000)),
+            format!("{large} | truncate 1}}}}{{{{").repeat(30) + "1",
+        ] {
+            let error = name(&format!("{{{{{code} | truncate 8}}}}")).unwrap_err();
+            assert!(error.contains("256 KiB"), "{error}: {code:.60}");
+        }
+        let error = name(&"a".repeat(TEMPLATE_BYTES_MAX + 1)).unwrap_err();
+        assert!(error.contains("64 KiB"), "{error}");
+    }
+
+    #[test]
+    fn substituted_values_are_limited_and_not_searched() {
+        let values = [("{{a}}", "{{b}}"), ("{{b}}", "ü")];
+        let fill = |bytes_max| substitute("{{a}}-{{b}}-{{c}}", &values, bytes_max);
+        assert_eq!(fill(14).as_deref(), Some("{{b}}-ü-{{c}}"));
+        assert_eq!(fill(13), None);
     }
 }

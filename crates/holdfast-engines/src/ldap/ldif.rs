@@ -3,16 +3,21 @@
 //! The text is split into lines and values before templates are evaluated. So a value can neither end its line nor add
 //! another one. In names of entries, values are escaped as well.
 
+use crate::template::Budget;
 use data_encoding::BASE64;
 use holdfast_connectors::ldap::{Attribute, Change, Edit, escape_dn};
 use std::borrow::Cow;
 
 /// Maximum number of changes in a text.
-const CHANGES_MAX: usize = 64;
+pub(crate) const CHANGES_MAX: usize = 64;
+/// Maximum number of different attributes of a new entry.
+const ATTRIBUTES_MAX: usize = 1024;
 
-/// Evaluates a template. The function gives each inserted value its final form.
-pub(super) type Expand<'a> =
-    dyn Fn(&str, &dyn Fn(&str) -> String) -> Result<String, &'static str> + 'a;
+/// Evaluates a template within a budget. The function gives each inserted value its final form.
+pub(crate) type Evaluate<'a> =
+    dyn Fn(&str, &dyn Fn(&str) -> String, &Budget) -> Result<String, &'static str> + 'a;
+/// [`Evaluate`] with the budget of the whole text.
+type Expand<'a> = dyn Fn(&str, &dyn Fn(&str) -> String) -> Result<String, &'static str> + 'a;
 
 /// A line with its value, before templates are evaluated.
 struct Line<'a> {
@@ -22,7 +27,7 @@ struct Line<'a> {
 }
 
 /// The text itself, if it is given in base 64.
-pub(super) fn decode(text: &str) -> Cow<'_, str> {
+pub(crate) fn decode(text: &str) -> Cow<'_, str> {
     // LDIF contains colons, base 64 does not.
     let plain: String = text.split_whitespace().collect();
     let decoded = BASE64.decode(plain.as_bytes()).ok();
@@ -31,7 +36,9 @@ pub(super) fn decode(text: &str) -> Cow<'_, str> {
 }
 
 /// The changes that a text describes. The error says what is wrong, and in which change.
-pub(super) fn changes(text: &str, expand: &Expand<'_>) -> Result<Vec<Change>, String> {
+pub(crate) fn changes(text: &str, evaluate: &Evaluate<'_>) -> Result<Vec<Change>, String> {
+    let budget = Budget::new();
+    let expand: &Expand<'_> = &|template, insert| evaluate(template, insert, &budget);
     // A line that starts with a space continues the one before it.
     let text = text.replace("\r\n", "\n").replace("\n ", "");
     let mut changes = Vec::new();
@@ -166,6 +173,9 @@ fn add(
         known.values.push(value);
         return Ok(());
     }
+    if attributes.len() == ATTRIBUTES_MAX {
+        return Err("the entry has more than 1024 different attributes");
+    }
     attributes.push(Attribute {
         name: line.name.to_owned(),
         values: vec![value],
@@ -243,8 +253,8 @@ mod tests {
             fill: &|_| {},
         };
         let fields = [("Username", "v_1"), ("Password", " p:w ")];
-        changes(text, &|template, insert| {
-            template::expand(template, &facts, &fields, insert)
+        changes(text, &|template, insert, budget| {
+            template::expand(template, &facts, &fields, insert, budget)
         })
     }
 
@@ -312,5 +322,19 @@ mod tests {
         let base64 = BASE64.encode(b"dn: cn=a\nchangetype: delete");
         assert_eq!(decode(&base64), "dn: cn=a\nchangetype: delete");
         assert_eq!(decode("dn: cn=a"), "dn: cn=a");
+    }
+
+    #[test]
+    fn lines_share_one_budget() {
+        let tenfold = " | replace \"a\" \"aaaaaaaaaa\"".repeat(5);
+        let line = format!("cn: {{{{\"a\"{tenfold} | truncate 1}}}}\n");
+        assert!(parse(&format!("dn: cn=a\n{line}")).is_ok());
+        let error = parse(&format!("dn: cn=a\n{}", line.repeat(3)));
+        assert!(error.err().unwrap().contains("256 KiB"));
+        let many: String = (0..=ATTRIBUTES_MAX)
+            .map(|at| format!("a{at}: b\n"))
+            .collect();
+        let error = parse(&format!("dn: cn=a\n{many}"));
+        assert!(error.err().unwrap().contains("1024 different attributes"));
     }
 }

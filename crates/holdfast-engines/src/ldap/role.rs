@@ -250,8 +250,8 @@ impl<'a> Values<'a> {
         let mut fields = vec![("Username", self.account.name.as_str())];
         fields.extend(times.iter().map(|(name, time)| (*name, time.as_str())));
         fields.extend(password.map(|password| ("Password", password)));
-        let changes = ldif::changes(ldif, &|template, insert| {
-            let text = template::expand(template, &facts, &fields, insert)?;
+        let changes = ldif::changes(ldif, &|template, insert, budget| {
+            let text = template::expand(template, &facts, &fields, insert, budget)?;
             if is_random.get() {
                 // The removal could not repeat the value.
                 return Err("random and uuid can be used only in the username_template");

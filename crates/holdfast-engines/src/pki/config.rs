@@ -341,6 +341,9 @@ fn is_url(text: &str) -> bool {
     text.is_ascii() && Url::parse(text).is_ok_and(|url| url.has_host() || url.scheme() == "ldap")
 }
 
+/// Most bytes of all addresses together, after their templates were replaced.
+const FILLED_BYTES_MAX: usize = 64 * 1024;
+
 impl Urls {
     fn lists(&self) -> [(&'static str, &Vec<String>); 4] {
         [
@@ -372,6 +375,12 @@ impl Urls {
         if !self.enable_templating {
             return Ok(());
         }
+        let values = [
+            ("{{issuer_id}}", issuer),
+            ("{{cluster_path}}", &cluster.path),
+            ("{{cluster_aia_path}}", &cluster.aia_path),
+        ];
+        let mut left = FILLED_BYTES_MAX;
         for list in [
             &mut self.issuing_certificates,
             &mut self.crl_distribution_points,
@@ -379,10 +388,13 @@ impl Urls {
             &mut self.ocsp_servers,
         ] {
             for address in list {
-                *address = address
-                    .replace("{{issuer_id}}", issuer)
-                    .replace("{{cluster_path}}", &cluster.path)
-                    .replace("{{cluster_aia_path}}", &cluster.aia_path);
+                let filled = crate::template::substitute(address, &values, left);
+                *address = filled.ok_or_else(|| {
+                    let text = "the addresses from config/urls have more than 64 KiB after their \
+                                templates were replaced; shorten them or config/cluster";
+                    Refusal::Invalid(text.to_owned())
+                })?;
+                left -= address.len();
                 if !is_url(address) {
                     let text = "an address from config/urls is not a URL after its templates were \
                                 replaced; set config/cluster";

@@ -235,14 +235,14 @@ fn key_id(ctx: &Context<'_>, call: &Call, role: &Role, key: &KeyData) -> Result<
         };
         let bytes = PublicKey::from(key.clone()).to_bytes();
         let bytes = bytes.map_err(|_| Refusal::Internal("the public key has no SSH form"))?;
-        // The display name comes last, because clients can influence it.
-        format
-            .replace(
-                "{{public_key_hash}}",
-                &HEXLOWER.encode(&Sha256::digest(bytes)),
-            )
-            .replace("{{role_name}}", call.param("name"))
-            .replace("{{token_display_name}}", caller)
+        let hash = HEXLOWER.encode(&Sha256::digest(bytes));
+        let values = [
+            ("{{public_key_hash}}", hash.as_str()),
+            ("{{role_name}}", call.param("name")),
+            ("{{token_display_name}}", caller),
+        ];
+        let id = crate::template::substitute(format, &values, KEY_ID_BYTES_MAX);
+        id.ok_or_else(|| Refusal::field("key_id_format", "gives more than 1024 bytes"))?
     } else if role.allow_user_key_ids {
         given.to_owned()
     } else {

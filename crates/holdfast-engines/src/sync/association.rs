@@ -188,8 +188,11 @@ impl Association {
         copies.map(text).collect()
     }
 
-    pub(super) fn fail(&mut self, why: &str) {
-        why.clone_into(&mut self.error);
+    /// Records a failure. The secret's present version counts as compared, so it is not due before [`Self::due_ms`].
+    pub(super) fn fail(&mut self, txn: &mut Txn, namespace: NamespaceId, why: &Refusal) {
+        self.error = why.to_string();
+        let version = source::version(txn, namespace, (self.mount, &self.path));
+        self.version = version.unwrap_or(self.version);
     }
 
     /// Whether there is nothing to repeat.
@@ -334,6 +337,20 @@ pub(super) fn add(ctx: &mut Context<'_>, new: &[Association]) -> Result<(), Refu
 pub(super) fn store(ctx: &mut Context<'_>, association: &Association) -> Result<(), Refusal> {
     let name = name(ctx.namespace, &association.secret(), &association.id());
     Ok(ctx.txn.store(&name, association)?)
+}
+
+/// Makes the associations due that failed before any copy had a name. A corrected template then applies at once.
+pub(super) fn retry_unnamed(
+    ctx: &mut Context<'_>,
+    associations: &[Association],
+) -> Result<(), Refusal> {
+    let is_unnamed = |one: &&Association| one.copies.is_empty() && !one.error.is_empty();
+    for association in associations.iter().filter(is_unnamed) {
+        let mut due = association.clone();
+        (due.due_ms, due.failures) = (0, 0);
+        store(ctx, &due)?;
+    }
+    Ok(())
 }
 
 /// Commits that copies are deleted before the request deletes them. If it does not succeed, the leader goes on.

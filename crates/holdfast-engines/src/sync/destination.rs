@@ -6,7 +6,7 @@ use super::kinds::{
     self, AWS_FIELDS, AZURE_FIELDS, GITHUB_FIELDS, GITLAB_FIELDS, GOOGLE_FIELDS, KUBERNETES_FIELDS,
     Kind,
 };
-use super::{copy, root, source, with_name};
+use super::{copy, names, root, source, with_name};
 use crate::fields::public;
 use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::secret_store::SecretStore;
@@ -172,6 +172,11 @@ impl Destination {
                 return Err(Refusal::field("granularity", text));
             }
         };
+        // A template that an earlier version stored must not prevent a change of the credential.
+        let is_given = fields.has("secret_name_template") || fields.has("granularity");
+        if is_given && !self.template.is_empty() {
+            names::check(kind, &self.template, self.by_key()?)?;
+        }
         Ok(())
     }
 }
@@ -309,6 +314,9 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         check_change(ctx, call, kind, (known, &destination), &present)?;
     }
     touch(ctx, &id, &destination)?;
+    if known.is_some_and(|known| known.template != destination.template) {
+        association::retry_unnamed(ctx, &present)?;
+    }
     let mut stay = Vec::new();
     let mut secrets = Vec::new();
     let mut reads = Vec::new();

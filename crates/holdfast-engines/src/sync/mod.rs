@@ -94,12 +94,13 @@ pub fn due(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<Due>, TxnError> 
         return Ok(due);
     }
     for association in association::all(txn, namespace)? {
+        // A secret that cannot be read fails when its association is due, and does not hide the others.
         let mut is_changed = || {
             let secret = (association.mount, association.path.as_str());
-            let version = source::version(txn, namespace, secret)?;
-            Ok::<_, TxnError>(!association.ends && version != association.version)
+            let version = source::version(txn, namespace, secret);
+            !association.ends && version.is_ok_and(|version| version != association.version)
         };
-        if association.due_ms <= now_ms || is_changed()? {
+        if association.due_ms <= now_ms || is_changed() {
             due.push(Due {
                 namespace,
                 destination: (association.kind, association.destination),
@@ -135,7 +136,7 @@ pub fn advance(ctx: &mut Context<'_>, due: &Due) -> Result<bool, Refusal> {
         Err(why @ (Refusal::Invalid(_) | Refusal::Upstream(_) | Refusal::NotFound)) => {
             // Without names that were chosen in vain: a corrected template must apply.
             association.copies.clone_from(&known.copies);
-            association.fail(&why.to_string());
+            association.fail(ctx.txn, ctx.namespace, &why);
             false
         }
         Err(why) => return Err(why),
@@ -147,12 +148,39 @@ pub fn advance(ctx: &mut Context<'_>, due: &Due) -> Result<bool, Refusal> {
             tracing::warn!(
                 kind,
                 name,
+                error = association.error,
                 "a copy of a secret is not up to date; see `holdfast sync`"
             );
         }
     }
     ctx.txn.store(&name, &association)?;
     Ok(again)
+}
+
+/// Records a failure that [`advance`] could not store, such as a panic or a record that is too large, and delays the next
+/// attempt.
+///
+/// # Errors
+/// When the disk fails, or a record cannot be decrypted.
+pub fn park(txn: &mut Txn, due: &Due, why: &Refusal) -> Result<(), TxnError> {
+    let name = association::name(due.namespace, &due.secret, &due.destination);
+    let Some(known) = txn.load::<Association>(&name)? else {
+        return Ok(());
+    };
+    let mut association = (*known).clone();
+    association.fail(txn, due.namespace, why);
+    association.schedule(txn.now_ms());
+    txn.store(&name, &association)
+}
+
+/// Whether the last attempt left an error, or a copy that is not up to date.
+///
+/// # Errors
+/// When the disk fails, or a record cannot be decrypted.
+pub fn is_failing(txn: &mut Txn, due: &Due) -> Result<bool, TxnError> {
+    let name = association::name(due.namespace, &due.secret, &due.destination);
+    let known = txn.load::<Association>(&name)?;
+    Ok(known.is_some_and(|association| !association.is_settled()))
 }
 
 /// Forgets a namespace that was deleted.

@@ -2,8 +2,8 @@
 
 use super::association::Association;
 use super::destination::Destination;
-use super::kinds;
-use crate::template::{Facts, expand};
+use super::kinds::{self, Kind};
+use crate::template::{Budget, Facts, expand};
 use holdfast_contract::{Context, Refusal, mounts, namespaces};
 
 /// The letters that a system uses.
@@ -51,6 +51,75 @@ impl Names {
     }
 }
 
+/// What a template knows about a copy.
+struct Source<'a> {
+    destination: (&'a str, &'a str),
+    namespace_path: &'a str,
+    namespace_id: &'a str,
+    mount_path: &'a str,
+    mount_accessor: &'a str,
+    secret_path: &'a str,
+    /// `None` if the copy contains the whole secret.
+    key: Option<&'a str>,
+}
+
+impl Source<'_> {
+    fn expand(&self, template: &str) -> Result<String, &'static str> {
+        let mut fields = vec![
+            ("DestinationType", self.destination.0),
+            ("DestinationName", self.destination.1),
+            ("NamespacePath", self.namespace_path),
+            ("NamespaceBaseName", base_name(self.namespace_path)),
+            ("NamespaceID", self.namespace_id),
+            ("MountPath", self.mount_path),
+            ("MountBaseName", base_name(self.mount_path)),
+            ("MountAccessor", self.mount_accessor),
+            ("SecretPath", self.secret_path),
+            ("SecretBaseName", base_name(self.secret_path)),
+        ];
+        fields.extend(self.key.map(|key| ("SecretKey", key)));
+        let facts = Facts {
+            display_name: "",
+            role_name: "",
+            now_ms: 0,
+            // A name must not depend on chance.
+            fill: &|bytes| bytes.fill(0),
+        };
+        expand(template, &facts, &fields, &str::to_owned, &Budget::new())
+    }
+}
+
+fn base_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
+}
+
+fn invalid(why: &str) -> Refusal {
+    Refusal::field("secret_name_template", why)
+}
+
+/// Evaluates a template for examples, so that a wrong one is refused when it is written.
+pub(super) fn check(kind: &Kind, template: &str, by_key: bool) -> Result<(), Refusal> {
+    let example = |text, by_key: bool| Source {
+        destination: (kind.name, text),
+        namespace_path: text,
+        namespace_id: text,
+        mount_path: text,
+        mount_accessor: text,
+        secret_path: text,
+        key: by_key.then_some(text),
+    };
+    // Contains the characters that a `replace` is likely to multiply.
+    let varied = "abcdefghijklmnopqrstuvwxyz/ABCDEFGHIJKLMNOPQRSTUVWXYZ_0123456789-.";
+    example(varied, true).expand(template).map_err(invalid)?;
+    let shortest = example("x", true).expand(template).map_err(invalid)?;
+    if example("x", by_key).expand(template).is_err() {
+        return Err(invalid(
+            "can use .SecretKey only with granularity \"secret-key\"",
+        ));
+    }
+    kind.names.adapt(&shortest).map(drop).map_err(invalid)
+}
+
 /// The name of the copy of a secret, or of one of its keys.
 pub(super) fn of_copy(
     ctx: &mut Context<'_>,
@@ -58,40 +127,19 @@ pub(super) fn of_copy(
     destination: &Destination,
     key: &str,
 ) -> Result<String, Refusal> {
-    let invalid = |why| Refusal::field("secret_name_template", why);
     let mount = mounts::by_id(ctx.txn, ctx.namespace, association.mount)?;
     let (mount, _) = mount.ok_or(Refusal::NotFound)?;
     let namespace = namespaces::by_id(ctx.txn, ctx.namespace)?.ok_or(Refusal::NotFound)?;
-    let last = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
-    let mount_path = mount.path.trim_end_matches('/');
-    let namespace_path = namespace.path.trim_end_matches('/');
-    let id = ctx.namespace.to_string();
-    let (mount_base, secret_base) = (last(mount_path), last(&association.path));
-    let namespace_base = last(namespace_path);
-    let mut fields = vec![
-        ("DestinationType", association.kind.as_str()),
-        ("DestinationName", &association.destination),
-        ("NamespacePath", namespace_path),
-        ("NamespaceBaseName", &namespace_base),
-        ("NamespaceID", &id),
-        ("MountPath", mount_path),
-        ("MountBaseName", &mount_base),
-        ("MountAccessor", &mount.accessor),
-        ("SecretPath", &association.path),
-        ("SecretBaseName", &secret_base),
-    ];
-    if association.by_key {
-        fields.push(("SecretKey", key));
-    }
-    let facts = Facts {
-        display_name: "",
-        role_name: "",
-        now_ms: 0,
-        // A name must not depend on chance.
-        fill: &|bytes| bytes.fill(0),
+    let source = Source {
+        destination: (&association.kind, &association.destination),
+        namespace_path: namespace.path.trim_end_matches('/'),
+        namespace_id: &ctx.namespace.to_string(),
+        mount_path: mount.path.trim_end_matches('/'),
+        mount_accessor: &mount.accessor,
+        secret_path: &association.path,
+        key: association.by_key.then_some(key),
     };
-    let template = destination.template()?;
-    let name = expand(template, &facts, &fields, &str::to_owned).map_err(invalid)?;
+    let name = source.expand(destination.template()?).map_err(invalid)?;
     let kind = kinds::find(&association.kind)?;
     kind.names.adapt(&name).map_err(invalid)
 }
