@@ -66,12 +66,20 @@ fn tokens(text: &str) -> Vec<Token<'_>> {
             '/' => line,
             '{' | '}' | '[' | ']' | '=' | ':' | ',' => 1,
             _ => {
-                let is_end = |c: char| c.is_ascii_whitespace() || "{}[]=:,\"#/".contains(c);
+                let is_end = |c: char| c.is_ascii_whitespace() || "{}[]=:,\"#/\u{feff}".contains(c);
                 trimmed.find(is_end).unwrap_or(trimmed.len())
             }
         };
         let (text, after) = trimmed.split_at(length.max(first.len_utf8()));
         let text = text.trim_end();
+        // Commas are printed elsewhere, and what follows one must not join a comment that ends with its line.
+        let breaks = match tokens.last() {
+            Some(Token {
+                text: ",",
+                breaks: before,
+            }) if text.starts_with(['#', '/']) => breaks.max((*before).min(1)),
+            _ => breaks,
+        };
         tokens.push(Token { text, breaks });
         rest = after;
     }
@@ -288,6 +296,15 @@ fn is_short_attribute(item: &Item) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn comment_after_a_leading_comma_stays_a_comment_of_its_own() {
+        assert_eq!(
+            format("a = 1 # x\n, /* y */").unwrap(),
+            "a = 1 # x\n/* y */\n"
+        );
+        assert!(format("a = [1 # x\n, /* y */ 2]").is_ok());
+    }
 
     #[test]
     fn policies_are_formatted() {
