@@ -11,7 +11,7 @@
 //!   grant overrides a denial; a trailing slash does not make a pattern more specific.
 
 use crate::policy::{Capability, CapabilitySet, Inputs, Policy, PolicyName, Rule, StoredPolicy};
-use crate::policy::{Constraints, ControlGroup, Missing, Rank, fold};
+use crate::policy::{Constraints, ControlGroup, Missing, Rank, Substitution, fold};
 use holdfast_barrier::Txn;
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{Caller, Fields, Identity, Refusal, Route};
@@ -156,8 +156,9 @@ impl Acl {
         identity: Option<&Identity>,
         now_ms: u64,
     ) -> Self {
+        let values = Substitution::for_policies(identity);
         let resolved = |(name, policy): &(String, Arc<Policy>)| {
-            let resolved = policy.resolve(identity, now_ms)?;
+            let resolved = policy.resolve(&values, now_ms)?;
             Some((name.clone(), Arc::new(resolved)))
         };
         let more: Vec<_> = policies.iter().filter_map(resolved).collect();
@@ -306,8 +307,9 @@ impl Acl {
                 Capability::Read
             };
             constraints.key_filters.iter().all(|filter| {
-                CanonPath::parse(&filter.path_of(&listed, key))
-                    .is_ok_and(|path| self.check(&path, requested, &inputs).allowed)
+                let path = filter.path_of(&listed, key);
+                path.and_then(|path| CanonPath::parse(&path).ok())
+                    .is_some_and(|path| self.check(&path, requested, &inputs).allowed)
             })
         };
         if let Some(Json::Array(keys)) = data.get_mut("keys") {

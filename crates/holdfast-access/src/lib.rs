@@ -68,19 +68,20 @@ pub mod policies {
 
 /// Identity templates in the settings of engines.
 pub mod templates {
-    use crate::policy::Template;
+    use crate::policy::{Substitution, Template};
     use holdfast_contract::Identity;
 
     /// Inserts the caller's values into a text. `None` if the text is not a valid template, or the caller has no value,
-    /// or one with a character that is `forbidden`.
+    /// or one with a character that is `forbidden`, or the values have more than 64 KiB.
     #[must_use]
     pub fn fill(
         text: &str,
         identity: Option<&Identity>,
         forbidden: &'static [char],
     ) -> Option<String> {
+        let values = Substitution::for_setting(identity);
         match Template::parse(text).ok()? {
-            Some(template) => template.fill(identity, forbidden).collect(),
+            Some(template) => template.fill(&values, forbidden).collect(),
             None => Some(text.to_owned()),
         }
     }

@@ -28,6 +28,7 @@ pub use store::{PolicyVersion, StoredPolicy, delete, expire, list, load, store};
 
 pub(crate) use constraints::Constraints;
 pub(crate) use grammar::{fold, parse_moment_ms};
+pub(crate) use key_filter::check as check_key_filters;
 pub(crate) use pattern::Rank;
 pub(crate) use store::write_default;
-pub(crate) use template::Template;
+pub(crate) use template::{Substitution, Template};

@@ -6,8 +6,8 @@
 use super::capability::Capability;
 use super::control_group::Control;
 use super::key_filter::KeyFilter;
-use super::template::Template;
-use holdfast_contract::{Field, Fields, Identity, Route, value_of};
+use super::template::{Substitution, Template};
+use holdfast_contract::{Field, Fields, Route, value_of};
 use serde_json::Value as Json;
 use std::time::Duration;
 
@@ -115,10 +115,9 @@ impl Constraints {
 
     /// Replaces templates in values by the caller's values. If there is no usable value, nothing is allowed and
     /// everything is denied.
-    pub(crate) fn resolve(&mut self, identity: Option<&Identity>) {
+    pub(crate) fn resolve(&mut self, caller: &Substitution<'_>) {
         // A value could act as a wildcard.
-        let fill =
-            |template: &Template| template.fill(identity, &['*']).collect::<Option<String>>();
+        let fill = |template: &Template| template.fill(caller, &['*']).collect::<Option<String>>();
         for (_, values) in &mut self.allowed {
             if let Values::OneOf(list) = values {
                 let resolved = |value: Json| match template(&value) {

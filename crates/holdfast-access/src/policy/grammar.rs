@@ -5,7 +5,7 @@ use super::constraints::{Constraints, Parameters, Values};
 use super::control_group;
 use super::key_filter::KeyFilter;
 use super::pattern::{Pattern, PatternError, PatternTemplate};
-use holdfast_contract::Identity;
+use super::template::Substitution;
 use holdfast_hcl::{self as syntax, Member, Node, SyntaxError};
 use holdfast_types::limits::{POLICY_PATHS_MAX, POLICY_TEXT_BYTES_MAX};
 use holdfast_types::parse_duration;
@@ -46,14 +46,14 @@ impl Policy {
     }
 
     /// The rules for one caller and one moment that are not in [`Self::rules`]. `None` if there are none.
-    pub(crate) fn resolve(&self, identity: Option<&Identity>, now_ms: u64) -> Option<Self> {
+    pub(crate) fn resolve(&self, values: &Substitution<'_>, now_ms: u64) -> Option<Self> {
         if self.variable.is_empty() {
             return None;
         }
         let resolved = self
             .variable
             .iter()
-            .filter_map(|rule| rule.resolve(identity, now_ms));
+            .filter_map(|rule| rule.resolve(values, now_ms));
         Some(Self::new(resolved.collect(), Vec::new()))
     }
 
@@ -87,17 +87,17 @@ pub struct VariableRule {
 }
 
 impl VariableRule {
-    fn resolve(&self, identity: Option<&Identity>, now_ms: u64) -> Option<Rule> {
+    fn resolve(&self, values: &Substitution<'_>, now_ms: u64) -> Option<Rule> {
         if self.ends_ms.is_some_and(|end_ms| end_ms <= now_ms) {
             return None;
         }
         let mut rule = self.outline.clone();
         if let Some(path) = &self.path {
-            let pattern = path.resolve(identity, rule.capabilities.has(Capability::Deny))?;
+            let pattern = path.resolve(values, rule.capabilities.has(Capability::Deny))?;
             rule = rule.with_pattern(pattern);
         }
         if let Some(constraints) = &mut rule.constraints {
-            constraints.resolve(identity);
+            constraints.resolve(values);
         }
         Some(rule)
     }

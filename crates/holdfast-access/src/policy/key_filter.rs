@@ -3,6 +3,14 @@
 //! A filter is a template for a path, such as `{{ .path }}{{ .key }}`. A key is returned if the caller may read this
 //! path, or list it if the key is a directory.
 
+use super::Policy;
+use holdfast_contract::Refusal;
+
+/// Most bytes that a filter computes for one key, including intermediate values.
+const COMPUTED_BYTES_MAX: usize = 32 * 1024;
+/// What a step costs at least, so that the number of steps is limited too.
+const STEP_BYTES_MIN: usize = 64;
+
 /// The value of `list_scan_response_keys_filter_path`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeyFilter {
@@ -36,18 +44,48 @@ impl KeyFilter {
         parts.iter().any(has_key).then_some(Self { parts })
     }
 
-    /// The path that decides about a key. `path` is the listed directory with its trailing slash.
-    pub(crate) fn path_of(&self, path: &str, key: &str) -> String {
-        let text = |part: &Part| match part {
-            Part::Text(text) => text.clone(),
-            Part::Value { is_key, replace } => {
-                let value = if *is_key { key } else { path };
-                let replaced = |text: String, (from, to): &(String, String)| text.replace(from, to);
-                replace.iter().fold(value.to_owned(), replaced)
-            }
+    /// The path that decides about a key. `path` is the listed directory with its trailing slash. `None` if the
+    /// filter computes more than [`COMPUTED_BYTES_MAX`]; the key is then hidden.
+    pub(crate) fn path_of(&self, path: &str, key: &str) -> Option<String> {
+        let mut left = COMPUTED_BYTES_MAX;
+        let mut charge = |bytes: usize| {
+            left = left.checked_sub(bytes.max(STEP_BYTES_MIN))?;
+            Some(())
         };
-        self.parts.iter().map(text).collect()
+        let mut whole = String::new();
+        for part in &self.parts {
+            let (start, replace) = match part {
+                Part::Text(text) => (text.as_str(), &[][..]),
+                Part::Value { is_key, replace } => (if *is_key { key } else { path }, &replace[..]),
+            };
+            charge(start.len())?;
+            let mut text = start.to_owned();
+            for (from, to) in replace {
+                charge(from.len())?;
+                let count = text.matches(from).count();
+                charge(text.len() - count * from.len() + count * to.len())?;
+                text = text.replace(from, to);
+            }
+            whole.push_str(&text);
+        }
+        Some(whole)
     }
+}
+
+/// Evaluates the filters of a new policy for an example. Parsing does not, because stored policies must still load.
+pub(crate) fn check(policy: &Policy) -> Result<(), Refusal> {
+    let example = "abcdefghijklmnopqrstuvwxyz/ABCDEFGHIJKLMNOPQRSTUVWXYZ_0123456789-.";
+    let variable = policy.variable_rules().iter().map(|rule| &rule.outline);
+    for rule in policy.rules().iter().chain(variable) {
+        let mut filters = rule.constraints.iter().flat_map(|all| &all.key_filters);
+        if filters.any(|filter| filter.path_of(example, example).is_none()) {
+            return Err(Refusal::Invalid(format!(
+                "failed to parse policy: line {}: list_scan_response_keys_filter_path computes more than 32 KiB for one key; use fewer or shorter replacements",
+                rule.line
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Parses the inside of `{{ .path | replace "a" "b" }}`.
@@ -101,7 +139,8 @@ mod tests {
             ),
         ] {
             let filter = KeyFilter::parse(text).unwrap();
-            assert_eq!(filter.path_of("kv/metadata/a/", "b"), expected, "{text}");
+            let path = filter.path_of("kv/metadata/a/", "b");
+            assert_eq!(path.as_deref(), Some(expected), "{text}");
         }
         for text in [
             "",
@@ -115,5 +154,21 @@ mod tests {
         ] {
             assert_eq!(KeyFilter::parse(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn growing_filter_loads_but_hides_keys_and_cannot_be_written() {
+        let filter = format!(
+            "{{{{ .key{} }}}}",
+            " | replace \"a\" \"aaaaaaaaaa\"".repeat(20)
+        );
+        let parsed = KeyFilter::parse(&filter).unwrap();
+        assert_eq!(parsed.path_of("kv/", "a"), None);
+        assert_eq!(parsed.path_of("kv/", "b").as_deref(), Some("b"));
+        let text = format!(
+            "\npath \"kv/*\" {{ capabilities = [\"list\"]\n list_scan_response_keys_filter_path = {filter:?} }}"
+        );
+        let refusal = check(&crate::policy::parse(&text).unwrap()).unwrap_err();
+        assert!(refusal.to_string().contains("line 2"), "{refusal}");
     }
 }

@@ -19,6 +19,8 @@ const CHARSET_MAX: usize = 256;
 const RULES_MAX: usize = 64;
 /// Candidates before generation fails.
 const CANDIDATES_MAX: usize = 10_000;
+/// Most tests of a character against a rule for one password. Long passwords with many rules get fewer candidates.
+const TESTS_MAX: usize = 1 << 24;
 /// Candidates within which a new policy must produce a password. So an accepted policy practically never fails.
 const TRIAL_CANDIDATES_MAX: usize = 100;
 
@@ -42,7 +44,8 @@ struct PasswordPolicy {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Charset {
-    characters: String,
+    /// Sorted, each once.
+    characters: Vec<char>,
     at_least: usize,
 }
 
@@ -88,7 +91,7 @@ impl PasswordPolicy {
         }
         let mut charset: Vec<char> = rules
             .iter()
-            .flat_map(|rule: &Charset| rule.characters.chars())
+            .flat_map(|rule: &Charset| rule.characters.iter().copied())
             .collect();
         charset.sort_unstable();
         charset.dedup();
@@ -107,7 +110,7 @@ impl PasswordPolicy {
 
     /// Generates a password. `None` if no candidate meets the rules.
     fn generate(&self, txn: &Txn, candidates: usize) -> Option<Zeroizing<String>> {
-        (0..candidates)
+        (0..candidates.min(TESTS_MAX / (self.length * self.rules.len())))
             .map(|_| self.candidate(txn))
             .find(|candidate| self.rules.iter().all(|rule| rule.is_met(candidate)))
     }
@@ -134,7 +137,7 @@ impl PasswordPolicy {
 
 impl Charset {
     fn is_met(&self, password: &str) -> bool {
-        let own = |c: &char| self.characters.contains(*c);
+        let own = |c: &char| self.characters.binary_search(c).is_ok();
         self.at_least == 0 || password.chars().filter(own).count() >= self.at_least
     }
 }
@@ -193,7 +196,9 @@ fn charset(block: Node, line: usize) -> Result<Charset, PasswordPolicyError> {
     for Member { key, value, line } in members {
         match (key.as_str(), value) {
             ("charset", Node::Text(text)) if !text.contains(char::is_control) => {
-                rule.characters = text;
+                rule.characters = text.chars().collect();
+                rule.characters.sort_unstable();
+                rule.characters.dedup();
             }
             ("min-chars", value) => rule.at_least = number(value, line)?,
             _ => {

@@ -5,8 +5,7 @@
 //! A pattern with templates is resolved for each caller. If the caller has no usable value, a rule that grants matches
 //! nothing, and a rule that denies applies to every path that some value could have produced.
 
-use super::template::{Template, TemplateError};
-use holdfast_contract::Identity;
+use super::template::{Substitution, Template, TemplateError};
 use holdfast_types::CanonPath;
 use std::cmp::Ordering;
 
@@ -259,8 +258,7 @@ impl PatternTemplate {
         let Some(template) = Template::parse(text)? else {
             return Ok(None);
         };
-        let sample = template.fill(None, &[]).map(|piece| piece.unwrap_or("x"));
-        Pattern::parse(&sample.collect::<String>())?;
+        Pattern::parse(&template.with_each("x"))?;
         Ok(Some(Self {
             text: text.to_owned(),
             template,
@@ -268,22 +266,20 @@ impl PatternTemplate {
     }
 
     /// The pattern for a caller. `None` if the caller has no usable value, except for rules that deny.
-    pub(crate) fn resolve(&self, identity: Option<&Identity>, denies: bool) -> Option<Pattern> {
-        let pieces = || self.template.fill(identity, PATTERN_CHARACTERS);
-        let resolved: Option<String> = pieces().collect();
+    pub(crate) fn resolve(&self, values: &Substitution<'_>, denies: bool) -> Option<Pattern> {
+        let pieces: Vec<_> = self.template.fill(values, PATTERN_CHARACTERS).collect();
+        let resolved: Option<String> = pieces.iter().copied().collect();
         let pattern = resolved.and_then(|text| Pattern::parse(&text).ok());
         pattern.or_else(|| {
             let gap = GAP.to_string();
-            let with_gaps: String = pieces().map(|piece| piece.unwrap_or(&gap)).collect();
+            let with_gaps: String = pieces.iter().map(|piece| piece.unwrap_or(&gap)).collect();
             denies.then(|| Pattern::unresolved(&self.text, &with_gaps))
         })
     }
 
     /// A pattern that matches at least every path that the rule can apply to: `+` replaces segments with a template.
     pub(crate) fn outline(&self) -> Option<Pattern> {
-        let gap = GAP.to_string();
-        let pieces = self.template.fill(None, &[]);
-        let text: String = pieces.map(|piece| piece.unwrap_or(&gap)).collect();
+        let text = self.template.with_each(&GAP.to_string());
         let segment = |part: &str| match (part.contains(GAP), part.ends_with('*')) {
             (false, _) => part.to_owned(),
             (true, true) => "*".to_owned(),
@@ -369,6 +365,7 @@ fn rank(body: &str, glob: bool) -> Rank {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_contract::Identity;
 
     fn pattern(text: &str) -> Pattern {
         Pattern::parse(text).unwrap()
@@ -427,7 +424,7 @@ mod tests {
                 name: name.to_owned(),
                 ..Identity::default()
             };
-            template.resolve(Some(&identity), denies)
+            template.resolve(&Substitution::for_policies(Some(&identity)), denies)
         };
         let text = "a/{{identity.entity.name}}/b*";
         assert_eq!(resolve(text, "ann", false), Some(pattern("a/ann/b*")));

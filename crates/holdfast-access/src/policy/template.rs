@@ -3,6 +3,42 @@
 //! Values are inserted as literals. A value that could act as a pattern is not used; see [`Template::fill`].
 
 use holdfast_contract::{Group, Identity};
+use std::cell::Cell;
+
+/// Most bytes that are inserted into all policies of a caller together.
+const POLICY_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Most bytes that are inserted into one setting of an engine.
+const SETTING_BYTES_MAX: usize = 64 * 1024;
+
+/// The values of a caller, with a limit on the bytes that are inserted. A value beyond the limit counts as missing, so a
+/// rule that grants matches nothing and a rule that denies applies.
+pub(crate) struct Substitution<'a> {
+    identity: Option<&'a Identity>,
+    bytes_left: Cell<usize>,
+}
+
+impl<'a> Substitution<'a> {
+    pub(crate) const fn for_policies(identity: Option<&'a Identity>) -> Self {
+        Self {
+            identity,
+            bytes_left: Cell::new(POLICY_BYTES_MAX),
+        }
+    }
+
+    pub(crate) const fn for_setting(identity: Option<&'a Identity>) -> Self {
+        Self {
+            identity,
+            bytes_left: Cell::new(SETTING_BYTES_MAX),
+        }
+    }
+
+    fn value(&self, selector: &Selector) -> Option<&'a str> {
+        let value = selector.value(self.identity?)?;
+        let left = self.bytes_left.get().checked_sub(value.len())?;
+        self.bytes_left.set(left);
+        Some(value)
+    }
+}
 
 /// A text with templates.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,17 +97,23 @@ impl Template {
     /// empty or contains a control character or one of the `forbidden` characters.
     pub(crate) fn fill<'a>(
         &'a self,
-        identity: Option<&'a Identity>,
+        values: &'a Substitution<'a>,
         forbidden: &'static [char],
     ) -> impl Iterator<Item = Option<&'a str>> {
         let usable = |value: &&str| {
             !value.is_empty() && !value.contains(|c: char| c.is_control() || forbidden.contains(&c))
         };
         let pieces = self.parts.iter().flat_map(move |(before, selector)| {
-            let value = identity.and_then(|identity| selector.value(identity));
-            [Some(before.as_str()), value.filter(usable)]
+            [Some(before.as_str()), values.value(selector).filter(usable)]
         });
         pieces.chain([Some(self.tail.as_str())])
+    }
+
+    /// The text with the same replacement for every template.
+    pub(crate) fn with_each(&self, replacement: &str) -> String {
+        let parts = self.parts.iter();
+        let pieces = parts.flat_map(|(before, _)| [before.as_str(), replacement]);
+        pieces.chain([self.tail.as_str()]).collect()
     }
 }
 
@@ -202,7 +244,8 @@ mod tests {
             policies: Vec::new(),
         };
         let template = Template::parse(text).unwrap().expect("a template");
-        template.fill(Some(&identity), &['*']).collect()
+        let values = Substitution::for_setting(Some(&identity));
+        template.fill(&values, &['*']).collect()
     }
 
     #[test]
@@ -241,7 +284,8 @@ mod tests {
             assert_eq!(filled(text), None, "{text}");
         }
         let template = Template::parse("{{identity.entity.id}}").unwrap().unwrap();
-        assert!(template.fill(None, &[]).any(|piece| piece.is_none()));
+        let nobody = Substitution::for_policies(None);
+        assert!(template.fill(&nobody, &[]).any(|piece| piece.is_none()));
     }
 
     #[test]
@@ -259,5 +303,13 @@ mod tests {
             assert_eq!(Template::parse(text), Err(TemplateError), "{text}");
         }
         assert_eq!(Template::parse("a/b}}"), Ok(None));
+    }
+
+    #[test]
+    fn values_beyond_the_limit_count_as_missing() {
+        let repeated = |count| filled(&"{{identity.entity.name}}".repeat(count));
+        let most = SETTING_BYTES_MAX / "ann".len();
+        assert!(repeated(most).is_some());
+        assert_eq!(repeated(most + 1), None);
     }
 }

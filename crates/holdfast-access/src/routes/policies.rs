@@ -276,6 +276,7 @@ fn change(ctx: &mut Context<'_>, call: &Call, mut new: PolicyVersion) -> Result<
     }
     let parsed = policy::parse(&new.text)
         .map_err(|why| Refusal::Invalid(format!("failed to parse policy: {why}")))?;
+    policy::check_key_filters(&parsed)?;
     policy::store(ctx.txn, ctx.namespace, &name, new)?;
     let mut reply = Reply::none();
     let missing = missing_groups(ctx, &parsed)?;

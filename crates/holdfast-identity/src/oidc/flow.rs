@@ -476,10 +476,15 @@ fn of_scopes(
 ) -> Result<Object, Refusal> {
     let now_s = ctx.stamp_ms() / 1000;
     let mut claims = Object::new();
+    let mut left = template::CLAIMS_BYTES_MAX;
     for name in scopes {
         if let Some(scope) = settings::load::<Scope>(ctx, name)? {
-            let more = template::render(&scope.template, identity, now_s);
-            claims.extend(more.ok_or(Refusal::Internal("invalid template"))?);
+            claims.extend(template::render(
+                &scope.template,
+                identity,
+                now_s,
+                &mut left,
+            )?);
         }
     }
     Ok(claims)

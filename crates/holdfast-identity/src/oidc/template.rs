@@ -11,6 +11,8 @@ use serde_json::{Value as Json, json};
 
 /// Longest template, in bytes.
 const TEMPLATE_BYTES_MAX: usize = 16 * 1024;
+/// Most bytes that the templates of one token produce.
+pub(crate) const CLAIMS_BYTES_MAX: usize = 1024 * 1024;
 /// Claims that templates cannot set.
 const RESERVED: [&str; 15] = [
     "iss",
@@ -44,31 +46,47 @@ pub(crate) fn check(given: &str) -> Result<String, Refusal> {
     if template.trim().is_empty() {
         return Ok(String::new());
     }
-    let claims = render(&template, &Identity::default(), 0);
-    let claims = claims.ok_or_else(|| {
-        invalid("must be a JSON object with parameters such as {{identity.entity.name}}")
-    })?;
+    let mut bytes_left = CLAIMS_BYTES_MAX;
+    let claims = render(&template, &Identity::default(), 0, &mut bytes_left)?;
     if claims.keys().any(|name| RESERVED.contains(&name.as_str())) {
         return Err(invalid("sets a claim that is reserved"));
     }
     Ok(template)
 }
 
-/// The claims of a template; `None` if it is invalid.
-pub(crate) fn render(template: &str, identity: &Identity, now_s: u64) -> Option<Object> {
+/// The claims of a template. Subtracts their length from `bytes_left`, which begins at [`CLAIMS_BYTES_MAX`].
+pub(crate) fn render(
+    template: &str,
+    identity: &Identity,
+    now_s: u64,
+    bytes_left: &mut usize,
+) -> Result<Object, Refusal> {
     if template.is_empty() {
-        return Some(Object::new());
+        return Ok(Object::new());
     }
+    let invalid = || {
+        let text = "must be a JSON object with parameters such as {{identity.entity.name}}";
+        Refusal::field("template", text)
+    };
     let mut text = String::new();
+    let mut push = |piece: &str| {
+        *bytes_left = bytes_left.checked_sub(piece.len()).ok_or_else(|| {
+            let text = "gives more than 1 MiB of claims for this entity; repeat fewer parameters";
+            Refusal::field("template", text)
+        })?;
+        text.push_str(piece);
+        Ok::<_, Refusal>(())
+    };
     let mut rest = template;
     while let Some((before, after)) = rest.split_once("{{") {
-        let (parameter, after) = after.split_once("}}")?;
-        text.push_str(before);
-        text.push_str(&value(parameter.trim(), identity, now_s)?.to_string());
+        let (parameter, after) = after.split_once("}}").ok_or_else(invalid)?;
+        let value = value(parameter.trim(), identity, now_s).ok_or_else(invalid)?;
+        push(before)?;
+        push(&value.to_string())?;
         rest = after;
     }
-    text.push_str(rest);
-    serde_json::from_str(&text).ok()
+    push(rest)?;
+    serde_json::from_str(&text).map_err(|_| invalid())
 }
 
 fn value(parameter: &str, identity: &Identity, now_s: u64) -> Option<Json> {
@@ -145,7 +163,7 @@ mod tests {
         };
         let template = r#"{ "user": {"name": {{identity.entity.name}}, "k": {{ identity.entity.metadata.k }} },
             "all": {{identity.entity.metadata}}, "until": {{time.now.plus.1m}}, "of": {{identity.entity.aliases.x.name}} }"#;
-        let claims = render(&check(template).unwrap(), &identity, 5).unwrap();
+        let claims = render(&check(template).unwrap(), &identity, 5, &mut 1000).unwrap();
         let expected = json!({
             "user": { "name": identity.name, "k": "v" }, "all": { "k": "v" }, "until": 65, "of": "",
         });
@@ -165,5 +183,19 @@ mod tests {
         ] {
             assert!(check(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn templates_of_a_token_share_one_limit() {
+        let identity = Identity {
+            metadata: vec![("k".to_owned(), "v".repeat(2000))],
+            ..Identity::default()
+        };
+        let repeated = "{{identity.entity.metadata}},".repeat(400);
+        let template = check(&format!("{{\"a\": [{repeated} 1]}}")).unwrap();
+        let mut left = CLAIMS_BYTES_MAX;
+        assert!(render(&template, &identity, 0, &mut left).is_ok());
+        let refusal = render(&template, &identity, 0, &mut left).unwrap_err();
+        assert!(refusal.to_string().contains("1 MiB"), "{refusal}");
     }
 }

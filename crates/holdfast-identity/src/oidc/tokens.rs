@@ -320,8 +320,13 @@ fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let audience = (role.client_id.as_str(), ttl_s);
     let mut claims = claims(ctx, identity, &issuer, audience);
     let now_s = ctx.stamp_ms() / 1000;
-    let more = template::render(&role.template, identity, now_s);
-    claims.extend(more.ok_or(Refusal::Internal("invalid template"))?);
+    let mut left = template::CLAIMS_BYTES_MAX;
+    claims.extend(template::render(
+        &role.template,
+        identity,
+        now_s,
+        &mut left,
+    )?);
     let token = sign_token(ctx, &role.key, ID_TOKEN, &claims)?;
     Ok(Reply::json(
         json!({ "token": token, "client_id": role.client_id, "ttl": ttl_s }),

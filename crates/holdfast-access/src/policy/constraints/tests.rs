@@ -1,7 +1,7 @@
 //! Tests of constraints.
 
 use super::*;
-use holdfast_contract::{Body, FieldKind, decode};
+use holdfast_contract::{Body, FieldKind, Identity, decode};
 use serde_json::json;
 
 static DECLARED: Route = Route::new(
@@ -236,7 +236,7 @@ fn values_with_templates_are_literals() {
             name: name.to_owned(),
             ..Identity::default()
         };
-        constraints.resolve(Some(&identity));
+        constraints.resolve(&Substitution::for_policies(Some(&identity)));
         constraints
     };
     let (some, none) = (allowed(rule.clone()), denied(rule));

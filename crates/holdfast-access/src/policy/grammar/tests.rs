@@ -141,9 +141,15 @@ fn rules_end_at_their_expiration() {
     let text = "path \"a\" { policy = \"read\" expiration = \"1970-01-01T00:00:05+00:00\" }";
     let policy = parse(text).unwrap();
     assert!(policy.rules().is_empty() && policy.variable_rules().len() == 1);
-    let count = |now_ms| policy.resolve(None, now_ms).unwrap().rules().len();
+    let nobody = Substitution::for_policies(None);
+    let count = |now_ms| policy.resolve(&nobody, now_ms).unwrap().rules().len();
     assert_eq!((count(4_999), count(5_000)), (1, 0));
-    assert!(parse("path \"a\" {}").unwrap().resolve(None, 0).is_none());
+    assert!(
+        parse("path \"a\" {}")
+            .unwrap()
+            .resolve(&nobody, 0)
+            .is_none()
+    );
 }
 
 #[test]
