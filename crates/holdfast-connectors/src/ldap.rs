@@ -5,25 +5,21 @@
 //! - Errors contain no name, address or text of the directory, because anyone who tries to log in can see them.
 
 mod changes;
+mod filter;
+mod stream;
 
 use crate::outbound::{self, Target};
 use crate::tls::{self, Verify};
 use ldap3::adapters::{Adapter, EntriesOnly, PagedResults};
-use ldap3::{
-    DerefAliases, Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, SearchEntry,
-    SearchOptions, StdStream,
-};
+use ldap3::{DerefAliases, Ldap, LdapError, Scope, SearchEntry, SearchOptions};
 use rustls::{ClientConfig, SupportedProtocolVersion};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 use url::Url;
 
 pub use changes::{Attribute, Change, Edit, Passwords};
+pub use filter::{FILTER_BYTES_MAX, is_shallow_filter};
 pub use ldap3::{dn_escape as escape_dn, ldap_escape as escape_filter};
 
 /// Longest time limit for a connection, so that a dead server leaves time for the next one.
@@ -138,39 +134,11 @@ impl Server {
         tls::client(&self.ca_pem, &self.client_pem, &versions, Verify::Full)
     }
 
-    fn settings(&self) -> Result<LdapConnSettings, Error> {
-        let settings = LdapConnSettings::new().set_starttls(self.starttls);
+    fn connection_tls(&self) -> Option<ClientConfig> {
         if self.insecure {
-            tls::install_provider();
-            return Ok(settings.set_no_tls_verify(true));
+            return tls::client("", "", rustls::DEFAULT_VERSIONS, Verify::Nothing);
         }
-        Ok(settings.set_config(Arc::new(self.tls().ok_or(Error::Tls)?)))
-    }
-
-    /// Connects to the server of a URL at one of these addresses.
-    async fn connect(&self, url: &Url, addresses: Vec<SocketAddr>) -> Result<Connection, Error> {
-        let settings = self.settings()?;
-        let opened = async {
-            let stream = TcpStream::connect(&*addresses).await?.into_std()?;
-            let settings = settings.set_std_stream(StdStream::Tcp(stream));
-            LdapConnAsync::from_url_with_settings(settings, url).await
-        };
-        match timeout(self.connect_timeout.min(CONNECT_TIMEOUT), opened).await {
-            Ok(Ok((connection, ldap))) => {
-                let mut driver = JoinSet::new();
-                driver.spawn(connection.drive());
-                Ok(Connection {
-                    ldap,
-                    timeout: self.timeout,
-                    _driver: driver,
-                })
-            }
-            Ok(Err(LdapError::Io { source })) => Err(Error::Connect(
-                outbound::without_certificate_names(source.to_string()),
-            )),
-            Ok(Err(other)) => Err(other.into()),
-            Err(_) => Err(Error::Connect("timed out".to_owned())),
-        }
+        self.tls()
     }
 
     /// Whether the settings for TLS are valid.
@@ -193,8 +161,8 @@ pub fn is_url(text: &str) -> bool {
 pub struct Connection {
     ldap: Ldap,
     timeout: Duration,
-    /// The task that reads and writes. It ends with the set.
-    _driver: JoinSet<Result<(), LdapError>>,
+    /// The tasks that read and write. They end with the set.
+    _tasks: JoinSet<()>,
 }
 
 /// A search.
@@ -269,7 +237,9 @@ impl Connection {
             let usual = if url.scheme() == "ldaps" { 636 } else { 389 };
             let host = url.host_str().unwrap_or_default();
             let target = Target::Tcp(host, url.port().unwrap_or(usual));
-            let opened = outbound::connect(target, |addresses| server.connect(url, addresses));
+            let opened = outbound::connect(target, |addresses| async move {
+                stream::open(server, url, &*addresses).await
+            });
             failed = match opened.await {
                 Ok(Ok(connection)) => return Ok(connection),
                 Ok(Err(error)) => error,
@@ -318,6 +288,9 @@ impl Connection {
     /// # Errors
     /// When the search fails or finds more entries than its limit.
     pub async fn search(&mut self, search: &Search<'_>) -> Result<Vec<Entry>, Error> {
+        if !is_shallow_filter(search.filter) {
+            return Err(Error::Filter);
+        }
         let aliases = match search.aliases {
             "finding" => DerefAliases::Finding,
             "searching" => DerefAliases::Searching,

@@ -380,11 +380,11 @@ impl Config {
             return wrong("dereference_aliases", text);
         }
         if self.user_filter("x").is_none() {
-            let text = "can contain only {{.UserAttr}} and {{.Username}}";
+            let text = "can contain only {{.UserAttr}} and {{.Username}}, and give at most 256 KiB and 64 levels of parentheses";
             return wrong("userfilter", text);
         }
         if self.group_filter("x", "x").is_none() {
-            let text = "can contain only {{.UserDN}} and {{.Username}}";
+            let text = "can contain only {{.UserDN}} and {{.Username}}, and give at most 256 KiB and 64 levels of parentheses";
             return wrong("groupfilter", text);
         }
         Ok(())
