@@ -12,7 +12,7 @@ use annotations::Annotations;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::http::{Error, is_ca_pem};
 use holdfast_connectors::jwt::{self, Claims, Keys};
-use holdfast_connectors::kubernetes::{Cluster, Selector, ServiceAccount};
+use holdfast_connectors::kubernetes::{Cluster, DOCUMENT_LIMITS, Selector, ServiceAccount};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
     AliasMetadata, BoxFuture, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login,
@@ -315,8 +315,10 @@ fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     if let Some(given) = call.fields.json("bound_service_account_namespace_selector") {
         role.selector = Selector::normalised(given).ok_or_else(|| {
-            let text = "must be a label selector with matchLabels or matchExpressions";
-            Refusal::field("bound_service_account_namespace_selector", text)
+            let text = format!(
+                "must be a label selector with matchLabels or matchExpressions ({DOCUMENT_LIMITS})"
+            );
+            Refusal::field("bound_service_account_namespace_selector", &text)
         })?;
     }
     if let Some(audience) = call.fields.text("audience") {

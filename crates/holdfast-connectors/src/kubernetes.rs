@@ -1,9 +1,11 @@
 //! Asks a Kubernetes API server about service accounts, and creates tokens and objects there.
 
+mod document;
 mod objects;
 mod secrets;
 mod selector;
 
+pub use document::{DOCUMENT_LIMITS, document};
 pub use objects::{Error as ObjectError, Grant, Object, ObjectKind, Token};
 pub use secrets::Namespace;
 pub use selector::Selector;
@@ -30,18 +32,6 @@ pub struct Cluster {
     /// Use the CA certificate and the token of the pod in which this process runs, if the others are empty. For tenants
     /// only with `outbound.tenant_pod_token`.
     pub local: bool,
-}
-
-/// A Kubernetes document, which is given as JSON, or as text in JSON or YAML. Null if the text is empty; `None` if it is
-/// not valid.
-#[must_use]
-pub fn document(given: &Json) -> Option<Json> {
-    match given {
-        Json::String(text) if text.trim().is_empty() => Some(Json::Null),
-        // JSON is also YAML.
-        Json::String(text) => serde_saphyr::from_str(text).ok(),
-        other => Some(other.clone()),
-    }
 }
 
 /// A service account whose token is valid.

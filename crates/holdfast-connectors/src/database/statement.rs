@@ -3,6 +3,9 @@
 use super::Error;
 use zeroize::Zeroizing;
 
+/// Longest statement with its values, in bytes.
+const RENDERED_BYTES_MAX: usize = 1024 * 1024;
+
 /// A statement language.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
@@ -55,9 +58,12 @@ pub(super) fn render(
         body: None,
         done: Zeroizing::new(String::with_capacity(text.len() + 1024)),
     };
+    // Searching for the end of each `{{` that has none would take quadratic time.
+    let unclosed_bytes = text.len() - text.rfind("}}").unwrap_or(0);
     let mut rest = text;
     while let Some(next) = rest.chars().next() {
         if let Some(after) = rest.strip_prefix("{{")
+            && rest.len() > unclosed_bytes
             && let Some((placeholder, after)) = after.split_once("}}")
         {
             scan.insert(placeholder.trim(), after, values)?;
@@ -182,6 +188,10 @@ impl Scan {
             "expiration" => values.expiration,
             _ => return error("the placeholders are name, password and expiration"),
         };
+        // Escaping at most doubles the value.
+        if self.done.len() + 2 * value.len() > RENDERED_BYTES_MAX {
+            return error("the statement would be longer than 1 MiB");
+        }
         if value.contains('\0') {
             return error("the value contains a zero character");
         }
@@ -237,6 +247,14 @@ mod tests {
         };
         let rendered = render(text, dialect, values).ok()?;
         Some((*rendered).clone())
+    }
+
+    #[test]
+    fn repeated_values_are_limited() {
+        let value = "a".repeat(1000);
+        let repeated = |count| insert(&"'{{name}}' ".repeat(count), Dialect::MySql, &value);
+        assert!(repeated(1000).is_some());
+        assert!(repeated(1100).is_none());
     }
 
     #[test]

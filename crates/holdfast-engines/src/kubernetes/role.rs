@@ -4,7 +4,7 @@ use super::credentials::{SECONDS_MIN, object_name};
 use crate::fields::{in_path, public, updated};
 use crate::listing::{self, AFTER, LIMIT};
 use holdfast_barrier::{Name, Stored};
-use holdfast_connectors::kubernetes::{Selector, document};
+use holdfast_connectors::kubernetes::{DOCUMENT_LIMITS, Selector, document};
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Method, Refusal, Reply, Route};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -242,12 +242,8 @@ fn normalise(
     let Some(given) = fields.json(field) else {
         return Ok(());
     };
-    let is_short = given
-        .as_str()
-        .is_none_or(|text| text.len() <= DOCUMENT_BYTES_MAX);
-    let text = Some(given).filter(|_| is_short).and_then(normal);
-    let text = text.filter(|text| text.len() <= DOCUMENT_BYTES_MAX);
-    *target = text.ok_or_else(|| Refusal::field(field, what))?;
+    let text = normal(given).filter(|text| text.len() <= DOCUMENT_BYTES_MAX);
+    *target = text.ok_or_else(|| Refusal::field(field, &format!("{what} ({DOCUMENT_LIMITS})")))?;
     Ok(())
 }
 

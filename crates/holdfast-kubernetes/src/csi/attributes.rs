@@ -12,6 +12,9 @@ use zeroize::Zeroizing;
 
 /// Most files of one volume.
 const OBJECTS_MAX: usize = 500;
+/// Most values and bytes of `objects`, after YAML aliases are expanded.
+const YAML_VALUES_MAX: usize = 50_000;
+const YAML_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Most bytes that are read from a file with certificates.
 const CA_BYTES_MAX: u64 = 1024 * 1024;
 const AUTH_MOUNT: &str = "kubernetes";
@@ -181,12 +184,19 @@ fn read_ca(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 fn objects(yaml: &str, mode: i32) -> Result<Vec<Object>, Invalid> {
+    let mut options = serde_saphyr::Options::default();
+    options.budget = serde_saphyr::budget! {
+        max_nodes: YAML_VALUES_MAX,
+        max_total_scalar_bytes: YAML_BYTES_MAX,
+        max_recorded_anchor_events: 4 * YAML_VALUES_MAX,
+        max_recorded_anchor_bytes: YAML_BYTES_MAX,
+    };
     // The parser's own message quotes the text, which can contain arguments that are secret.
-    let texts: Vec<ObjectText> = serde_saphyr::from_str(yaml).map_err(|_| {
+    let texts: Vec<ObjectText> = serde_saphyr::from_str_with_options(yaml, options).map_err(|_| {
         invalid(
             "objects",
             "must be a YAML list whose entries have objectName, secretPath and, if needed, secretKey, method, secretArgs, \
-             encoding and filePermission",
+             encoding and filePermission (at most 50,000 values and 4 MiB after aliases are expanded)",
         )
     })?;
     if texts.is_empty() || texts.len() > OBJECTS_MAX {
