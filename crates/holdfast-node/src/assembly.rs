@@ -66,13 +66,22 @@ impl Assembly {
                 .await;
         };
         let reader = Arc::clone(&core);
-        let read_times = async move { reader.run_read_times().await };
+        let read_times = async move {
+            reader
+                .supervise("read times", || reader.run_read_times())
+                .await
+        };
         let watcher = Arc::clone(&core);
-        let unusual_access = async move { watcher.run_unusual_access().await };
+        let unusual_access = async move {
+            watcher
+                .supervise("unusual access", || watcher.run_unusual_access())
+                .await
+        };
         let (saver, replica) = (Arc::clone(&core), consensus.clone());
         let snapshots = async move {
+            let leads = || replica.raft_status().role == Role::Leader;
             saver
-                .run_snapshots(|| replica.raft_status().role == Role::Leader)
+                .supervise("snapshots", || saver.run_snapshots(leads))
                 .await;
         };
         let mut tasks = vec![

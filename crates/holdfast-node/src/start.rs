@@ -213,14 +213,15 @@ async fn run_with(
     let mut background = JoinSet::new();
     let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
     background.spawn(async move {
-        core.run_autopilot(|| replica.raft_status().role == Role::Leader)
+        let leads = || replica.raft_status().role == Role::Leader;
+        core.supervise("autopilot", || core.run_autopilot(leads))
             .await;
     });
     if config.telemetry.probe {
         let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
         background.spawn(async move {
-            core.run_probe(|| replica.raft_status().role == Role::Leader)
-                .await;
+            let leads = || replica.raft_status().role == Role::Leader;
+            core.supervise("probe", || core.run_probe(leads)).await;
         });
     }
     let upkeep = Upkeep {

@@ -2,13 +2,16 @@
 
 use crate::core::Core;
 use holdfast_barrier::{Txn, TxnError};
-use holdfast_contract::{Job, Kind, Refusal, mounts};
+use holdfast_contract::{Kind, Refusal, mounts};
 use holdfast_lease::jobs::{self, JobRecord};
 use holdfast_types::{MountId, NamespaceId};
 use std::time::Duration;
 
-/// Base delay after a failed run. It doubles with each consecutive failure, up to the job's interval.
+/// Base delay after a failed run. It doubles with each consecutive failure, up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(10);
+const RETRY_MAX: Duration = Duration::from_secs(30 * 60);
+/// Longest error that is stored, in characters.
+const ERROR_CHARS_MAX: usize = 1024;
 
 /// Schedules a job's next run.
 fn schedule(
@@ -53,57 +56,56 @@ pub(crate) fn due(
     Ok(is_due.then(|| (mount, job.to_owned())))
 }
 
+/// Records the failure of a job that is still due, and delays its next run.
+pub(crate) fn park(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mount: MountId,
+    job: &str,
+    why: &Refusal,
+) -> Result<(), TxnError> {
+    let record = jobs::load(txn, namespace, mount, job)?;
+    let Some(record) = record.filter(|record| record.due_ms <= txn.now_ms()) else {
+        return Ok(());
+    };
+    let mut record = (*record).clone();
+    record.failures = record.failures.saturating_add(1);
+    record.error = why.to_string().chars().take(ERROR_CHARS_MAX).collect();
+    let wait = RETRY.saturating_mul(1 << record.failures.min(16));
+    schedule(txn, namespace, mount, job, record, wait.min(RETRY_MAX))
+}
+
 impl Core {
-    /// Runs a job that is due and schedules its next run.
+    /// Runs a job that is due and schedules its next run. After an error it is still due: see [`park`].
     pub(crate) async fn run_job(
         &self,
         namespace: NamespaceId,
         mount: MountId,
         name: &str,
     ) -> Result<(), Refusal> {
-        let mut failure = None;
         self.until_committed(namespace, mount, |core, txn, lookups| {
-            failure = None;
-            let found = mounts::by_id(txn, namespace, mount)?.filter(|(_, removed)| !removed);
             let record = jobs::load(txn, namespace, mount, name)?;
-            let now_ms = txn.now_ms();
-            let (Some((entry, _)), Some(record)) = (found, record) else {
+            let Some(record) = record.filter(|record| record.due_ms <= txn.now_ms()) else {
                 return Ok(());
+            };
+            let found = mounts::by_id(txn, namespace, mount)?.filter(|(_, removed)| !removed);
+            let Some((entry, _)) = found else {
+                return Ok(jobs::remove(txn, namespace, mount)?);
             };
             let kind = entry.kind(core.kinds());
             let job = kind.and_then(|kind| kind.jobs.iter().find(|job| job.name == name));
-            let Some(job) = job.filter(|_| record.due_ms <= now_ms) else {
-                return Ok(());
+            let job = job.ok_or_else(|| {
+                let text = "the leader's version does not have this job; upgrade all nodes";
+                Refusal::Invalid(text.to_owned())
+            })?;
+            let next = (job.run)(&mut core.context(txn, lookups, namespace, &entry))?;
+            let record = JobRecord {
+                due_ms: record.due_ms,
+                ..JobRecord::default()
             };
-            let done = (job.run)(&mut core.context(txn, lookups, namespace, &entry));
-            if lookups.is_waiting() {
-                return Ok(());
-            }
-            let mut record = (*record).clone();
-            let wait = match done {
-                Ok(next) => {
-                    record.failures = 0;
-                    record.error.clear();
-                    next.unwrap_or(job.every)
-                }
-                Err(why) => {
-                    txn.discard_writes();
-                    record.failures = record.failures.saturating_add(1);
-                    record.error = why.to_string();
-                    let wait = retry_after(job, record.failures);
-                    failure = Some(why);
-                    wait
-                }
-            };
+            let wait = next.unwrap_or(job.every);
             Ok(schedule(txn, namespace, mount, name, record, wait)?)
         })
-        .await?;
-        failure.map_or(Ok(()), Err)
+        .await
     }
-}
-
-fn retry_after(job: &Job, failures: u32) -> Duration {
-    RETRY
-        .saturating_mul(1 << failures.min(16))
-        .min(job.every.max(RETRY))
 }

@@ -99,10 +99,10 @@ impl Core {
     /// short time, their transactions conflict and only one takes effect.
     pub async fn run_leader(&self, leads: impl Fn() -> bool + Send + Sync) {
         futures::join!(
-            self.run_due(&leads),
-            self.run_keyring(&leads),
-            self.run_sync(&leads),
-            self.run_hourly(&leads)
+            self.supervise("expiry", || self.run_due(&leads)),
+            self.supervise("keyring", || self.run_keyring(&leads)),
+            self.supervise("sync", || self.run_sync(&leads)),
+            self.supervise("hourly", || self.run_hourly(&leads))
         );
     }
 
@@ -210,9 +210,9 @@ impl Core {
 
     async fn run_task(&self, task: &Task) {
         let (done, what) = match task {
-            Task::Lease(namespace, id) => (self.revoke_lease(*namespace, id).await, "lease"),
+            Task::Lease(namespace, id) => (self.revoke_or_park(*namespace, id).await, "lease"),
             Task::Job(namespace, mount, name) => {
-                (self.run_job(*namespace, *mount, name).await, "job")
+                (self.run_job_or_park(*namespace, *mount, name).await, "job")
             }
         };
         if let Err(error) = done {

@@ -346,7 +346,7 @@ fn ended_since(
 }
 
 /// Stores the error of a failed revocation and schedules the next attempt, unless there were too many.
-fn postpone(
+pub(crate) fn postpone(
     txn: &mut Txn,
     namespace: NamespaceId,
     id: &LeaseId,

@@ -10,6 +10,7 @@ mod approvals;
 mod audit;
 mod audit_search;
 mod automatic_seals;
+mod background;
 mod ceremonies;
 mod core;
 mod evaluate;

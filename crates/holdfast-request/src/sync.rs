@@ -111,7 +111,7 @@ impl Core {
     /// Copies secrets to one destination.
     async fn copy_some(&self, secrets: &[Due]) {
         for due in secrets.iter().take(SECRETS_AT_ONCE) {
-            if let Err(error) = self.copy(due).await {
+            if let Err(error) = self.sync_or_park(due, self.copy(due)).await {
                 let (kind, name) = &due.destination;
                 tracing::warn!(kind, name, %error, "cannot copy secrets, will retry");
                 return;

@@ -14,6 +14,7 @@ pub(crate) use inventory::Inventory;
 pub use load::{Busy, Load};
 pub(crate) use sheet::{Sheet, label};
 
+use crate::background::Background;
 use crate::core::Core;
 use holdfast_contract::{Class, Form, Kind, Operation, Refusal, Reply};
 use prometheus_client::encoding::EncodeLabelSet;
@@ -58,6 +59,11 @@ struct OutcomeLabel {
     outcome: &'static str,
 }
 
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct TaskLabel {
+    task: &'static str,
+}
+
 type Histograms<L> = Family<L, Histogram, fn() -> Histogram>;
 
 /// What became of the removal of a revoked lease's secret.
@@ -93,6 +99,7 @@ pub(crate) struct Metrics {
     logins: Family<LoginLabels, Counter>,
     revocations: Family<OutcomeLabel, Counter>,
     revocation_time: Histogram,
+    background_failures: Family<TaskLabel, Counter>,
     load: Load,
 }
 
@@ -107,11 +114,15 @@ impl Metrics {
             logins: Family::default(),
             revocations: Family::default(),
             revocation_time: Histogram::new(REVOCATION_S),
+            background_failures: Family::default(),
             load: Load::default(),
         };
         // From the start, so that the first failure is an increase.
         for outcome in ["ok", "failed", "given_up"] {
             drop(made.revocations.get_or_create(&OutcomeLabel { outcome }));
+        }
+        for task in Background::ALL.map(Background::label) {
+            drop(made.background_failures.get_or_create(&TaskLabel { task }));
         }
         made.register();
         made
@@ -147,6 +158,11 @@ impl Metrics {
             Unit::Seconds,
             self.revocation_time.clone(),
         );
+        registry.register(
+            "background_failures",
+            "Number of background tasks that failed or panicked",
+            self.background_failures.clone(),
+        );
         self.load.register(registry);
     }
 
@@ -179,6 +195,13 @@ impl Metrics {
 
     pub(crate) fn conflict(&self) {
         self.conflicts.inc();
+    }
+
+    pub(crate) fn background_failure(&self, kind: Background) {
+        let task = kind.label();
+        self.background_failures
+            .get_or_create(&TaskLabel { task })
+            .inc();
     }
 
     pub(crate) fn revocation(&self, revocation: Revocation) {

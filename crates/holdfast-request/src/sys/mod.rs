@@ -5,6 +5,7 @@ mod ceremonies;
 mod control_group;
 mod events;
 mod incident;
+mod jobs;
 mod keyring;
 mod leases;
 mod lockouts;
@@ -57,6 +58,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         control_group::ROUTES,
         events::ROUTES,
         incident::ROUTES,
+        jobs::ROUTES,
         lockouts::ROUTES,
         rights::ROUTES,
         rotations::ROUTES,

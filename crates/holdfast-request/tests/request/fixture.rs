@@ -34,7 +34,11 @@ impl Node {
         Self(Core::with_kinds(
             barrier,
             info,
-            &[&crate::external::ACCOUNTS, &crate::identity::DIRECTORY],
+            &[
+                &crate::external::ACCOUNTS,
+                &crate::identity::DIRECTORY,
+                &crate::background::FAULTY,
+            ],
         ))
     }
 

@@ -1,5 +1,7 @@
 //! Tests of copies of secrets in other systems.
 
+use crate::background::failures;
+use crate::evaluators::growing;
 use crate::fixture::{
     Delete, List, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
 };
@@ -165,6 +167,46 @@ async fn changed_secrets_are_copied() {
         assert_eq!(copies.stored(name), None, "{kind}");
         copies.put("canary-1").await;
     }
+}
+
+#[tokio::test]
+async fn template_that_grows_for_one_secret_parks_only_that_one() {
+    let copies = Copies::open().await;
+    let secret = json!({ "data": { "password": "canary-1" } });
+    copies.post("secret/data/a@b", secret).await;
+    let path = "sys/sync/destinations/gcp-sm/prod";
+    let template = growing(".SecretPath", "@");
+    let body =
+        json!({ "secret_name_template": template, "secrets": ["secret/a@b", "secret/app/db"] });
+    copies.post(path, body).await;
+    copies.leader().await;
+    assert_eq!(copies.status("gcp-sm").await, "CLIENT_SIDE_ERROR,SYNCED");
+    assert_eq!(failures(&copies.cluster, "sync").await, 1);
+    let body = json!({ "secret_name_template": "{{ .SecretPath }}" });
+    copies.post(path, body).await;
+    copies.leader().await;
+    assert_eq!(copies.status("gcp-sm").await, "SYNCED,SYNCED");
+}
+
+#[tokio::test]
+async fn association_that_outgrows_its_record_is_parked() {
+    let copies = Copies::open().await;
+    let put = async |letter: &str| {
+        let keys = (0..4).map(|at| (format!("{at}{}", letter.repeat(150_000)), json!("canary-1")));
+        let data: serde_json::Map<_, _> = keys.collect();
+        copies.post("secret/data/a", json!({ "data": data })).await;
+    };
+    put("a").await;
+    let body = json!({
+        "secret_name_template": "K{{ .SecretKey | sha256 }}", "secrets": ["secret/a", "secret/app/db"],
+    });
+    copies.post("sys/sync/destinations/gitlab/prod", body).await;
+    copies.leader().await;
+    // The copies of former keys stay in the record.
+    put("b").await;
+    copies.put("canary-2").await;
+    copies.leader().await;
+    assert_eq!(copies.status("gitlab").await, "CLIENT_SIDE_ERROR,SYNCED");
 }
 
 #[tokio::test]

@@ -31,6 +31,8 @@ pub(super) struct Facts {
     pub(super) schedules: Part<Vec<Json>>,
     /// The numbers of leases.
     pub(super) leases: Part<Json>,
+    /// The background jobs that are parked.
+    pub(super) jobs: Part<Vec<Json>>,
 }
 
 /// One member.
@@ -77,6 +79,7 @@ impl Facts {
             access: read(client, Request::get("sys/access/holdfast-operator-check")).await,
             schedules: schedules(client).await,
             leases: read(client, Request::get("sys/leases/count")).await,
+            jobs: parked_jobs(client).await,
         })
     }
 
@@ -140,6 +143,18 @@ async fn read(client: &Client, request: Request) -> Part<Json> {
     let answer = answer.map_err(|error| first_line(&Failure::from(error)))?;
     let data = answer.data().cloned().map(Json::Object);
     Ok(data.or(answer.body).unwrap_or_default())
+}
+
+async fn parked_jobs(client: &Client) -> Part<Vec<Json>> {
+    match client.call(Request::get("sys/jobs")).await {
+        Ok(response) => {
+            let data = response.data().cloned().unwrap_or_default();
+            Ok(list(&Json::Object(data), "parked"))
+        }
+        // Earlier versions do not have the route.
+        Err(error) if error.status() == Some(404) => Ok(Vec::new()),
+        Err(error) => Err(first_line(&Failure::from(error))),
+    }
 }
 
 /// The scheduled snapshots, each with settings and results.

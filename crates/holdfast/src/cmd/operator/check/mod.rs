@@ -74,7 +74,7 @@ impl Checked {
 type Rule = fn(&Facts) -> Checked;
 
 /// All checks. Among findings of the same weight, the first ones are shown first.
-const RULES: [(&str, Rule); 15] = [
+const RULES: [(&str, Rule); 16] = [
     ("voters", rules_of_nodes::voters),
     ("nodes", rules_of_nodes::nodes),
     ("disks", rules_of_nodes::disks),
@@ -83,6 +83,7 @@ const RULES: [(&str, Rule); 15] = [
     ("backups", rules::backups),
     ("root tokens", rules::root_tokens),
     ("leases", rules::leases),
+    ("jobs", rules::jobs),
     ("audit", rules::audit),
     ("encryption", rules_of_nodes::encryption),
     ("certificates", rules_of_nodes::certificates),

@@ -2,7 +2,7 @@
 
 use super::facts::{Facts, seconds};
 use super::{Checked, Weight};
-use crate::output::quoted;
+use crate::output::{plain_text, quoted};
 use serde_json::Value as Json;
 
 const HOUR_S: i64 = 60 * 60;
@@ -137,6 +137,24 @@ pub(super) fn leases(facts: &Facts) -> Checked {
     checked
 }
 
+pub(super) fn jobs(facts: &Facts) -> Checked {
+    let parked = match &facts.jobs {
+        Ok(parked) => parked,
+        Err(why) => return Checked::unchecked(why),
+    };
+    let mut checked = Checked::default();
+    for job in parked {
+        let [name, mount, error] = ["job", "mount", "error"].map(|field| plain_text(&job[field]));
+        checked.add(
+            Weight::Serious,
+            format!("The job {name} of {mount} is parked ({error})"),
+            "its rotations or cleanups do not happen",
+            "Remove the cause; the job is retried within 30 minutes. Details: holdfast read sys/jobs",
+        );
+    }
+    checked
+}
+
 fn schedules(facts: &Facts) -> Checked {
     let schedules = match &facts.schedules {
         Ok(schedules) => schedules,
@@ -209,6 +227,7 @@ mod tests {
                 own_accessor: String::new(),
                 access: Ok(Json::Null),
                 schedules: Ok(Vec::new()),
+                jobs: Ok(Vec::new()),
                 leases: Ok(json!({ "lease_count": 0, "removed_mounts": removed })),
             };
             leases(&facts).findings
