@@ -9,6 +9,8 @@
 //! | `http` | adds a header to requests |
 
 mod accounts;
+#[cfg(feature = "fuzzing")]
+pub mod fuzz;
 mod http;
 mod listener;
 mod mysql;

@@ -40,6 +40,8 @@ mod variable_names;
 mod writer;
 
 pub use agent::agent;
+#[cfg(feature = "fuzzing")]
+pub use broker::fuzz;
 pub use broker::{BrokerOptions, Credential, Protocol, broker};
 pub use config::{Config, ConfigError};
 pub use connection::Connection;

@@ -9,6 +9,8 @@ mod cloud;
 mod cubbyhole;
 mod database;
 mod fields;
+#[cfg(feature = "fuzzing")]
+pub mod fuzz;
 mod gcp;
 mod input;
 mod kubernetes;

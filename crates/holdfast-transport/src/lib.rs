@@ -10,6 +10,8 @@
 mod certs;
 mod contract;
 mod frames;
+#[cfg(feature = "fuzzing")]
+pub mod fuzz;
 mod inbound_limits;
 mod memory;
 mod quic;

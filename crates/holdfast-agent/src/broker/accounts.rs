@@ -84,6 +84,20 @@ pub(super) struct Account {
     end: watch::Receiver<Option<Instant>>,
 }
 
+#[cfg(feature = "fuzzing")]
+impl Account {
+    /// A generated account without a lease.
+    pub(super) fn example(name: &str, password: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            password: password.to_owned().into(),
+            is_generated: true,
+            body: Arc::default(),
+            end: watch::channel(None).1,
+        }
+    }
+}
+
 struct InUse {
     account: Arc<Account>,
     lease: Option<Lease>,

@@ -3,8 +3,12 @@
 //! The database speaks first, so it is connected before the application has said anything. It counts interrupted logins
 //! and may then refuse this machine. So the login is completed even if the application fails.
 
+#[cfg(feature = "fuzzing")]
+pub(super) mod fuzz;
+
 use super::accounts::{Account, Gateway, Refusal, in_time};
 use super::relay::{Messages, Names, TEXT_BYTES_MAX, Unseen, relay};
+use super::upstream::Upstream;
 use super::{NEEDS_TLS, NO_TLS, invalid, is_equal, random_text};
 use crate::socket::Stream;
 use aws_lc_rs::rsa::{OAEP_SHA1_MGF1SHA1, OaepPublicEncryptingKey, PublicEncryptingKey};
@@ -340,7 +344,7 @@ async fn open(
             Some(connected) => connected,
             None => connect(gateway).await?,
         };
-        let message = match log_in(server, greeting, answer, &account, gateway).await {
+        let message = match log_in(server, greeting, answer, &account, &gateway.upstream).await {
             Ok((server, done)) => return Ok((server, done, account)),
             Err(Refusal::Database(message)) => message,
             Err(failed) => return Err(failed),
@@ -360,9 +364,8 @@ async fn log_in(
     greeting: Greeting,
     answer: &Answer,
     account: &Account,
-    gateway: &Gateway,
+    upstream: &Upstream,
 ) -> Result<(Stream, Vec<u8>), Refusal> {
-    let upstream = &gateway.upstream;
     let password = account.password.as_bytes();
     let head = answer.head(upstream.has_tls());
     let mut sequence = 1;

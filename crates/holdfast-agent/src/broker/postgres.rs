@@ -1,5 +1,8 @@
 //! PostgreSQL: takes the application's start message, logs in with the account, then copies messages.
 
+#[cfg(feature = "fuzzing")]
+pub(super) mod fuzz;
+
 use super::accounts::{Account, Gateway, Refusal, in_time};
 use super::relay::{Messages, Names, TEXT_BYTES_MAX, relay};
 use super::{LOGIN_TIME, NEEDS_TLS, NO_TLS, invalid, is_equal};

@@ -8,6 +8,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, sp
 
 /// Largest message that is changed, in bytes. Longer ones are reports of the application's own data.
 pub(super) const TEXT_BYTES_MAX: usize = 64 * 1024;
+/// Longest name of an application that is shown, in bytes. Databases allow shorter ones.
+pub(super) const GIVEN_BYTES_MAX: usize = 255;
 const READ_BYTES: usize = 16 * 1024;
 
 /// What has to be known about the messages of one side.
@@ -36,7 +38,7 @@ impl Messages for Unseen {
 }
 
 /// Finds the messages in a stream that arrives in parts.
-struct Walk<M> {
+pub(super) struct Walk<M> {
     messages: M,
     /// The beginning of a message, or all that has arrived of one that is edited.
     held: Vec<u8>,
@@ -46,7 +48,7 @@ struct Walk<M> {
 }
 
 impl<M: Messages> Walk<M> {
-    const fn new(messages: M) -> Self {
+    pub(super) const fn new(messages: M) -> Self {
         Self {
             messages,
             held: Vec::new(),
@@ -56,7 +58,7 @@ impl<M: Messages> Walk<M> {
     }
 
     /// Takes the next bytes and appends what can be sent.
-    fn push(&mut self, mut bytes: &[u8], sent: &mut Vec<u8>) {
+    pub(super) fn push(&mut self, mut bytes: &[u8], sent: &mut Vec<u8>) {
         while let Some((first, rest)) = bytes.split_first() {
             if self.left > 0 {
                 let (part, rest) = bytes.split_at(self.left.min(bytes.len()));
@@ -150,6 +152,7 @@ pub(super) struct Names(Vec<(Vec<u8>, Vec<u8>)>);
 impl Names {
     /// `contexts` are texts around a name, in which `%` stands for it. Only generated names are replaced everywhere.
     pub(super) fn new(account: &Account, given: &[u8], contexts: &[&str]) -> Self {
+        let given = given.get(..GIVEN_BYTES_MAX).unwrap_or(given);
         let everywhere = account.is_generated.then_some("%");
         let contexts = contexts.iter().copied().chain(everywhere);
         let pair = |context: &str| {
@@ -160,28 +163,25 @@ impl Names {
         Self(contexts.map(pair).collect())
     }
 
+    /// Inserted names are not searched again, so a text grows by at most [`GIVEN_BYTES_MAX`] for each name in it.
     pub(super) fn hide(&self, text: &[u8]) -> Vec<u8> {
-        let mut shown = text.to_vec();
-        for (name, given) in &self.0 {
-            shown = replace(&shown, name, given);
+        let mut shown = Vec::with_capacity(text.len());
+        let mut rest = text;
+        while let Some((first, after)) = rest.split_first() {
+            let mut pairs = self.0.iter();
+            match pairs.find(|(name, _)| !name.is_empty() && rest.starts_with(name)) {
+                Some((name, given)) => {
+                    shown.extend_from_slice(given);
+                    rest = rest.get(name.len()..).unwrap_or_default();
+                }
+                None => {
+                    shown.push(*first);
+                    rest = after;
+                }
+            }
         }
         shown
     }
-}
-
-fn replace(text: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
-    let mut replaced = Vec::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(first) = rest.first() {
-        if let Some(after) = rest.strip_prefix(old) {
-            replaced.extend_from_slice(new);
-            rest = after;
-        } else {
-            replaced.push(*first);
-            rest = rest.get(1..).unwrap_or_default();
-        }
-    }
-    replaced
 }
 
 #[cfg(test)]
@@ -201,7 +201,7 @@ mod tests {
         }
 
         fn edit(&mut self, message: Vec<u8>) -> Vec<u8> {
-            replace(&message, b"ab", b"-")
+            Names(vec![(b"ab".to_vec(), b"-".to_vec())]).hide(&message)
         }
     }
 

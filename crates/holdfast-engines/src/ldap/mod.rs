@@ -14,7 +14,7 @@
 mod checkout;
 mod config;
 mod directory;
-mod ldif;
+pub(crate) mod ldif;
 mod library;
 mod names;
 mod role;
