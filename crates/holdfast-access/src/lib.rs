@@ -71,8 +71,7 @@ pub mod templates {
     use crate::policy::{Substitution, Template};
     use holdfast_contract::Identity;
 
-    /// Inserts the caller's values into a text. `None` if the text is not a valid template, or the caller has no value,
-    /// or one with a character that is `forbidden`, or the values have more than 64 KiB.
+    /// Inserts the caller's values. `None` for an invalid template, a missing value, a `forbidden` character, or over 64 KiB.
     #[must_use]
     pub fn fill(
         text: &str,
