@@ -68,6 +68,10 @@ cargo-deny)
   fi
   echo "$home/bin/cargo-deny"
   ;;
+shellcheck)
+  command -v shellcheck >/dev/null || packages shellcheck
+  command -v shellcheck
+  ;;
 servers)
   # Programs that tests start, with their packages.
   while read -r file package; do

@@ -23,10 +23,11 @@ type Step = (
 );
 
 /// Steps run in this order: fast ones first.
-const STEPS: [Step; 13] = [
+const STEPS: [Step; 14] = [
     ("setup", "install missing build requirements", Ci::setup),
     ("fmt", "check the formatting", Ci::fmt),
     ("tidy", "check the repository's own rules", Ci::tidy),
+    ("shell", "run shellcheck on scripts", Ci::shell),
     ("rocksdb", "build RocksDB", Ci::rocksdb),
     ("clippy", "run clippy on all targets", Ci::clippy),
     ("deny", "check bans, licences, sources", Ci::deny),
@@ -38,6 +39,9 @@ const STEPS: [Step; 13] = [
     ("mutants", "check that seeded bugs are found", Ci::mutants),
     ("chaos", "run real processes under faults", Ci::chaos),
 ];
+
+/// The scripts that shellcheck checks.
+const SCRIPTS: [&str; 1] = ["fuzz/instrument.sh"];
 
 /// No later step can run without these.
 const PREREQUISITES: [&str; 2] = ["setup", "rocksdb"];
@@ -144,6 +148,14 @@ impl Ci {
 
     fn tidy(&mut self, _: &mut Progress) -> Result<String> {
         tidy::run(&self.places)
+    }
+
+    fn shell(&mut self, progress: &mut Progress) -> Result<String> {
+        let mut command = Command::new(install(&self.places, "shellcheck", progress)?);
+        command.current_dir(&self.places.root).args(SCRIPTS);
+        let outcome = progress.run("shell", cargo::LIMIT, &mut command)?;
+        outcome.require_success()?;
+        Ok(String::new())
     }
 
     fn rocksdb(&mut self, _: &mut Progress) -> Result<String> {
