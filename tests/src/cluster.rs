@@ -262,7 +262,8 @@ impl Cluster {
         Self::temporary(count, true, "info").made_ready().await
     }
 
-    async fn made_ready(mut self) -> Self {
+    /// Does for a configured cluster what [`Cluster::ready`] does.
+    pub async fn made_ready(mut self) -> Self {
         let up = self.bring_up().await;
         self.require(up);
         let root = self.root(1);

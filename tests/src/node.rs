@@ -69,7 +69,7 @@ pub struct Node {
     /// Log file with its output.
     pub log: PathBuf,
     /// The server's program.
-    pub(crate) binary: PathBuf,
+    pub binary: PathBuf,
     /// Additional environment variables of its process.
     pub variables: Vec<(OsString, OsString)>,
     /// A program that runs the server, with its arguments. By default the server runs by itself.

@@ -1,0 +1,83 @@
+//! Data directories with one of everything, one for each format from 2. Every later version must open them.
+//!
+//! Each is from a node that was killed while it served. A new format adds its own, and never changes another:
+//! `HOLDFAST_RECORD_FORMAT=4 cargo xtask ci --only system -- formats`.
+
+use crate::database_servers::DatabaseServer;
+use crate::everything::{self, Check};
+use crate::releases::{releases, tar};
+use holdfast_tests::{Cluster, Keys};
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::path::Path;
+
+/// What is known about a data directory. Its keys protect nothing else.
+#[derive(Serialize, Deserialize)]
+struct Known {
+    shares: Vec<String>,
+    root_token: String,
+    checks: Vec<Check>,
+}
+
+async fn open(fixture: &Path, known: &Known) -> Cluster {
+    let mut cluster = Cluster::configured(1);
+    let data = cluster.node(1).data.clone();
+    fs::create_dir_all(&data).expect("a directory");
+    let arguments = ["--extract", "--gzip", "--no-same-owner"];
+    tar(&arguments, &fixture.join("data.tar.gz"), &data);
+    cluster.keys = Keys {
+        shares: known.shares.clone(),
+        threshold: known.shares.len(),
+        root_token: known.root_token.clone(),
+    };
+    cluster.start(1).await;
+    cluster.unseal(1).await;
+    cluster
+}
+
+async fn record(fixture: &Path, format: u32) {
+    let postgres = DatabaseServer::postgres().expect("recording needs PostgreSQL");
+    let mut cluster = Cluster::ready(1).await;
+    let requests = everything::write(&cluster.root(1), &postgres, format).await;
+    cluster.node(1).kill();
+    fs::create_dir(fixture).expect("a fixture is recorded only once");
+    let arguments = ["-cz", "--owner=0", "--group=0", "--exclude=LOG*"];
+    tar(
+        &arguments,
+        &fixture.join("data.tar.gz"),
+        &cluster.node(1).data,
+    );
+    let mut known = Known {
+        shares: cluster.keys.shares[..cluster.keys.threshold].to_vec(),
+        root_token: cluster.keys.root_token.clone(),
+        checks: Vec::new(),
+    };
+    let copy = open(fixture, &known).await;
+    known.checks = everything::record(&copy.root(1), requests).await;
+    let text = serde_json::to_string_pretty(&known).expect("JSON") + "\n";
+    fs::write(fixture.join("known.json"), text).expect("a file");
+}
+
+#[tokio::test]
+async fn data_of_every_format_reads_as_it_did() {
+    let fixture = |format: &str| releases().join(format!("format-{format}"));
+    if let Ok(format) = std::env::var("HOLDFAST_RECORD_FORMAT") {
+        return record(&fixture(&format), format.parse().unwrap()).await;
+    }
+    // The schema names the newest format, so that one cannot lack its fixture.
+    let schema = include_str!("../../../crates/holdfast-barrier/tests/schema/stored.txt");
+    let newest = schema.split_whitespace().nth(1).unwrap();
+    for format in 2..=newest.parse::<u32>().unwrap() {
+        let fixture = fixture(&format.to_string());
+        let known = fs::read(fixture.join("known.json")).expect("a fixture of each format");
+        let known: Known = serde_json::from_slice(&known).unwrap();
+        let mut cluster = open(&fixture, &known).await;
+        everything::verify(&cluster.root(1), &known.checks).await;
+        cluster.node(1).kill();
+        cluster.start(1).await;
+        cluster.unseal(1).await;
+        let mut reads = known.checks;
+        reads.retain(|check| check.request.contains("GET "));
+        everything::verify(&cluster.root(1), &reads).await;
+    }
+}
