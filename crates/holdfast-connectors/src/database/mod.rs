@@ -4,6 +4,7 @@
 //! - Names and passwords are escaped for the place in the statement where they are inserted.
 //! - Errors contain neither passwords nor parts of statements, because clients and administrators can see them.
 
+mod limited;
 mod mysql;
 mod mysql_revocation;
 mod pinned;

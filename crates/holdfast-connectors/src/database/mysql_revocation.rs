@@ -8,7 +8,7 @@ use super::statement::{Dialect, Values, render};
 use super::{Error, Task, Warning};
 use crate::gate;
 use mysql_async::Conn;
-use mysql_async::prelude::Queryable;
+use mysql_async::prelude::{FromRow, Queryable};
 use std::collections::BTreeSet;
 
 /// A statement that waits for a lock must leave time for the others.
@@ -17,6 +17,9 @@ const LIMIT: &str = "SET SESSION lock_wait_timeout = 3";
 const NEEDS_PROCESS: &str = "SELECT 1 FROM information_schema.INNODB_TRX LIMIT 1";
 /// Errors of `DROP USER` and `REVOKE` that mean that the account or its rights do not exist.
 const GONE: [u16; 3] = [1141, 1269, 1396];
+/// MySQL's own limits of connections and of a host name.
+const ROWS_MAX: usize = 100_000;
+const HOST_BYTES_MAX: usize = 255;
 const NO_SUCH_SESSION: u16 = 1094;
 const NO_RIGHT: u16 = 1227;
 
@@ -115,8 +118,7 @@ async fn end_sessions(connection: &mut Conn, name: &str) -> Result<(), String> {
         "SELECT ID FROM information_schema.PROCESSLIST \
          WHERE CAST(USER AS BINARY) = CAST({name} AS BINARY) AND ID <> CONNECTION_ID()"
     );
-    let sessions: Vec<u64> = connection
-        .query(query)
+    let sessions: Vec<u64> = first_rows(connection, query, |_| true)
         .await
         .map_err(|error| refused(&error))?;
     let mut result = Ok(());
@@ -133,10 +135,26 @@ async fn end_sessions(connection: &mut Conn, name: &str) -> Result<(), String> {
     result
 }
 
+/// The first valid rows of a query. A tenant's server could send rows without end.
+async fn first_rows<T: FromRow + Send + 'static>(
+    connection: &mut Conn,
+    query: String,
+    is_valid: fn(&T) -> bool,
+) -> mysql_async::Result<Vec<T>> {
+    let keep = |mut rows: Vec<T>, row| {
+        if rows.len() < ROWS_MAX && is_valid(&row) {
+            rows.push(row);
+        }
+        rows
+    };
+    connection.query_fold(query, Vec::new(), keep).await
+}
+
 /// The hosts of all accounts with this name; `None` if the connection's account may not read them.
 async fn listed_hosts(connection: &mut Conn, name: &str) -> Option<BTreeSet<String>> {
     let query = format!("SELECT Host FROM mysql.user WHERE User = {name}");
-    let hosts: Vec<Vec<u8>> = connection.query(query).await.ok()?;
+    let is_host = |host: &Vec<u8>| host.len() <= HOST_BYTES_MAX;
+    let hosts = first_rows(connection, query, is_host).await.ok()?;
     let hosts = hosts.iter().map(|host| String::from_utf8_lossy(host));
     Some(hosts.map(String::from).collect())
 }

@@ -1,30 +1,38 @@
 //! Makes the database drivers connect to the addresses that [`outbound`] has permitted, without resolving a name again.
-//! TLS still verifies the name.
+//! TLS still verifies the name. Responses are limited: see `limited.rs`.
 
+use super::limited::{Limited, RESPONSE_BYTES_MAX};
 use super::{CONNECT_TIMEOUT, Error};
 use crate::outbound::{self, Target};
 use mysql_async::{Conn, Opts, OptsBuilder};
 use redis::aio::MultiplexedConnection;
-use redis::io::AsyncDNSResolver;
-use redis::{AsyncConnectionConfig, ConnectionAddr, RedisFuture, RedisResult};
+use redis::{AsyncConnectionConfig, RedisConnectionInfo, RedisResult};
 use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tokio_postgres::config::{Host, LoadBalanceHosts};
+use tokio_postgres::config::{Host, LoadBalanceHosts, TargetSessionAttrs};
 use tokio_postgres::tls::MakeTlsConnect;
-use tokio_postgres::{Config, Connection, Socket};
+use tokio_postgres::{Client, Config, SimpleQueryMessage};
 use tokio_postgres_rustls::MakeRustlsConnect;
+use tokio_rustls::TlsConnector;
 
 const POSTGRES_PORT: u16 = 5432;
 
-type PostgresStream = <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream;
-type Postgres = (tokio_postgres::Client, Connection<Socket, PostgresStream>);
+/// A client, and the task that reads and writes for it.
+pub(super) type Postgres = (Client, JoinSet<Result<(), tokio_postgres::Error>>);
+/// The error of a socket or of the driver.
+pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Connects to the first host that accepts. The inner error is the driver's.
 pub(super) async fn postgres(
     config: &Config,
     tls: &ClientConfig,
-) -> Result<Result<Postgres, tokio_postgres::Error>, Error> {
+) -> Result<Result<Postgres, Failure>, Error> {
     let (hosts, given, ports) = (
         config.get_hosts(),
         config.get_hostaddrs(),
@@ -44,24 +52,24 @@ pub(super) async fn postgres(
         let port = ports.get(at).or(ports.first());
         let port = port.copied().unwrap_or(POSTGRES_PORT);
         let address = given.get(at).map(IpAddr::to_string);
-        let mut one = without_hosts(config);
-        one.port(port);
+        let mut socket = None;
         let (target, name) = match (hosts.get(at), address.as_deref()) {
             (Some(Host::Tcp(name)), address) => {
                 (Target::Tcp(address.unwrap_or(name), port), name.as_str())
             }
             (_, Some(address)) => (Target::Tcp(address, port), address),
             (Some(Host::Unix(path)), None) => {
-                one.host_path(path);
+                socket = Some(path.join(format!(".s.PGSQL.{port}")));
                 (Target::Socket, "")
             }
             (None, None) => continue,
         };
         let opened = outbound::connect(target, |addresses| async move {
-            for address in addresses {
-                one.host(name).hostaddr(address.ip());
-            }
-            one.connect(MakeRustlsConnect::new(tls.clone())).await
+            let stream = match socket {
+                Some(path) => Limited::unix(&path).await?,
+                None => Limited::tcp(&addresses).await?,
+            };
+            postgres_login(config, tls, name, stream).await
         });
         match opened.await {
             Ok(Ok(connected)) => return Ok(Ok(connected)),
@@ -73,43 +81,29 @@ pub(super) async fn postgres(
     last
 }
 
-/// The driver cannot remove hosts from its settings, so this copies all others.
-fn without_hosts(config: &Config) -> Config {
-    let mut copy = Config::new();
-    copy.ssl_mode(config.get_ssl_mode())
-        .ssl_negotiation(config.get_ssl_negotiation())
-        .channel_binding(config.get_channel_binding())
-        .target_session_attrs(config.get_target_session_attrs())
-        .keepalives(config.get_keepalives())
-        .keepalives_idle(config.get_keepalives_idle());
-    if let Some(user) = config.get_user() {
-        copy.user(user);
+async fn postgres_login(
+    config: &Config,
+    tls: &ClientConfig,
+    name: &str,
+    stream: Limited,
+) -> Result<Postgres, Failure> {
+    let mut tls = MakeRustlsConnect::new(tls.clone());
+    let tls = MakeTlsConnect::<Limited>::make_tls_connect(&mut tls, name)?;
+    let (client, connection) = config.connect_raw(stream, tls).await?;
+    let mut driver = JoinSet::new();
+    driver.spawn(connection);
+    let (wanted, otherwise) = match config.get_target_session_attrs() {
+        TargetSessionAttrs::ReadWrite => ("off", "the database does not allow writes"),
+        TargetSessionAttrs::ReadOnly => ("on", "the database is not read-only"),
+        _ => return Ok((client, driver)),
+    };
+    let rows = client.simple_query("SHOW transaction_read_only").await?;
+    let is_wanted = |message: &SimpleQueryMessage| matches!(message, SimpleQueryMessage::Row(row) if row.try_get(0).ok() == Some(Some(wanted)));
+    if rows.iter().any(is_wanted) {
+        Ok((client, driver))
+    } else {
+        Err(otherwise.into())
     }
-    if let Some(password) = config.get_password() {
-        copy.password(password);
-    }
-    if let Some(name) = config.get_dbname() {
-        copy.dbname(name);
-    }
-    if let Some(options) = config.get_options() {
-        copy.options(options);
-    }
-    if let Some(name) = config.get_application_name() {
-        copy.application_name(name);
-    }
-    if let Some(time) = config.get_connect_timeout() {
-        copy.connect_timeout(*time);
-    }
-    if let Some(time) = config.get_tcp_user_timeout() {
-        copy.tcp_user_timeout(*time);
-    }
-    if let Some(time) = config.get_keepalives_interval() {
-        copy.keepalives_interval(time);
-    }
-    if let Some(count) = config.get_keepalives_retries() {
-        copy.keepalives_retries(count);
-    }
-    copy
 }
 
 /// Connects and logs in. The inner error is the driver's.
@@ -121,6 +115,8 @@ pub(super) async fn mysql(options: OptsBuilder) -> Result<mysql_async::Result<Co
     };
     let opened = outbound::connect(target, |addresses| async move {
         let addresses: Vec<IpAddr> = addresses.iter().map(SocketAddr::ip).collect();
+        // The driver takes no socket of ours. It buffers one packet at a time.
+        let options = options.max_allowed_packet(Some(RESPONSE_BYTES_MAX));
         let opened = Conn::new(options.resolved_ips(Some(addresses)));
         match timeout(CONNECT_TIMEOUT, opened).await {
             Ok(opened) => opened.map_err(Some),
@@ -136,34 +132,35 @@ pub(super) async fn mysql(options: OptsBuilder) -> Result<mysql_async::Result<Co
 
 /// Connects and logs in. The inner error is the driver's.
 pub(super) async fn redis(
-    client: &redis::Client,
-    config: AsyncConnectionConfig,
+    host: &str,
+    port: u16,
+    tls: Option<ClientConfig>,
+    account: &RedisConnectionInfo,
 ) -> Result<RedisResult<MultiplexedConnection>, Error> {
-    let target = match client.get_connection_info().addr() {
-        ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
-            Target::Tcp(host, *port)
-        }
-        _ => Target::Socket,
-    };
-    let opened = outbound::connect(target, |addresses| async move {
-        let config = config.set_dns_resolver(Resolved(addresses));
-        let opened = client.get_multiplexed_async_connection_with_config(&config);
-        opened.await
+    let opened = outbound::connect(Target::Tcp(host, port), |addresses| async move {
+        let stream = Limited::tcp(&addresses).await?;
+        let login = async {
+            let Some(tls) = tls else {
+                return redis_login(account, stream).await;
+            };
+            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+            let stream = TlsConnector::from(Arc::new(tls)).connect(name, stream);
+            redis_login(account, stream.await?).await
+        };
+        let late = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
+        timeout(CONNECT_TIMEOUT, login).await.unwrap_or_else(late)
     });
     Ok(opened.await?)
 }
 
-/// Answers every name with these addresses.
-struct Resolved(Vec<SocketAddr>);
-
-impl AsyncDNSResolver for Resolved {
-    fn resolve<'a, 'b: 'a>(
-        &'a self,
-        _: &'b str,
-        _: u16,
-    ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
-        let addresses: Box<dyn Iterator<Item = SocketAddr> + Send + 'a> =
-            Box::new(self.0.iter().copied());
-        Box::pin(async { Ok(addresses) })
-    }
+async fn redis_login(
+    account: &RedisConnectionInfo,
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+) -> RedisResult<MultiplexedConnection> {
+    let config = AsyncConnectionConfig::new().set_response_timeout(Some(CONNECT_TIMEOUT));
+    let (connection, driver) =
+        MultiplexedConnection::new_with_config(account, stream, config).await?;
+    // It ends when the connection is dropped and no response is pending; the limit covers a server that never responds.
+    tokio::spawn(timeout(super::TIME_MAX, driver));
+    Ok(connection)
 }

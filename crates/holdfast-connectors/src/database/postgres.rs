@@ -3,17 +3,15 @@
 //! All statements of a task run in one transaction, except in `postgres_revocation.rs`. New passwords are sent as SCRAM
 //! verifiers, so that they do not appear in the server's log.
 
+use super::pinned::Postgres;
 use super::statement::{Dialect, Values, render};
-use super::{
-    Action, CONNECT_TIMEOUT, Error, Server, Task, Warning, postgres_revocation, without_secrets,
-};
+use super::{Action, Error, Server, Task, Warning, postgres_revocation, without_secrets};
 use crate::gate;
 use crate::tls::{self, Verify};
 use postgres_protocol::password::scram_sha_256;
 use rustls::ClientConfig;
 use std::error::Error as _;
 use std::time::Duration;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
@@ -27,16 +25,21 @@ const LIMIT: &str = "SET LOCAL statement_timeout = '15s'; SET LOCAL lock_timeout
 
 pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> {
     let (config, tls) = settings(server)?;
-    let mut driver = JoinSet::new();
-    let mut client = connect(server, config, tls, &mut driver).await?;
+    let (mut client, mut driver) = connect(server, config, tls).await?;
     let done = match task.action {
         Action::Remove => postgres_revocation::revoke(server, task, &mut client).await,
         _ => work(server, task, &mut client).await.map(|()| None),
     };
     drop(client);
     // Says goodbye to the server, which would otherwise log an error.
-    let _late = timeout(Duration::from_secs(1), driver.join_next()).await;
-    done
+    let ended = timeout(Duration::from_secs(1), driver.join_next()).await;
+    match (done, ended) {
+        // The client knows only that the connection is closed. The driver knows why.
+        (Err(Error::Refused(_)), Ok(Some(Ok(Err(cause))))) if cause.source().is_some() => {
+            Err(Error::Refused(reason(&cause, &[task.password.as_str()])))
+        }
+        (done, _) => done,
+    }
 }
 
 pub(super) fn check(server: &Server) -> Result<(), Error> {
@@ -85,10 +88,7 @@ fn settings(server: &Server) -> Result<(Config, ClientConfig), Error> {
             ));
         }
     };
-    config
-        .ssl_mode(mode)
-        .connect_timeout(CONNECT_TIMEOUT)
-        .application_name("holdfast");
+    config.ssl_mode(mode).application_name("holdfast");
     let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
     let tls = tls::client(&server.ca_pem, &server.client_pem, &versions, verify);
     Ok((config, tls.ok_or(Error::Tls)?))
@@ -98,8 +98,7 @@ async fn connect(
     server: &Server,
     mut config: Config,
     tls: ClientConfig,
-    driver: &mut JoinSet<Result<(), tokio_postgres::Error>>,
-) -> Result<Client, Error> {
+) -> Result<Postgres, Error> {
     let in_url = config.get_password().map(<[u8]>::to_vec);
     let passwords = match in_url.filter(|_| !server.url.contains("{{password}}")) {
         Some(password) => vec![password],
@@ -114,11 +113,11 @@ async fn connect(
     for password in passwords {
         config.password(password);
         match super::pinned::postgres(&config, &tls).await? {
-            Ok((client, connection)) => {
-                driver.spawn(connection);
-                return Ok(client);
-            }
+            Ok(connected) => return Ok(connected),
             Err(error) => {
+                let Some(error) = error.downcast_ref::<tokio_postgres::Error>() else {
+                    return Err(Error::Connect(error.to_string()));
+                };
                 let wrong_password = error.code().is_some_and(|code| {
                     [
                         &SqlState::INVALID_PASSWORD,
@@ -126,7 +125,7 @@ async fn connect(
                     ]
                     .contains(&code)
                 });
-                failed = Error::Connect(reason(&error, &[]));
+                failed = Error::Connect(reason(error, &[]));
                 if !wrong_password {
                     break;
                 }

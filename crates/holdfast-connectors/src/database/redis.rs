@@ -4,14 +4,12 @@
 //! is also how Redis stores them. Redis keeps accounts in memory, so they are saved after each change. Deleting an account
 //! closes its connections.
 
-use super::{Action, CONNECT_TIMEOUT, Error, Server, Task, Warning, without_secrets};
+use super::{Action, Error, Server, Task, Warning, without_secrets};
 use crate::gate;
 use crate::tls;
 use redis::aio::MultiplexedConnection;
-use redis::{
-    AsyncConnectionConfig, Client, ConnectionAddr, IntoConnectionInfo, RedisConnectionInfo,
-    RedisError, TlsCertificates, Value, cmd,
-};
+use redis::{RedisConnectionInfo, RedisError, Value, cmd};
+use rustls::ClientConfig;
 use sha2::{Digest, Sha256};
 use std::fmt::Write as _;
 use url::Url;
@@ -23,42 +21,25 @@ const USUAL: [&str; 2] = ["~*", "+@read"];
 const NO_ACL_FILE: &str = "not configured to use an ACL file";
 
 pub(super) fn check(server: &Server) -> Result<(), Error> {
-    client(server, "").map(drop)
+    address(server).map(drop)
 }
 
-fn client(server: &Server, password: &str) -> Result<Client, Error> {
+/// The host, the port, and the settings of TLS if it is used.
+fn address(server: &Server) -> Result<(String, u16, Option<ClientConfig>), Error> {
     let wrong = || Error::Url("expected a host and a port");
     let url = Url::parse(&server.url).map_err(|_| wrong())?;
     let host = url.host_str().filter(|host| !host.is_empty());
     let host = host.ok_or_else(wrong)?.trim_matches(['[', ']']).to_owned();
-    let port = url.port().unwrap_or(6379);
-    let mut account = RedisConnectionInfo::default();
-    if !server.username.is_empty() {
-        account = account.set_username(&server.username);
-    }
-    if !password.is_empty() {
-        account = account.set_password(password);
-    }
-    let failed = |_| Error::Tls;
-    if url.scheme() != "rediss" {
-        let address = ConnectionAddr::Tcp(host, port).into_connection_info();
-        let address = address.map_err(|_| wrong())?.set_redis_settings(account);
-        return Client::open(address).map_err(|_| wrong());
-    }
-    tls::install_provider();
-    let address = ConnectionAddr::TcpTls {
-        host,
-        port,
-        insecure: server.insecure,
-        tls_params: None,
-    };
-    let address = address.into_connection_info().map_err(|_| wrong())?;
-    let ca = server.ca_pem.clone().into_bytes();
-    let certificates = TlsCertificates {
-        client_tls: None,
-        root_cert: Some(ca).filter(|ca| !ca.is_empty()),
-    };
-    Client::build_with_tls(address.set_redis_settings(account), certificates).map_err(failed)
+    let tls = (url.scheme() == "rediss").then(|| {
+        tls::client(
+            &server.ca_pem,
+            "",
+            rustls::DEFAULT_VERSIONS,
+            server.verify(),
+        )
+        .ok_or(Error::Tls)
+    });
+    Ok((host, url.port().unwrap_or(6379), tls.transpose()?))
 }
 
 pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> {
@@ -153,13 +134,17 @@ fn not_saved(why: &str) -> String {
 }
 
 async fn connect(server: &Server) -> Result<MultiplexedConnection, Error> {
-    let config = AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(CONNECT_TIMEOUT))
-        .set_response_timeout(Some(CONNECT_TIMEOUT));
+    let (host, port, tls) = address(server)?;
     let mut failed = Error::Connect("no password".to_owned());
     for password in &server.passwords {
-        let client = client(server, password)?;
-        match super::pinned::redis(&client, config.clone()).await? {
+        let mut account = RedisConnectionInfo::default();
+        if !server.username.is_empty() {
+            account = account.set_username(&server.username);
+        }
+        if !password.is_empty() {
+            account = account.set_password(password.as_str());
+        }
+        match super::pinned::redis(&host, port, tls.clone(), &account).await? {
             Ok(connection) => return Ok(connection),
             Err(error) => failed = Error::Connect(reason(&error, &[password])),
         }

@@ -18,6 +18,7 @@ mod ceremonies;
 mod cert;
 mod database;
 mod database_fields;
+mod database_limits;
 mod database_revocation;
 mod database_servers;
 mod device;
