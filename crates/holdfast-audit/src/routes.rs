@@ -217,6 +217,8 @@ fn enable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         accessor: format!("{kind}_{id}"),
         required,
     };
+    holdfast_keys::check_ca_pem(entry.option("ca_cert").unwrap_or_default())
+        .map_err(|why| Refusal::field("options", &format!("`ca_cert`: {why}")))?;
     entry.resolve_stream(ctx.txn)?;
     let target = entry.target()?;
     let same = |device: &Entry| device.target().is_ok_and(|known| known == target);

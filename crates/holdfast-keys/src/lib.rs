@@ -18,7 +18,8 @@ pub use key_type::{KeyType, RsaPadding, Scheme};
 pub use ml_dsa::{MlDsaKey, MlDsaType};
 pub use module::{KeyModules, ModuleAnswer, ModuleError, ModuleRequest, ModuleTask, NoModules};
 pub use pem::{
-    PemBlock, PemError, PemKind, check_ca_pem, pem, pem_block, pem_blocks, pem_normalized,
+    PemBlock, PemError, PemKind, check_ca_pem, check_client_pem, pem, pem_block, pem_blocks,
+    pem_normalized,
 };
 pub use private::PrivateKey;
 pub use public::PublicKey;

@@ -171,6 +171,17 @@ pub fn check_ca_pem(text: &str) -> Result<(), PemError> {
     pem_blocks(text, &[PemKind::Certificate]).map(drop)
 }
 
+/// Checks a setting with a client's certificates, its key, or both, before it is stored. It may be empty.
+///
+/// # Errors
+/// As [`pem_blocks`].
+pub fn check_client_pem(text: &str) -> Result<(), PemError> {
+    if text.trim().is_empty() {
+        return Ok(());
+    }
+    pem_blocks(text, &[PemKind::Certificate, PemKind::PrivateKey]).map(drop)
+}
+
 /// Rewrites a text so that any library finds all its blocks. A text that [`pem_blocks`] refuses is
 /// returned unchanged, because stored settings must keep working.
 #[must_use]

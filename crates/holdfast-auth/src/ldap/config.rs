@@ -368,6 +368,13 @@ impl Config {
         }
         holdfast_keys::check_ca_pem(&self.certificate)
             .map_err(|why| Refusal::field("certificate", &why.to_string()))?;
+        for (field, pem) in [
+            ("client_tls_cert", &self.client_tls_cert),
+            ("client_tls_key", &self.client_tls_key),
+        ] {
+            holdfast_keys::check_client_pem(pem)
+                .map_err(|why| Refusal::field(field, &why.to_string()))?;
+        }
         if !self.server().has_valid_tls() {
             return wrong(
                 "certificate",

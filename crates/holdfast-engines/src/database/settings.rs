@@ -99,6 +99,10 @@ impl Connection {
             input::text(fields, field, target)?;
         }
         input::ca_pem(fields, "tls_ca", &mut self.tls_ca)?;
+        for field in ["tls_certificate", "private_key", "tls_certificate_key"] {
+            holdfast_keys::check_client_pem(fields.text(field).unwrap_or_default())
+                .map_err(input::pem_error(field))?;
+        }
         // If the password is the same, a rotation in progress may still set the next one.
         if fields
             .text("password")

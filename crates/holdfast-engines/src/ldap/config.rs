@@ -10,7 +10,7 @@ use holdfast_connectors::ldap::{Passwords, Server, is_url};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, InertFields, NewLease, Object, Refusal, Reply,
 };
-use holdfast_keys::{PemKind, check_ca_pem, pem_blocks};
+use holdfast_keys::{check_ca_pem, check_client_pem};
 use holdfast_lease::{jobs, leases};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -265,10 +265,7 @@ impl Config {
         let given = |field| fields.text(field).unwrap_or_default();
         check_ca_pem(given("certificate")).map_err(input::pem_error("certificate"))?;
         for field in ["client_tls_cert", "client_tls_key"] {
-            if !given(field).is_empty() {
-                pem_blocks(given(field), &[PemKind::Certificate, PemKind::PrivateKey])
-                    .map_err(input::pem_error(field))?;
-            }
+            check_client_pem(given(field)).map_err(input::pem_error(field))?;
         }
         self.check()
     }

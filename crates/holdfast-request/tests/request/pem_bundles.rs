@@ -56,6 +56,7 @@ async fn block_that_a_route_cannot_use_is_refused_with_its_number() {
         ("sys/auth/cert", "cert"),
         ("sys/auth/jwt", "jwt"),
         ("sys/mounts/kubernetes", "kubernetes"),
+        ("sys/mounts/database", "database"),
     ] {
         node.post(root, path, json!({ "type": kind })).await;
     }
@@ -67,6 +68,7 @@ async fn block_that_a_route_cannot_use_is_refused_with_its_number() {
         ("auth/cert/certs/web", "certificate"),
         ("auth/jwt/config", "jwt_validation_pubkeys"),
         ("kubernetes/config", "kubernetes_ca_cert"),
+        ("database/config/pg", "tls_certificate"),
     ] {
         for (second, cause) in [
             (certificate[..200].to_owned(), "truncated"),
