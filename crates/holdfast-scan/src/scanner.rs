@@ -291,7 +291,7 @@ fn is_allowed(text: &[u8], at: usize) -> bool {
     let (before, after) = text.split_at(at);
     let before = before.get(before.len().saturating_sub(LINE_BYTES_MAX)..);
     let after = after.get(..after.len().min(LINE_BYTES_MAX));
-    let is_end = |byte: &u8| *byte == b'\n';
+    let is_end = |byte: &u8| matches!(byte, b'\n' | b'\r');
     let before = before.unwrap_or_default().rsplit(is_end).next();
     let after = after.unwrap_or_default().split(is_end).next();
     let contains = |part: Option<&[u8]>| {

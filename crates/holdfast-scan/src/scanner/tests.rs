@@ -183,6 +183,7 @@ fn comment_allows_a_line() {
     let secret = format!("api_key = \"{}\"", part(18));
     let text = format!("{secret} # holdfast-scan:allow\n{secret}\n");
     assert_eq!(lines(text.as_bytes()), [2]);
+    assert_eq!(lines(text.replace('\n', "\r").as_bytes()).len(), 1);
 }
 
 fn lines(text: &[u8]) -> Vec<u64> {
