@@ -289,10 +289,14 @@ fn tune_mount(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, R
     }
     check_options(&entry.options)?;
     // Earlier releases stored `generic` as `kv`. Operators must be able to correct this without losing the mount.
-    if call.fields.text("type") == Some(GENERIC) && entry.kind == "kv" && entry.version == "1" {
+    let kind = call.fields.text("type").unwrap_or_default();
+    if kind == GENERIC && entry.kind == "kv" && entry.version == "1" {
         GENERIC.clone_into(&mut entry.type_alias);
     }
-    let warnings = mount_settings::apply(&mut entry, call)?;
+    let mut warnings = mount_settings::apply(&mut entry, call)?;
+    if !["", &entry.kind, &entry.type_alias].contains(&kind) {
+        warnings.push("type was ignored: the type of a mount cannot change".to_owned());
+    }
     mounts::replace(ctx.txn, ctx.namespace, &entry)?;
     Ok(Reply {
         warnings,

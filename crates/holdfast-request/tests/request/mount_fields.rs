@@ -76,6 +76,11 @@ async fn tune_sets_what_earlier_releases_did_not_store() {
         (&shown["type"], &shown["seal_wrap"]),
         (&json!("generic"), &json!(true))
     );
+    let other = json!({ "type": "pki" });
+    let tuned = cluster
+        .node
+        .post(&cluster.root, "sys/mounts/kv/tune", other);
+    assert!(tuned.await.warnings[0].contains("type was ignored"));
 }
 
 #[tokio::test]
