@@ -14,6 +14,12 @@ pub(super) fn is_same(name: &str, wanted: &Json, found: &Json, is_duration: bool
                 other => items(other),
             };
             let mut found: Vec<String> = found.iter().map(text).collect();
+            // Policy names ignore case.
+            if name.ends_with("policies") {
+                for policy in wanted.iter_mut().chain(&mut found) {
+                    *policy = policy.to_lowercase();
+                }
+            }
             if !are_statements {
                 wanted.sort_unstable();
                 found.sort_unstable();
@@ -102,6 +108,7 @@ mod tests {
             ("token_ttl", json!("20m"), json!(1200)),
             ("token_policies", json!("b, a"), json!(["a", "b"])),
             ("token_policies", json!(["b", "a"]), json!(["a", "b"])),
+            ("token_policies", json!(["Admins"]), json!(["admins"])),
             ("enabled", json!("true"), json!(true)),
             ("issuer", json!("https://a"), json!("https://a/v1/identity")),
             ("rate", json!(100), json!(100.0)),
