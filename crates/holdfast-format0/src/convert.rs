@@ -185,7 +185,7 @@ impl<'a> Converter<'a> {
             let mount = self.mounts.get(&scope[0]).map_or("", |mount| &mount.path);
             self.warnings.push(renamed(
                 "secret",
-                &format!("{mount}{normalized}"),
+                &format!("{mount}{path}"),
                 &format!("{mount}{new}"),
             ));
         }
@@ -247,7 +247,7 @@ fn normalize_mounts(mounts: &mut BTreeMap<String, Mount>) -> Vec<String> {
             new = normalized.replacen('/', &format!("-{number}/"), 1);
         }
         if number > 1 {
-            warnings.push(renamed("mount", &normalized, &new));
+            warnings.push(renamed("mount", &mount.path, &new));
         }
         paths.push(new.clone());
         mount.path = new;
@@ -257,7 +257,8 @@ fn normalize_mounts(mounts: &mut BTreeMap<String, Mount>) -> Vec<String> {
 
 fn renamed(what: &str, path: &str, new: &str) -> String {
     format!(
-        "the path of the {what} {path} conflicts with another one after Unicode normalization; it is now {new}. \
-         Check which policies apply there"
+        "the path of the {what} {} conflicts with another one after Unicode normalization; it is now {new}. \
+         Policy rules for its old path, also denials, now apply to the other one: correct them before clients connect",
+        path.escape_default()
     )
 }

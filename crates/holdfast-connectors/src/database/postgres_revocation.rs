@@ -143,7 +143,7 @@ impl Role {
             let reassign = format!("REASSIGN OWNED BY {name} TO {}", identifier(new_owner));
             step(client, &reassign)
                 .await
-                .map_err(|why| format!("reassign_owned_to cannot be applied: {why}"))?;
+                .map_err(|why| format!("reassign_owned_to cannot be applied: {why}. That role must exist, and the connection's account must be a member of it"))?;
         }
         if !self.step(client, OWNED).await?.is_empty() {
             return Err(OWNS_OBJECTS.to_owned());
