@@ -198,11 +198,15 @@ impl Export<'_> {
             |value: &Json| [json!(null), json!(""), json!([]), json!({}), json!(0)].contains(value);
         let is_hidden =
             |name: &str, value: &Json| schema.is_secret(path, name) && is_literal_secret(value);
+        let is_settable = |name: &str| {
+            let field = schema.schema(name);
+            field.is_some_and(|field| field["x-holdfast-support"] != "refused")
+        };
         let mut fields = Map::new();
         for (name, value) in found {
             // Identifiers of entities and groups differ from cluster to cluster.
-            let is_kept =
-                schema.schema(&name).is_some() && !is_empty(&value) && !name.ends_with("_ids");
+            let is_id = name == "id" || name.ends_with("_ids");
+            let is_kept = is_settable(&name) && !is_empty(&value) && !is_id;
             if is_kept && !is_hidden(&name, &value) {
                 fields.insert(name, value);
             }
@@ -212,7 +216,9 @@ impl Export<'_> {
             .into_iter()
             .flatten()
             .map(|(name, _)| name.as_str());
-        let missing = |name: &&str| schema.is_secret(path, name) && !fields.contains_key(*name);
+        let missing = |name: &&str| {
+            is_settable(name) && schema.is_secret(path, name) && !fields.contains_key(*name)
+        };
         let missing: Vec<&str> = secrets.filter(missing).collect();
         if !missing.is_empty() && in_table(path).is_none() {
             let missing = missing.join(", ");
