@@ -2,8 +2,8 @@
 //!
 //! - Work runs in the scope of an [`Asker`]. Outside of one, nothing connects.
 //! - A name is resolved once. The [`Rules`] judge the result, and the connector uses exactly these addresses.
-//! - Whatever is shared between askers, such as pooled connections and cached documents, is keyed by their [`Filter`].
-//! - The error text of another system reaches a tenant only through [`quote`].
+//! - Whatever is shared between askers, such as pooled connections and cached documents, is keyed by their `Filter`.
+//! - The error text of another system reaches a tenant only through `quote`.
 
 mod rules;
 
