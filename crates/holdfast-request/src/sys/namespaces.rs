@@ -29,7 +29,7 @@ const FIELDS: &[Field] = &[
 const UNLOCK_KEY: Field = Field::new(
     "unlock_key",
     FieldKind::Text,
-    "The key from the lock's response. Not needed with sudo in the namespace of whoever locked, or above it.",
+    "The key from the lock's response. Not needed with sudo in the namespace that set the lock, or above it.",
 );
 
 pub(crate) static ROUTES: &[Route] = &[

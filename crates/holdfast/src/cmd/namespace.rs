@@ -42,7 +42,7 @@ pub(crate) enum Namespace {
     Unlock {
         /// Path of the namespace.
         path: String,
-        /// The key that `lock` printed. Not needed with sudo in the namespace of whoever locked, or above it.
+        /// The key that `lock` printed. Not needed with sudo in the namespace that set the lock, or above it.
         #[arg(long, value_name = "KEY")]
         unlock_key: Option<String>,
     },
