@@ -3,7 +3,7 @@
 //! ```text
 //! <data>/LOCK        locked while a process has the directory open
 //! <data>/store-id    format and identity; written last when a directory is created
-//! <data>/watermark   the latest batches of the log; see `journal.rs`
+//! <data>/watermark   the latest batches of the log; see the module `journal`
 //! <data>/log/        RocksDB
 //! <data>/state/      `current` and one numbered RocksDB directory per generation
 //! <data>/snapshots/  complete and incoming snapshots

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Distance between the copies of a mark in the log's journal; see `journal.rs`.
+/// Distance between the copies of a mark in the log's journal; see the module `journal`.
 const MARK_COPY_BYTES: usize = 2048;
 
 /// Rows that are not entries, and the entries in a range of keys.

@@ -169,5 +169,4 @@ fn scalar_end(text: &[u8], start: usize) -> usize {
 }
 
 #[cfg(test)]
-#[path = "json_limits_tests.rs"]
 mod tests;

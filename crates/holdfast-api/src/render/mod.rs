@@ -304,5 +304,4 @@ impl Serialize for Auth<'_> {
 }
 
 #[cfg(test)]
-#[path = "render_tests.rs"]
 mod tests;

@@ -154,5 +154,4 @@ impl UdpPoller for Poller {
 }
 
 #[cfg(test)]
-#[path = "socket_tests.rs"]
 mod tests;

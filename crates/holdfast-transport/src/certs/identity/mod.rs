@@ -278,5 +278,4 @@ fn described(
 }
 
 #[cfg(test)]
-#[path = "identity_tests.rs"]
 mod tests;

@@ -14,7 +14,7 @@ use crate::sim;
 /// What the root of the repository can contain.
 const ROOT: &str = "\
     .cargo .ci .gitattributes .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE \
-    README.md SECURITY.md benches chaos clippy.toml cluster-config crates deny.toml fuzz proto rustfmt.toml tests xtask";
+    README.md SECURITY.md benches chaos clippy.toml cluster-config crates deny.toml docs fuzz proto rustfmt.toml tests xtask";
 /// Most lines of a file, without inline tests.
 const LINES_MAX: usize = 800;
 const LIB_LINES_MAX: usize = 100;
@@ -78,7 +78,8 @@ fn check(path: &str, text: &str) -> Vec<String> {
     let mut errors = Vec::new();
     let top = path.split('/').next().unwrap_or_default();
     if !ROOT.split(' ').any(|allowed| allowed == top) {
-        errors.push("is not allowed at the root; move it, or add it to xtask/src/tidy.rs".into());
+        errors
+            .push("is not allowed at the root; move it, or add it to xtask/src/tidy/mod.rs".into());
     }
     if path.ends_with("Cargo.toml") {
         errors.extend(crates::check(text));

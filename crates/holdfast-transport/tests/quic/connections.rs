@@ -1,13 +1,4 @@
-//! Tests of what only QUIC provides: certificate checks, limits on handshakes and malformed input, and release of the
-//! port.
-
-#![expect(
-    clippy::unwrap_used,
-    reason = "in a test, a failure to get that far is a failure"
-)]
-
-#[path = "quic/handshake_flood.rs"]
-mod handshake_flood;
+//! Certificate checks, malformed input, and release of the port.
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -27,7 +18,7 @@ use std::time::{Duration, Instant};
 
 /// Longer than any step takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(20);
-const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+pub(crate) const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 #[derive(Default)]
 struct Echo {
@@ -60,7 +51,7 @@ impl Handler for Echo {
     }
 }
 
-fn identity(authority: &ClusterAuthority, node: u64, cluster: &str) -> Identity {
+pub(crate) fn identity(authority: &ClusterAuthority, node: u64, cluster: &str) -> Identity {
     let issued = authority.issue_node(NodeId(node), &[]).unwrap();
     let loaded = Identity::load(
         authority.cert_pem().as_bytes(),
@@ -72,11 +63,11 @@ fn identity(authority: &ClusterAuthority, node: u64, cluster: &str) -> Identity 
     loaded.ok().unwrap()
 }
 
-fn start(identity: &Identity) -> Arc<QuicTransport> {
+pub(crate) fn start(identity: &Identity) -> Arc<QuicTransport> {
     start_with(identity, Settings::default())
 }
 
-fn start_with(identity: &Identity, settings: Settings) -> Arc<QuicTransport> {
+pub(crate) fn start_with(identity: &Identity, settings: Settings) -> Arc<QuicTransport> {
     let transport = QuicTransport::bind(identity, ANY_PORT, settings)
         .ok()
         .unwrap();
@@ -84,11 +75,11 @@ fn start_with(identity: &Identity, settings: Settings) -> Arc<QuicTransport> {
     transport
 }
 
-fn introduce(one: &QuicTransport, other: NodeId, address: SocketAddr) {
+pub(crate) fn introduce(one: &QuicTransport, other: NodeId, address: SocketAddr) {
     one.set_peers([(other, address)].into());
 }
 
-async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !holds() {
         assert!(Instant::now() < deadline, "timed out waiting until {what}");
@@ -118,7 +109,7 @@ async fn refusal(transport: &QuicTransport, peer: u64) -> String {
     last().unwrap()
 }
 
-async fn ping(from: &QuicTransport, to: u64) {
+pub(crate) async fn ping(from: &QuicTransport, to: u64) {
     eventually("the peer is connected", || {
         from.peer_state(NodeId(to)) == Some(PeerState::Connected)
     })
@@ -251,7 +242,7 @@ async fn close_releases_the_port() {
 }
 
 /// Configures a plain QUIC client, to send what a peer never sends.
-fn client_config(
+pub(crate) fn client_config(
     authority: &ClusterAuthority,
     issued: Option<&IssuedCertificate>,
     alpn: &str,
