@@ -3,9 +3,9 @@
 //! Objects are stored below the keyed hash of their token, so a token cannot reach the objects of another one. Revoking
 //! a token deletes its objects.
 
-use crate::listing::{self, AFTER, LIMIT};
-use crate::object;
-use crate::place::{readable, segments, writable};
+use crate::support::listing::{self, AFTER, LIMIT};
+use crate::support::object;
+use crate::support::place::{readable, segments, writable};
 use holdfast_barrier::Name;
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Kind, Method, Refusal, Reply, Route,

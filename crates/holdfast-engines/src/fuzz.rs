@@ -1,7 +1,7 @@
 //! The fuzz targets of name templates and LDIF.
 
 use crate::ldap::ldif;
-use crate::template::{self, Budget, COMPUTED_BYTES_MAX, Facts};
+use crate::support::template::{self, Budget, COMPUTED_BYTES_MAX, Facts};
 use holdfast_connectors::ldap::{Attribute, Change};
 
 fn facts(display_name: &str) -> Facts<'_> {

@@ -2,10 +2,10 @@
 //!
 //! An object's name consists of `object` and the segments of its path, so listing a directory decrypts no object.
 
-use crate::fields::SNAPSHOT;
-use crate::listing::{self, AFTER, LIMIT};
-use crate::object;
-use crate::place::{readable, segments, writable};
+use crate::support::fields::SNAPSHOT;
+use crate::support::listing::{self, AFTER, LIMIT};
+use crate::support::object;
+use crate::support::place::{readable, segments, writable};
 use holdfast_barrier::{ChangedRecord, Name, RecordChange, Txn};
 use holdfast_contract::{
     Call, Class, Context, Events, Field, FieldKind, Kind, LeaseReply, Method, MountEvent, Object,

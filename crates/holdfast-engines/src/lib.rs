@@ -5,30 +5,22 @@
 
 mod aws;
 mod azure;
-mod cloud;
 mod cubbyhole;
 mod database;
-mod fields;
 #[cfg(feature = "fuzzing")]
 pub mod fuzz;
 mod gcp;
-mod input;
 mod kubernetes;
 mod kv_v1;
 mod kv_v2;
 mod ldap;
-mod listing;
 mod managed;
-mod new_key;
-mod object;
 mod pki;
-mod place;
 mod rabbitmq;
 mod rotation;
 mod ssh;
+mod support;
 pub mod sync;
-mod template;
-mod timestamp;
 mod tools;
 mod totp;
 mod transit;

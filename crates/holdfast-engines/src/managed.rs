@@ -6,9 +6,9 @@
 //! The record contains the public key, and each signature is checked with it. So a node whose module has another key with the
 //! same label reports that, and does no harm.
 
-use crate::fields::public;
-use crate::listing::{self, AFTER, LIMIT};
-use crate::new_key;
+use crate::support::fields::public;
+use crate::support::listing::{self, AFTER, LIMIT};
+use crate::support::new_key;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
     BoxFuture, Call, Context, Field, FieldKind, Fields, Guard, KeyModules, Lookup, LookupError,
@@ -39,7 +39,7 @@ pub(crate) const MANAGED_KEY_NAME: Field = public(
     "Name of a key in a hardware security module. See `sys/managed-keys`.",
 );
 pub(crate) const MANAGED_KEY_ID: Field =
-    crate::fields::refused("managed_key_id", FieldKind::Text, "Use `managed_key_name`.");
+    crate::support::fields::refused("managed_key_id", FieldKind::Text, "Use `managed_key_name`.");
 
 /// The routes below `sys/`.
 pub static MANAGED_KEYS: &[Route] = &[

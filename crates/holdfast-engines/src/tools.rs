@@ -1,6 +1,6 @@
 //! Random bytes and hashes, for the transit engine and `sys/tools`.
 
-use crate::fields::inert;
+use crate::support::fields::inert;
 use crate::transit::{base64, hash_of};
 use data_encoding::{BASE64, HEXLOWER};
 use holdfast_contract::{Call, Context, Field, FieldKind, Method, Refusal, Reply, Route};

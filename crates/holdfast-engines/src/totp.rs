@@ -3,7 +3,7 @@
 //! Each code is accepted only once in the cluster: the record of a key contains the next time step that is still
 //! acceptable.
 
-use crate::listing::{self, AFTER, LIMIT};
+use crate::support::listing::{self, AFTER, LIMIT};
 use data_encoding::BASE32_NOPAD;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{

@@ -16,9 +16,9 @@ mod secrets;
 mod static_role;
 mod upstream;
 
-use crate::fields::refused;
-use crate::listing::{AFTER, LIMIT};
 use crate::rotation;
+use crate::support::fields::refused;
+use crate::support::listing::{AFTER, LIMIT};
 use holdfast_contract::{Class, Field, FieldKind, Job, Kind, Method, Route};
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Names of users and sessions.
 
-use crate::template;
+use crate::support::template;
 use holdfast_contract::{Context, Refusal};
 
 /// What a name is for. AWS has different limits.

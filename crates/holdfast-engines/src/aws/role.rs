@@ -1,8 +1,9 @@
 //! `roles/{name}`: what credentials can do.
 
 use super::{NAME, NO_MFA, duration, text};
-use crate::fields::refused;
-use crate::{input, listing};
+use crate::support::fields::refused;
+use crate::support::input;
+use crate::support::listing;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply};
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,10 @@
 //! `config/root`, `config/rotate-root` and `config/lease`.
 
 use super::{names, text, upstream};
-use crate::fields::{FEDERATION, NO_FEDERATION, ROOT_ROTATION, joined, refused, shown_with};
-use crate::input;
+use crate::support::fields::{
+    FEDERATION, NO_FEDERATION, ROOT_ROTATION, joined, refused, shown_with,
+};
+use crate::support::input;
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::aws::{Account, Key, Task};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};

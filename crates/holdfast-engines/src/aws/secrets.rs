@@ -3,7 +3,7 @@
 use super::names::{self, Use};
 use super::role::{self, Role, Type};
 use super::{root, upstream};
-use crate::cloud;
+use crate::support::cloud;
 use holdfast_connectors::aws::{NewUser, Session, SessionKind, Task};
 use holdfast_contract::{Call, Context, Lease, LeaseHandlers, NewLease, Object, Refusal, Reply};
 use serde::{Deserialize, Serialize};

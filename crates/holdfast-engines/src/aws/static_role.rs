@@ -2,7 +2,9 @@
 
 use super::{NAME, ROTATE, root, text, upstream};
 use crate::rotation::{self, Credential, Rotating, Rotation};
-use crate::{input, listing, timestamp};
+use crate::support::input;
+use crate::support::listing;
+use crate::support::timestamp;
 use holdfast_barrier::Stored;
 use holdfast_connectors::aws::Task;
 use holdfast_contract::{Call, Context, Field, Object, Refusal, Reply, join};

@@ -2,9 +2,10 @@
 
 use super::public;
 use super::upstream::{Accepted, AddOwn, RemoveOwn};
-use crate::cloud::{self, ask};
-use crate::fields::{FEDERATION, ROOT_ROTATION, inert, joined, shown_with};
-use crate::{input, pki};
+use crate::pki;
+use crate::support::cloud::{self, ask};
+use crate::support::fields::{FEDERATION, ROOT_ROTATION, inert, joined, shown_with};
+use crate::support::input;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};

@@ -12,7 +12,7 @@ mod role;
 mod secret;
 mod upstream;
 
-use crate::listing::{AFTER, LIMIT};
+use crate::support::listing::{AFTER, LIMIT};
 use holdfast_contract::{Class, Field, FieldKind, Kind, Method, Route};
 
 /// The engine.

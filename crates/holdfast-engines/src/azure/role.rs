@@ -1,9 +1,10 @@
 //! `roles/{name}`: an existing application, or the roles and groups of new ones.
 
 use super::{NAME, config, public};
-use crate::cloud::{Task, ask};
-use crate::fields::refused;
-use crate::{input, listing};
+use crate::support::cloud::{Task, ask};
+use crate::support::fields::refused;
+use crate::support::input;
+use crate::support::listing;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::azure::{Api, Tenant};
 use holdfast_connectors::http::Error;

@@ -3,9 +3,9 @@
 use super::config;
 use super::role::{self, Role};
 use super::upstream::{Add, Assignment, CreatePrincipal, DeletePrincipal, Grant, Remove};
-use crate::cloud::{self, ask};
 use crate::pki;
-use crate::template::{self, Facts};
+use crate::support::cloud::{self, ask};
+use crate::support::template::{self, Facts};
 use holdfast_contract::{Call, Context, Lease, LeaseHandlers, NewLease, Object, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! Questions to Microsoft Graph and Azure.
 
-use crate::cloud::Task;
+use crate::support::cloud::Task;
 use holdfast_connectors::azure::{Api, Application, NewSecret, Tenant};
 use holdfast_connectors::http::Error;
 use holdfast_contract::Work;

@@ -2,7 +2,8 @@
 
 use super::settings::Connection;
 use super::{ROTATE, root_rotation, upstream};
-use crate::{listing, template};
+use crate::support::listing;
+use crate::support::template;
 use holdfast_access::passwords;
 use holdfast_barrier::Name;
 use holdfast_contract::{Call, Context, Refusal, Reply};

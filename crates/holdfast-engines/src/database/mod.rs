@@ -18,8 +18,8 @@ mod settings;
 mod static_role;
 mod upstream;
 
-use crate::listing::{AFTER, LIMIT};
 use crate::rotation;
+use crate::support::listing::{AFTER, LIMIT};
 use holdfast_contract::{
     Class, Context, Field, FieldKind, Job, Kind, Method, Refusal, RotationStatus, Route,
 };

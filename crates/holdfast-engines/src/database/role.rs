@@ -2,7 +2,8 @@
 
 use super::settings::Connection;
 use super::{connection, credential, name, upstream};
-use crate::{input, listing};
+use crate::support::input;
+use crate::support::listing;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{

@@ -1,8 +1,8 @@
 //! Settings of a connection. The names are Vault's.
 
 use super::fields::INERT_DETAILS;
-use crate::input;
 use crate::rotation::Schedule;
+use crate::support::input;
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::database::{Server, System};
 use holdfast_contract::{Fields, InertFields, Object, Refusal};
@@ -359,7 +359,7 @@ fn without_password(url: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::{Connection, PLUGINS, without_password};
-    use crate::template;
+    use crate::support::template;
 
     #[test]
     fn usual_names_are_unique() {

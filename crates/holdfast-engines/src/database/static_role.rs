@@ -2,7 +2,8 @@
 
 use super::{ROTATE, connection, credential, name, upstream};
 use crate::rotation::{self, Credential, Rotating, Rotation};
-use crate::{input, listing};
+use crate::support::input;
+use crate::support::listing;
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply, join};

@@ -5,9 +5,10 @@
 use super::config;
 use super::upstream::{Describe, Impersonate};
 use super::{NAME, public};
-use crate::cloud::ask;
-use crate::fields::refused;
-use crate::{input, listing};
+use crate::support::cloud::ask;
+use crate::support::fields::refused;
+use crate::support::input;
+use crate::support::listing;
 use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::google::ALL_APIS;
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Object, Refusal, Reply};

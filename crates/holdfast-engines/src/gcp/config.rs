@@ -2,9 +2,13 @@
 
 use super::public;
 use super::upstream::{Accepted, RemoveOwn, Upload};
-use crate::cloud::{self, ask};
-use crate::fields::{FEDERATION, NO_FEDERATION, ROOT_ROTATION, joined, refused, shown_with};
-use crate::{input, new_key, pki};
+use crate::pki;
+use crate::support::cloud::{self, ask};
+use crate::support::fields::{
+    FEDERATION, NO_FEDERATION, ROOT_ROTATION, joined, refused, shown_with,
+};
+use crate::support::input;
+use crate::support::new_key;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::google::{KeyFile, ServiceAccount};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Object, Refusal, Reply};

@@ -3,8 +3,9 @@
 use super::account::{self, Account};
 use super::upstream::{Remove, Upload};
 use super::{NAME, config, public};
-use crate::cloud::{self, ask};
-use crate::{new_key, pki};
+use crate::pki;
+use crate::support::cloud::{self, ask};
+use crate::support::new_key;
 use data_encoding::{BASE64, HEXLOWER};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Lease, LeaseHandlers, NewLease, Object, Refusal, Reply,

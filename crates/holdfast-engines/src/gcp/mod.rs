@@ -16,7 +16,7 @@ mod key;
 mod roleset;
 mod upstream;
 
-use crate::listing::{AFTER, LIMIT};
+use crate::support::listing::{AFTER, LIMIT};
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Job, Kind, Method, Refusal, Reply, Route,
 };

@@ -1,6 +1,6 @@
 //! Questions to Google Cloud.
 
-use crate::cloud::Task;
+use crate::support::cloud::Task;
 use holdfast_connectors::google::{AccessToken, Account, Resource, ServiceAccount};
 use holdfast_connectors::http::Error;
 use holdfast_contract::Work;

@@ -2,8 +2,8 @@
 
 use super::cluster;
 use super::role::{self, ROLE, Role, is_name};
-use crate::fields::{public, texts};
-use crate::template::{Facts, render};
+use crate::support::fields::{public, texts};
+use crate::support::template::{Facts, render};
 use data_encoding::HEXLOWER;
 use holdfast_connectors::kubernetes::{Cluster, Grant, Object, ObjectKind, Selector, Token};
 use holdfast_contract::{

@@ -12,8 +12,8 @@
 mod credentials;
 mod role;
 
-use crate::fields::{public, updated};
-use crate::input;
+use crate::support::fields::{public, updated};
+use crate::support::input;
 use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::kubernetes::Cluster;
 use holdfast_contract::{

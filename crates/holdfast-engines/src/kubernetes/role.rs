@@ -1,8 +1,8 @@
 //! `roles/{name}`: which tokens may be requested, and with which rights.
 
 use super::credentials::{SECONDS_MIN, object_name};
-use crate::fields::{in_path, public, updated};
-use crate::listing::{self, AFTER, LIMIT};
+use crate::support::fields::{in_path, public, updated};
+use crate::support::listing::{self, AFTER, LIMIT};
 use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::kubernetes::{DOCUMENT_LIMITS, Selector, document};
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Method, Refusal, Reply, Route};

@@ -2,7 +2,7 @@
 
 use super::record::SecretRecord;
 use super::{metadata, names};
-use crate::listing;
+use crate::support::listing;
 use holdfast_barrier::Name;
 use holdfast_contract::{
     Call, Context, LastRead, Object, Refusal, Reply, SecretAge, StoredSecret, StoredSecrets,

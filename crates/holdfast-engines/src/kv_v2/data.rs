@@ -3,8 +3,9 @@
 use super::config::MountConfig;
 use super::record::{Deletion, SecretRecord, VersionRecord, WrittenBy};
 use super::{check_and_set, merge_patch, names, response, rotation};
-use crate::place::{readable, writable};
-use crate::{object, sync};
+use crate::support::object;
+use crate::support::place::{readable, writable};
+use crate::sync;
 use holdfast_contract::{Call, Context, Object, Refusal, Reply, SecretRead};
 use serde_json::Value as Json;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 use super::config::{MountConfig, nanos, requested_max_versions};
 use super::record::{SecretRecord, WrittenBy};
 use super::{check_and_set, custom_metadata, data, names, response, rotation};
-use crate::place::{readable, writable};
-use crate::timestamp::rfc3339;
+use crate::support::place::{readable, writable};
+use crate::support::timestamp::rfc3339;
 use holdfast_contract::{Call, Context, LastRead, Operation, Refusal, Reply};
 use holdfast_types::parse_duration;
 use serde_json::Value as Json;

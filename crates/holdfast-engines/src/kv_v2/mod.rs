@@ -32,7 +32,7 @@ mod versions;
 pub(crate) use data::{latest, read_of};
 pub(crate) use names::readable_version;
 
-use crate::listing::{AFTER, LIMIT};
+use crate::support::listing::{AFTER, LIMIT};
 use fields::{
     CAS_REQUIRED, CUSTOM_METADATA, DATA, DELETE_COPIES, DELETE_VERSION_AFTER, DEPTH,
     EXCLUDE_DELETED, MAX_VERSIONS, METADATA_CAS, METADATA_CAS_REQUIRED, MOUNT_DELETE_VERSION_AFTER,

@@ -1,7 +1,7 @@
 //! Names of KV v2's records, and access to the records of secrets.
 
 use super::record::SecretRecord;
-use crate::place::{segments, writable};
+use crate::support::place::{segments, writable};
 use holdfast_barrier::{Name, Txn, TxnError};
 use holdfast_contract::{Call, Context, Refusal};
 use std::sync::Arc;

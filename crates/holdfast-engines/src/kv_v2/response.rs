@@ -1,7 +1,7 @@
 //! Converts records to JSON for responses.
 
 use super::record::{Deletion, SecretRecord, VersionRecord};
-use crate::timestamp::rfc3339;
+use crate::support::timestamp::rfc3339;
 use holdfast_contract::Object;
 use holdfast_types::format_go_duration;
 use serde_json::{Value as Json, json};

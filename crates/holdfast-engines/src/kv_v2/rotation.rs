@@ -6,9 +6,9 @@
 use super::config::MountConfig;
 use super::fields::PATH;
 use super::{ROTATE, data, names};
-use crate::input;
-use crate::place::writable;
 use crate::rotation::{self, Credential, Rotating, Rotation};
+use crate::support::input;
+use crate::support::place::writable;
 use holdfast_access::{Capability, acl_of_caller, passwords};
 use holdfast_barrier::Stored;
 use holdfast_connectors::http::{self, Request};

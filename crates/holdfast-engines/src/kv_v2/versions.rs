@@ -2,7 +2,7 @@
 
 use super::record::{Deletion, SecretRecord, WrittenBy};
 use super::{data, names};
-use crate::place::writable;
+use crate::support::place::writable;
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use std::collections::BTreeSet;
 

@@ -2,8 +2,8 @@
 
 use super::directory::{Account, Find, set_passwords};
 use super::{JOB, RETRY_MS, library};
-use crate::fields::{ROOT_ROTATION, inert, joined, refused, shown_with};
-use crate::input;
+use crate::support::fields::{ROOT_ROTATION, inert, joined, refused, shown_with};
+use crate::support::input;
 use holdfast_access::passwords;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::ldap::{Passwords, Server, is_url};

@@ -3,7 +3,7 @@
 //! The text is split into lines and values before templates are evaluated. So a value can neither end its line nor add
 //! another one. In names of entries, values are escaped as well.
 
-use crate::template::Budget;
+use crate::support::template::Budget;
 use data_encoding::BASE64;
 use holdfast_connectors::ldap::{Attribute, Change, Edit, escape_dn};
 use std::borrow::Cow;
@@ -243,7 +243,7 @@ fn rename(dn: String, lines: &[&str], expand: &Expand<'_>) -> Result<Change, &'s
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::template::{self, Facts};
+    use crate::support::template::{self, Facts};
 
     fn parse(text: &str) -> Result<Vec<Change>, String> {
         let facts = Facts {

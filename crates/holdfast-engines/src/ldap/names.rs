@@ -1,6 +1,6 @@
 //! Names of roles. They can contain slashes, such as `team/app`, and are listed like directories.
 
-use crate::listing;
+use crate::support::listing;
 use holdfast_barrier::Name;
 use holdfast_contract::{Call, Context, Refusal, Reply};
 

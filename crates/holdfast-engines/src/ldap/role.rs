@@ -1,8 +1,8 @@
 //! `role/{name}` and `creds/{name}`: accounts that are created for a lease and removed when it ends.
 
 use super::{LeaseData, config, directory, ldif, names};
-use crate::input;
-use crate::template::{self, Facts};
+use crate::support::input;
+use crate::support::template::{self, Facts};
 use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::ldap::Change;
 use holdfast_contract::{

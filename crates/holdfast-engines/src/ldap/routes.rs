@@ -1,8 +1,8 @@
 //! The routes of the engine.
 
 use super::{checkout, config, library, name, role, static_role};
-use crate::fields::inert;
-use crate::listing::{AFTER, LIMIT};
+use crate::support::fields::inert;
+use crate::support::listing::{AFTER, LIMIT};
 use holdfast_contract::{Field, FieldKind, Method, Route, join};
 
 static ROLE: [Field; 1] = [name("Name of the role.")];

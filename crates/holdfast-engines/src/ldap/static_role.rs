@@ -2,8 +2,8 @@
 
 use super::directory::{Account, Find, set_password};
 use super::{JOB, config, library, name, names};
-use crate::input;
 use crate::rotation::{self, Credential, Rotating, Rotation};
+use crate::support::input;
 use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply, join};
 use serde::{Deserialize, Serialize};

@@ -388,7 +388,7 @@ impl Urls {
             &mut self.ocsp_servers,
         ] {
             for address in list {
-                let filled = crate::template::substitute(address, &values, left);
+                let filled = crate::support::template::substitute(address, &values, left);
                 *address = filled.ok_or_else(|| {
                     let text = "the addresses from config/urls have more than 64 KiB after their \
                                 templates were replaced; shorten them or config/cluster";

@@ -3,7 +3,7 @@
 use super::authority::is_ca;
 use super::subject::requested;
 use super::x509::{Signed, encoded};
-use crate::input::pem_error;
+use crate::support::input::pem_error;
 use der::Decode;
 use der::asn1::ObjectIdentifier;
 use holdfast_contract::Refusal;

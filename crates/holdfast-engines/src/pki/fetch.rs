@@ -7,8 +7,8 @@ use super::fields::in_path;
 use super::issue::ISSUER;
 use super::revoke::{issuer_of, revocation};
 use super::x509::{encoded, pem, serial_from};
-use crate::listing::{AFTER, LIMIT, page};
-use crate::timestamp::rfc3339;
+use crate::support::listing::{AFTER, LIMIT, page};
+use crate::support::timestamp::rfc3339;
 use data_encoding::BASE64;
 use der::Decode;
 use holdfast_contract::{
@@ -369,5 +369,5 @@ fn list_issuers(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn list_certificates(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = ctx.root().with("cert");
-    crate::listing::list(ctx, call, &name)
+    crate::support::listing::list(ctx, call, &name)
 }

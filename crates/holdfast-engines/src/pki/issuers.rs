@@ -10,7 +10,7 @@ use super::request_ms;
 use super::revoke::{self, issuer_of};
 use super::signing::SigningKey;
 use super::x509::pem;
-use crate::input::pem_error;
+use crate::support::input::pem_error;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Method, Object, Refusal, Reply, Route,
 };

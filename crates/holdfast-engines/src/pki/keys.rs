@@ -5,10 +5,10 @@ use super::fields::{in_path, public};
 use super::issuers::{BUNDLE, DEFAULT};
 use super::signing::SigningKey;
 use super::x509::{pem, public_key};
-use crate::input::pem_error;
-use crate::listing::{AFTER, LIMIT, page};
 use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
-pub(super) use crate::new_key::{generate, key_type};
+use crate::support::input::pem_error;
+use crate::support::listing::{AFTER, LIMIT, page};
+pub(super) use crate::support::new_key::{generate, key_type};
 use data_encoding::BASE64;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route,

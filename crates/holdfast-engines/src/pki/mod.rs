@@ -41,7 +41,7 @@ mod x509;
 pub(crate) use authority::new_id;
 pub(crate) use x509::{LAST_S, envelope};
 
-use crate::fields;
+use crate::support::fields;
 use holdfast_barrier::Txn;
 use holdfast_contract::{Class, Context, Job, Kind, Refusal};
 use std::time::Duration;

@@ -9,8 +9,8 @@ use super::issue::LeaseData;
 use super::keys;
 use super::request_ms;
 use super::x509::{Signed, encoded, not_after_s, serial_from, serial_of};
-use crate::listing::{AFTER, LIMIT, page};
-use crate::timestamp::rfc3339;
+use crate::support::listing::{AFTER, LIMIT, page};
+use crate::support::timestamp::rfc3339;
 use der::Decode;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Lease, LeaseHandlers, Method, Refusal, Reply, Route,

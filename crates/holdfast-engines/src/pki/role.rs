@@ -3,7 +3,7 @@
 use super::fields::{in_path, inert, public, updated};
 use super::keys::key_type;
 use super::subject::{extended_usages, key_usages, oids};
-use crate::listing::{self, AFTER, LIMIT};
+use crate::support::listing::{self, AFTER, LIMIT};
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Operation, Refusal, Reply, Route, check_networks,

@@ -9,7 +9,7 @@ use super::certify::StoredCertificate;
 use super::crl::{self, Revoked};
 use super::fields::{inert, joined, public, shown_with, updated};
 use super::x509::not_after_s;
-use crate::timestamp::rfc3339;
+use crate::support::timestamp::rfc3339;
 use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route,

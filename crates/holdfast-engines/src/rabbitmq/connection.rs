@@ -1,6 +1,7 @@
 //! `config/connection` and `config/lease`.
 
-use crate::{input, template};
+use crate::support::input;
+use crate::support::template;
 use holdfast_access::passwords;
 use holdfast_barrier::Stored;
 use holdfast_connectors::rabbitmq::{Error, Server};

@@ -9,7 +9,7 @@
 mod connection;
 mod role;
 
-use crate::listing::{AFTER, LIMIT};
+use crate::support::listing::{AFTER, LIMIT};
 use holdfast_contract::{Class, Field, FieldKind, Kind, Method, Route};
 
 /// The engine.

@@ -1,7 +1,8 @@
 //! `roles/{name}` and `creds/{name}`.
 
 use super::connection::{self, failed};
-use crate::{input, listing};
+use crate::support::input;
+use crate::support::listing;
 use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::rabbitmq::{Account, Permission, Server};
 use holdfast_contract::{

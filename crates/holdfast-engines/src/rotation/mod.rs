@@ -252,7 +252,8 @@ impl Rotation {
     pub(crate) fn show(&self, data: &mut Object) {
         self.schedule.show(data);
         self.safeguards.show(data);
-        let changed = (self.changed_ms > 0).then(|| crate::timestamp::rfc3339(self.changed_ms));
+        let changed =
+            (self.changed_ms > 0).then(|| crate::support::timestamp::rfc3339(self.changed_ms));
         data.insert("last_vault_rotation".to_owned(), changed.into());
     }
 

@@ -1,6 +1,6 @@
 //! What limits the harm of a change: a grace period, a canary that gets the new credential first, a check, and a webhook.
 
-use crate::input;
+use crate::support::input;
 use holdfast_connectors::http::{Request, origin};
 use holdfast_contract::{
     BoxFuture, Context, Field, FieldKind, Fields, Lookup, LookupError, Object, Refusal, Work,
@@ -172,7 +172,7 @@ impl Safeguards {
             ca_pem: self.webhook_ca.clone(),
             path,
             event: notice.event,
-            time: crate::timestamp::rfc3339(notice.at_ms),
+            time: crate::support::timestamp::rfc3339(notice.at_ms),
         };
         match ctx.lookup(&message) {
             Err(Refusal::Upstream(why)) => {

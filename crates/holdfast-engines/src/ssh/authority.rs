@@ -1,9 +1,9 @@
 //! `config/ca` and `public_key`: the key that signs certificates.
 
 use super::key::{Signer, parse_private, public_key, public_text};
-use crate::fields::{SNAPSHOT, public, refused};
-use crate::input::pem_error;
-use crate::new_key::{generate, key_type};
+use crate::support::fields::{SNAPSHOT, public, refused};
+use crate::support::input::pem_error;
+use crate::support::new_key::{generate, key_type};
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Guard, Method, Refusal, Reply, Route,

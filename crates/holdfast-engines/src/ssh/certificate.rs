@@ -4,8 +4,8 @@ use super::authority::{self, KEY_BYTES_MAX};
 use super::key::{private_text, public_key};
 use super::principals::principals;
 use super::role::{self, ROLE, Role};
-use crate::fields::{public, text_map};
-use crate::new_key::{generate, key_type};
+use crate::support::fields::{public, text_map};
+use crate::support::new_key::{generate, key_type};
 use data_encoding::HEXLOWER;
 use holdfast_access::templates;
 use holdfast_contract::{
@@ -241,7 +241,7 @@ fn key_id(ctx: &Context<'_>, call: &Call, role: &Role, key: &KeyData) -> Result<
             ("{{role_name}}", call.param("name")),
             ("{{token_display_name}}", caller),
         ];
-        let id = crate::template::substitute(format, &values, KEY_ID_BYTES_MAX);
+        let id = crate::support::template::substitute(format, &values, KEY_ID_BYTES_MAX);
         id.ok_or_else(|| Refusal::field("key_id_format", "gives more than 1024 bytes"))?
     } else if role.allow_user_key_ids {
         given.to_owned()

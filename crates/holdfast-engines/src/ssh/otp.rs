@@ -4,7 +4,7 @@
 
 use super::principals::{allows_user, default_users};
 use super::role::{self, ROLE, Role};
-use crate::fields::{public, texts};
+use crate::support::fields::{public, texts};
 use data_encoding::HEXLOWER;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{

@@ -1,8 +1,8 @@
 //! Roles: which certificates and one-time passwords may be requested.
 
 use super::otp;
-use crate::fields::{in_path, public, updated};
-use crate::listing::{self, AFTER, LIMIT};
+use crate::support::fields::{in_path, public, updated};
+use crate::support::listing::{self, AFTER, LIMIT};
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, check_networks,

@@ -2,8 +2,8 @@
 
 use super::copy::{self, Copy, Status};
 use super::{ASSOCIATIONS_MAX, NAMESPACES_MAX, destination, root, source, used, with_name};
-use crate::fields::public;
-use crate::timestamp::rfc3339;
+use crate::support::fields::public;
+use crate::support::timestamp::rfc3339;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, MountEntry, Object, Refusal, Reply, Route, mounts,

@@ -7,7 +7,7 @@ use super::kinds::{
     Kind,
 };
 use super::{copy, names, root, source, with_name};
-use crate::fields::public;
+use crate::support::fields::public;
 use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::{
@@ -307,7 +307,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut destination = known.as_deref().cloned().unwrap_or_default();
     kind.name.clone_into(&mut destination.kind);
     destination.change(kind, call)?;
-    crate::input::ca_pem(&call.fields, "ca_cert", &mut String::new())?;
+    crate::support::input::ca_pem(&call.fields, "ca_cert", &mut String::new())?;
     destination.connect(ctx.namespace)?;
     let present = association::of_destination(ctx, &id)?;
     if let Some(known) = &known {

@@ -3,7 +3,7 @@
 use super::connect::{self, Settings};
 use super::names::{Case, Names};
 use super::with_name;
-use crate::fields::public;
+use crate::support::fields::public;
 use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::{Field, FieldKind, Refusal, join};
 

@@ -3,7 +3,7 @@
 use super::association::Association;
 use super::destination::Destination;
 use super::kinds::{self, Kind};
-use crate::template::{Budget, Facts, expand};
+use crate::support::template::{Budget, Facts, expand};
 use holdfast_contract::{Context, Refusal, mounts, namespaces};
 
 /// The letters that a system uses.

@@ -4,7 +4,7 @@ use super::cipher::Cipher;
 use super::key::{self, Algorithm, Key, Material, Secret, Version, check_name, go_ed25519_key};
 use super::manage::{self, SHOWN_MAX};
 use super::{decimal, rotation};
-use crate::timestamp::rfc3339;
+use crate::support::timestamp::rfc3339;
 use data_encoding::BASE64;
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use holdfast_keys::der::{read_integers, write_integers};

@@ -1,7 +1,7 @@
 //! Requests with one input or with a list of inputs in `batch_input`.
 
 use super::work::{Results, item};
-use crate::fields::refused;
+use crate::support::fields::refused;
 use data_encoding::BASE64;
 use holdfast_contract::{Call, Field, FieldKind, Fields, Object, Refusal, Reply};
 use serde_json::{Value as Json, json};

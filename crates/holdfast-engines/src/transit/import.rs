@@ -7,7 +7,7 @@ use super::batch::base64;
 use super::export::selected;
 use super::key::{self, Algorithm, Material, Secret, Version, check_name, failed};
 use super::{manage, rotation};
-use crate::input::pem_error;
+use crate::support::input::pem_error;
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded};
 use data_encoding::BASE64;
 use holdfast_barrier::Name;

@@ -3,8 +3,8 @@
 use super::batch::base64;
 use super::key::{self, Algorithm, Event, Key, Material, check_deleted, check_name};
 use super::{managed, rotation, sign};
-use crate::listing;
-use crate::timestamp::rfc3339;
+use crate::support::listing;
+use crate::support::timestamp::rfc3339;
 use data_encoding::BASE64;
 use holdfast_barrier::Stored;
 use holdfast_contract::{Call, Context, Fields, Object, Refusal, Reply};

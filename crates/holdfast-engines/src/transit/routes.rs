@@ -2,9 +2,9 @@
 
 use super::batch::{BATCH_INPUT, IV, NONCE, PARTIAL_FAILURE, SIGNATURE_CONTEXT};
 use super::{backup, encrypt, export, import, manage, rotation, sign};
-use crate::fields::{inert, joined, refused};
-use crate::listing::{AFTER, LIMIT};
 use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
+use crate::support::fields::{inert, joined, refused};
+use crate::support::listing::{AFTER, LIMIT};
 use holdfast_contract::{Field, FieldKind, Method, Route, Sensitivity};
 
 const fn text(name: &'static str, help: &'static str) -> Field {

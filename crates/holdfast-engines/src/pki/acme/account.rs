@@ -3,10 +3,10 @@
 use super::jws::{Binding, Jwk, Message, Signer};
 use super::problem::{Failure, Problem};
 use super::{Directory, directory_path, document, limits, records};
-use crate::listing::page;
 use crate::pki::authority::new_id;
 use crate::pki::x509::encoded;
-use crate::timestamp::rfc3339;
+use crate::support::listing::page;
+use crate::support::timestamp::rfc3339;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use der::Decode;
 use holdfast_barrier::Stored;

@@ -76,7 +76,10 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "eab",
         "Lists the unused keys for external accounts.",
-        &[crate::listing::AFTER, crate::listing::LIMIT],
+        &[
+            crate::support::listing::AFTER,
+            crate::support::listing::LIMIT,
+        ],
         &[Method::list(account::list_eab)],
     ),
     Route::new(

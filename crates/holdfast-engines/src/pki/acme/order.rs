@@ -15,7 +15,7 @@ use crate::pki::request_ms;
 use crate::pki::revoke::revoke_certificate;
 use crate::pki::subject::subject;
 use crate::pki::x509::{encoded, pem, serial_of};
-use crate::timestamp::rfc3339;
+use crate::support::timestamp::rfc3339;
 use data_encoding::BASE64URL_NOPAD;
 use der::Decode;
 use holdfast_barrier::Stored;

@@ -63,7 +63,7 @@ pub(crate) const fn all_inert<const N: usize>(
 /// Joins constant arrays or slices of fields into one static slice.
 macro_rules! joined {
     ($($list:expr),+ $(,)?) => {{
-        const ALL: [holdfast_contract::Field; $($list.len() +)+ 0] = $crate::fields::concat(&[$(&$list),+]);
+        const ALL: [holdfast_contract::Field; $($list.len() +)+ 0] = $crate::support::fields::concat(&[$(&$list),+]);
         &ALL
     }};
 }

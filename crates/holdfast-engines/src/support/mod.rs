@@ -1,0 +1,11 @@
+//! Code that several engines use. No module here is an engine.
+
+pub(crate) mod cloud;
+pub(crate) mod fields;
+pub(crate) mod input;
+pub(crate) mod listing;
+pub(crate) mod new_key;
+pub(crate) mod object;
+pub(crate) mod place;
+pub(crate) mod template;
+pub(crate) mod timestamp;
