@@ -1,6 +1,6 @@
 //! An unsealed cluster of two nodes, and helpers to send requests.
 
-use crate::replicas::{ControlledReplica, CurrentReplica};
+use crate::doubles::replicas::{ControlledReplica, CurrentReplica};
 use holdfast_barrier::{Barrier, Freshness, SystemEnvironment};
 use holdfast_contract::{Incoming, Operation, Refusal, Reply};
 use holdfast_machine::Replica;
@@ -35,9 +35,9 @@ impl Node {
             barrier,
             info,
             &[
-                &crate::external::ACCOUNTS,
-                &crate::identity::DIRECTORY,
-                &crate::background::FAULTY,
+                &crate::doubles::external::ACCOUNTS,
+                &crate::auth::identity::DIRECTORY,
+                &crate::sys::background::FAULTY,
             ],
         ))
     }

@@ -1,0 +1,390 @@
+//! Tests of devices on two nodes. `holdfast device` with real connections is in the tests of whole systems.
+
+use crate::auth::approle::restore;
+use crate::features::leases::{accounts, cluster_with_accounts};
+use crate::fixture::{
+    Delete, List, Node, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok,
+    expect_refusal,
+};
+use holdfast_contract::{Refusal, Reply};
+use rcgen::{CertificateParams, DnType, KeyPair};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use serde_json::{Map, Value as Json, json};
+use std::sync::Arc;
+
+/// 2026-01-01.
+const NOW_MS: u64 = 1_767_225_600_000;
+const DAY_MS: u64 = 24 * 3600 * 1000;
+const INVITE: &str = "auth/device/invite/laptop-anna";
+const DEVICE: &str = "auth/device/devices/laptop-anna";
+
+/// What a device shows on its connection.
+struct Shown(Vec<u8>);
+
+impl Shown {
+    /// A certificate that the device made for itself.
+    fn by(key: &KeyPair, name: &str) -> Self {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        Self(params.self_signed(key).unwrap().der().to_vec())
+    }
+
+    fn new() -> Self {
+        Self::by(&KeyPair::generate().unwrap(), "laptop-anna")
+    }
+
+    async fn send(&self, node: &Node, path: &str, body: Json) -> Result<Reply, Refusal> {
+        self.with_token(node, "", path, body).await
+    }
+
+    async fn with_token(
+        &self,
+        node: &Node,
+        token: &str,
+        path: &str,
+        body: Json,
+    ) -> Result<Reply, Refusal> {
+        let show = |incoming: &mut holdfast_contract::Incoming| {
+            incoming.client.certificates = [self.0.clone()].into();
+        };
+        node.adjusted(token, Write, path, body, show).await.result
+    }
+
+    async fn enroll(&self, node: &Node, code: &str) -> Result<Map<String, Json>, Refusal> {
+        let reply = self.send(node, "auth/device/enroll", json!({ "code": code }));
+        Ok(reply.await?.data.unwrap())
+    }
+
+    async fn log_in(&self, node: &Node) -> Result<String, Refusal> {
+        let reply = self.send(node, "auth/device/login", json!({})).await?;
+        Ok(reply.auth.unwrap().client_token)
+    }
+}
+
+async fn enable(cluster: &TestCluster) {
+    cluster.set_time_ms(NOW_MS).await;
+    let body = json!({ "type": "device" });
+    let enabled = cluster.node.post(&cluster.root, "sys/auth/device", body);
+    enabled.await;
+}
+
+async fn open() -> TestCluster {
+    let cluster = TestCluster::open().await;
+    enable(&cluster).await;
+    cluster
+}
+
+async fn invite(cluster: &TestCluster, body: Json) -> String {
+    let made = cluster.node.post(&cluster.root, INVITE, body).await;
+    made.data.unwrap()["code"].as_str().unwrap().to_owned()
+}
+
+async fn enrolled(cluster: &TestCluster, body: Json) -> Shown {
+    let code = invite(cluster, body).await;
+    let device = Shown::new();
+    device.enroll(&cluster.other, &code).await.unwrap();
+    device
+}
+
+#[track_caller]
+fn expect_text<T>(result: Result<T, Refusal>, text: &str) {
+    let refusal = result.err().expect("a refusal").to_string();
+    assert!(refusal.contains(text), "{refusal}");
+}
+
+#[tokio::test]
+async fn revoked_device_loses_tokens_and_leases_everywhere() {
+    let cluster = cluster_with_accounts("device").await;
+    enable(&cluster).await;
+    let rules = "path \"db/*\" { capabilities = [\"read\"] }";
+    cluster.policy(&cluster.node, "dev", rules).await;
+    let settings = json!({ "token_policies": "dev", "owner": "anna" });
+    let device = enrolled(&cluster, settings).await;
+    let token = device.log_in(&cluster.other).await.unwrap();
+    let other = device.log_in(&cluster.node).await.unwrap();
+    for token in [&token, &other] {
+        expect_ok(
+            cluster
+                .node
+                .call(token, Read, "db/creds/a", json!({}))
+                .await,
+        );
+    }
+    assert_eq!(accounts("device"), 2);
+    let listed = cluster
+        .node
+        .call(&cluster.root, List, "auth/device/devices", json!({}));
+    let listed = expect_ok(listed.await).data.unwrap();
+    let shown = &listed["key_info"]["laptop-anna"];
+    assert_eq!(
+        (&shown["owner"], &shown["state"]),
+        (&json!("anna"), &json!("enrolled"))
+    );
+    assert!(
+        shown["last_login"]
+            .as_str()
+            .unwrap()
+            .starts_with("2026-01-01T")
+    );
+
+    expect_ok(
+        cluster
+            .node
+            .call(&cluster.root, Delete, DEVICE, json!({}))
+            .await,
+    );
+    for token in [&token, &other] {
+        let path = "auth/token/lookup-self";
+        expect_denied(cluster.other.call(token, Read, path, json!({})).await);
+    }
+    expect_text(device.log_in(&cluster.other).await, "it was revoked");
+    let renewed = device.send(&cluster.other, "auth/device/renew", json!({}));
+    expect_text(renewed.await, "it was revoked");
+    while cluster.other.0.leader_round().await.unwrap() {}
+    assert_eq!(accounts("device"), 0);
+    // A misspelt name is not reported as success.
+    expect_not_found(
+        cluster
+            .node
+            .call(&cluster.root, Delete, DEVICE, json!({}))
+            .await,
+    );
+
+    let next = enrolled(&cluster, json!({})).await;
+    expect_text(device.log_in(&cluster.node).await, "not enrolled");
+    next.log_in(&cluster.node).await.unwrap();
+}
+
+#[tokio::test]
+async fn revoked_device_loses_batch_tokens() {
+    let cluster = open().await;
+    let device = enrolled(&cluster, json!({ "token_type": "batch" })).await;
+    let token = device.log_in(&cluster.node).await.unwrap();
+    assert!(token.starts_with("hfb."));
+    let own = "auth/token/lookup-self";
+    expect_ok(cluster.other.call(&token, Read, own, json!({})).await);
+    expect_ok(
+        cluster
+            .node
+            .call(&cluster.root, Delete, DEVICE, json!({}))
+            .await,
+    );
+    expect_denied(cluster.other.call(&token, Read, own, json!({})).await);
+}
+
+#[tokio::test]
+async fn code_works_for_one_key_and_an_hour() {
+    let cluster = open().await;
+    let code = invite(&cluster, json!({})).await;
+    let (first, second) = (Shown::new(), Shown::new());
+    first.enroll(&cluster.node, &code).await.unwrap();
+    expect_text(second.enroll(&cluster.node, &code).await, "was used");
+    // The answer may have been lost.
+    first.enroll(&cluster.node, &code).await.unwrap();
+    let again = cluster.node.call(&cluster.root, Write, INVITE, json!({}));
+    expect_text(again.await, "revoke it first");
+    cluster.set_time_ms(NOW_MS + DAY_MS / 24 + 10_000).await;
+    expect_text(first.enroll(&cluster.node, &code).await, "has expired");
+    first.log_in(&cluster.node).await.unwrap();
+}
+
+#[tokio::test]
+async fn repeated_requests_write_nothing_that_delays_a_revocation() {
+    let cluster = open().await;
+    let code = invite(&cluster, json!({})).await;
+    let device = Shown::new();
+    let first = device.enroll(&cluster.node, &code).await.unwrap();
+    cluster.set_time_ms(NOW_MS + 30_000).await;
+    let again = device.enroll(&cluster.node, &code).await.unwrap();
+    assert_eq!(again["expire_time"], first["expire_time"]);
+    let renew = async || {
+        let renewed = device.send(&cluster.node, "auth/device/renew", json!({}));
+        renewed.await
+    };
+    expect_text(renew().await, "less than a minute ago");
+    cluster.set_time_ms(NOW_MS + 90_000).await;
+    expect_ok(renew().await);
+    expect_text(renew().await, "less than a minute ago");
+}
+
+#[tokio::test]
+async fn key_belongs_to_one_device() {
+    let cluster = open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let key = KeyPair::generate().unwrap();
+    let device = Shown::by(&key, "laptop-anna");
+    let code = invite(&cluster, json!({})).await;
+    device.enroll(node, &code).await.unwrap();
+    let made = node.post(root, "auth/device/invite/other", json!({})).await;
+    let code = made.data.unwrap()["code"].as_str().unwrap().to_owned();
+    let other = Shown::by(&key, "other");
+    expect_text(other.enroll(node, &code).await, "another device");
+    expect_text(other.log_in(node).await, "not enrolled");
+    expect_ok(node.call(root, Delete, DEVICE, json!({})).await);
+    other.enroll(node, &code).await.unwrap();
+}
+
+#[tokio::test]
+async fn wrong_codes_are_refused_and_change_nothing() {
+    let cluster = open().await;
+    let replaced = invite(&cluster, json!({})).await;
+    let code = invite(&cluster, json!({})).await;
+    let before = cluster.records();
+    let device = Shown::new();
+    let middle = code.len() / 2;
+    let guess = if &code[middle..=middle] == "A" {
+        "B"
+    } else {
+        "A"
+    };
+    let guess = format!("{}{guess}{}", &code[..middle], &code[middle + 1..]);
+    for wrong in ["", "hfd.", "hfd.AAAA", &replaced, &guess] {
+        expect_text(device.enroll(&cluster.node, wrong).await, "code");
+    }
+    let without_key = json!({ "code": code });
+    let without_key = cluster
+        .node
+        .call("", Write, "auth/device/enroll", without_key);
+    expect_text(without_key.await, "https://");
+    assert_eq!(cluster.records(), before);
+    device.enroll(&cluster.node, &code).await.unwrap();
+}
+
+#[tokio::test]
+async fn one_of_two_racing_enrolments_wins() {
+    let cluster = open().await;
+    for _ in 0..4 {
+        let code = invite(&cluster, json!({})).await;
+        let (one, other) = (Shown::new(), Shown::new());
+        let results = tokio::join!(
+            one.enroll(&cluster.node, &code),
+            other.enroll(&cluster.other, &code)
+        );
+        assert!(results.0.is_ok() != results.1.is_ok());
+        let (winner, loser) = if results.0.is_ok() {
+            (one, other)
+        } else {
+            (other, one)
+        };
+        winner.log_in(&cluster.node).await.unwrap();
+        expect_text(loser.log_in(&cluster.node).await, "not enrolled");
+        expect_ok(
+            cluster
+                .node
+                .call(&cluster.root, Delete, DEVICE, json!({}))
+                .await,
+        );
+    }
+}
+
+#[tokio::test]
+async fn only_the_key_renews_certificate_and_token() {
+    let cluster = open().await;
+    let device = enrolled(&cluster, json!({})).await;
+    let token = device.log_in(&cluster.node).await.unwrap();
+    let thief = Shown::new();
+    let renewal = "auth/token/renew-self";
+    expect_ok(
+        device
+            .with_token(&cluster.node, &token, renewal, json!({}))
+            .await,
+    );
+    expect_refusal(
+        thief
+            .with_token(&cluster.node, &token, renewal, json!({}))
+            .await,
+    );
+    expect_refusal(cluster.node.call(&token, Write, renewal, json!({})).await);
+
+    cluster.set_time_ms(NOW_MS + 20 * DAY_MS).await;
+    expect_refusal(
+        thief
+            .send(&cluster.node, "auth/device/renew", json!({}))
+            .await,
+    );
+    let renewed = device.send(&cluster.node, "auth/device/renew", json!({}));
+    let renewed = expect_ok(renewed.await).data.unwrap();
+    let expires = renewed["expire_time"].as_str().unwrap();
+    assert!(expires.starts_with("2026-02-20T00:00:"), "{expires}");
+    cluster.set_time_ms(NOW_MS + 45 * DAY_MS).await;
+    device.log_in(&cluster.node).await.unwrap();
+    cluster.set_time_ms(NOW_MS + 51 * DAY_MS).await;
+    expect_text(device.log_in(&cluster.node).await, "has expired");
+    expect_refusal(
+        device
+            .send(&cluster.node, "auth/device/renew", json!({}))
+            .await,
+    );
+}
+
+/// The auth method `cert` checks certificates as other services do.
+#[tokio::test]
+async fn other_services_can_verify_certificates() {
+    let cluster = open().await;
+    let (node, root) = (&cluster.node, cluster.root.as_str());
+    let code = invite(&cluster, json!({})).await;
+    let key = KeyPair::generate().unwrap();
+    let made = Shown::by(&key, "anything")
+        .enroll(node, &code)
+        .await
+        .unwrap();
+    let certificate = made["certificate"].as_str().unwrap();
+    let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
+    node.post(root, "sys/auth/cert", json!({ "type": "cert" }))
+        .await;
+    let authority = node.data("", "auth/device/ca").await;
+    let role =
+        json!({ "certificate": authority["certificate"], "allowed_dns_sans": "laptop-anna" });
+    node.post(root, "auth/cert/certs/devices", role.clone())
+        .await;
+    let device = Shown(certificate.to_vec());
+    expect_ok(device.send(node, "auth/cert/login", json!({})).await);
+    device.log_in(node).await.unwrap();
+
+    // Nobody claims that this key is in a TPM.
+    assert_eq!(made["hardware_bound"], json!(false));
+    let mut role = role;
+    role["allowed_organizational_units"] = json!("hardware-bound");
+    node.post(root, "auth/cert/certs/devices", role).await;
+    expect_refusal(device.send(node, "auth/cert/login", json!({})).await);
+    let claim = json!({ "code": code, "tpm_secret": "00".repeat(32) });
+    let claim = Shown::by(&key, "x")
+        .send(node, "auth/device/enroll", claim)
+        .await;
+    expect_text(claim, "tpm_secret");
+}
+
+#[tokio::test]
+async fn restore_keeps_devices_revoked() {
+    let cluster = open().await;
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::auditing(
+        Arc::clone(&cluster.replica) as _,
+        Some(dir.path().to_owned()),
+    );
+    node.post("", "sys/unseal", json!({ "key": cluster.share }))
+        .await;
+    let lost = enrolled(&cluster, json!({})).await;
+    let kept = Shown::by(&KeyPair::generate().unwrap(), "kept");
+    let made = cluster
+        .node
+        .post(&cluster.root, "auth/device/invite/kept", json!({}))
+        .await;
+    let code = made.data.unwrap()["code"].as_str().unwrap().to_owned();
+    kept.enroll(&cluster.node, &code).await.unwrap();
+    let parts = node.0.barrier().snapshot().unwrap();
+    let snapshot = parts.flat_map(Result::unwrap).collect();
+    expect_ok(
+        cluster
+            .node
+            .call(&cluster.root, Delete, DEVICE, json!({}))
+            .await,
+    );
+    cluster.set_time_ms(NOW_MS + 60_000).await;
+    restore(&cluster, &node, snapshot).await;
+
+    expect_text(lost.log_in(&node).await, "it was revoked");
+    kept.log_in(&node).await.unwrap();
+    expect_text(kept.enroll(&node, &code).await, "code");
+}

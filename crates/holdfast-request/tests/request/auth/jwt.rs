@@ -1,0 +1,377 @@
+//! Tests of the auth methods `jwt` and `oidc` with a double of an identity provider.
+
+use crate::doubles::https::{Double, serve};
+use crate::fixture::{Delete, Node, Read, TestCluster, Write, expect_ok, expect_refusal};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_contract::{Refusal, Reply};
+use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
+use rcgen::{KeyPair, PublicKeyData};
+use serde_json::{Value as Json, json};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use url::Url;
+
+const NOW_S: u64 = 1_000_000;
+const CALLBACK: &str = "http://localhost:8250/oidc/callback";
+
+/// Signs with a new key.
+#[derive(Clone)]
+struct Signer(Arc<KeyPair>);
+
+impl Signer {
+    fn new() -> Self {
+        Self(Arc::new(KeyPair::generate().unwrap()))
+    }
+
+    fn sign(&self, claims: &Json) -> String {
+        let key = EncodingKey::from_ec_der(&self.0.serialize_der());
+        let mut header = Header::new(Algorithm::ES256);
+        header.kid = Some(self.id());
+        encode(&header, claims, &key).unwrap()
+    }
+
+    fn id(&self) -> String {
+        URL_SAFE_NO_PAD.encode(&self.0.der_bytes()[1..9])
+    }
+
+    fn jwk(&self) -> Json {
+        let (x, y) = self.0.der_bytes()[1..].split_at(32);
+        let encode = |part| URL_SAFE_NO_PAD.encode(part);
+        json!({ "kty": "EC", "crv": "P-256", "kid": self.id(), "x": encode(x), "y": encode(y) })
+    }
+}
+
+fn claims(subject: &str) -> Json {
+    json!({
+        "sub": subject, "aud": "vault", "iat": NOW_S, "exp": NOW_S + 600,
+        "env": { "name": "prod" }, "groups": ["dev"],
+    })
+}
+
+async fn cluster_with(kind: &str, config: Json, role: Json) -> TestCluster {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(NOW_S * 1000).await;
+    let (root, node) = (&cluster.root, &cluster.node);
+    node.post(root, &format!("sys/auth/{kind}"), json!({ "type": kind }))
+        .await;
+    node.post(root, &format!("auth/{kind}/config"), config)
+        .await;
+    node.post(root, &format!("auth/{kind}/role/dev"), role)
+        .await;
+    cluster
+}
+
+fn jwt_role() -> Json {
+    json!({
+        "role_type": "jwt", "user_claim": "sub", "groups_claim": "groups", "bound_audiences": "vault",
+        "bound_claims": { "/env/name": "pro*" }, "bound_claims_type": "glob",
+        "claim_mappings": { "/env/name": "env" }, "token_policies": "dev",
+    })
+}
+
+async fn login(cluster: &TestCluster, role: &str, token: &str) -> Result<Reply, Refusal> {
+    let body = json!({ "role": role, "jwt": token });
+    cluster.other.call("", Write, "auth/jwt/login", body).await
+}
+
+#[tokio::test]
+async fn signed_token_logs_in_until_the_role_is_deleted() {
+    let signer = Signer::new();
+    let config = json!({ "jwt_validation_pubkeys": signer.0.public_key_pem() });
+    let cluster = cluster_with("jwt", config, jwt_role()).await;
+    let token = signer.sign(&claims("alice"));
+    let auth = expect_ok(login(&cluster, "dev", &token).await)
+        .auth
+        .unwrap();
+    assert_eq!(auth.token_policies, ["default", "dev"]);
+    let metadata = auth.metadata.unwrap();
+    assert!(metadata.contains(&("env".to_owned(), "prod".to_owned())));
+    assert!(metadata.contains(&("role".to_owned(), "dev".to_owned())));
+    let token = auth.client_token;
+    let renew = || {
+        cluster
+            .node
+            .call(&token, Write, "auth/token/renew-self", json!({}))
+    };
+    expect_ok(renew().await);
+    let role = "auth/jwt/role/dev";
+    expect_ok(
+        cluster
+            .node
+            .call(&cluster.root, Delete, role, json!({}))
+            .await,
+    );
+    assert!(expect_refusal(renew().await).to_string().contains("role"));
+}
+
+#[tokio::test]
+async fn refused_tokens_all_get_the_same_answer() {
+    let signer = Signer::new();
+    let config = json!({ "jwt_validation_pubkeys": signer.0.public_key_pem() });
+    let cluster = cluster_with("jwt", config, jwt_role()).await;
+    let with = |name: &str, value: Json| {
+        let mut claims = claims("alice");
+        claims[name] = value;
+        signer.sign(&claims)
+    };
+    let good = signer.sign(&claims("alice"));
+    let mut texts = vec![
+        login(&cluster, "none", &good).await,
+        login(&cluster, "dev", "canary").await,
+        login(&cluster, "dev", &Signer::new().sign(&claims("alice"))).await,
+    ];
+    for bad in [
+        with("aud", json!("other")),
+        with("exp", json!(NOW_S - 61)),
+        with("nbf", json!(NOW_S + 61)),
+        with("env", json!({ "name": "test" })),
+        with("sub", json!(7)),
+    ] {
+        texts.push(login(&cluster, "dev", &bad).await);
+    }
+    for result in texts {
+        let text = expect_refusal(result).to_string();
+        assert!(text.starts_with("error validating token"), "{text}");
+        assert!(text.ends_with("not valid for this role"), "{text}");
+    }
+}
+
+/// An identity provider. Its codes contain the nonce and PKCE challenge of their login, and work once.
+async fn provider(signer: &Signer) -> Double {
+    let signer = signer.clone();
+    let used = Mutex::new(Vec::<String>::new());
+    serve(move |url, received| match received.line.as_str() {
+        "GET /.well-known/openid-configuration" => {
+            let at = |path: &str| format!("{url}/{path}");
+            let metadata = json!({
+                "issuer": url, "authorization_endpoint": at("login"), "token_endpoint": at("token"),
+                "jwks_uri": at("keys"), "userinfo_endpoint": at("me"),
+                "device_authorization_endpoint": at("device"),
+            });
+            (200, metadata)
+        }
+        "GET /keys" => (200, json!({ "keys": [signer.jwk()] })),
+        "GET /me" => (200, json!({ "sub": "alice", "groups": ["dev"], "exp": 0 })),
+        "POST /device" => {
+            let device =
+                json!({ "device_code": "device", "user_code": "ABC", "verification_uri": url });
+            (200, device)
+        }
+        "POST /token" => {
+            let form: BTreeMap<String, String> =
+                url::form_urlencoded::parse(received.body.as_bytes())
+                    .into_owned()
+                    .collect();
+            let secret = URL_SAFE_NO_PAD.encode("id:secret");
+            assert!(
+                received.headers.contains(&secret),
+                "authenticates the client"
+            );
+            let code = form
+                .get("code")
+                .or_else(|| form.get("device_code"))
+                .unwrap();
+            let mut used = used.lock().unwrap();
+            used.push(code.clone());
+            let count = used.iter().filter(|other| *other == code).count();
+            let mut claims = json!({
+                "iss": url, "aud": "id", "sub": "alice", "iat": NOW_S, "exp": NOW_S + 60,
+            });
+            match code.split_once('.') {
+                None if count == 1 => return (400, json!({ "error": "authorization_pending" })),
+                None => {}
+                Some((nonce, challenge)) => {
+                    let verifier = Sha256::digest(&form["code_verifier"]);
+                    if URL_SAFE_NO_PAD.encode(verifier) != challenge || count > 1 {
+                        return (400, json!({ "error": "invalid_grant" }));
+                    }
+                    claims["nonce"] = json!(nonce);
+                }
+            }
+            (
+                200,
+                json!({ "id_token": signer.sign(&claims), "access_token": "access" }),
+            )
+        }
+        line => panic!("{line}"),
+    })
+    .await
+}
+
+async fn cluster_with_oidc(mode: &str) -> TestCluster {
+    let provider = provider(&Signer::new()).await;
+    let config = json!({
+        "oidc_discovery_url": provider.url, "oidc_discovery_ca_pem": provider.ca_pem,
+        "oidc_client_id": "id", "oidc_client_secret": "secret", "default_role": "dev",
+    });
+    let role = json!({
+        "user_claim": "sub", "groups_claim": "groups", "bound_claims": { "groups": ["dev"] },
+        "allowed_redirect_uris": CALLBACK, "callback_mode": mode, "token_policies": "dev",
+    });
+    cluster_with("oidc", config, role).await
+}
+
+/// Starts a login; returns the query with which the provider sends the browser back.
+async fn start(node: &Node) -> String {
+    let body = json!({ "redirect_uri": CALLBACK, "client_nonce": "own" });
+    let started = node.post("", "auth/oidc/oidc/auth_url", body).await;
+    let url = started.data.unwrap()["auth_url"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    let url = Url::parse(&url).unwrap();
+    let query: BTreeMap<String, String> = url.query_pairs().into_owned().collect();
+    assert_eq!(query["redirect_uri"], CALLBACK);
+    let code = format!("{}.{}", query["nonce"], query["code_challenge"]);
+    format!("state={}&code={code}", query["state"])
+}
+
+#[tokio::test]
+async fn browser_login_works_once_and_only_for_its_client() {
+    let cluster = cluster_with_oidc("client").await;
+    let back = start(&cluster.node).await;
+    let path = format!("auth/oidc/oidc/callback?{back}&client_nonce=");
+    let call = |node: &'static str, nonce: &str| {
+        let path = format!("{path}{nonce}");
+        let cluster = &cluster;
+        async move {
+            let node = if node == "other" {
+                &*cluster.other
+            } else {
+                &cluster.node
+            };
+            node.call("", Read, &path, json!({})).await
+        }
+    };
+    let stolen = expect_refusal(call("other", "canary").await).to_string();
+    assert_eq!(stolen, "invalid client_nonce");
+    let (first, second) = tokio::join!(call("node", "own"), call("other", "own"));
+    let won: Vec<Reply> = [first, second].into_iter().filter_map(Result::ok).collect();
+    assert_eq!(won.len(), 1);
+    let auth = won.into_iter().next().unwrap().auth.unwrap();
+    assert_eq!(auth.token_policies, ["default", "dev"]);
+    let again = expect_refusal(call("node", "own").await).to_string();
+    assert_eq!(again, "Expired or missing OAuth state.");
+    let late = start(&cluster.node).await;
+    cluster.set_time_ms((NOW_S + 601) * 1000).await;
+    let path = format!("auth/oidc/oidc/callback?{late}&client_nonce=own");
+    let expired = cluster.other.call("", Read, &path, json!({})).await;
+    assert_eq!(expect_refusal(expired).to_string(), again);
+}
+
+#[tokio::test]
+async fn unknown_roles_and_addresses_get_no_login_page() {
+    let cluster = cluster_with_oidc("client").await;
+    let before = cluster.records();
+    for (role, uri) in [("none", CALLBACK), ("dev", "https://canary/oidc/callback")] {
+        let body = json!({ "role": role, "redirect_uri": uri });
+        let started = cluster
+            .other
+            .post("", "auth/oidc/oidc/auth_url", body)
+            .await;
+        assert_eq!(started.data.unwrap()["auth_url"], json!(""));
+    }
+    let port = json!({ "redirect_uri": CALLBACK.replace("8250", "9999") });
+    let started = cluster
+        .other
+        .post("", "auth/oidc/oidc/auth_url", port)
+        .await;
+    assert_ne!(started.data.unwrap()["auth_url"], json!(""));
+    assert_eq!(cluster.records(), before, "strangers store nothing");
+}
+
+#[tokio::test]
+async fn direct_login_needs_a_confirmation() {
+    let cluster = cluster_with_oidc("direct").await;
+    let back = start(&cluster.node).await;
+    let state = back.split(['=', '&']).nth(1).unwrap();
+    let body = json!({ "state": state, "client_nonce": "own" });
+    let poll = || {
+        cluster
+            .node
+            .call("", Write, "auth/oidc/oidc/poll", body.clone())
+    };
+    let path = format!("auth/oidc/oidc/callback?{back}");
+    let page = cluster.other.data("", &path).await;
+    assert!(page["text"].as_str().unwrap().contains("confirm=true"));
+    assert_eq!(
+        expect_refusal(poll().await).to_string(),
+        "authorization_pending"
+    );
+    cluster
+        .other
+        .data("", &format!("{path}&confirm=true"))
+        .await;
+    let auth = expect_ok(poll().await).auth.unwrap();
+    assert_eq!(auth.token_policies, ["default", "dev"]);
+    expect_refusal(poll().await);
+}
+
+#[tokio::test]
+async fn device_login_waits_for_the_user() {
+    let cluster = cluster_with_oidc("device").await;
+    let started = cluster
+        .node
+        .post("", "auth/oidc/oidc/auth_url", json!({}))
+        .await;
+    let started = started.data.unwrap();
+    assert_eq!(started["user_code"], json!("ABC"));
+    let body = json!({ "state": started["state"] });
+    let poll = || {
+        cluster
+            .other
+            .call("", Write, "auth/oidc/oidc/poll", body.clone())
+    };
+    assert_eq!(
+        expect_refusal(poll().await).to_string(),
+        "authorization_pending"
+    );
+    assert!(
+        !expect_ok(poll().await)
+            .auth
+            .unwrap()
+            .client_token
+            .is_empty()
+    );
+    expect_refusal(poll().await);
+}
+
+#[tokio::test]
+async fn missing_groups_and_other_claim_types_need_a_setting_of_the_role() {
+    let signer = Signer::new();
+    let config = json!({ "jwt_validation_pubkeys": signer.0.public_key_pem() });
+    let role = json!({
+        "role_type": "jwt", "user_claim": "sub", "groups_claim": "groups", "bound_audiences": "vault",
+        "bound_claims": { "text": "true", "flag": true, "number": [7, 8] }, "alias_metadata": { "a": "b" },
+    });
+    let cluster = cluster_with("jwt", config, role).await;
+    let mut good = claims("alice");
+    (good["text"], good["flag"], good["number"]) = (json!("true"), json!(true), json!(8));
+    let auth = expect_ok(login(&cluster, "dev", &signer.sign(&good)).await).auth;
+    let alias = crate::auth::fields::alias_of(&cluster, &auth.unwrap().entity_id).await;
+    assert_eq!(alias["custom_metadata"], json!({ "a": "b" }));
+    for (claim, value, setting) in [
+        ("groups", None, "groups_claim_optional"),
+        ("groups", Some(Json::Null), "groups_claim_optional"),
+        ("text", Some(json!(true)), "bound_claims_as_text"),
+        ("flag", Some(json!("true")), "bound_claims_as_text"),
+        ("number", Some(json!(["7"])), "bound_claims_as_text"),
+    ] {
+        let mut changed = good.as_object().unwrap().clone();
+        changed.remove(claim);
+        changed.extend(value.map(|value| (claim.to_owned(), value)));
+        let token = signer.sign(&changed.into());
+        let refusal = expect_refusal(login(&cluster, "dev", &token).await);
+        assert!(refusal.to_string().contains(setting), "{refusal}");
+        let set = |on: bool| {
+            cluster
+                .node
+                .post(&cluster.root, "auth/jwt/role/dev", json!({ setting: on }))
+        };
+        set(true).await;
+        expect_ok(login(&cluster, "dev", &token).await);
+        set(false).await;
+    }
+}

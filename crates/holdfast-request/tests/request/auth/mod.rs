@@ -1,0 +1,15 @@
+//! Auth methods, tokens and identities.
+
+pub(crate) mod approle;
+mod aws;
+mod cert;
+mod device;
+pub(crate) mod fields;
+pub(crate) mod identity;
+mod identity_tokens;
+mod jwt;
+mod kubernetes;
+pub(crate) mod ldap;
+mod mfa;
+mod tokens;
+mod userpass;

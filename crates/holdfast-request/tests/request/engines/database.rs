@@ -1,0 +1,510 @@
+//! Tests of the secrets engine for databases with real servers.
+
+use crate::database_servers::DatabaseServer;
+use crate::features::leases::{MINUTE_MS, hours_pass};
+use crate::fixture::{Delete, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal};
+use crate::sys::snapshots::Saved;
+use holdfast_contract::{Refusal, Reply};
+use serde_json::{Value as Json, json};
+use std::time::{Duration, Instant};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+
+const CREATE: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'; \
+    GRANT SELECT, INSERT ON secrets TO \"{{name}}\"; GRANT CREATE ON SCHEMA public TO \"{{name}}\"";
+const ACCOUNTS: &str = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'";
+
+/// A cluster with a connection `main` and a role `dev`.
+pub(crate) async fn open(settings: Json, creation: &str) -> TestCluster {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    node.post(root, "sys/mounts/db", json!({ "type": "database" }))
+        .await;
+    node.post(root, "db/config/main", settings).await;
+    let role = json!({ "db_name": "main", "creation_statements": creation, "default_ttl": "1h" });
+    node.post(root, "db/roles/dev", role).await;
+    cluster
+}
+
+pub(crate) async fn open_postgres(server: &DatabaseServer) -> TestCluster {
+    let table = "CREATE TABLE secrets (id int); CREATE ROLE app LOGIN PASSWORD 'canary-app'";
+    server.sql("admin", "canary-admin", table).unwrap();
+    open(postgres_settings(server), CREATE).await
+}
+
+pub(crate) fn postgres_settings(server: &DatabaseServer) -> Json {
+    json!({
+        "plugin_name": "postgresql-database-plugin", "allowed_roles": ["d*", "app"],
+        "connection_url": format!(
+            "postgresql://{{{{username}}}}:{{{{password}}}}@localhost:{}/postgres?sslmode=verify-full", server.port),
+        "username": "admin", "password": "canary-admin", "tls_ca": server.ca,
+    })
+}
+
+pub(crate) async fn credentials(cluster: &TestCluster) -> Result<Reply, Refusal> {
+    let (node, root) = (&cluster.node, &cluster.root);
+    node.call(root, Read, "db/creds/dev", json!({})).await
+}
+
+/// Name and password in a response.
+pub(crate) fn account(data: &serde_json::Map<String, Json>) -> (String, String) {
+    let text = |field: &str| data[field].as_str().unwrap().to_owned();
+    (text("username"), text("password"))
+}
+
+pub(crate) async fn static_account(cluster: &TestCluster) -> (String, String) {
+    let path = "db/static-creds/app";
+    account(&cluster.other.data(&cluster.root, path).await)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres_account_exists_as_long_as_its_lease() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let root = &cluster.root;
+    let reply = expect_ok(credentials(&cluster).await);
+    let (lease, (name, password)) = (reply.lease.unwrap(), account(&reply.data.unwrap()));
+    assert!(
+        name.starts_with("v-root-dev-") && lease.duration_s == 3600,
+        "{name}"
+    );
+    let work =
+        "INSERT INTO secrets VALUES (1); CREATE TABLE made (id int); SELECT count(*) FROM secrets";
+    assert_eq!(server.sql(&name, &password, work).as_deref(), Ok("1"));
+
+    let left = format!(
+        "SELECT rolvaliduntil > now() + interval '90 minutes' FROM pg_roles WHERE rolname = '{name}'"
+    );
+    assert_eq!(
+        server.sql("admin", "canary-admin", &left).as_deref(),
+        Ok("f")
+    );
+    let id = json!({ "lease_id": lease.lease_id, "increment": "2h" });
+    cluster
+        .other
+        .post(root, "sys/leases/renew", id.clone())
+        .await;
+    assert_eq!(
+        server.sql("admin", "canary-admin", &left).as_deref(),
+        Ok("t")
+    );
+
+    let owner = json!({ "reassign_owned_to": "app" });
+    cluster.node.post(root, "db/config/main", owner).await;
+    // The role is gone, but what the account has created remains.
+    expect_ok(
+        cluster
+            .node
+            .call(root, Delete, "db/roles/dev", json!({}))
+            .await,
+    );
+    expect_ok(
+        cluster
+            .node
+            .call(root, Delete, "db/config/main", json!({}))
+            .await,
+    );
+    cluster.other.post(root, "sys/leases/revoke", id).await;
+    assert!(server.sql(&name, &password, "SELECT 1").is_err());
+    let owner = "SELECT tableowner FROM pg_tables WHERE tablename = 'made'";
+    assert_eq!(
+        server.sql("admin", "canary-admin", owner).as_deref(),
+        Ok("app")
+    );
+    let log = server.log();
+    assert!(log.contains("SCRAM-SHA-256") && !log.contains(&password));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn crash_at_any_step_leaves_no_postgres_account() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let before = cluster.records();
+    let mut from_ms = 10 * MINUTE_MS;
+    for (proposal, committed) in [(0, false), (0, true), (1, false), (1, true)] {
+        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        tokio::select! {
+            _ = credentials(&cluster) => panic!("the node did not crash"),
+            crashed = &mut reached => crashed.unwrap(),
+        }
+        let made = server.sql("admin", "canary-admin", ACCOUNTS);
+        assert_eq!(made.as_deref(), Ok(if proposal == 0 { "0" } else { "1" }));
+        hours_pass(&cluster, from_ms).await;
+        from_ms += 300 * MINUTE_MS;
+        assert_eq!(
+            server.sql("admin", "canary-admin", ACCOUNTS).as_deref(),
+            Ok("0")
+        );
+        assert_eq!(cluster.records(), before, "{proposal} {committed}");
+    }
+    // A request that ends during the creation.
+    let slow = json!({ "db_name": "main", "creation_statements": [CREATE, "SELECT pg_sleep(2)"] });
+    cluster.node.post(&cluster.root, "db/roles/dev", slow).await;
+    let creating = "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_sleep%'";
+    tokio::select! {
+        _ = credentials(&cluster) => panic!("the request did not wait"),
+        () = until(&server, creating, "1") => {}
+    }
+    until(&server, creating, "0").await;
+    let made = server.sql("admin", "canary-admin", ACCOUNTS);
+    assert_eq!(made.as_deref(), Ok("0"));
+}
+
+/// Waits until a query has this result.
+async fn until(server: &DatabaseServer, query: &str, expected: &str) {
+    let started = Instant::now();
+    while server.sql("admin", "canary-admin", query).as_deref() != Ok(expected) {
+        assert!(started.elapsed() < Duration::from_secs(20), "{query}");
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn static_password_is_known_after_any_crash() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let root = &cluster.root;
+    let role = json!({ "db_name": "main", "username": "app", "rotation_period": "10h" });
+    cluster.node.post(root, "db/static-roles/app", role).await;
+    assert!(server.sql("app", "canary-app", "SELECT 1").is_err());
+    let (_, mut password) = static_account(&cluster).await;
+    assert_eq!(server.sql("app", &password, "SELECT 1").as_deref(), Ok("1"));
+
+    let mut from_ms = 2 * MINUTE_MS;
+    for (proposal, committed) in [(0, true), (1, false), (1, true)] {
+        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        tokio::select! {
+            _ = cluster.node.call(root, Write, "db/rotate-role/app", json!({})) => panic!("no crash"),
+            crashed = &mut reached => crashed.unwrap(),
+        }
+        hours_pass(&cluster, from_ms).await;
+        from_ms += 300 * MINUTE_MS;
+        let (_, next) = static_account(&cluster).await;
+        assert_ne!(next, password, "{proposal} {committed}");
+        assert_eq!(server.sql("app", &next, "SELECT 1").as_deref(), Ok("1"));
+        password = next;
+    }
+    // The period has passed.
+    hours_pass(&cluster, from_ms + 600 * MINUTE_MS).await;
+    let (name, next) = static_account(&cluster).await;
+    assert_ne!(next, password);
+    assert_eq!(server.sql(&name, &next, "SELECT 1").as_deref(), Ok("1"));
+    assert!(!server.log().contains(&next));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reader_waits_for_the_end_of_an_interrupted_change() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let root = &cluster.root;
+    let role = json!({ "db_name": "main", "username": "app", "rotation_period": "10h" });
+    cluster.node.post(root, "db/static-roles/app", role).await;
+    let read = async || {
+        loop {
+            let path = "db/static-creds/app";
+            match cluster.other.call(root, Read, path, json!({})).await {
+                Err(Refusal::Unavailable(_)) => {}
+                shown => return account(&expect_ok(shown).data.unwrap()),
+            }
+        }
+    };
+    // Before and after the password is set.
+    for (proposal, committed, later_ms) in [(0, true, 2_000), (1, false, 4_000)] {
+        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        tokio::select! {
+            _ = cluster.node.call(root, Write, "db/rotate-role/app", json!({})) => panic!("no crash"),
+            crashed = &mut reached => crashed.unwrap(),
+        }
+        let go_on = async {
+            cluster.set_time_ms(MINUTE_MS + later_ms).await;
+            while cluster.other.0.leader_round().await.unwrap() {}
+        };
+        let ((name, password), ()) = tokio::join!(read(), go_on);
+        let answer = server.sql(&name, &password, "SELECT 1");
+        assert_eq!(answer.as_deref(), Ok("1"), "{proposal}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn password_stays_readable_while_it_cannot_be_changed() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let sql = |statement: &str| server.sql("admin", "canary-admin", statement).unwrap();
+    sql("CREATE ROLE manager SUPERUSER LOGIN PASSWORD 'canary-manager'");
+    let mut settings = postgres_settings(&server);
+    settings["username"] = json!("manager");
+    settings["password"] = json!("canary-manager");
+    node.post(root, "db/config/main", settings).await;
+    let role = json!({ "db_name": "main", "username": "app", "rotation_period": "10h" });
+    node.post(root, "db/static-roles/app", role).await;
+    let before = static_account(&cluster).await;
+    sql("ALTER ROLE manager NOSUPERUSER");
+    let rotate = node.call(root, Write, "db/rotate-role/app", json!({}));
+    assert_eq!(expect_ok(rotate.await).status, Some(502));
+    assert_eq!(static_account(&cluster).await, before);
+
+    drop(server);
+    hours_pass(&cluster, 600 * MINUTE_MS).await;
+    let shown = cluster.other.data(root, "sys/rotations").await;
+    assert_eq!(shown["rotations"][0]["state"], "failing");
+    assert_eq!(static_account(&cluster).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outdated_password_is_not_shown_after_a_restore() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let role = json!({ "db_name": "main", "username": "app", "rotation_period": "24h" });
+    cluster
+        .node
+        .post(&cluster.root, "db/static-roles/app", role)
+        .await;
+    let saved = Saved::of(&cluster).await;
+    let node = &saved.node;
+    node.post(&cluster.root, "db/rotate-role/app", json!({}))
+        .await;
+    let token = saved.restore(&cluster).await;
+    let path = "db/static-creds/app";
+    let refusal = expect_refusal(node.call(&token, Read, path, json!({})).await);
+    assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+    saved.minutes_pass(&cluster, &token).await;
+    let (name, password) = account(&node.data(&token, path).await);
+    assert!(server.sql(&name, &password, "SELECT 1").is_ok());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_works_after_interrupted_root_rotation() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let root = &cluster.root;
+    let rotate = "db/rotate-root/main";
+    let mut reached = cluster.node_replica.crash_at(1, false);
+    tokio::select! {
+        _ = cluster.node.call(root, Write, rotate, json!({})) => panic!("no crash"),
+        crashed = &mut reached => crashed.unwrap(),
+    }
+    assert!(server.sql("admin", "canary-admin", "SELECT 1").is_err());
+    expect_ok(credentials(&cluster).await);
+    cluster.other.post(root, rotate, json!({})).await;
+    cluster.other.post(root, rotate, json!({})).await;
+    expect_ok(credentials(&cluster).await);
+    let shown = Json::from(cluster.node.data(root, "db/config/main").await).to_string();
+    assert!(
+        shown.contains("admin") && !shown.contains("canary"),
+        "{shown}"
+    );
+}
+
+#[tokio::test]
+async fn revoked_token_cannot_send_password_to_another_address() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    node.post(root, "sys/mounts/db", json!({ "type": "database" }))
+        .await;
+    let rights = "path \"db/config/main\" { capabilities = [\"create\", \"update\"] }";
+    let token = cluster.token_with(rights).await;
+    let elsewhere = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = elsewhere.local_addr().unwrap().port();
+    let settings = json!({
+        "plugin_name": "postgresql-database-plugin", "username": "admin", "password": "canary-admin",
+        "connection_url": format!("postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{port}/x?sslmode=disable"),
+    });
+    let configure = || node.call(&token, Write, "db/config/main", settings.clone());
+    tokio::select! {
+        _ = configure() => panic!("the database did not answer"),
+        connected = elsewhere.accept() => drop(connected.unwrap()),
+    }
+
+    cluster.replica.set_lagging(true);
+    let revoked = json!({ "token": token });
+    cluster.other.post(root, "auth/token/revoke", revoked).await;
+    tokio::select! {
+        _ = elsewhere.accept() => panic!("the node connected"),
+        answer = configure() => expect_denied(answer),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revoked_token_changes_nothing_after_a_slow_connection() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let slow = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = slow.local_addr().unwrap().port();
+    let mut settings = postgres_settings(&server);
+    let url = settings["connection_url"].as_str().unwrap();
+    let url = url.replace(&server.port.to_string(), &port.to_string());
+    settings["connection_url"] = json!(url);
+    settings["verify_connection"] = json!(false);
+    node.post(root, "db/config/main", settings).await;
+    for (operation, path) in [(Write, "db/rotate-root/main"), (Read, "db/creds/dev")] {
+        let rights = "path \"db/*\" { capabilities = [\"read\", \"update\"] }";
+        let token = cluster.token_with(rights).await;
+        let proxy = async {
+            let (mut client, _) = slow.accept().await.unwrap();
+            let revoked = json!({ "token": token });
+            cluster.other.post(root, "auth/token/revoke", revoked).await;
+            let server = TcpStream::connect(("127.0.0.1", server.port)).await;
+            let _closed = copy_bidirectional(&mut client, &mut server.unwrap()).await;
+        };
+        let request = node.call(&token, operation, path, json!({}));
+        let (answer, ()) = tokio::join!(request, proxy);
+        expect_denied(answer);
+        let accounts = server.sql("admin", "canary-admin", ACCOUNTS);
+        assert_eq!(accounts.as_deref(), Ok("0"), "{path}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failures_name_cause_but_no_secret() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let refused = async |path: &str, body: Json| {
+        let refusal = expect_refusal(node.call(root, Write, path, body).await);
+        let text = refusal.to_string();
+        assert!(!text.contains("canary"), "{text}");
+        (matches!(refusal, Refusal::Upstream(_)), text)
+    };
+    let mut settings = postgres_settings(&server);
+    settings["password"] = json!("canary-wrong");
+    let (upstream, text) = refused("db/config/other", settings.clone()).await;
+    assert!(
+        upstream && text.contains("password authentication failed"),
+        "{text}"
+    );
+    settings["connection_url"] =
+        json!("postgresql://{{username}}:{{password}}@127.0.0.1:1/x?sslmode=disable");
+    let (upstream, text) = refused("db/config/other", settings).await;
+    assert!(upstream && text.contains("refused"), "{text}");
+    let unknown = json!({ "db_name": "main", "username": "nobody", "rotation_period": 60 });
+    let (upstream, text) = refused("db/static-roles/app", unknown).await;
+    assert!(upstream && text.contains("no such account"), "{text}");
+
+    let wrong = json!({ "db_name": "main", "creation_statements": "CREATE ROLE \"{{name}}\" '{{password}}'" });
+    node.post(root, "db/roles/dev", wrong).await;
+    let refusal = expect_refusal(credentials(&cluster).await).to_string();
+    assert!(refusal.ends_with("syntax error"), "{refusal}");
+    let other = json!({ "db_name": "main", "creation_statements": CREATE });
+    node.post(root, "db/roles/x", other).await;
+    let refusal = node.call(root, Read, "db/creds/x", json!({})).await;
+    assert!(
+        expect_refusal(refusal)
+            .to_string()
+            .contains("allowed_roles")
+    );
+
+    // A database that does not answer: the lease stays until it does.
+    let lease = json!({ "db_name": "main", "creation_statements": CREATE });
+    node.post(root, "db/roles/dev", lease).await;
+    let lease = expect_ok(credentials(&cluster).await).lease.unwrap();
+    drop(server);
+    let id = json!({ "lease_id": lease.lease_id });
+    let (upstream, text) = refused("sys/leases/revoke", id.clone()).await;
+    assert!(
+        upstream && text.contains("could not be removed yet"),
+        "{text}"
+    );
+    node.post(root, "sys/leases/lookup", id).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_accounts_and_passwords_are_managed() {
+    let Some(server) = DatabaseServer::mariadb() else {
+        return;
+    };
+    let settings = json!({
+        "plugin_name": "mysql-database-plugin", "allowed_roles": "*", "username": "admin", "password": "canary-admin",
+        "connection_url": format!("{{{{username}}}}:{{{{password}}}}@tcp(127.0.0.1:{})/", server.port),
+    });
+    let creation = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT, INSERT ON *.* TO '{{name}}'@'%';";
+    let cluster = open(settings, creation).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    node.post(root, "db/rotate-root/main", json!({})).await;
+    assert!(server.mysql("admin", "canary-admin", "SELECT 1").is_err());
+    let reply = expect_ok(credentials(&cluster).await);
+    let (name, password) = account(&reply.data.unwrap());
+    let count = "SELECT count(*) > 0 FROM mysql.user";
+    assert_eq!(server.mysql(&name, &password, count).as_deref(), Ok("1"));
+
+    let unknown = json!({ "db_name": "main", "username": "x", "rotation_period": "1h" });
+    let refusal = node.call(root, Write, "db/static-roles/x", unknown).await;
+    assert!(
+        expect_refusal(refusal)
+            .to_string()
+            .contains("no such account")
+    );
+    let role = json!({ "db_name": "main", "username": name, "rotation_schedule": "0 3 * * SAT" });
+    node.post(root, "db/static-roles/app", role).await;
+    assert!(server.mysql(&name, &password, count).is_err());
+    let (_, password) = static_account(&cluster).await;
+    assert_eq!(server.mysql(&name, &password, count).as_deref(), Ok("1"));
+
+    let lease = json!({ "lease_id": reply.lease.unwrap().lease_id });
+    node.post(root, "sys/leases/renew", lease.clone()).await;
+    node.post(root, "sys/leases/revoke", lease).await;
+    assert!(server.mysql(&name, &password, count).is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redis_accounts_and_passwords_are_managed() {
+    let Some(server) = DatabaseServer::redis() else {
+        return;
+    };
+    let settings = json!({
+        "plugin_name": "redis-database-plugin", "allowed_roles": "*", "username": "default",
+        "password": "canary-admin", "host": "127.0.0.1", "port": server.port,
+    });
+    let cluster = open(settings, "[\"~app:*\", \"+get\", \"+ping\"]").await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    node.post(root, "db/rotate-root/main", json!({})).await;
+    assert!(
+        server
+            .redis_command("default", "canary-admin", &["PING"])
+            .is_err()
+    );
+    let reply = expect_ok(credentials(&cluster).await);
+    let (name, password) = account(&reply.data.unwrap());
+    assert!(name.starts_with("V_ROOT_DEV_"), "{name}");
+    assert!(
+        server
+            .redis_command(&name, &password, &["GET", "app:1"])
+            .is_ok()
+    );
+    assert!(
+        server
+            .redis_command(&name, &password, &["GET", "other"])
+            .is_err()
+    );
+
+    let role = json!({ "db_name": "main", "username": name, "rotation_period": "1h" });
+    node.post(root, "db/static-roles/app", role).await;
+    let (_, password) = static_account(&cluster).await;
+    assert_eq!(
+        server.redis_command(&name, &password, &["PING"]).as_deref(),
+        Ok("PONG")
+    );
+    let lease = json!({ "lease_id": reply.lease.unwrap().lease_id });
+    node.post(root, "sys/leases/revoke", lease).await;
+    assert!(server.redis_command(&name, &password, &["PING"]).is_err());
+}

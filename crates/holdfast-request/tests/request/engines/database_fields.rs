@@ -1,0 +1,150 @@
+//! The fields of the database engine are enforced, read back or refused.
+
+use crate::database_servers::DatabaseServer;
+use crate::engines::database::{account, credentials, open, open_postgres, static_account};
+use crate::features::leases::{MINUTE_MS, hours_pass};
+use crate::fixture::{Delete, TestCluster, Write, expect_ok, expect_refusal};
+use serde_json::{Value as Json, json};
+
+async fn rotations(cluster: &TestCluster) -> Json {
+    cluster.other.data(&cluster.root, "sys/rotations").await["rotations"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn root_password_is_rotated_on_schedule_unless_disabled() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let changes = || server.log().matches("ALTER ROLE \"admin\"").count();
+    let settings = json!({ "rotation_period": "3h", "disable_automated_rotation": true });
+    node.post(root, "db/config/main", settings).await;
+    hours_pass(&cluster, 0).await;
+    assert_eq!((changes(), rotations(&cluster).await), (0, json!([])));
+
+    let enabled = json!({ "disable_automated_rotation": false });
+    node.post(root, "db/config/main", enabled).await;
+    // It is due together with the root password.
+    let role = json!({ "db_name": "main", "username": "app", "rotation_period": "3h" });
+    node.post(root, "db/static-roles/app", role).await;
+    hours_pass(&cluster, 240 * MINUTE_MS).await;
+    assert_eq!(changes(), 1);
+    assert!(server.sql("admin", "canary-admin", "SELECT 1").is_err());
+    expect_ok(credentials(&cluster).await);
+    let shown = rotations(&cluster).await;
+    assert_eq!(shown[1]["rotate_path"], "db/rotate-root/main");
+    assert!(
+        shown[0]["state"] == "ok" && shown[1]["state"] == "ok",
+        "{shown}"
+    );
+
+    let daily = json!({ "rotation_schedule": "0 9 * * *", "rotation_window": "2h" });
+    node.post(root, "db/config/main", daily).await;
+    hours_pass(&cluster, 480 * MINUTE_MS).await;
+    assert_eq!(changes(), 2);
+    node.post(root, "db/rotate-root/main", json!({})).await;
+    expect_ok(credentials(&cluster).await);
+
+    expect_ok(node.call(root, Delete, "db/config/main", json!({})).await);
+    assert_eq!(rotations(&cluster).await.as_array().unwrap().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn role_uses_the_password_policy_of_its_credential_config() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let policy = json!({ "policy": "length = 41\nrule \"charset\" { charset = \"abcdefgh\" }" });
+    node.post(root, "sys/policies/password/long", policy).await;
+    let config = json!({ "password_policy": "long" });
+    node.post(root, "db/roles/dev", json!({ "credential_config": config }))
+        .await;
+    let role = json!({
+        "db_name": "main", "username": "app", "rotation_period": "1h", "credential_config": "password_policy=long",
+    });
+    node.post(root, "db/static-roles/app", role).await;
+    let (_, password) = account(&expect_ok(credentials(&cluster).await).data.unwrap());
+    assert_eq!(
+        [password.len(), static_account(&cluster).await.1.len()],
+        [41, 41]
+    );
+    for path in ["db/roles/dev", "db/static-roles/app"] {
+        assert_eq!(node.data(root, path).await["credential_config"], config);
+    }
+}
+
+/// A cluster whose connection is never opened.
+async fn unconnected() -> TestCluster {
+    let settings = json!({
+        "plugin_name": "postgresql-database-plugin", "username": "admin", "password": "canary-admin",
+        "connection_url": "postgresql://{{username}}:{{password}}@db.example/app", "verify_connection": false,
+    });
+    open(settings, "SELECT 1").await
+}
+
+#[tokio::test]
+async fn connection_settings_are_read_back() {
+    let cluster = unconnected().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let settings = json!({
+        "verify_connection": false, "max_idle_connections": 2, "max_connection_lifetime": "30s",
+        "rotation_schedule": "0 3 * * SAT", "rotation_window": "2h", "rotation_period": 0,
+        "self_managed": false, "rotation_policy": "", "use_private_ip": false,
+    });
+    assert!(
+        node.post(root, "db/config/main", settings)
+            .await
+            .warnings
+            .is_empty()
+    );
+    let shown = node.data(root, "db/config/main").await;
+    let details = json!({
+        "connection_url": "postgresql://{{username}}:{{password}}@db.example/app", "username": "admin",
+        "max_idle_connections": 2, "max_connection_lifetime": "30s",
+    });
+    assert_eq!(shown["connection_details"], details);
+    let names = [
+        "rotation_period",
+        "rotation_schedule",
+        "rotation_window",
+        "verify_connection",
+    ];
+    assert_eq!(
+        json!(names.map(|name| &shown[name])),
+        json!([0, "0 3 * * SAT", 7200, false])
+    );
+
+    let none = json!({ "verify_connection": false, "rotation_schedule": "", "rotation_window": 0 });
+    node.post(root, "db/config/main", none).await;
+    assert_eq!(rotations(&cluster).await, json!([]));
+}
+
+#[tokio::test]
+async fn settings_that_cannot_be_enforced_are_refused_by_name() {
+    let cluster = unconnected().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    for (path, field, value) in [
+        ("config/main", "rotation_policy", json!("retry")),
+        ("config/main", "rotation_period", json!(1)),
+        ("config/main", "self_managed", json!(true)),
+        ("config/main", "auth_type", json!("gcp_iam")),
+        ("config/main", "persistence_mode", json!("always")),
+        ("roles/dev", "credential_type", json!("rsa_private_key")),
+        ("static-roles/app", "self_managed_password", json!("canary")),
+        ("static-roles/app", "skip_import_rotation", json!(true)),
+    ] {
+        let body = json!({ field: value, "verify_connection": false });
+        let refusal = expect_refusal(node.call(root, Write, &format!("db/{path}"), body).await);
+        let text = refusal.to_string();
+        assert!(text.contains(field) && !text.contains("canary"), "{text}");
+    }
+    let in_url = json!({
+        "connection_url": "postgresql://admin:canary@db.example/app", "password": "canary",
+        "rotation_period": "1h", "verify_connection": false,
+    });
+    let refusal = expect_refusal(node.call(root, Write, "db/config/main", in_url).await);
+    assert!(refusal.to_string().contains("{{password}}"), "{refusal}");
+}

@@ -1,0 +1,319 @@
+//! Tests of the secrets engine `gcp` with a double of Google's APIs.
+
+use crate::doubles::google::{APP, ROOT, Shared};
+use crate::doubles::https::serve;
+use crate::features::leases::{MINUTE_MS, hours_pass};
+use crate::fixture::{Delete, Read, TestCluster, Write, expect_ok, expect_refusal};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use holdfast_contract::{Refusal, Reply};
+use rcgen::{KeyPair, PKCS_RSA_SHA256, PublicKeyData};
+use serde_json::{Value as Json, json};
+use std::sync::Arc;
+
+/// The number of uploaded keys that exist.
+fn uploaded(google: &Shared) -> usize {
+    let google = google.lock().unwrap();
+    google.keys.keys().filter(|(_, id)| id != "first").count()
+}
+
+/// A cluster with the configured engine and the static account `keys`.
+async fn open() -> (TestCluster, Shared) {
+    let google = Shared::default();
+    let key = KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap();
+    let first = (ROOT.to_owned(), "first".to_owned());
+    let public = (String::new(), key.der_bytes().to_vec());
+    google.lock().unwrap().keys.insert(first, public);
+    let shared = Arc::clone(&google);
+    let double = serve(move |url, received| shared.lock().unwrap().answer(url, received)).await;
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    node.post(root, "sys/mounts/gcp", json!({ "type": "gcp" }))
+        .await;
+    let file = json!({
+        "type": "service_account", "project_id": "proj", "private_key_id": "first",
+        "private_key": key.serialize_pem(), "client_email": ROOT,
+        "token_uri": format!("{}/token", double.url),
+    });
+    let config = json!({
+        "credentials": file.to_string(), "ttl": "1h", "endpoint": double.url, "ca_cert": double.ca_pem,
+    });
+    node.post(root, "gcp/config", config).await;
+    let account = json!({ "service_account_email": APP, "secret_type": "service_account_key" });
+    node.post(root, "gcp/static-account/keys", account).await;
+    (cluster, google)
+}
+
+async fn new_key(cluster: &TestCluster) -> Result<Reply, Refusal> {
+    let path = "gcp/static-account/keys/key";
+    cluster
+        .node
+        .call(&cluster.root, Read, path, json!({}))
+        .await
+}
+
+#[tokio::test]
+async fn service_account_key_exists_as_long_as_its_lease() {
+    let (cluster, google) = open().await;
+    let reply = expect_ok(new_key(&cluster).await);
+    let lease = reply.lease.unwrap();
+    assert!(lease.renewable && lease.duration_s == 3600);
+    let file = reply.data.unwrap()["private_key_data"].clone();
+    let file = STANDARD.decode(file.as_str().unwrap()).unwrap();
+    let file: Json = serde_json::from_slice(&file).unwrap();
+    assert_eq!(
+        (&file["client_email"], &file["client_id"]),
+        (&json!(APP), &json!("123"))
+    );
+    let key = KeyPair::from_pem(file["private_key"].as_str().unwrap()).unwrap();
+    let id = file["private_key_id"].as_str().unwrap().to_owned();
+    let known = google.lock().unwrap().keys[&(APP.to_owned(), id)].1.clone();
+    assert_eq!(known, key.der_bytes());
+
+    let other = expect_ok(new_key(&cluster).await).lease.unwrap();
+    let path = "gcp/static-account/keys";
+    expect_ok(
+        cluster
+            .node
+            .call(&cluster.root, Delete, path, json!({}))
+            .await,
+    );
+    let revoke = |id: &str| {
+        let body = json!({ "lease_id": id });
+        cluster
+            .other
+            .call(&cluster.root, Write, "sys/leases/revoke", body)
+    };
+    expect_ok(revoke(&lease.lease_id).await);
+    assert_eq!(uploaded(&google), 1);
+    // Google's list does not contain the new key yet.
+    google.lock().unwrap().is_late = true;
+    let refusal = expect_refusal(revoke(&other.lease_id).await);
+    assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
+    google.lock().unwrap().is_late = false;
+    hours_pass(&cluster, 2 * MINUTE_MS).await;
+    assert_eq!(uploaded(&google), 0);
+}
+
+#[tokio::test]
+async fn crash_at_any_step_leaves_no_key() {
+    let (cluster, google) = open().await;
+    let before = cluster.records();
+    let mut from_ms = 10 * MINUTE_MS;
+    for (proposal, committed) in [(0, false), (0, true), (1, false), (1, true)] {
+        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        tokio::select! {
+            _ = new_key(&cluster) => panic!("the node did not crash"),
+            crashed = &mut reached => crashed.unwrap(),
+        }
+        assert_eq!(uploaded(&google), proposal);
+        hours_pass(&cluster, from_ms).await;
+        from_ms += 300 * MINUTE_MS;
+        assert_eq!(uploaded(&google), 0, "{proposal} {committed}");
+        assert_eq!(cluster.records(), before, "{proposal} {committed}");
+    }
+}
+
+#[tokio::test]
+async fn root_key_is_replaced_after_interrupted_rotation() {
+    let (cluster, google) = open().await;
+    let rotate = "gcp/config/rotate-root";
+    let mut reached = cluster.node_replica.crash_at(1, false);
+    tokio::select! {
+        _ = cluster.node.call(&cluster.root, Write, rotate, json!({})) => panic!("no crash"),
+        crashed = &mut reached => crashed.unwrap(),
+    }
+    assert_eq!(google.lock().unwrap().keys.len(), 2);
+    let reply = cluster.other.post(&cluster.root, rotate, json!({})).await;
+    assert_eq!(reply.data.unwrap()["private_key_id"], "uploaded1");
+    let left: Vec<String> = google
+        .lock()
+        .unwrap()
+        .keys
+        .keys()
+        .map(|(_, id)| id.clone())
+        .collect();
+    assert_eq!(left, ["uploaded1"]);
+    expect_ok(new_key(&cluster).await);
+    let shown = Json::from(cluster.node.data(&cluster.root, "gcp/config").await).to_string();
+    assert!(
+        shown.contains(ROOT) && !shown.contains("PRIVATE"),
+        "{shown}"
+    );
+}
+
+#[tokio::test]
+async fn access_tokens_have_scopes_and_no_lease() {
+    let (cluster, _) = open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let account = json!({
+        "service_account_email": APP, "ttl": "2h", "token_scopes": "https://www.googleapis.com/auth/pubsub",
+    });
+    for (path, lifetime) in [
+        ("static-account", "3600s"),
+        ("impersonated-account", "7200s"),
+    ] {
+        node.post(root, &format!("gcp/{path}/app"), account.clone())
+            .await;
+        let path = format!("gcp/{path}/app/token");
+        let reply = expect_ok(node.call(root, Read, &path, json!({})).await);
+        assert!(reply.lease.is_none());
+        let data = reply.data.unwrap();
+        assert_eq!(
+            (&data["token"], &data["expires_at_seconds"]),
+            (&json!(lifetime), &json!(1_412_262_083))
+        );
+    }
+}
+
+#[tokio::test]
+async fn invalid_accounts_are_refused() {
+    let (cluster, _) = open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    for (path, body, expected) in [
+        (
+            "config",
+            json!({ "credentials": "{\"canary\": 1}" }),
+            "JSON file",
+        ),
+        (
+            "config",
+            json!({ "endpoint": "http://canary.example" }),
+            "https",
+        ),
+        (
+            "static-account/a",
+            json!({ "service_account_email": "canary" }),
+            "email",
+        ),
+        (
+            "static-account/a",
+            json!({ "service_account_email": APP }),
+            "token_scopes",
+        ),
+        (
+            "static-account/keys",
+            json!({ "secret_type": "access_token", "token_scopes": "https://x" }),
+            "later",
+        ),
+        (
+            "impersonated-account/a",
+            json!({ "service_account_email": "no@canary", "token_scopes": "https://x" }),
+            "Unknown service account",
+        ),
+    ] {
+        let path = format!("gcp/{path}");
+        let refusal = node.call(root, Write, &path, body).await;
+        let text = expect_refusal(refusal).to_string();
+        assert!(
+            text.contains(expected) && !text.contains("canary"),
+            "{text}"
+        );
+    }
+}
+
+/// Writes a roleset for access tokens.
+async fn write_roleset(cluster: &TestCluster, resource: &str) -> Result<Reply, Refusal> {
+    let body = json!({
+        "project": "proj", "token_scopes": "https://www.googleapis.com/auth/pubsub",
+        "bindings": format!("resource \"{resource}\" {{ roles = [\"roles/viewer\"], }}"),
+    });
+    let path = "gcp/roleset/My_Team";
+    cluster.node.call(&cluster.root, Write, path, body).await
+}
+
+/// The only account of the roleset, which must have its role.
+fn only_account(google: &Shared) -> String {
+    let google = google.lock().unwrap();
+    let [account] = google.accounts.as_slice() else {
+        panic!("{:?}", google.accounts)
+    };
+    assert_eq!(google.viewers, [format!("serviceAccount:{account}")]);
+    account.clone()
+}
+
+#[tokio::test]
+async fn roleset_account_is_replaced_and_deleted() {
+    let (cluster, google) = open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    expect_ok(write_roleset(&cluster, "projects/proj").await);
+    let first = only_account(&google);
+    assert!(first.starts_with("vaultmyteam-"), "{first}");
+    expect_ok(write_roleset(&cluster, "projects/proj").await);
+    assert_eq!(only_account(&google), first);
+    let token = node.data(root, "gcp/roleset/My_Team/token").await;
+    assert_eq!(token["token"], "3600s");
+    node.post(root, "gcp/roleset/My_Team/rotate", json!({}))
+        .await;
+    let second = only_account(&google);
+    assert_ne!(first, second);
+    let shown = node.data(root, "gcp/roleset/My_Team").await;
+    assert_eq!(shown["service_account_email"], json!(second));
+    assert_eq!(
+        shown["bindings"],
+        json!({ "projects/proj": ["roles/viewer"] })
+    );
+    expect_ok(
+        node.call(root, Delete, "gcp/roleset/My_Team", json!({}))
+            .await,
+    );
+    let google = google.lock().unwrap();
+    assert!(google.accounts.is_empty() && google.viewers.is_empty());
+}
+
+#[tokio::test]
+async fn interrupted_rolesets_leave_no_unknown_account() {
+    let (cluster, google) = open().await;
+    let before = cluster.records();
+    let mut from_ms = 10 * MINUTE_MS;
+    for (proposal, committed) in [(0, true), (1, false), (1, true)] {
+        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        tokio::select! {
+            _ = write_roleset(&cluster, "projects/proj") => panic!("the node did not crash"),
+            crashed = &mut reached => crashed.unwrap(),
+        }
+        assert_eq!(google.lock().unwrap().accounts.len(), proposal);
+        hours_pass(&cluster, from_ms).await;
+        from_ms += 300 * MINUTE_MS;
+        if proposal == 1 && committed {
+            let first = only_account(&google);
+            // The account is replaced, but the old one is not deleted yet.
+            let mut reached = cluster.node_replica.crash_at(1, true);
+            let rotate = "gcp/roleset/My_Team/rotate";
+            tokio::select! {
+                _ = cluster.node.call(&cluster.root, Write, rotate, json!({})) => panic!("no crash"),
+                crashed = &mut reached => crashed.unwrap(),
+            }
+            assert_eq!(google.lock().unwrap().accounts.len(), 2);
+            hours_pass(&cluster, from_ms).await;
+            from_ms += 300 * MINUTE_MS;
+            assert_ne!(only_account(&google), first);
+            let path = "gcp/roleset/My_Team";
+            expect_ok(
+                cluster
+                    .other
+                    .call(&cluster.root, Delete, path, json!({}))
+                    .await,
+            );
+        }
+        assert_eq!(
+            google.lock().unwrap().accounts.len(),
+            0,
+            "{proposal} {committed}"
+        );
+        assert_eq!(cluster.records(), before, "{proposal} {committed}");
+    }
+    // Google refuses the roles of the new account.
+    google.lock().unwrap().is_strict = true;
+    let reply = expect_ok(write_roleset(&cluster, "projects/proj").await);
+    let text = Json::from(reply.data.unwrap()).to_string();
+    assert!(
+        reply.status == Some(502) && text.contains("no right"),
+        "{text}"
+    );
+    hours_pass(&cluster, from_ms).await;
+    assert_eq!(google.lock().unwrap().accounts.len(), 0);
+    let refusal = expect_refusal(write_roleset(&cluster, "//other.example/x").await);
+    assert!(refusal.to_string().contains("not supported"), "{refusal}");
+}

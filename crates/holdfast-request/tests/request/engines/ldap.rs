@@ -1,0 +1,480 @@
+//! Tests of the secrets engine for LDAP with OpenLDAP's server.
+
+use crate::auth::ldap::Directory;
+use crate::features::leases::{MINUTE_MS, hours_pass};
+use crate::fixture::{Delete, List, Read, TestCluster, Write, expect_ok, expect_refusal};
+use crate::sys::snapshots::Saved;
+use holdfast_connectors::ldap::{Connection, Search, Server};
+use holdfast_connectors::outbound::Asker;
+use holdfast_contract::{Refusal, Reply};
+use serde_json::{Map, Value as Json, json};
+use std::time::Duration;
+
+const CREATE: &str = "dn: cn={{.Username}},ou=people,dc=example\n\
+    objectClass: inetOrgPerson\ncn: {{.Username}}\nsn: {{.RoleName}}\nuserPassword: {{.Password}}\n\n\
+    dn: cn=Other,ou=groups,dc=example\nchangetype: modify\nadd: member\n\
+    member: cn={{.Username}},ou=people,dc=example\n-\n";
+const REMOVE: &str = "dn: cn=Other,ou=groups,dc=example\nchangetype: modify\ndelete: member\n\
+    member: cn={{.Username}},ou=people,dc=example\n-\n\n\
+    dn: cn={{.Username}},ou=people,dc=example\nchangetype: delete\n";
+
+fn settings(directory: &Directory) -> Json {
+    json!({
+        "url": directory.url, "starttls": true, "certificate": directory.ca, "userattr": "uid",
+        "binddn": "cn=manager,dc=example", "bindpass": "canary-manager", "userdn": "ou=people,dc=example",
+    })
+}
+
+/// A cluster with the engine, and a role `team/dev`.
+async fn open(directory: &Directory) -> TestCluster {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let mount = json!({ "type": "ldap" });
+    node.post(root, "sys/mounts/ldap", mount).await;
+    let reply = node.post(root, "ldap/config", settings(directory)).await;
+    assert_eq!(reply.warnings, Vec::<String>::new());
+    let role = json!({ "creation_ldif": CREATE, "deletion_ldif": REMOVE, "default_ttl": "1h" });
+    node.post(root, "ldap/role/team/dev", role).await;
+    cluster
+}
+
+async fn credentials(cluster: &TestCluster) -> Result<Reply, Refusal> {
+    let path = "ldap/creds/team/dev";
+    cluster
+        .node
+        .call(&cluster.root, Read, path, json!({}))
+        .await
+}
+
+fn text(data: &Map<String, Json>, field: &str) -> String {
+    data[field].as_str().unwrap().to_owned()
+}
+
+async fn connection(directory: &Directory) -> Connection {
+    let server = Server {
+        urls: vec![directory.url.clone()],
+        insecure: true,
+        connect_timeout: Duration::from_secs(5),
+        timeout: Duration::from_secs(5),
+        ..Server::default()
+    };
+    Asker::process()
+        .scope(Connection::open(&server))
+        .await
+        .unwrap()
+}
+
+/// Whether the directory accepts a password.
+async fn accepts(directory: &Directory, dn: &str, password: &str) -> bool {
+    let mut connection = connection(directory).await;
+    connection.bind(dn, password).await.unwrap()
+}
+
+/// The number of accounts that the engine has created, and of their groups' members.
+async fn accounts(directory: &Directory) -> (usize, usize) {
+    let mut connection = connection(directory).await;
+    let bound = connection.bind("cn=search,dc=example", "canary-search");
+    assert!(bound.await.unwrap());
+    let search = Search {
+        base: "dc=example",
+        filter: "(|(cn=v_*)(cn=Other))",
+        attributes: &["member"],
+        limit: 100,
+        ..Search::default()
+    };
+    let found = connection.search(&search).await.unwrap();
+    let members = found.iter().flat_map(|entry| entry.texts("member"));
+    let members = members.filter(|member| member.starts_with("cn=v_")).count();
+    (found.len() - 1, members)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directory_account_exists_as_long_as_its_lease() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let cluster = open(&directory).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let reply = expect_ok(credentials(&cluster).await);
+    let (lease, data) = (reply.lease.unwrap(), reply.data.unwrap());
+    let (name, password) = (text(&data, "username"), text(&data, "password"));
+    assert!(name.starts_with("v_root_team_dev_"), "{name}");
+    let dn = format!("cn={name},ou=people,dc=example");
+    assert_eq!(data["distinguished_names"][0], json!(dn));
+    assert!(accepts(&directory, &dn, &password).await);
+    assert_eq!(accounts(&directory).await, (1, 1));
+    let listed = node.call(root, List, "ldap/role/team", json!({})).await;
+    assert_eq!(expect_ok(listed).data.unwrap()["keys"], json!(["dev"]));
+
+    // The settings are still needed, the role is not.
+    let refusal = node.call(root, Delete, "ldap/config", json!({})).await;
+    assert!(expect_refusal(refusal).to_string().contains("leases"));
+    expect_ok(
+        node.call(root, Delete, "ldap/role/team/dev", json!({}))
+            .await,
+    );
+    let id = json!({ "lease_id": lease.lease_id });
+    cluster
+        .other
+        .post(root, "sys/leases/renew", id.clone())
+        .await;
+    cluster.other.post(root, "sys/leases/revoke", id).await;
+    assert!(!accepts(&directory, &dn, &password).await);
+    assert_eq!(accounts(&directory).await, (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn crash_at_any_step_leaves_no_directory_account() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let cluster = open(&directory).await;
+    let before = cluster.records();
+    let mut from_ms = 10 * MINUTE_MS;
+    for (proposal, committed) in [(0, true), (1, false), (1, true)] {
+        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        tokio::select! {
+            _ = credentials(&cluster) => panic!("the node did not crash"),
+            crashed = &mut reached => crashed.unwrap(),
+        }
+        let made = usize::from(proposal > 0);
+        assert_eq!(accounts(&directory).await, (made, made));
+        hours_pass(&cluster, from_ms).await;
+        from_ms += 300 * MINUTE_MS;
+        assert_eq!(accounts(&directory).await, (0, 0));
+        assert_eq!(cluster.records(), before, "{proposal} {committed}");
+    }
+    // The directory refuses the last change, after it has made the others.
+    let creation = format!(
+        "{CREATE}\ndn: cn=Nobody,ou=groups,dc=example\nchangetype: modify\ndelete: member\n"
+    );
+    let role = json!({ "creation_ldif": creation });
+    cluster
+        .node
+        .post(&cluster.root, "ldap/role/team/dev", role)
+        .await;
+    let refusal = expect_refusal(credentials(&cluster).await).to_string();
+    assert!(
+        refusal.contains("change 3") && refusal.contains("no such entry"),
+        "{refusal}"
+    );
+    hours_pass(&cluster, from_ms).await;
+    assert_eq!(accounts(&directory).await, (0, 0));
+}
+
+const ALICE: &str = "uid=alice,ou=people,dc=example";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn static_directory_password_is_known_after_any_crash() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let cluster = open(&directory).await;
+    let root = &cluster.root;
+    let role = json!({ "username": "alice", "rotation_period": "10h" });
+    cluster
+        .node
+        .post(root, "ldap/static-role/team/alice", role)
+        .await;
+    assert!(!accepts(&directory, ALICE, "correct").await);
+    let mut known = String::new();
+    let mut from_ms = 2 * MINUTE_MS;
+    for (proposal, committed) in [(0, true), (1, false), (1, true)] {
+        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let rotate = "ldap/rotate-role/team/alice";
+        tokio::select! {
+            _ = cluster.node.call(root, Write, rotate, json!({})) => panic!("no crash"),
+            crashed = &mut reached => crashed.unwrap(),
+        }
+        // Until the change has ended, nobody gets a password that may be wrong.
+        let path = "ldap/static-cred/team/alice";
+        let shown = cluster.other.call(root, Read, path, json!({})).await;
+        assert_eq!(shown.is_ok(), proposal == 1 && committed);
+        hours_pass(&cluster, from_ms).await;
+        from_ms += 300 * MINUTE_MS;
+        let data = cluster
+            .other
+            .data(root, "ldap/static-cred/team/alice")
+            .await;
+        let password = text(&data, "password");
+        assert_ne!(password, known, "{proposal} {committed}");
+        assert!(accepts(&directory, ALICE, &password).await);
+        known = password;
+    }
+    // The period has passed.
+    hours_pass(&cluster, from_ms + 600 * MINUTE_MS).await;
+    assert!(!accepts(&directory, ALICE, &known).await);
+
+    // The engine's own password.
+    let mut reached = cluster.node_replica.crash_at(1, false);
+    tokio::select! {
+        _ = cluster.node.call(root, Write, "ldap/rotate-root", json!({})) => panic!("no crash"),
+        crashed = &mut reached => crashed.unwrap(),
+    }
+    assert!(!accepts(&directory, "cn=manager,dc=example", "canary-manager").await);
+    expect_ok(credentials(&cluster).await);
+    cluster
+        .other
+        .post(root, "ldap/rotate-root", json!({}))
+        .await;
+    cluster
+        .other
+        .post(root, "ldap/rotate-root", json!({}))
+        .await;
+    expect_ok(credentials(&cluster).await);
+    let shown = Json::from(cluster.node.data(root, "ldap/config").await).to_string();
+    assert!(
+        shown.contains("cn=manager") && !shown.contains("canary"),
+        "{shown}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn last_account_of_set_has_one_borrower() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let cluster = open(&directory).await;
+    let (node, other, root) = (&cluster.node, &cluster.other, &cluster.root);
+    let set = json!({ "service_account_names": ["alice", "lee, bo"] });
+    let reply = node.post(root, "ldap/library/ops", set).await;
+    assert_eq!(reply.warnings, Vec::<String>::new());
+    assert!(!accepts(&directory, ALICE, "correct").await);
+    let out = "ldap/library/ops/check-out";
+    let first = node.post(root, out, json!({ "ttl": "1h" })).await;
+    assert_eq!(first.lease.as_ref().unwrap().duration_s, 3600);
+    let first = first.data.unwrap();
+    assert!(accepts(&directory, ALICE, &text(&first, "password")).await);
+
+    let client = cluster
+        .token_with("path \"ldap/library/ops/*\" { capabilities = [\"read\", \"update\"] }")
+        .await;
+    let (one, two) = tokio::join!(
+        node.call(&client, Write, out, json!({})),
+        other.call(&client, Write, out, json!({}))
+    );
+    let (won, lost) = if one.is_ok() { (one, two) } else { (two, one) };
+    assert_eq!(
+        expect_ok(won).data.unwrap()["service_account_name"],
+        "lee, bo"
+    );
+    assert!(
+        expect_refusal(lost)
+            .to_string()
+            .contains("No service accounts available")
+    );
+
+    // Only the borrower, or an operator, can return an account.
+    let path = "ldap/library/ops/check-in";
+    let names = json!({ "service_account_names": ["Alice"] });
+    let refusal = node.call(&client, Write, path, names).await;
+    assert!(
+        expect_refusal(refusal)
+            .to_string()
+            .contains("another client")
+    );
+    let returned = other.post(&client, path, json!({})).await.data.unwrap();
+    assert_eq!(returned["check_ins"], json!(["lee, bo"]));
+    let names = json!({ "service_account_names": "alice" });
+    node.post(root, "ldap/library/manage/ops/check-in", names)
+        .await;
+    assert!(!accepts(&directory, ALICE, &text(&first, "password")).await);
+    let status = other.data(root, "ldap/library/ops/status").await;
+    assert_eq!(status["alice"], json!({ "available": true }));
+    assert_eq!(status["lee, bo"], json!({ "available": true }));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn former_borrowers_know_no_password_after_a_restore() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let cluster = open(&directory).await;
+    let root = &cluster.root;
+    let set = json!({ "service_account_names": "alice" });
+    cluster.node.post(root, "ldap/library/ops", set).await;
+    let saved = Saved::of(&cluster).await;
+    let node = &saved.node;
+    let borrow = async |token: &str| {
+        let out = node.post(token, "ldap/library/ops/check-out", json!({}));
+        text(&out.await.data.unwrap(), "password")
+    };
+    let mut known = Vec::new();
+    for _ in 0..2 {
+        known.push(borrow(root).await);
+        node.post(root, "ldap/library/ops/check-in", json!({}))
+            .await;
+    }
+    let token = saved.restore(&cluster).await;
+    saved.minutes_pass(&cluster, &token).await;
+    let password = borrow(&token).await;
+    assert!(accepts(&directory, ALICE, &password).await);
+    assert!(!known.contains(&password));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn borrowed_account_comes_back_after_any_crash() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let cluster = open(&directory).await;
+    let (other, root) = (&cluster.other, &cluster.root);
+    let set = json!({ "service_account_names": "alice", "ttl": "1h" });
+    let out = "ldap/library/ops/check-out";
+    let mut from_ms = 10 * MINUTE_MS;
+    for (path, body, proposal, committed) in [
+        ("ldap/library/ops", set, 0, true),
+        (out, json!({}), 0, true),
+        (out, json!({}), 1, true),
+        ("ldap/library/ops/check-in", json!({}), 0, true),
+        ("ldap/library/ops/check-in", json!({}), 1, false),
+    ] {
+        if path.ends_with("check-in") {
+            other.post(root, out, json!({})).await;
+        }
+        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        tokio::select! {
+            _ = cluster.node.call(root, Write, path, body) => panic!("no crash"),
+            crashed = &mut reached => crashed.unwrap(),
+        }
+        hours_pass(&cluster, from_ms).await;
+        from_ms += 300 * MINUTE_MS;
+        let status = other.data(root, "ldap/library/ops/status").await;
+        assert_eq!(status["alice"]["available"], true, "{path} {proposal}");
+    }
+    // An operator need not wait for the end of a check-out that was interrupted, and its end does not concern the next one.
+    cluster.set_time_ms(from_ms).await;
+    let mut reached = cluster.node_replica.crash_at(0, true);
+    tokio::select! {
+        _ = cluster.node.call(root, Write, out, json!({})) => panic!("no crash"),
+        crashed = &mut reached => crashed.unwrap(),
+    }
+    let force = "ldap/library/manage/ops/check-in";
+    other.post(root, force, json!({})).await;
+    while other.0.leader_round().await.unwrap() {}
+    let data = other.post(root, out, json!({})).await.data.unwrap();
+    cluster.set_time_ms(from_ms + 6 * MINUTE_MS).await;
+    while other.0.leader_round().await.unwrap() {}
+    let status = other.data(root, "ldap/library/ops/status").await;
+    assert_eq!(status["alice"]["available"], false);
+    assert!(accepts(&directory, ALICE, &text(&data, "password")).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unusable_settings_are_named() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let cluster = open(&directory).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let refused = async |path: &str, body: Json, expected: &str| {
+        let refusal = expect_refusal(node.call(root, Write, path, body).await).to_string();
+        assert!(
+            refusal.contains(expected) && !refusal.contains("canary"),
+            "{refusal}"
+        );
+    };
+    let role = "ldap/static-role/x";
+    let unknown = json!({ "username": "al*", "rotation_period": 60 });
+    refused(role, unknown, "no such account").await;
+    let set = json!({ "service_account_names": "alice" });
+    node.post(root, "ldap/library/ops", set.clone()).await;
+    let taken = json!({ "username": "ALICE", "rotation_period": 60 });
+    refused(role, taken, "library set").await;
+    refused("ldap/library/other", set, "another set").await;
+
+    let role = "ldap/role/x";
+    let all = json!({ "creation_ldif": CREATE, "deletion_ldif": "dn: ou=people,dc=example\nchangetype: delete" });
+    refused(role, all, "deletion_ldif").await;
+    let same =
+        json!({ "creation_ldif": CREATE, "deletion_ldif": REMOVE, "username_template": "app" });
+    refused(role, same, "random").await;
+    let wrong = json!({ "bindpass": "canary-wrong" });
+    let reply = node.post(root, "ldap/config", wrong).await;
+    assert!(
+        reply.warnings[0].contains("bindpass"),
+        "{:?}",
+        reply.warnings
+    );
+    refused("ldap/rotate-root", json!({}), "does not accept the account").await;
+}
+
+#[tokio::test]
+async fn skipped_import_leaves_the_password_until_the_first_rotation() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    for by_config in [false, true] {
+        let cluster = open(&directory).await;
+        let (node, root) = (&cluster.node, &cluster.root);
+        let mut role = json!({ "username": "alice", "rotation_period": "3h" });
+        node.post(
+            root,
+            "ldap/config",
+            json!({ "skip_static_role_import_rotation": by_config }),
+        )
+        .await;
+        if !by_config {
+            role["skip_import_rotation"] = true.into();
+        }
+        node.post(root, "ldap/static-role/alice", role).await;
+        node.post(
+            root,
+            "ldap/static-role/alice",
+            json!({ "rotation_period": "2h" }),
+        )
+        .await;
+        assert_eq!(
+            node.data(root, "ldap/static-cred/alice").await["password"],
+            ""
+        );
+        assert!(accepts(&directory, ALICE, "correct").await);
+        if by_config {
+            hours_pass(&cluster, MINUTE_MS).await;
+            let password = text(&node.data(root, "ldap/static-cred/alice").await, "password");
+            assert!(!password.is_empty() && accepts(&directory, ALICE, &password).await);
+        }
+    }
+}
+
+#[tokio::test]
+async fn max_ttl_of_the_directory_limits_accounts_and_check_outs() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let cluster = open(&directory).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    node.post(
+        root,
+        "ldap/config",
+        json!({ "ttl": "5m", "max_ttl": "10m" }),
+    )
+    .await;
+    assert_eq!(
+        expect_ok(credentials(&cluster).await)
+            .lease
+            .unwrap()
+            .duration_s,
+        600
+    );
+    node.post(root, "ldap/role/team/dev", json!({ "default_ttl": 0 }))
+        .await;
+    assert_eq!(
+        expect_ok(credentials(&cluster).await)
+            .lease
+            .unwrap()
+            .duration_s,
+        300
+    );
+    node.post(
+        root,
+        "ldap/library/ops",
+        json!({ "service_account_names": "alice" }),
+    )
+    .await;
+    let lent = node
+        .post(root, "ldap/library/ops/check-out", json!({}))
+        .await;
+    assert_eq!(lent.lease.unwrap().duration_s, 600);
+}

@@ -1,0 +1,188 @@
+//! Test of the secrets engine for RabbitMQ with a real server. It takes seconds to start, so there is one test.
+
+use crate::database_servers::{free_port, is_installed};
+use crate::features::leases::{MINUTE_MS, hours_pass};
+use crate::fixture::{Read, TestCluster, Write, expect_ok, expect_refusal};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value as Json, json};
+use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+/// A server with the administrator `admin`, whose password is `canary-admin`. It ends with this value.
+struct RabbitMq {
+    /// The server, and the service with which Erlang registers it.
+    processes: [Child; 2],
+    port: u16,
+    files: TempDir,
+}
+
+impl Drop for RabbitMq {
+    fn drop(&mut self) {
+        for process in &mut self.processes {
+            let _already_gone = process.kill();
+            let _status = process.wait();
+        }
+    }
+}
+
+impl RabbitMq {
+    fn start() -> Option<Self> {
+        let program = Path::new("/usr/lib/rabbitmq/bin/rabbitmq-server");
+        if !is_installed(program) {
+            return None;
+        }
+        let files = tempfile::tempdir().unwrap();
+        let home = files.path();
+        let (port, registry_port) = (free_port(), free_port().to_string());
+        let settings = format!(
+            "listeners.tcp = none\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = {port}\n\
+             default_user = admin\ndefault_pass = canary-admin\n"
+        );
+        std::fs::write(home.join("rabbitmq.conf"), settings).unwrap();
+        std::fs::write(home.join("plugins"), "[rabbitmq_management].").unwrap();
+        let log = File::create(home.join("log")).unwrap();
+        let start = |program: &Path| {
+            let mut command = Command::new(program);
+            command
+                .current_dir(home)
+                .stdin(Stdio::null())
+                .stdout(log.try_clone().unwrap())
+                .stderr(log.try_clone().unwrap())
+                .env("HOME", home)
+                .env("ERL_EPMD_ADDRESS", "127.0.0.1")
+                .env("ERL_EPMD_PORT", &registry_port)
+                .env("RABBITMQ_DIST_PORT", free_port().to_string())
+                .env("RABBITMQ_NODENAME", format!("test{port}@localhost"))
+                .env("RABBITMQ_CONFIG_FILE", home.join("rabbitmq"))
+                .env("RABBITMQ_ENABLED_PLUGINS_FILE", home.join("plugins"))
+                .env("RABBITMQ_MNESIA_BASE", home.join("data"))
+                .env("RABBITMQ_LOG_BASE", home.join("logs"))
+                // The script then becomes the server, which can be ended.
+                .env("RUNNING_UNDER_SYSTEMD", "true");
+            command.spawn().unwrap()
+        };
+        let registry = start(Path::new("/usr/bin/epmd"));
+        let server = Self {
+            processes: [start(program), registry],
+            port,
+            files,
+        };
+        let started = Instant::now();
+        while server.get("admin", "canary-admin", "whoami").is_none() {
+            let log = std::fs::read_to_string(server.files.path().join("log"));
+            assert!(started.elapsed() < Duration::from_secs(90), "{log:?}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        Some(server)
+    }
+
+    /// The answer of the management plugin, if its status is 200.
+    fn get(&self, name: &str, password: &str, path: &str) -> Option<Json> {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).ok()?;
+        let account = STANDARD.encode(format!("{name}:{password}"));
+        let request = format!("GET /api/{path} HTTP/1.0\r\nAuthorization: Basic {account}\r\n\r\n");
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        let (head, body) = answer.split_once("\r\n\r\n")?;
+        let succeeded = head.split(' ').nth(1) == Some("200");
+        succeeded.then(|| serde_json::from_str(body).unwrap())
+    }
+
+    fn accounts(&self) -> usize {
+        let users = self.get("admin", "canary-admin", "users").unwrap();
+        users.as_array().unwrap().len() - 1
+    }
+}
+
+/// The account has the rights of the role.
+fn assert_rights(server: &RabbitMq, name: &str) {
+    for (kind, expected) in [
+        (
+            "permissions",
+            json!({ "configure": "", "write": "a.*", "read": ".*" }),
+        ),
+        (
+            "topic-permissions",
+            json!({ "exchange": "amq.topic", "write": "x", "read": "y" }),
+        ),
+    ] {
+        let found = server.get("admin", "canary-admin", &format!("users/{name}/{kind}"));
+        let mut found = found.unwrap()[0].take();
+        let members = found.as_object_mut().unwrap();
+        assert_eq!(members.remove("vhost"), Some(json!("/")));
+        members.remove("user");
+        assert_eq!(found, expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rabbitmq_account_exists_as_long_as_its_lease() {
+    let Some(server) = RabbitMq::start() else {
+        return;
+    };
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    node.post(root, "sys/mounts/mq", json!({ "type": "rabbitmq" }))
+        .await;
+    let refused = async |path: &str, body: Json| {
+        expect_refusal(node.call(root, Write, path, body).await).to_string()
+    };
+    let mut settings = json!({
+        "connection_uri": format!("http://localhost:{}", server.port), "username": "admin", "password": "canary-wrong",
+    });
+    let text = refused("mq/config/connection", settings.clone()).await;
+    assert!(text.contains("does not accept the username and password"));
+    settings["password"] = json!("canary-admin");
+    settings["username_template"] = json!("{{.RoleName}}");
+    let text = refused("mq/config/connection", settings.clone()).await;
+    assert!(text.contains("random characters"), "{text}");
+    settings["username_template"] = json!("");
+    let reply = node.post(root, "mq/config/connection", settings).await;
+    assert!(reply.warnings[0].contains("without encryption"));
+    let terms = json!({ "ttl": "1h", "max_ttl": "2h" });
+    node.post(root, "mq/config/lease", terms).await;
+    let role = json!({
+        "tags": "management",
+        "vhosts": "{\"/\": {\"configure\": \"\", \"write\": \"a.*\", \"read\": \".*\"}}",
+        "vhost_topics": { "/": { "amq.topic": { "write": "x", "read": "y" } } },
+    });
+    node.post(root, "mq/roles/dev", role).await;
+    let text = refused("mq/roles/x", json!({ "vhosts": "{\"/\": 1}" })).await;
+    assert!(text.contains("\"vhosts\": must be an object"), "{text}");
+
+    let creds = async || node.call(root, Read, "mq/creds/dev", json!({})).await;
+    let reply = expect_ok(creds().await);
+    let (lease, data) = (reply.lease.unwrap(), reply.data.unwrap());
+    let (name, password) = (data["username"].as_str(), data["password"].as_str());
+    let (name, password) = (name.unwrap(), password.unwrap());
+    assert!(name.starts_with("root-") && lease.duration_s == 3600);
+    assert!(server.get(name, password, "whoami").is_some());
+    assert_rights(&server, name);
+    let id = json!({ "lease_id": lease.lease_id });
+    cluster.other.post(root, "sys/leases/revoke", id).await;
+    assert!(server.get(name, password, "whoami").is_none());
+
+    let mut reached = cluster.node_replica.crash_at(1, false);
+    tokio::select! {
+        _ = creds() => panic!("the node did not crash"),
+        crashed = &mut reached => crashed.unwrap(),
+    }
+    assert_eq!(server.accounts(), 1);
+    hours_pass(&cluster, 10 * MINUTE_MS).await;
+    assert_eq!(server.accounts(), 0);
+
+    node.post(root, "mq/roles/dev", json!({ "vhosts": { "none": {} } }))
+        .await;
+    let text = expect_refusal(creds().await).to_string();
+    assert!(text.contains("does the virtual host exist?"), "{text}");
+    hours_pass(&cluster, 500 * MINUTE_MS).await;
+    assert_eq!(server.accounts(), 0);
+}

@@ -1,0 +1,488 @@
+//! Tests of copies of secrets in other systems.
+
+use crate::doubles::https::serve;
+use crate::doubles::secret_stores::{Shared, Stores};
+use crate::engines::evaluators::growing;
+use crate::features::leases::MINUTE_MS;
+use crate::fixture::{
+    Delete, List, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
+};
+use crate::sys::background::failures;
+use holdfast_contract::Reply;
+use rcgen::{KeyPair, PKCS_RSA_SHA256};
+use serde_json::{Value as Json, json};
+use std::sync::{Arc, Mutex};
+
+/// What a destination stores for a value.
+type Stored = fn(&str) -> String;
+
+/// The name of a copy with the template `{{ .SecretPath }}` in each type of destination, and its value.
+const KINDS: [(&str, &str, Stored); 4] = [
+    ("gh", "APP_DB_PASSWORD", str::to_owned),
+    ("gitlab", "APP_DB_PASSWORD", str::to_owned),
+    ("gcp-sm", "app-db", in_object),
+    ("azure-kv", "app-db", in_object),
+];
+
+fn in_object(value: &str) -> String {
+    json!({ "password": value }).to_string()
+}
+
+struct Copies {
+    cluster: TestCluster,
+    stores: Shared,
+    settings: Vec<Json>,
+}
+
+impl Copies {
+    /// A cluster with a secret, and destinations with the name `prod`.
+    async fn open() -> Self {
+        let stores = Arc::new(Mutex::new(Stores::new()));
+        let shared = Arc::clone(&stores);
+        let double = serve(move |_, received| shared.lock().unwrap().answer(received)).await;
+        let cluster = TestCluster::open().await;
+        cluster.set_time_ms(MINUTE_MS).await;
+        cluster.mount("secret", "2").await;
+        let key = KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap();
+        let credentials = json!({
+            "type": "service_account", "project_id": "proj", "private_key_id": "first",
+            "private_key": key.serialize_pem(), "client_email": "sync@proj.iam.gserviceaccount.com",
+            "token_uri": format!("{}/token", double.url),
+        });
+        let (url, token) = (&double.url, "canary-token");
+        let settings = [
+            json!({ "enterprise_url": url, "repository_owner": "acme", "repository_name": "web", "access_token": token }),
+            json!({ "url": url, "project": "acme/web", "access_token": token }),
+            json!({ "endpoint": url, "credentials": credentials.to_string() }),
+            json!({
+                "endpoint": url, "key_vault_uri": url, "tenant_id": "tenant", "client_id": "client",
+                "client_secret": token,
+            }),
+        ];
+        let copies = Self {
+            cluster,
+            stores,
+            settings: Vec::from(settings),
+        };
+        copies.put("canary-1").await;
+        for ((kind, ..), settings) in KINDS.iter().zip(&copies.settings) {
+            let mut settings = settings.clone();
+            settings["ca_cert"] = json!(double.ca_pem);
+            let is_by_key = ["gh", "gitlab"].contains(kind);
+            let key = if is_by_key { "_{{ .SecretKey }}" } else { "" };
+            settings["secret_name_template"] = json!(format!("{{{{ .SecretPath }}}}{key}"));
+            let path = format!("sys/sync/destinations/{kind}/prod");
+            copies.post(&path, settings).await;
+        }
+        copies
+    }
+
+    async fn post(&self, path: &str, body: Json) -> Reply {
+        self.cluster.node.post(&self.cluster.root, path, body).await
+    }
+
+    async fn put(&self, password: &str) {
+        let secret = json!({ "data": { "password": password } });
+        self.post("secret/data/app/db", secret).await;
+    }
+
+    /// Associates the secret, or another command. Returns the status.
+    async fn set(&self, kind: &str, force: bool) -> String {
+        let path = format!("sys/sync/destinations/{kind}/prod/associations/set");
+        let body = json!({ "mount": "secret", "secret_name": "app/db", "force": force });
+        status(&self.post(&path, body).await.data.unwrap().into())
+    }
+
+    async fn remove(&self, kind: &str, flags: Json) -> Result<Reply, holdfast_contract::Refusal> {
+        let path = format!("sys/sync/destinations/{kind}/prod/associations/remove");
+        let mut body = json!({ "mount": "secret", "secret_name": "app/db" });
+        let flags = flags.as_object().unwrap().clone();
+        body.as_object_mut().unwrap().extend(flags);
+        self.cluster
+            .node
+            .call(&self.cluster.root, Write, &path, body)
+            .await
+    }
+
+    async fn status(&self, kind: &str) -> String {
+        let path = format!("sys/sync/destinations/{kind}/prod/associations");
+        let data = self.cluster.other.data(&self.cluster.root, &path).await;
+        status(&data.into())
+    }
+
+    /// The leader's work on the other node.
+    async fn leader(&self) {
+        let mut rounds = 0;
+        while self.cluster.other.0.leader_round().await.unwrap() {
+            rounds += 1;
+            assert!(rounds < 50, "the leader's work does not end");
+        }
+    }
+
+    fn stored(&self, name: &str) -> Option<String> {
+        self.stores.lock().unwrap().get(name).map(str::to_owned)
+    }
+
+    fn change(&self, name: &str, value: &str) {
+        self.stores.lock().unwrap().set(name, value);
+    }
+}
+
+fn status(answer: &Json) -> String {
+    let associated = answer["associated_secrets"].as_object().unwrap();
+    let all = associated.values();
+    let all: Vec<&str> = all
+        .map(|one| one["sync_status"].as_str().unwrap())
+        .collect();
+    all.join(",")
+}
+
+#[tokio::test]
+async fn changed_secrets_are_copied() {
+    let copies = Copies::open().await;
+    for (round, (kind, name, value)) in (1..).zip(KINDS) {
+        assert_eq!(copies.set(kind, false).await, "SYNCED", "{kind}");
+        assert_eq!(copies.stored(name), Some(value("canary-1")), "{kind}");
+        copies.put("canary-2").await;
+        copies.leader().await;
+        assert_eq!(copies.stored(name), Some(value("canary-2")), "{kind}");
+        // Nothing is written while nothing changes.
+        let changes = copies.stores.lock().unwrap().changes();
+        copies.cluster.set_time_ms(round * 100 * MINUTE_MS).await;
+        copies.leader().await;
+        assert_eq!(copies.stores.lock().unwrap().changes(), changes, "{kind}");
+        assert_eq!(copies.status(kind).await, "SYNCED", "{kind}");
+
+        let removed = expect_ok(copies.remove(kind, json!({})).await);
+        assert!(
+            removed.warnings[0].ends_with(name),
+            "{:?}",
+            removed.warnings
+        );
+        assert!(copies.stored(name).is_some(), "{kind}");
+        // It is not known any more.
+        assert_eq!(copies.set(kind, false).await, "CONFLICT", "{kind}");
+        assert_eq!(copies.set(kind, true).await, "SYNCED", "{kind}");
+        expect_ok(copies.remove(kind, json!({ "delete_copy": true })).await);
+        assert_eq!(copies.stored(name), None, "{kind}");
+        copies.put("canary-1").await;
+    }
+}
+
+#[tokio::test]
+async fn template_that_grows_for_one_secret_parks_only_that_one() {
+    let copies = Copies::open().await;
+    let secret = json!({ "data": { "password": "canary-1" } });
+    copies.post("secret/data/a@b", secret).await;
+    let path = "sys/sync/destinations/gcp-sm/prod";
+    let template = growing(".SecretPath", "@");
+    let body =
+        json!({ "secret_name_template": template, "secrets": ["secret/a@b", "secret/app/db"] });
+    copies.post(path, body).await;
+    copies.leader().await;
+    assert_eq!(copies.status("gcp-sm").await, "CLIENT_SIDE_ERROR,SYNCED");
+    assert_eq!(failures(&copies.cluster, "sync").await, 1);
+    let body = json!({ "secret_name_template": "{{ .SecretPath }}" });
+    copies.post(path, body).await;
+    copies.leader().await;
+    assert_eq!(copies.status("gcp-sm").await, "SYNCED,SYNCED");
+}
+
+#[tokio::test]
+async fn association_that_outgrows_its_record_is_parked() {
+    let copies = Copies::open().await;
+    let put = async |letter: &str| {
+        let keys = (0..4).map(|at| (format!("{at}{}", letter.repeat(150_000)), json!("canary-1")));
+        let data: serde_json::Map<_, _> = keys.collect();
+        copies.post("secret/data/a", json!({ "data": data })).await;
+    };
+    put("a").await;
+    let body = json!({
+        "secret_name_template": "K{{ .SecretKey | sha256 }}", "secrets": ["secret/a", "secret/app/db"],
+    });
+    copies.post("sys/sync/destinations/gitlab/prod", body).await;
+    copies.leader().await;
+    // The copies of former keys stay in the record.
+    put("b").await;
+    copies.put("canary-2").await;
+    copies.leader().await;
+    assert_eq!(copies.status("gitlab").await, "CLIENT_SIDE_ERROR,SYNCED");
+}
+
+#[tokio::test]
+async fn foreign_changes_are_replaced_only_on_request() {
+    let copies = Copies::open().await;
+    for (kind, name, value) in KINDS {
+        copies.change(name, "other");
+        assert_eq!(copies.set(kind, false).await, "CONFLICT", "{kind}");
+        copies.put("canary-2").await;
+        copies.leader().await;
+        assert_eq!(copies.stored(name).as_deref(), Some("other"), "{kind}");
+        assert_eq!(copies.set(kind, true).await, "SYNCED", "{kind}");
+        assert_eq!(copies.stored(name), Some(value("canary-2")), "{kind}");
+
+        // The secret itself has not changed.
+        copies.change(name, "changed");
+        assert_eq!(copies.set(kind, false).await, "DRIFTED", "{kind}");
+        assert_eq!(copies.set(kind, true).await, "SYNCED", "{kind}");
+        assert_eq!(copies.stored(name), Some(value("canary-2")), "{kind}");
+
+        copies.change(name, "changed");
+        copies.put("canary-3").await;
+        copies.leader().await;
+        assert_eq!(copies.status(kind).await, "DRIFTED", "{kind}");
+        let refused = copies.remove(kind, json!({ "delete_copy": true })).await;
+        let refused = expect_refusal(refused).to_string();
+        assert!(refused.contains(name) && !refused.contains("canary"));
+        assert_eq!(copies.stored(name).as_deref(), Some("changed"), "{kind}");
+
+        copies.stores.lock().unwrap().delete(name);
+        copies.put("canary-4").await;
+        copies.leader().await;
+        assert_eq!(copies.stored(name), None, "{kind}");
+        assert_eq!(copies.set(kind, true).await, "SYNCED", "{kind}");
+        copies.change(name, "changed");
+        let flags = json!({ "delete_copy": true, "force": true });
+        expect_ok(copies.remove(kind, flags).await);
+        assert_eq!(copies.stored(name), None, "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn status_404_without_access_does_not_count_as_deleted() {
+    let copies = Copies::open().await;
+    let delete = json!({ "delete_copy": true });
+    for (kind, name, _) in KINDS {
+        assert_eq!(copies.set(kind, false).await, "SYNCED", "{kind}");
+        for hidden in ["", "DELETE"] {
+            copies.stores.lock().unwrap().hides = Some(hidden);
+            let refused = expect_refusal(copies.remove(kind, delete.clone()).await);
+            assert!(refused.to_string().contains("404"), "{kind}: {refused}");
+            assert!(copies.stored(name).is_some(), "{kind}");
+            assert!(!copies.status(kind).await.is_empty(), "{kind}");
+        }
+        // A copy that is really gone is no error.
+        copies.stores.lock().unwrap().hides = None;
+        copies.stores.lock().unwrap().delete(name);
+        expect_ok(copies.remove(kind, delete.clone()).await);
+    }
+}
+
+#[tokio::test]
+async fn interrupted_write_is_recognised() {
+    let copies = Copies::open().await;
+    let (cluster, root) = (&copies.cluster, &copies.cluster.root);
+    copies.set("gitlab", false).await;
+    copies.put("canary-2").await;
+    // The value is announced in the first transaction, and written before the second one.
+    let mut reached = cluster.node_replica.crash_at(1, false);
+    let body = json!({ "mount": "secret", "secret_name": "app/db" });
+    let path = "sys/sync/destinations/gitlab/prod/associations/set";
+    tokio::select! {
+        _ = cluster.node.call(root, Write, path, body) => panic!("the node did not crash"),
+        crashed = &mut reached => crashed.unwrap(),
+    }
+    assert_eq!(
+        copies.stored("APP_DB_PASSWORD").as_deref(),
+        Some("canary-2")
+    );
+    let secret = json!({ "data": { "password": "canary-3" } });
+    cluster.other.post(root, "secret/data/app/db", secret).await;
+    copies.leader().await;
+    assert_eq!(
+        copies.stored("APP_DB_PASSWORD").as_deref(),
+        Some("canary-3")
+    );
+    assert_eq!(copies.status("gitlab").await, "SYNCED");
+}
+
+#[tokio::test]
+async fn copies_of_deleted_secrets_stay() {
+    let copies = Copies::open().await;
+    let (node, root) = (&copies.cluster.node, &copies.cluster.root);
+    copies.set("gcp-sm", false).await;
+    let deleted = node
+        .call(root, Delete, "secret/data/app/db", json!({}))
+        .await;
+    let warnings = expect_ok(deleted).warnings;
+    assert!(warnings[0].contains("gcp-sm/prod"), "{warnings:?}");
+    copies.leader().await;
+    assert_eq!(copies.status("gcp-sm").await, "ORPHANED");
+    assert!(copies.stored("app-db").is_some());
+    let versions = json!({ "versions": [1] });
+    copies.post("secret/undelete/app/db", versions).await;
+    copies.leader().await;
+    assert_eq!(copies.status("gcp-sm").await, "SYNCED");
+
+    let all = "secret/metadata/app/db?delete_copies=true";
+    expect_ok(node.call(root, Delete, all, json!({})).await);
+    copies.stores.lock().unwrap().is_broken = true;
+    copies.leader().await;
+    assert_eq!(copies.status("gcp-sm").await, "DELETING");
+    copies.stores.lock().unwrap().is_broken = false;
+    copies.cluster.set_time_ms(100 * MINUTE_MS).await;
+    copies.leader().await;
+    assert_eq!(copies.stored("app-db"), None);
+    assert_eq!(copies.status("gcp-sm").await, "");
+}
+
+#[tokio::test]
+async fn only_readers_of_a_secret_decide_where_it_goes() {
+    let copies = Copies::open().await;
+    let (cluster, node) = (&copies.cluster, &copies.cluster.node);
+    let token = cluster
+        .token_with(
+            r#"path "sys/sync/*" { capabilities = ["create", "read", "update", "delete"] }
+            path "secret/data/app/db/*" { capabilities = ["read"] }"#,
+        )
+        .await;
+    let path = "sys/sync/destinations/gitlab/prod";
+    let body = json!({ "mount": "secret", "secret_name": "app/db" });
+    let set = format!("{path}/associations/set");
+    expect_denied(node.call(&token, Write, &set, body).await);
+    let list = json!({ "secrets": ["secret/app/db"] });
+    expect_denied(node.call(&token, Write, path, list).await);
+
+    copies.set("gitlab", false).await;
+    for (change, field) in [
+        (json!({ "access_token": "mine" }), "read"),
+        (json!({ "secret_name_template": "mine" }), "read"),
+        (
+            json!({ "project": "mine", "access_token": "mine" }),
+            "project",
+        ),
+        (json!({ "ca_cert": "", "protected": false }), "access_token"),
+    ] {
+        let refused = expect_refusal(node.call(&token, Write, path, change).await);
+        assert!(refused.to_string().contains(field), "{refused}");
+    }
+    let shown = node.data(&token, path).await;
+    assert!(!json!(shown).to_string().contains("canary"));
+    assert_eq!(shown["secrets"], json!(["secret/app/db"]));
+}
+
+#[tokio::test]
+async fn copy_of_another_secret_is_never_replaced() {
+    for (kind, name, value) in KINDS {
+        let copies = Copies::open().await;
+        let body = json!({ "data": { "password": "other" } });
+        copies.post("secret/data/app-db", body).await;
+        assert_eq!(copies.set(kind, false).await, "SYNCED", "{kind}");
+        let path = format!("sys/sync/destinations/{kind}/prod/associations/set");
+        let body = json!({ "mount": "secret", "secret_name": "app-db", "force": true });
+        let answer = copies.post(&path, body).await.data.unwrap();
+        assert_eq!(status(&answer.into()), "CONFLICT", "{kind}");
+        copies.leader().await;
+        assert_eq!(copies.stored(name), Some(value("canary-1")), "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn denied_secrets_stay_unknown() {
+    let copies = Copies::open().await;
+    let (cluster, node) = (&copies.cluster, &copies.cluster.node);
+    copies.set("gitlab", false).await;
+    let token = cluster
+        .token_with(
+            r#"path "sys/sync/*" { capabilities = ["create", "read", "update", "list"] }
+            path "secret/data/app/*" { capabilities = ["deny"] }"#,
+        )
+        .await;
+    let path = "sys/sync/destinations/gitlab/prod";
+    assert_eq!(node.data(&token, path).await["secrets"], json!([]));
+    let associations = format!("{path}/associations");
+    let shown = node.data(&token, &associations).await;
+    assert_eq!(shown["associated_secrets"], json!({}));
+    let all = node.call(&token, List, "sys/sync/associations", json!({}));
+    crate::fixture::expect_not_found(all.await);
+    // A list without them does not end their copying.
+    node.post(&token, path, json!({ "secrets": [] })).await;
+    assert_eq!(copies.status("gitlab").await, "SYNCED");
+    // Nor does anybody without rights learn which engines exist.
+    for mount in ["secret", "missing", "sys"] {
+        let body = json!({ "mount": mount, "secret_name": "app/db" });
+        let set = format!("{associations}/set");
+        expect_denied(node.call(&token, Write, &set, body).await);
+    }
+}
+
+#[tokio::test]
+async fn copying_counts_as_reading() {
+    let copies = Copies::open().await;
+    let (cluster, node) = (&copies.cluster, &copies.cluster.node);
+    let day_ms = 24 * 60 * MINUTE_MS;
+    cluster.set_time_ms(100 * day_ms).await;
+    node.data(&cluster.root, "secret/data/app/db").await;
+    node.0.compare_accesses().await.unwrap();
+    cluster.set_time_ms(130 * day_ms).await;
+    let token = cluster
+        .token_with(
+            r#"path "sys/sync/*" { capabilities = ["create", "read", "update"] }
+            path "secret/data/*" { capabilities = ["read"] }"#,
+        )
+        .await;
+    let set = "sys/sync/destinations/gitlab/prod/associations/set";
+    let body = json!({ "mount": "secret", "secret_name": "app/db" });
+    node.post(&token, set, body).await;
+    node.0.compare_accesses().await.unwrap();
+    let found = node.data(&cluster.root, "sys/unusual-access").await;
+    assert_eq!(found["findings"][0]["secrets"], json!(["secret/app/db"]));
+}
+
+#[tokio::test]
+async fn destination_can_declare_its_secrets() {
+    let copies = Copies::open().await;
+    let (node, root) = (&copies.cluster.node, &copies.cluster.root);
+    let path = "sys/sync/destinations/azure-kv/prod";
+    let list = json!({ "secrets": ["secret/app/db"] });
+    copies.post(path, list.clone()).await;
+    copies.leader().await;
+    assert!(copies.stored("app-db").is_some());
+    // The secret keeps its copies when its engine moves.
+    copies
+        .post("sys/remount", json!({ "from": "secret", "to": "moved" }))
+        .await;
+    let secret = json!({ "data": { "password": "canary-2" } });
+    copies.post("moved/data/app/db", secret).await;
+    copies.leader().await;
+    assert_eq!(copies.stored("app-db"), Some(in_object("canary-2")));
+    assert_eq!(
+        node.data(root, path).await["secrets"],
+        json!(["moved/app/db"])
+    );
+    let all = expect_ok(
+        node.call(root, List, "sys/sync/associations", json!({}))
+            .await,
+    );
+    assert_eq!(all.data.unwrap()["keys"], json!(["moved/app/db"]));
+    let found = "sys/sync/associations/destinations?mount=moved&secret_name=app/db";
+    let found = node.data(root, found).await;
+    assert_eq!(
+        found["associated_destinations"]["azure-kv/prod"]["sync_status"],
+        "SYNCED"
+    );
+
+    expect_refusal(node.call(root, Delete, path, json!({})).await);
+    let emptied = copies.post(path, json!({ "secrets": [] })).await;
+    assert!(
+        emptied.warnings[0].contains("app-db"),
+        "{:?}",
+        emptied.warnings
+    );
+    copies.set_moved().await;
+    expect_ok(
+        node.call(root, Delete, &format!("{path}?purge=true"), json!({}))
+            .await,
+    );
+    assert_eq!(copies.stored("app-db"), None);
+    let missing = node.call(root, Read, path, json!({})).await;
+    crate::fixture::expect_not_found(missing);
+}
+
+impl Copies {
+    async fn set_moved(&self) {
+        let path = "sys/sync/destinations/azure-kv/prod/associations/set";
+        let body = json!({ "mount": "moved", "secret_name": "app/db", "force": true });
+        self.post(path, body).await;
+    }
+}

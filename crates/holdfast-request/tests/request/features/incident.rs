@@ -1,0 +1,148 @@
+//! Tests of `sys/incident/`: what a leaked credential could reach.
+
+use crate::database_servers::DatabaseServer;
+use crate::engines::database::{open_postgres, static_account};
+use crate::fixture::{Delete, List, Read, TestCluster, Write, expect_denied, expect_ok};
+use serde_json::{Map, Value as Json, json};
+
+async fn ask(cluster: &TestCluster, route: &str, body: Json) -> Map<String, Json> {
+    let path = format!("sys/incident/{route}");
+    let reply = cluster.other.post(&cluster.root, &path, body).await;
+    reply.data.unwrap()
+}
+
+async fn accessor(cluster: &TestCluster, token: &str) -> String {
+    let own = cluster.node.data(token, "auth/token/lookup-self").await;
+    own["accessor"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn reach_follows_the_policies_of_the_credential() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    cluster.mount("secret", "2").await;
+    for name in ["app/a", "app/private", "app/unread", "other"] {
+        let path = format!("secret/data/{name}");
+        node.post(root, &path, json!({ "data": { "k": 1 } })).await;
+    }
+    node.post(root, "kv/app", json!({ "k": 1 })).await;
+    let policy = "path \"secret/data/app/*\" { policy = \"read\" } \
+        path \"secret/data/app/private\" { policy = \"deny\" } path \"kv/+\" { policy = \"read\" } \
+        path \"auth/token/create\" { policy = \"write\" }";
+    let token = cluster.token_with(policy).await;
+    let child = node.post(&token, "auth/token/create", json!({})).await;
+    let child = child.auth.unwrap().accessor;
+    node.data(&token, "secret/data/app/a").await;
+    node.0.write_read_times().await.unwrap();
+
+    let found = ask(&cluster, "reach", json!({ "token": token })).await;
+    assert_eq!(found["id"], json!(accessor(&cluster, &token).await));
+    assert_eq!(found["unlimited"], json!(false));
+    let tokens = found["tokens"].as_array().unwrap();
+    let of_child = tokens.iter().find(|one| one["accessor"] == child);
+    assert!(tokens.len() == 2 && of_child.unwrap()["child"] == json!(true));
+
+    let paths = |page: &Map<String, Json>| {
+        let secrets = page["secrets"].as_array().unwrap().iter();
+        let paths: Vec<_> = secrets.map(|one| one["path"].clone()).collect();
+        (Json::from(paths), page["unread"].clone())
+    };
+    let all = ask(&cluster, "stored", json!({ "token": token })).await;
+    let expected = json!(["kv/app", "secret/data/app/a", "secret/data/app/unread"]);
+    assert_eq!(paths(&all), (expected, json!(0)));
+    let read = ask(&cluster, "stored", json!({ "token": token, "since": 0 })).await;
+    assert_eq!(paths(&read).1, json!(0));
+    let read = ask(&cluster, "stored", json!({ "token": token, "since": 1 })).await;
+    let never = paths(&read).1.as_i64().unwrap();
+    assert!(never >= 1, "a secret that nobody has read is left out");
+
+    let found = ask(&cluster, "reach", json!({ "path": "secret/data/app/a" })).await;
+    let holders = found["tokens"].as_array().unwrap();
+    assert!(holders.iter().any(|one| one["accessor"] == child));
+    assert_eq!(found["by_hand"], json!(["secret/data/app/a"]));
+
+    for (operation, path) in [
+        (Write, "reach"),
+        (Write, "stored"),
+        (Write, "sign"),
+        (List, "open"),
+        (Read, "open/x"),
+        (Write, "open/x"),
+        (Delete, "open/x"),
+    ] {
+        let path = format!("sys/incident/{path}");
+        let body = json!({ "token": token, "digest": "" });
+        expect_denied(node.call(&token, operation, &path, body).await);
+    }
+}
+
+#[tokio::test]
+async fn plan_outlives_the_revoked_token() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    cluster.mount("secret", "2").await;
+    let secret = json!({ "data": { "k": 1 } });
+    node.post(root, "secret/data/a", secret.clone()).await;
+    let token = cluster.token_with("path \"*\" { policy = \"read\" }").await;
+    let id = accessor(&cluster, &token).await;
+    let open = format!("sys/incident/open/{id}");
+    let plan = json!({ "token": token, "by_hand": ["secret/data/a", "secret/data/deleted"] });
+    node.post(root, &open, plan).await;
+    let revoke = json!({ "accessor": id });
+    node.post(root, "auth/token/revoke-accessor", revoke).await;
+    node.post(root, &open, json!({ "contained": true })).await;
+    for leaked in [json!({ "token": token }), json!({ "accessor": id })] {
+        let found = ask(&cluster, "reach", leaked).await;
+        assert!(found["open"] == json!(true) && found["id"] == json!(id));
+    }
+    let changed = async || {
+        let left = cluster.other.data(root, &open).await;
+        left["by_hand"][0]["changed"].clone()
+    };
+    assert_eq!(changed().await, json!(false));
+    cluster.set_time_ms(60_000).await;
+    node.post(root, "secret/data/a", secret).await;
+    assert_eq!(changed().await, json!(true));
+    let left = cluster.other.data(root, &open).await;
+    assert_eq!(left["by_hand"][1]["changed"], json!(true));
+    expect_ok(node.call(root, Delete, &open, json!({})).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn password_in_grace_period_counts_as_unchanged() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let second = "CREATE ROLE second LOGIN";
+    server.sql("admin", "canary-admin", second).unwrap();
+    let role = json!({
+        "db_name": "main", "username": "app", "alternate_username": "second",
+        "rotation_period": "10h", "grace_period": "1h",
+    });
+    node.post(root, "db/static-roles/app", role).await;
+    // From now on the password before the current one is valid too.
+    cluster.set_time_ms(90_000).await;
+    node.post(root, "db/rotate-role/app", json!({})).await;
+    let (name, leaked) = static_account(&cluster).await;
+    let token = cluster
+        .token_with("path \"db/static-creds/*\" { policy = \"read\" }")
+        .await;
+    let found = ask(&cluster, "reach", json!({ "token": token })).await;
+    assert_eq!(found["secrets"][0]["path"], json!("db/static-creds/app"));
+    let rotate = found["secrets"][0]["rotate_path"].as_str().unwrap();
+
+    let open = "sys/incident/open/x";
+    let plan = json!({ "secrets": ["db/static-creds/app"] });
+    node.post(root, open, plan).await;
+    node.post(root, open, json!({ "contained": true })).await;
+    for (time_ms, changed) in [(120_000, false), (180_000, true)] {
+        cluster.set_time_ms(time_ms).await;
+        node.post(root, rotate, json!({})).await;
+        let left = cluster.other.data(root, open).await;
+        assert_eq!(left["secrets"][0]["changed"], json!(changed), "{time_ms}");
+        let works = server.sql(&name, &leaked, "SELECT 1").is_ok();
+        assert_eq!(works, !changed, "{time_ms}");
+    }
+}

@@ -1,0 +1,487 @@
+//! Tests of leases for accounts in another system. No account outlives its lease or is created twice, even if a node
+//! crashes.
+
+use crate::doubles::external::with_system;
+use crate::fixture::{
+    Delete, List, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
+};
+use crate::pipeline::consistency::metrics;
+use holdfast_contract::{Incoming, Refusal, Reply};
+use serde_json::json;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+pub(crate) const MINUTE_MS: u64 = 60_000;
+
+/// A cluster in which the engine is mounted for a separate system.
+pub(crate) async fn cluster_with_accounts(system: &str) -> TestCluster {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    mount_accounts(&cluster, "db", system).await;
+    cluster
+}
+
+/// Mounts the engine for a system.
+pub(crate) async fn mount_accounts(cluster: &TestCluster, path: &str, system: &str) {
+    let path = format!("sys/mounts/{path}");
+    let body = json!({ "type": "accounts", "options": { "system": system } });
+    cluster.node.post(&cluster.root, &path, body).await;
+}
+
+async fn credentials(cluster: &TestCluster, token: &str) -> Result<Reply, Refusal> {
+    cluster
+        .node
+        .call(token, Read, "db/creds/dev", json!({}))
+        .await
+}
+
+pub(crate) fn accounts(system: &str) -> usize {
+    with_system(system, |system| system.accounts.len())
+}
+
+/// Simulates four hours of the leader's work on the other node.
+pub(crate) async fn hours_pass(cluster: &TestCluster, from_ms: u64) {
+    for step in 1..=8 {
+        cluster.set_time_ms(from_ms + step * 30 * MINUTE_MS).await;
+        while cluster.other.0.leader_round().await.unwrap() {}
+    }
+}
+
+/// Lets the other node lead until the condition holds, for less time than a request to a system that does not answer takes.
+/// The clock of the tasks is paused: only waits move it, however slow the machine is.
+pub(crate) async fn lead_until(cluster: &TestCluster, is_done: impl Fn() -> bool) {
+    tokio::time::pause();
+    let leader = Box::pin(cluster.other.0.run_leader(|| true));
+    let mut ticks = tokio::time::interval(Duration::from_millis(10));
+    let done = async {
+        while !is_done() {
+            ticks.tick().await;
+        }
+    };
+    tokio::select! {
+        () = leader => panic!("the leader stopped"),
+        done = tokio::time::timeout(Duration::from_secs(20), done) => done.unwrap(),
+    }
+    tokio::time::resume();
+}
+
+#[tokio::test]
+async fn leases_can_be_looked_up_renewed_and_revoked() {
+    let cluster = cluster_with_accounts("usual").await;
+    let reply = expect_ok(credentials(&cluster, &cluster.root).await);
+    let lease = reply.lease.unwrap();
+    assert!(lease.lease_id.starts_with("db/creds/dev/") && lease.renewable);
+    assert!(reply.data.unwrap()["username"].is_string());
+    assert_eq!(accounts("usual"), 1);
+
+    let id = json!({ "lease_id": lease.lease_id });
+    let found = cluster
+        .other
+        .post(&cluster.root, "sys/leases/lookup", id.clone())
+        .await;
+    assert_eq!(found.data.unwrap()["id"], json!(lease.lease_id));
+    let body = json!({ "lease_id": lease.lease_id, "increment": "1h" });
+    let renewed = cluster
+        .other
+        .post(&cluster.root, "sys/leases/renew", body)
+        .await;
+    assert_eq!(renewed.lease.unwrap().duration_s, 3600);
+    let count = cluster.node.data(&cluster.root, "sys/leases/count").await;
+    assert_eq!(count["counts"], json!({ "db/": 1 }));
+    let listed = cluster
+        .node
+        .call(&cluster.root, List, "sys/leases/lookup/db/creds", json!({}));
+    assert_eq!(
+        expect_ok(listed.await).data.unwrap()["keys"],
+        json!(["dev/"])
+    );
+
+    cluster
+        .other
+        .post(&cluster.root, "sys/leases/revoke", id.clone())
+        .await;
+    assert_eq!(accounts("usual"), 0);
+    let gone = cluster
+        .node
+        .call(&cluster.root, Write, "sys/leases/lookup", id);
+    assert!(matches!(expect_refusal(gone.await), Refusal::Invalid(_)));
+}
+
+#[tokio::test]
+async fn revoked_token_cannot_renew_on_a_lagging_node() {
+    let cluster = cluster_with_accounts("revoked").await;
+    let reply = expect_ok(credentials(&cluster, &cluster.root).await);
+    let id = json!({ "lease_id": reply.lease.unwrap().lease_id });
+    let token = cluster
+        .token_with("path \"sys/leases/renew\" { capabilities = [\"update\"] }")
+        .await;
+    let renew = || {
+        cluster
+            .node
+            .call(&token, Write, "sys/leases/renew", id.clone())
+    };
+    let extended = || with_system("revoked", |system| system.extended);
+    expect_ok(renew().await);
+    assert_eq!(extended(), 1);
+
+    cluster.replica.set_lagging(true);
+    let revoked = json!({ "token": token });
+    cluster
+        .other
+        .post(&cluster.root, "auth/token/revoke", revoked)
+        .await;
+    expect_denied(renew().await);
+    assert_eq!(extended(), 1);
+}
+
+#[tokio::test]
+async fn leases_are_revoked_with_token_mount_or_on_expiry() {
+    let cluster = cluster_with_accounts("ends").await;
+    let before = cluster.records();
+    let token = cluster
+        .token_with("path \"db/*\" { capabilities = [\"read\"] }")
+        .await;
+    expect_ok(credentials(&cluster, &token).await);
+    cluster
+        .node
+        .post(
+            &cluster.root,
+            "auth/token/revoke",
+            json!({ "token": token }),
+        )
+        .await;
+    while cluster.other.0.leader_round().await.unwrap() {}
+    assert_eq!(accounts("ends"), 0);
+
+    expect_ok(credentials(&cluster, &cluster.root).await);
+    hours_pass(&cluster, 800 * 60 * MINUTE_MS).await;
+    assert_eq!(accounts("ends"), 0);
+    // Only the token's policy remains.
+    assert_eq!(cluster.records(), before + 1);
+
+    expect_ok(credentials(&cluster, &cluster.root).await);
+    let disabled = cluster
+        .node
+        .call(&cluster.root, Delete, "sys/mounts/db", json!({}));
+    expect_ok(disabled.await);
+    assert_eq!(accounts("ends"), 0);
+}
+
+#[tokio::test]
+async fn account_is_removed_at_once_when_its_lease_fails() {
+    let cluster = cluster_with_accounts("fails").await;
+    let rights = "path \"db/*\" { capabilities = [\"read\"] }";
+    let token = cluster.token_with(rights).await;
+    let replica = Arc::clone(&cluster.node_replica);
+    let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
+    let revoked = json!({ "token": token });
+    cluster.node_replica.before_next_proposal(async move {
+        // After this proposal, the account is created. The next one makes its lease active.
+        replica.before_next_proposal(async move {
+            other.post(&root, "auth/token/revoke", revoked).await;
+        });
+    });
+    expect_denied(credentials(&cluster, &token).await);
+    assert_eq!(with_system("fails", |system| system.created.len()), 1);
+    assert_eq!(accounts("fails"), 0);
+}
+
+#[tokio::test]
+async fn client_that_has_left_gets_no_lease() {
+    let cluster = cluster_with_accounts("left").await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let leave = |incoming: &mut Incoming| incoming.client.waits = Some(Weak::new());
+    let request = node.adjusted(root, Read, "db/creds/dev", json!({}), leave);
+    let refusal = expect_refusal(request.await.result);
+    assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+    while cluster.other.0.leader_round().await.unwrap() {}
+    assert_eq!(accounts("left"), 0);
+}
+
+#[tokio::test]
+async fn token_on_last_use_cannot_get_a_lease() {
+    let cluster = cluster_with_accounts("last").await;
+    cluster
+        .policy(
+            &cluster.node,
+            "db",
+            "path \"db/*\" { capabilities = [\"read\"] }",
+        )
+        .await;
+    let request = json!({ "policies": ["db"], "num_uses": 1 });
+    let token = cluster.token(&cluster.node, request).await;
+    assert!(matches!(
+        expect_refusal(credentials(&cluster, &token).await),
+        Refusal::Invalid(_)
+    ));
+    assert_eq!(accounts("last"), 0);
+    expect_denied(credentials(&cluster, &token).await);
+}
+
+#[tokio::test]
+async fn failed_revocation_is_reported_and_retried() {
+    let cluster = cluster_with_accounts("down").await;
+    with_system("down", |system| system.down = true);
+    let refusal = expect_refusal(credentials(&cluster, &cluster.root).await);
+    assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
+    with_system("down", |system| system.down = false);
+    let lease = expect_ok(credentials(&cluster, &cluster.root).await)
+        .lease
+        .unwrap();
+    with_system("down", |system| system.down = true);
+    let id = json!({ "lease_id": lease.lease_id });
+    let refusal = expect_refusal(
+        cluster
+            .node
+            .call(&cluster.root, Write, "sys/leases/revoke", id)
+            .await,
+    );
+    assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
+    assert_eq!(accounts("down"), 1);
+    let text = metrics(&cluster).await;
+    let failed = "holdfast_lease_revocations_total{outcome=\"failed\"} 1";
+    assert!(text.contains(failed), "{text}");
+    with_system("down", |system| system.down = false);
+    hours_pass(&cluster, 10 * MINUTE_MS).await;
+    assert_eq!(accounts("down"), 0);
+    let of_leader = cluster.other.data(&cluster.root, "sys/metrics").await;
+    let text = of_leader["text"].as_str().unwrap();
+    for line in [
+        // That of the account whose creation failed, and this one.
+        "holdfast_lease_revocations_total{outcome=\"ok\"} 2",
+        "holdfast_lease_revocation_seconds_count 2",
+    ] {
+        assert!(text.contains(line), "{line}\n{text}");
+    }
+}
+
+#[tokio::test]
+async fn hanging_systems_delay_no_other_revocation() {
+    let cluster = cluster_with_accounts("answers").await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let in_background = json!({ "sync": false });
+    with_system("hangs", |system| system.ignores_removals = true);
+    for mount in ["a", "b", "c", "d", "e"] {
+        mount_accounts(&cluster, mount, "hangs").await;
+        for _ in 0..30 {
+            node.data(root, &format!("{mount}/creds/dev")).await;
+        }
+        let revoke = format!("sys/leases/revoke-prefix/{mount}");
+        node.post(root, &revoke, in_background.clone()).await;
+    }
+    // Later, so that all others are due before it.
+    cluster.set_time_ms(2 * MINUTE_MS).await;
+    expect_ok(credentials(&cluster, root).await);
+    let revoke = "sys/leases/revoke-prefix/db";
+    node.post(root, revoke, in_background).await;
+    assert_eq!(accounts("answers"), 1);
+    lead_until(&cluster, || accounts("answers") == 0).await;
+    assert_eq!(accounts("hangs"), 150);
+}
+
+#[tokio::test]
+async fn revoke_prefix_revokes_many_leases() {
+    let cluster = cluster_with_accounts("prefix").await;
+    for _ in 0..40 {
+        expect_ok(credentials(&cluster, &cluster.root).await);
+    }
+    cluster
+        .other
+        .post(
+            &cluster.root,
+            "sys/leases/revoke-prefix/db/creds",
+            json!({}),
+        )
+        .await;
+    assert_eq!(accounts("prefix"), 0);
+    for _ in 0..3 {
+        expect_ok(credentials(&cluster, &cluster.root).await);
+    }
+    cluster
+        .other
+        .post(&cluster.root, "sys/leases/revoke-force/db", json!({}))
+        .await;
+    // A forced revocation does not remove the accounts.
+    assert_eq!(accounts("prefix"), 3);
+    let count = cluster.node.data(&cluster.root, "sys/leases/count").await;
+    assert_eq!(count["lease_count"], json!(0));
+}
+
+/// Removes a mount whose system is gone, with a lease that cannot be revoked.
+async fn remove_with_lost_system(cluster: &TestCluster, system: &str) {
+    mount_accounts(cluster, "db", system).await;
+    expect_ok(credentials(cluster, &cluster.root).await);
+    with_system(system, |system| system.down = true);
+    let removed = cluster
+        .node
+        .call(&cluster.root, Delete, "sys/mounts/db", json!({}));
+    let refusal = expect_refusal(removed.await);
+    assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
+    let text = refusal.to_string();
+    for part in [
+        "db/ is disabled",
+        "(1 left)",
+        "`holdfast lease revoke --force --removed --prefix db`",
+    ] {
+        assert!(text.contains(part), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn leases_of_removed_mounts_are_counted() {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let path = "sys/leases/count";
+    remove_with_lost_system(&cluster, "counted").await;
+    let count = node.data(root, path).await;
+    assert_eq!(count["removed_mounts"], json!({ "db/": 1 }));
+    let force = "sys/leases/revoke-force/db";
+    node.post(root, force, json!({})).await;
+    assert_eq!(node.data(root, path).await["removed_mounts"], json!({}));
+}
+
+#[tokio::test]
+async fn revocation_below_a_path_returns_the_number() {
+    let cluster = cluster_with_accounts("number").await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    for (route, issued) in [("revoke-prefix", 40), ("revoke-force", 3)] {
+        for _ in 0..issued {
+            expect_ok(credentials(&cluster, root).await);
+        }
+        for (prefix, count, warnings) in [("db", issued, 0), ("db", 0, 0), ("bd", 0, 1)] {
+            let path = format!("sys/leases/{route}/{prefix}");
+            let reply = node.post(root, &path, json!({})).await;
+            assert_eq!(reply.data.unwrap()["lease_count"], json!(count), "{path}");
+            assert_eq!(reply.warnings.len(), warnings, "{path}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn all_leases_end_although_their_system_is_down() {
+    let cluster = cluster_with_accounts("all end").await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    for _ in 0..40 {
+        expect_ok(credentials(&cluster, root).await);
+    }
+    with_system("all end", |system| system.down = true);
+    let revoke = "sys/leases/revoke-prefix/db";
+    let refusal = expect_refusal(node.call(root, Write, revoke, json!({})).await);
+    assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
+    with_system("all end", |system| system.down = false);
+    hours_pass(&cluster, 10 * MINUTE_MS).await;
+    assert_eq!(accounts("all end"), 0);
+}
+
+#[tokio::test]
+async fn revoke_prefix_retries_what_the_cluster_gave_up() {
+    let cluster = cluster_with_accounts("given up").await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    expect_ok(credentials(&cluster, root).await);
+    with_system("given up", |system| system.down = true);
+    let revoke = "sys/leases/revoke-prefix/db";
+    expect_refusal(node.call(root, Write, revoke, json!({})).await);
+    // Twenty hours are enough for all attempts.
+    for part in 0..5 {
+        hours_pass(&cluster, part * 240 * MINUTE_MS).await;
+    }
+    with_system("given up", |system| system.down = false);
+    node.post(root, revoke, json!({})).await;
+    assert_eq!(accounts("given up"), 0);
+}
+
+#[tokio::test]
+async fn forced_revocation_completes_removal_of_mounts() {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    let before = cluster.records();
+    remove_with_lost_system(&cluster, "lost").await;
+    let force = "sys/leases/revoke-force/db/creds";
+    cluster.node.post(&cluster.root, force, json!({})).await;
+    while cluster.other.0.leader_round().await.unwrap() {}
+    assert_eq!(cluster.records(), before);
+}
+
+#[tokio::test]
+async fn forced_revocation_can_spare_the_new_mount() {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let before = cluster.records();
+    remove_with_lost_system(&cluster, "replaced").await;
+    mount_accounts(&cluster, "db", "replacement").await;
+    expect_ok(credentials(&cluster, root).await);
+    let only_removed = json!({ "removed": true });
+    node.post(root, "sys/leases/revoke-force/db", only_removed)
+        .await;
+    let count = node.data(root, "sys/leases/count").await;
+    assert_eq!(count["counts"], json!({ "db/": 1 }));
+
+    expect_ok(node.call(root, Delete, "sys/mounts/db", json!({})).await);
+    while cluster.other.0.leader_round().await.unwrap() {}
+    assert_eq!(accounts("replacement"), 0);
+    assert_eq!(cluster.records(), before);
+}
+
+#[tokio::test]
+async fn crash_at_any_commit_leaves_no_account() {
+    let cluster = cluster_with_accounts("crash").await;
+    let before = cluster.records();
+    let mut from_ms = 10 * MINUTE_MS;
+    for (proposal, committed) in [(0, false), (0, true), (1, false), (1, true)] {
+        let created = with_system("crash", |system| system.created.len());
+        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        tokio::select! {
+            _ = credentials(&cluster, &cluster.root) => panic!("the node did not crash"),
+            crashed = &mut reached => crashed.unwrap(),
+        }
+        hours_pass(&cluster, from_ms).await;
+        from_ms += 2000 * 60 * MINUTE_MS;
+        hours_pass(&cluster, from_ms).await;
+        from_ms += 10 * 60 * MINUTE_MS;
+        assert_eq!(accounts("crash"), 0, "{proposal} {committed}");
+        let more = with_system("crash", |system| system.created.len()) - created;
+        assert!(more <= 1, "{proposal} {committed}: created {more} times");
+        assert_eq!(cluster.records(), before, "{proposal} {committed}");
+    }
+}
+
+#[tokio::test]
+async fn crash_during_creation_leaves_no_account() {
+    let cluster = cluster_with_accounts("during").await;
+    for (at, after) in [(1, false), (2, true)] {
+        let (reached, mut receiver) = mpsc::unbounded_channel();
+        with_system("during", |system| system.hang = Some((after, reached)));
+        tokio::select! {
+            _ = credentials(&cluster, &cluster.root) => panic!("the creation did not hang"),
+            Some(()) = receiver.recv() => {}
+        }
+        assert_eq!(accounts("during"), usize::from(after));
+        hours_pass(&cluster, at * 100 * 60 * MINUTE_MS).await;
+        assert_eq!(accounts("during"), 0);
+    }
+}
+
+#[tokio::test]
+async fn lease_quota_gives_last_place_to_one_request() {
+    let cluster = cluster_with_accounts("quota").await;
+    let root = &cluster.root;
+    expect_ok(credentials(&cluster, root).await);
+    let path = "sys/quotas/lease-count/db";
+    let quota = json!({ "path": "db", "max_leases": 2 });
+    cluster.node.post(root, path, quota).await;
+    let (other, token) = (Arc::clone(&cluster.other), root.clone());
+    cluster.node_replica.before_next_proposal(async move {
+        expect_ok(other.call(&token, Read, "db/creds/dev", json!({})).await);
+    });
+    let refusal = expect_refusal(credentials(&cluster, root).await);
+    assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
+    assert_eq!(accounts("quota"), 2);
+    let counter = cluster.node.data(root, path).await["counter"].clone();
+    assert_eq!(counter, json!(2));
+    let revoke = "sys/leases/revoke-prefix/db";
+    cluster.node.post(root, revoke, json!({})).await;
+    expect_ok(credentials(&cluster, root).await);
+}

@@ -1,0 +1,12 @@
+//! Features that apply to all mounts.
+
+mod access_logins;
+mod anomalies;
+mod approvals;
+mod audit;
+mod events;
+mod incident;
+pub(crate) mod leases;
+mod policies;
+mod quotas;
+mod wrapping;

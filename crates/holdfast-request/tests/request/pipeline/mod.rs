@@ -1,0 +1,7 @@
+//! What the pipeline guarantees for every request.
+
+mod authorization;
+pub(crate) mod consistency;
+mod full_disks;
+mod idempotency;
+pub(crate) mod tenants;

@@ -1,0 +1,172 @@
+//! Tests of background work that fails or panics: it is parked, visible, delays nothing, and recovers.
+
+use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts, hours_pass};
+use crate::fixture::{Read, TestCluster, expect_denied, expect_ok};
+use holdfast_contract::{
+    BoxFuture, Call, Class, Context, Job, Kind, Lease, LeaseHandlers, Lookup, LookupError, Method,
+    NewLease, Object, Refusal, Reply, Route, Work,
+};
+use serde_json::{Value as Json, json};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
+/// When the faults end.
+const REPAIRED_MS: u64 = 50 * DAY_MS;
+
+/// An engine whose job and revocations fail in the way that the mount option `fault` names.
+pub(crate) static FAULTY: Kind = Kind::new(
+    "faulty",
+    Class::Secret,
+    "Fails in the background.",
+    &[&[Route::new(
+        "creds",
+        "Creates a lease.",
+        &[],
+        &[Method::generate(credentials)],
+    )]],
+)
+.jobs(&[Job {
+    name: "work",
+    every: Duration::from_millis(DAY_MS),
+    run: |ctx| fail(ctx).map(|()| None),
+}])
+.leases(&LeaseHandlers {
+    create: Some(|_, _| Ok(Object::new())),
+    renew: |_, _, _| Ok(()),
+    revoke,
+});
+
+#[derive(Clone, PartialEq)]
+struct Panics;
+
+impl Lookup for Panics {
+    type Answer = ();
+    const WORK: Work = Work::Change;
+
+    fn run(&self) -> BoxFuture<'_, Result<(), LookupError>> {
+        Box::pin(async { panic!("canary") })
+    }
+}
+
+fn credentials(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    Ok(Reply::leased(Object::new(), NewLease::new(&"account")))
+}
+
+fn revoke(ctx: &mut Context<'_>, _: &Lease) -> Result<(), Refusal> {
+    fail(ctx)
+}
+
+fn fail(ctx: &mut Context<'_>) -> Result<(), Refusal> {
+    match ctx
+        .mount
+        .option("fault")
+        .filter(|_| ctx.now_ms() < REPAIRED_MS)
+    {
+        Some("panic") => panic!("canary"),
+        Some("lookup") => ctx.lookup(&Panics).map(drop),
+        Some("size") => {
+            let name = ctx.root().with("large");
+            Ok(ctx.txn.put(&name, vec![0; 2 << 20].into())?)
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn mount(cluster: &TestCluster, fault: &str) {
+    let body = json!({ "type": "faulty", "options": { "fault": fault } });
+    let path = format!("sys/mounts/{fault}");
+    cluster.node.post(&cluster.root, &path, body).await;
+}
+
+/// Does all work that is due at this time. Fails if some of it stays due.
+async fn work_at(cluster: &TestCluster, now_ms: u64) {
+    cluster.set_time_ms(now_ms).await;
+    let mut rounds = 0;
+    while cluster.other.0.leader_round().await.unwrap() {
+        rounds += 1;
+        assert!(rounds < 20, "the leader spins");
+    }
+}
+
+async fn parked(cluster: &TestCluster) -> Vec<Json> {
+    let data = cluster.other.data(&cluster.root, "sys/jobs").await;
+    data["parked"].as_array().unwrap().clone()
+}
+
+/// The leader's count of failures.
+pub(crate) async fn failures(cluster: &TestCluster, task: &str) -> u64 {
+    let data = cluster.other.data(&cluster.root, "sys/metrics").await;
+    let name = format!("holdfast_background_failures_total{{task=\"{task}\"}} ");
+    let mut lines = data["text"].as_str().unwrap().lines();
+    let count = lines.find_map(|line| line.strip_prefix(&name));
+    count.unwrap().parse().unwrap()
+}
+
+#[tokio::test]
+async fn failing_jobs_are_parked_until_they_recover() {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    for fault in ["panic", "lookup", "size", "none"] {
+        mount(&cluster, fault).await;
+    }
+    for attempt in 1..=2 {
+        work_at(&cluster, 2 * DAY_MS + attempt * MINUTE_MS).await;
+        let jobs = parked(&cluster).await;
+        assert_eq!(jobs.len(), 3, "{jobs:?}");
+        for job in jobs {
+            let expected = if job["mount"] == "size/" {
+                "too large"
+            } else {
+                "panicked"
+            };
+            let error = job["error"].as_str().unwrap();
+            assert!(
+                error.contains(expected) && !error.contains("canary"),
+                "{job}"
+            );
+            assert_eq!(job["failures"], attempt, "{job}");
+        }
+        assert_eq!(failures(&cluster, "job").await, 3 * attempt);
+    }
+    let token = cluster
+        .token(&cluster.node, json!({ "policies": ["default"] }))
+        .await;
+    expect_denied(cluster.node.call(&token, Read, "sys/jobs", json!({})).await);
+    work_at(&cluster, REPAIRED_MS).await;
+    assert!(parked(&cluster).await.is_empty());
+}
+
+#[tokio::test]
+async fn failing_revocations_are_parked_and_delay_no_other() {
+    let cluster = cluster_with_accounts("beside-faults").await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let mut ids = Vec::new();
+    for fault in ["panic", "lookup", "size"] {
+        mount(&cluster, fault).await;
+        let reply = node
+            .call(root, Read, &format!("{fault}/creds"), json!({}))
+            .await;
+        ids.push(expect_ok(reply).lease.unwrap().lease_id);
+    }
+    node.data(root, "db/creds/dev").await;
+    work_at(&cluster, 40 * DAY_MS).await;
+    assert_eq!(accounts("beside-faults"), 0);
+    assert_eq!(failures(&cluster, "lease").await, 3);
+    let count = async || node.data(root, "sys/leases/count").await["lease_count"].clone();
+    assert_eq!(count().await, ids.len());
+    hours_pass(&cluster, REPAIRED_MS).await;
+    assert_eq!(count().await, 0);
+}
+
+#[tokio::test]
+async fn loop_is_restarted_after_a_panic() {
+    let cluster = TestCluster::open().await;
+    let starts = AtomicU32::new(0);
+    let run = || async { assert!(starts.fetch_add(1, Ordering::Relaxed) == 2, "canary") };
+    tokio::time::pause();
+    cluster.other.0.supervise("test", run).await;
+    tokio::time::resume();
+    assert_eq!(starts.into_inner(), 3);
+    assert_eq!(failures(&cluster, "loop").await, 2);
+}

@@ -1,0 +1,14 @@
+//! Administration, the seal, the cluster and background work.
+
+pub(crate) mod background;
+mod ceremonies;
+mod inventory;
+mod keyring;
+pub(crate) mod members;
+mod mount_fields;
+mod mounts;
+mod namespaces;
+mod node;
+mod read_times;
+mod restore_pause;
+pub(crate) mod snapshots;

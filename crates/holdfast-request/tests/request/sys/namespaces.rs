@@ -1,0 +1,431 @@
+//! Tests of namespaces.
+
+use crate::doubles::external::with_system;
+use crate::features::leases::{MINUTE_MS, accounts, hours_pass};
+use crate::fixture::*;
+use holdfast_contract::{Refusal, Reply};
+use serde_json::json;
+
+/// Creates a namespace below another one.
+async fn create(cluster: &TestCluster, parent: &str, name: &str) {
+    let path = format!("sys/namespaces/{name}");
+    let made = cluster
+        .node
+        .call_in(parent, &cluster.root, Write, &path, json!({}));
+    expect_ok(made.await);
+}
+
+async fn mount_kv(cluster: &TestCluster, namespace: &str) {
+    let kv = json!({ "type": "kv" });
+    let made = cluster
+        .node
+        .call_in(namespace, &cluster.root, Write, "sys/mounts/kv", kv);
+    expect_ok(made.await);
+}
+
+/// Creates a namespace with an account in another system.
+async fn create_with_account(cluster: &TestCluster, name: &str, system: &str) {
+    create(cluster, "", name).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let engine = json!({ "type": "accounts", "options": { "system": system } });
+    expect_ok(
+        node.call_in(name, root, Write, "sys/mounts/db", engine)
+            .await,
+    );
+    expect_ok(
+        node.call_in(name, root, Read, "db/creds/dev", json!({}))
+            .await,
+    );
+}
+
+/// Deletes a namespace, and waits for what the leader can do at once.
+async fn delete(cluster: &TestCluster, name: &str) {
+    let path = format!("sys/namespaces/{name}");
+    let deleted = cluster.node.call(&cluster.root, Delete, &path, json!({}));
+    expect_ok(deleted.await);
+    while cluster.other.0.leader_round().await.unwrap() {}
+}
+
+#[tokio::test]
+async fn namespaces_have_their_own_mounts_and_data() {
+    let cluster = TestCluster::open().await;
+    create(&cluster, "", "team").await;
+    create(&cluster, "team", "dev").await;
+    for namespace in ["team", "team/dev"] {
+        mount_kv(&cluster, namespace).await;
+        let body = json!({ "from": namespace });
+        expect_ok(
+            cluster
+                .node
+                .call_in(namespace, &cluster.root, Write, "kv/a", body)
+                .await,
+        );
+    }
+    // By header, by path, and by both.
+    for (header, path, found) in [
+        ("team", "kv/a", "team"),
+        ("", "team/kv/a", "team"),
+        ("team/dev/", "kv/a", "team/dev"),
+        ("team", "dev/kv/a", "team/dev"),
+        ("root", "team/dev/kv/a", "team/dev"),
+    ] {
+        let read = cluster
+            .other
+            .call_in(header, &cluster.root, Read, path, json!({}));
+        let data = expect_ok(read.await).data.unwrap();
+        assert_eq!(data["from"], json!(found), "{header} {path}");
+    }
+    expect_not_found(
+        cluster
+            .node
+            .call(&cluster.root, Read, "kv/a", json!({}))
+            .await,
+    );
+    let path = "sys/internal/ui/mounts/team/kv/a";
+    let mount = cluster.node.data(&cluster.root, path).await;
+    assert_eq!(mount["path"], json!("team/kv/"));
+    expect_denied(
+        cluster
+            .node
+            .call_in("other", &cluster.root, Read, "kv/a", json!({}))
+            .await,
+    );
+    let seal = cluster
+        .node
+        .call_in("team", &cluster.root, Write, "sys/seal", json!({}));
+    assert!(
+        expect_refusal(seal.await)
+            .to_string()
+            .contains("unavailable in namespaces")
+    );
+}
+
+#[tokio::test]
+async fn tokens_work_only_in_their_namespace_and_below() {
+    let cluster = TestCluster::open().await;
+    create(&cluster, "", "team").await;
+    create(&cluster, "", "other").await;
+    create(&cluster, "team", "dev").await;
+    mount_kv(&cluster, "team/dev").await;
+    let policy = json!({ "policy": "path \"dev/kv/*\" { capabilities = [\"create\", \"read\"] }" });
+    let node = &cluster.node;
+    let made = node.call_in("team", &cluster.root, Write, "sys/policies/acl/dev", policy);
+    expect_ok(made.await);
+    let request = json!({ "policies": ["dev"] });
+    let made = node.call_in("team", &cluster.root, Write, "auth/token/create", request);
+    let token = expect_ok(made.await).auth.unwrap().client_token;
+    expect_ok(
+        node.call_in("team/dev", &token, Write, "kv/a", json!({ "a": 1 }))
+            .await,
+    );
+    expect_ok(node.call(&token, Read, "team/dev/kv/a", json!({})).await);
+    expect_denied(
+        node.call(&token, Read, "auth/token/lookup-self", json!({}))
+            .await,
+    );
+    expect_denied(
+        node.call_in("other", &token, Read, "auth/token/lookup-self", json!({}))
+            .await,
+    );
+    expect_ok(
+        node.call_in("team", &token, Read, "auth/token/lookup-self", json!({}))
+            .await,
+    );
+    // A root token of a namespace has no rights above it.
+    let request = json!({ "policies": ["root"], "ttl": "1h" });
+    let made = node.call_in("team", &cluster.root, Write, "auth/token/create", request);
+    let root = expect_ok(made.await).auth.unwrap().client_token;
+    expect_ok(
+        node.call_in("team/dev", &root, Read, "kv/a", json!({}))
+            .await,
+    );
+    expect_denied(node.call(&root, Read, "sys/mounts", json!({})).await);
+    expect_denied(node.call(&root, List, "sys/namespaces", json!({})).await);
+}
+
+#[tokio::test]
+async fn deleting_a_namespace_revokes_tokens_and_erases_data() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let before = cluster.records();
+    create(&cluster, "", "team").await;
+    mount_kv(&cluster, "team").await;
+    expect_ok(
+        node.call_in("team", root, Write, "kv/a", json!({ "a": 1 }))
+            .await,
+    );
+    let made = node.call_in(
+        "team",
+        root,
+        Write,
+        "auth/token/create",
+        json!({ "no_parent": true }),
+    );
+    let token = expect_ok(made.await).auth.unwrap().client_token;
+    expect_ok(
+        node.call_in("team", &token, Read, "auth/token/lookup-self", json!({}))
+            .await,
+    );
+    expect_ok(
+        node.call(root, Delete, "sys/namespaces/team", json!({}))
+            .await,
+    );
+    expect_denied(
+        node.call_in("team", &token, Read, "auth/token/lookup-self", json!({}))
+            .await,
+    );
+    while node.0.leader_round().await.unwrap() {}
+    assert_eq!(cluster.records(), before);
+    // A new namespace at the same path is empty.
+    create(&cluster, "", "team").await;
+    expect_not_found(node.call_in("team", root, Read, "kv/a", json!({})).await);
+}
+
+#[tokio::test]
+async fn stuck_leases_delay_no_deletion_of_other_namespaces() {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    let stuck = ["a", "b", "c", "d", "e", "f"];
+    for name in stuck {
+        create_with_account(&cluster, name, "stuck namespaces").await;
+    }
+    with_system("stuck namespaces", |system| system.down = true);
+    for name in stuck {
+        delete(&cluster, name).await;
+    }
+    let before = cluster.records();
+    for name in ["g", "h", "i"] {
+        create_with_account(&cluster, name, "other namespaces").await;
+        delete(&cluster, name).await;
+        assert_eq!(accounts("other namespaces"), 0);
+        assert_eq!(cluster.records(), before);
+    }
+    assert_eq!(accounts("stuck namespaces"), stuck.len());
+}
+
+#[tokio::test]
+async fn deleted_namespace_never_gives_up_its_leases() {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    let before = cluster.records();
+    create_with_account(&cluster, "team", "returns late").await;
+    with_system("returns late", |system| system.down = true);
+    let (node, root) = (&cluster.node, &cluster.root);
+    let revoke = "sys/leases/revoke-prefix/db";
+    let revoked = node.call_in("team", root, Write, revoke, json!({})).await;
+    assert!(matches!(expect_refusal(revoked), Refusal::Upstream(_)));
+    // Twenty hours are enough for all attempts.
+    for part in 0..5 {
+        hours_pass(&cluster, part * 240 * MINUTE_MS).await;
+    }
+    let path = "sys/leases?type=irrevocable";
+    let given_up = node.call_in("team", root, Read, path, json!({})).await;
+    assert_eq!(expect_ok(given_up).data.unwrap()["lease_count"], json!(1));
+
+    delete(&cluster, "team").await;
+    for part in 5..10 {
+        hours_pass(&cluster, part * 240 * MINUTE_MS).await;
+    }
+    with_system("returns late", |system| system.down = false);
+    hours_pass(&cluster, 10 * 240 * MINUTE_MS).await;
+    assert_eq!(accounts("returns late"), 0);
+    assert_eq!(cluster.records(), before);
+}
+
+#[tokio::test]
+async fn locked_namespace_rejects_requests_until_unlocked() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    create(&cluster, "", "team").await;
+    create(&cluster, "team", "dev").await;
+    let locked = node
+        .post(root, "sys/namespaces/api-lock/lock/team", json!({}))
+        .await;
+    let key = locked.data.unwrap()["unlock_key"].clone();
+    for namespace in ["team", "team/dev"] {
+        let refused = cluster
+            .other
+            .call_in(namespace, root, Read, "sys/mounts", json!({}))
+            .await;
+        let refusal = expect_refusal(refused);
+        assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+    }
+    // The path of a secret cannot look like the request that unlocks.
+    let path = "team/cubbyhole/sys/namespaces/api-lock/unlock";
+    let refusal = expect_refusal(node.call(root, Read, path, json!({})).await);
+    assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+    let body = json!({ "unlock_key": key });
+    node.post(root, "sys/namespaces/api-lock/unlock/team", body)
+        .await;
+    expect_ok(
+        node.call_in("team/dev", root, Read, "sys/mounts", json!({}))
+            .await,
+    );
+}
+
+#[tokio::test]
+async fn mount_cannot_take_the_path_of_a_namespace() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    create(&cluster, "", "team").await;
+    create(&cluster, "team", "dev").await;
+    cluster.mount("mine", "1").await;
+    for (namespace, path) in [
+        ("", "team"),
+        ("", "team/kv"),
+        ("", "team/dev/kv"),
+        ("team", "dev/kv"),
+    ] {
+        let mount = format!("sys/mounts/{path}");
+        let refused = node.call_in(namespace, root, Write, &mount, json!({ "type": "kv" }));
+        let refusal = expect_refusal(refused.await);
+        assert!(
+            refusal.to_string().contains("namespace"),
+            "{path}: {refusal}"
+        );
+    }
+    let moved = json!({ "from": "mine", "to": "team/kv" });
+    expect_refusal(node.call(root, Write, "sys/remount", moved).await);
+}
+
+#[tokio::test]
+async fn callers_learn_only_names_of_permitted_namespaces() {
+    let cluster = TestCluster::open().await;
+    create(&cluster, "", "team").await;
+    create(&cluster, "", "other").await;
+    let node = &cluster.node;
+    let names = |token: String| async move {
+        node.call(&token, List, "sys/internal/ui/namespaces", json!({}))
+            .await
+    };
+    let weak = cluster
+        .token(node, json!({ "policies": ["default"] }))
+        .await;
+    expect_not_found(names(weak).await);
+    let policy = "path \"team/kv/*\" { capabilities = [\"read\"] }";
+    let one = names(cluster.token_with(policy).await).await;
+    assert_eq!(expect_ok(one).data.unwrap()["keys"], json!(["team/"]));
+}
+
+#[tokio::test]
+async fn wrapped_responses_are_locked_with_their_namespace() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    create(&cluster, "", "team").await;
+    let token = node.wrapped(root, Read, "team/sys/mounts", json!({})).await;
+    let locked = node
+        .post(root, "sys/namespaces/api-lock/lock/team", json!({}))
+        .await;
+    for path in ["unwrap", "lookup", "rewrap"] {
+        let path = format!("sys/wrapping/{path}");
+        let refused = node.call(root, Write, &path, json!({ "token": token }));
+        let refusal = expect_refusal(refused.await);
+        assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+    }
+    let key = json!({ "unlock_key": locked.data.unwrap()["unlock_key"] });
+    node.post(root, "sys/namespaces/api-lock/unlock/team", key)
+        .await;
+    node.post(root, "sys/wrapping/unwrap", json!({ "token": token }))
+        .await;
+}
+
+#[tokio::test]
+async fn wrapping_token_of_a_namespace_can_be_looked_up() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    create(&cluster, "", "team").await;
+    let token = node.wrapped(root, Read, "team/sys/mounts", json!({})).await;
+    let found = node.post(&token, "sys/wrapping/lookup", json!({})).await;
+    assert_eq!(found.data.unwrap()["creation_path"], "team/sys/mounts");
+}
+
+#[tokio::test]
+async fn errors_name_the_namespace() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    create(&cluster, "", "team").await;
+    create(&cluster, "team", "dev").await;
+    for (operation, path, name) in [
+        (Delete, "team", "team/"),
+        (Write, "missing/dev", "missing/"),
+        (Write, "team/ops", "team/"),
+        (Write, "kv", "kv/"),
+    ] {
+        let path = format!("sys/namespaces/{path}");
+        let refused = node.call(root, operation, &path, json!({})).await;
+        let text = expect_refusal(refused).to_string();
+        assert!(text.contains(name), "{path}: {text}");
+    }
+}
+
+/// What the sender of a request learns.
+fn outcome(result: Result<Reply, Refusal>) -> String {
+    match result {
+        Ok(reply) => format!("success {:?}", reply.status),
+        Err(refusal) => format!("{refusal:?}"),
+    }
+}
+
+#[tokio::test]
+async fn strangers_cannot_detect_namespaces() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    for name in ["team", "locked", "other"] {
+        create(&cluster, "", name).await;
+        let method = json!({ "type": "approle" });
+        expect_ok(
+            node.call_in(name, root, Write, "sys/auth/approle", method)
+                .await,
+        );
+    }
+    let lock = "sys/namespaces/api-lock/lock/locked";
+    node.post(root, lock, json!({})).await;
+    let request = json!({ "policies": ["root"], "ttl": "1h" });
+    let made = node.call_in("other", root, Write, "auth/token/create", request);
+    let tokens = [
+        String::new(),
+        cluster
+            .token(node, json!({ "policies": ["default"] }))
+            .await,
+        node.wrapped(root, Read, "sys/mounts", json!({})).await,
+        expect_ok(made.await).auth.unwrap().client_token,
+    ];
+    let document = node.data(root, "sys/internal/specs/openapi").await;
+    let routes = document["paths"].as_object().unwrap().iter();
+    let open = routes.filter(|(_, item)| item["x-vault-unauthenticated"] == json!(true));
+    let open = open.map(|(path, _)| path.trim_start_matches('/').replace("{name}", "default"));
+    let builtin = open.filter(|path| path.starts_with("sys/") || path.starts_with("identity/"));
+    let more = [
+        "sys/internal/ui/namespaces",
+        "sys/internal/ui/mounts/cubbyhole",
+        "sys/mounts",
+        "auth/token/lookup-self",
+        "auth/approle/login",
+        "cubbyhole/a",
+        "kv/a",
+    ];
+    let id = json!({ "role_id": "a", "secret_id": "b", "token": tokens[2] });
+    for path in builtin.chain(more.map(str::to_owned)) {
+        for (operation, token) in [Read, List, Write].into_iter().flat_map(|operation| {
+            let tokens = tokens.iter();
+            tokens.map(move |token| (operation, token))
+        }) {
+            let mut seen = Vec::new();
+            for name in ["missing", "team", "locked"] {
+                let below = format!("{name}/{path}");
+                let by_header = node.call_in(name, token, operation, &path, id.clone());
+                let by_header = outcome(by_header.await);
+                let by_path = node.call(token, operation, &below, id.clone());
+                seen.push((by_header, outcome(by_path.await)));
+            }
+            assert_eq!(seen[0], seen[1], "{operation:?} {path}");
+            assert_eq!(seen[0], seen[2], "{operation:?} {path}");
+        }
+    }
+    // A wrapping token works everywhere.
+    for name in ["missing", "team"] {
+        let token = node.wrapped(root, Read, "sys/mounts", json!({})).await;
+        let unwrapped = node.call_in(name, &token, Write, "sys/wrapping/unwrap", json!({}));
+        expect_ok(unwrapped.await);
+    }
+}

@@ -1,0 +1,220 @@
+//! Tests of restoring snapshots of the whole state.
+
+use crate::features::leases::MINUTE_MS;
+use crate::fixture::{Node, TestCluster, Write, expect_ok, expect_refusal};
+use crate::sys::members;
+use bytes::Bytes;
+use futures::future::{join_all, pending};
+use holdfast_barrier::snapshot::{Authority, Keep, Snapshot};
+use holdfast_contract::{Refusal, Reply, Upload};
+use holdfast_machine::testing::MemoryReplica;
+use holdfast_transport::NodeKey;
+use serde_json::json;
+use std::io::{Error, Read};
+use std::sync::Arc;
+use tempfile::TempDir;
+use tokio::sync::{mpsc, oneshot};
+
+/// A node that can store snapshots.
+pub(crate) fn node(replica: &Arc<MemoryReplica>, dir: &TempDir) -> Node {
+    Node::auditing(Arc::clone(replica) as _, Some(dir.path().to_owned()))
+}
+
+pub(crate) fn save(node: &Node) -> Vec<u8> {
+    let parts = node.0.barrier().snapshot().unwrap();
+    parts.flat_map(Result::unwrap).collect()
+}
+
+/// The body of a request that goes on until the sender is dropped.
+fn upload(bytes: &[u8]) -> (Upload, mpsc::Sender<Bytes>) {
+    let (sender, parts) = mpsc::channel(4);
+    sender.try_send(Bytes::copy_from_slice(bytes)).unwrap();
+    let (wanted, is_wanted) = oneshot::channel();
+    tokio::spawn(is_wanted);
+    (Upload::new(parts, wanted), sender)
+}
+
+/// Restores a snapshot, or a part of it that never ends.
+pub(crate) async fn restore(
+    node: &Node,
+    token: &str,
+    from: &str,
+    bytes: &[u8],
+    ends: bool,
+) -> Result<Reply, Refusal> {
+    let (upload, sender) = upload(bytes);
+    if ends {
+        sender.try_send(Bytes::new()).unwrap();
+    }
+    let path = "sys/storage/raft/snapshot-force";
+    let answer = node.adjusted(token, Write, path, json!({}), |incoming| {
+        incoming.client.upload = Some(upload);
+        incoming.client.address = Some(format!("{from}:1").parse().unwrap());
+    });
+    answer.await.result
+}
+
+#[tokio::test]
+async fn slow_client_without_token_does_not_prevent_a_restore() {
+    let cluster = TestCluster::open().await;
+    let file = save(&cluster.node);
+    let dir = tempfile::tempdir().unwrap();
+    let empty = node(&Arc::new(MemoryReplica::new()), &dir);
+    tokio::select! {
+        biased;
+        _ = restore(&empty, "", "10.0.0.1", &file[..file.len() / 2], false) => panic!("it never ends"),
+        done = restore(&empty, "", "10.0.0.2", &file, true) => drop(expect_ok(done)),
+    }
+    let unsealed = empty.post("", "sys/unseal", json!({ "key": cluster.share }));
+    assert_eq!(unsealed.await.data.unwrap()["sealed"], json!(false));
+}
+
+#[tokio::test]
+async fn silent_clients_without_token_take_no_places() {
+    let cluster = TestCluster::open().await;
+    let file = save(&cluster.node);
+    let dir = tempfile::tempdir().unwrap();
+    let empty = node(&Arc::new(MemoryReplica::new()), &dir);
+    let addresses: Vec<String> = (1..=8).map(|host| format!("10.0.1.{host}")).collect();
+    let silent = addresses
+        .iter()
+        .map(|from| restore(&empty, "", from, &file[..10], false));
+    let silent = async {
+        join_all(silent).await;
+        pending().await
+    };
+    tokio::select! {
+        biased;
+        () = silent => unreachable!("it never ends"),
+        done = restore(&empty, "", "10.0.0.2", &file, true) => drop(expect_ok(done)),
+    }
+}
+
+/// Ends with an error.
+struct Breaking<'a>(&'a [u8]);
+
+impl Read for Breaking<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        match self.0.read(buffer) {
+            Ok(0) => Err(Error::other("the disk failed")),
+            read => read,
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_the_same_snapshot_is_received_after_an_interrupted_restore() {
+    let (cluster, other) = (TestCluster::open().await, TestCluster::open().await);
+    let file = save(&cluster.node);
+    let dir = tempfile::tempdir().unwrap();
+    let empty = node(&Arc::new(MemoryReplica::new()), &dir);
+    let keep: Keep = Box::new(|_| Err("there is no old state".to_owned()));
+    let snapshot = Snapshot::check(&*file).unwrap();
+    let broken = Breaking(&file[..file.len() / 2]);
+    let restored = (empty.0.barrier()).restore(&snapshot, broken, Authority::Anyone, keep);
+    assert!(restored.await.is_err());
+
+    let foreign = save(&other.node);
+    let part = &foreign[..foreign.len() / 2];
+    let refusal = expect_refusal(restore(&empty, "", "10.0.0.1", part, false).await);
+    assert!(
+        refusal.to_string().contains("another snapshot"),
+        "{refusal}"
+    );
+    expect_ok(restore(&empty, "", "10.0.0.1", &file, true).await);
+}
+
+/// Creates a user who may do everything, because all tokens end with a restore.
+async fn create_operator(cluster: &TestCluster) {
+    let post = async |path: &str, body| drop(cluster.node.post(&cluster.root, path, body).await);
+    post("sys/auth/userpass", json!({ "type": "userpass" })).await;
+    let policy = json!({ "policy": "path \"*\" { policy = \"sudo\" }" });
+    post("sys/policies/acl/operator", policy).await;
+    let user = json!({ "password": "a long password", "token_policies": "operator" });
+    post("auth/userpass/users/op", user).await;
+}
+
+/// A saved state, with a node that can restore it.
+pub(crate) struct Saved {
+    pub(crate) node: Node,
+    state: Vec<u8>,
+    _dir: TempDir,
+}
+
+impl Saved {
+    pub(crate) async fn of(cluster: &TestCluster) -> Self {
+        create_operator(cluster).await;
+        let dir = tempfile::tempdir().unwrap();
+        let node = node(&cluster.replica, &dir);
+        node.post("", "sys/unseal", json!({ "key": cluster.share }))
+            .await;
+        Self {
+            state: save(&node),
+            node,
+            _dir: dir,
+        }
+    }
+
+    /// Restores the state. Returns the token of a user who may do everything.
+    pub(crate) async fn restore(&self, cluster: &TestCluster) -> String {
+        expect_ok(restore(&self.node, &cluster.root, "10.0.0.1", &self.state, true).await);
+        self.node
+            .post("", "sys/unseal", json!({ "key": cluster.share }))
+            .await;
+        let body = json!({ "password": "a long password" });
+        let login = self.node.post("", "auth/userpass/login/op", body).await;
+        login.auth.unwrap().client_token
+    }
+
+    /// Simulates some minutes of the leader's work after the restore.
+    pub(crate) async fn minutes_pass(&self, cluster: &TestCluster, token: &str) {
+        for minute in 10..15 {
+            cluster.replica.set_time_ms(minute * MINUTE_MS);
+            self.node
+                .post(token, "kv/clock", json!({ "minute": minute }))
+                .await;
+            self.node.0.run_jobs_after_restore().await.unwrap();
+            while self.node.0.leader_round().await.unwrap() {}
+        }
+    }
+}
+
+#[tokio::test]
+async fn members_outlive_the_restore_of_other_states() {
+    let (cluster, other) = (members::cluster().await, TestCluster::open().await);
+    create_operator(&cluster).await;
+    create_operator(&other).await;
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(&cluster.replica, &dir);
+    node.post("", "sys/unseal", json!({ "key": cluster.share }))
+        .await;
+    let authority = node.data("", "sys/cluster/authority").await["certificate"].clone();
+    let states = [
+        (save(&node), &cluster.share),
+        (save(&other.node), &other.share),
+    ];
+    let join = async |token: &str| {
+        let made = node.post(token, "sys/cluster/invite", json!({})).await;
+        let made = made.data.unwrap();
+        let request = members::request(
+            made["token"].as_str().unwrap(),
+            &NodeKey::generate().unwrap(),
+        );
+        let identity = node.post("", "sys/cluster/join", request).await;
+        identity.data.unwrap()["node_id"].as_u64()
+    };
+    let mut token = cluster.root.clone();
+    assert_eq!(join(&token).await, Some(2));
+    for ((state, share), next_id) in states.into_iter().zip(3..) {
+        expect_ok(restore(&node, &token, "10.0.0.1", &state, true).await);
+        node.post("", "sys/unseal", json!({ "key": share })).await;
+        let trusted = authority.as_str().unwrap();
+        node.0.restore_members(trusted).await.ok().unwrap();
+        let body = json!({ "password": "a long password" });
+        let login = node.post("", "auth/userpass/login/op", body).await;
+        token = login.auth.unwrap().client_token;
+        assert_eq!(join(&token).await, Some(next_id), "ids are not reused");
+        let now = node.data("", "sys/cluster/authority").await;
+        assert_eq!(now["certificate"], authority);
+    }
+}
