@@ -91,7 +91,7 @@ pub(crate) struct Signer {
 impl Signer {
     /// Appends a signed checkpoint.
     pub(crate) fn append(&self, link: &mut Link, lines: &mut Vec<u8>, now_ms: u64) -> Checkpoint {
-        let time = crate::record::rfc3339(now_ms);
+        let time = holdfast_types::rfc3339(now_ms);
         let text = signed_text(&self.device, self.node, link.seq + 1, &link.hash, &time);
         let key = BASE64.encode(self.key.public_key().as_ref());
         let record = json!({

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     fn time(second: u64) -> String {
-        crate::record::rfc3339(second * 1_000)
+        holdfast_types::rfc3339(second * 1_000)
     }
 
     /// Lines of different lengths, some longer than a block.

@@ -10,9 +10,8 @@ use holdfast_contract::{
     Route, Sensitivity, route_call, value_of,
 };
 use holdfast_types::CanonPath;
+use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// Longest readable value in bytes; longer ones are hashed.
 const PLAIN_BYTES_MAX: usize = 16 * 1024;
@@ -236,13 +235,6 @@ fn ecs(record: Json) -> Json {
     }
     shown["holdfast"] = record;
     shown
-}
-
-/// Formats milliseconds since the Unix epoch as RFC 3339 in UTC.
-pub(crate) fn rfc3339(ms: u64) -> String {
-    let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
-    let at = at.unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    at.format(&Rfc3339).unwrap_or_default()
 }
 
 const fn operation(operation: Operation) -> &'static str {

@@ -56,7 +56,7 @@ pub fn sign_report(
     now_ms: u64,
 ) -> ReportSignature {
     let pair = key_pair(audit_key);
-    let time = crate::record::rfc3339(now_ms);
+    let time = holdfast_types::rfc3339(now_ms);
     let signature = pair.sign(signed_text(digest, &time, signer).as_bytes());
     ReportSignature {
         key: BASE64.encode(pair.public_key().as_ref()),

@@ -2,12 +2,12 @@
 
 use crate::checkpoints;
 use crate::hasher::Hasher;
-use crate::record::rfc3339;
 use crate::settings::{DEVICES_MAX, Entry, HEADERS_MAX, IS_STREAM, Settings};
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, InertFields, Method, Object, Refusal, Reply, Route,
 };
+use holdfast_types::rfc3339;
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

@@ -6,8 +6,8 @@
 use crate::device::now_ms;
 use crate::devices::Devices;
 use crate::lines::{Lines, parse_time, rotated};
-use crate::record::rfc3339;
 use crate::settings::{Entry, Target};
+use holdfast_types::rfc3339;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, HashSet};

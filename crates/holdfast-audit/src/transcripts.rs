@@ -6,12 +6,12 @@
 //! Two keys sign: the cluster's key for reports, and its certificate authority, if the cluster has that key. Only unsealed nodes have
 //! them. Operators can let the cluster sign reports, but with another beginning.
 
-use crate::record::rfc3339;
 use crate::report::key_pair;
 use aws_lc_rs::signature::{ED25519, KeyPair, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use holdfast_memory::SecretKey;
+use holdfast_types::rfc3339;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

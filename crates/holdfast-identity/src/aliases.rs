@@ -2,13 +2,14 @@
 
 use crate::input::{
     AFTER, ID, LIMIT, auth_mount, check_name, keys_with_info, map, metadata, new_subject, page,
-    public, rfc3339, show_inert, text, update_inert,
+    public, show_inert, text, update_inert,
 };
 use crate::store::{Entity, Group, Record, Store, StoredAlias};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, Object, Refusal, Reply, Route, join,
     mounts,
 };
+use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 

@@ -9,10 +9,9 @@ use holdfast_contract::{
 };
 use holdfast_types::NamespaceId;
 use holdfast_types::limits::{LIST_KEYS_MAX, TOKEN_POLICIES_MAX};
+use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json};
 use std::sync::Arc;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// Longest name, in bytes.
 const NAME_BYTES_MAX: usize = 512;
@@ -227,13 +226,6 @@ pub(crate) fn map(pairs: &[(String, String)]) -> Json {
     } else {
         members.into()
     }
-}
-
-/// Formats milliseconds since the Unix epoch as RFC 3339 in UTC.
-pub(crate) fn rfc3339(ms: u64) -> String {
-    let moment = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
-    let moment = moment.unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    moment.format(&Rfc3339).unwrap_or_default()
 }
 
 /// A page of the keys directly below a name.

@@ -5,7 +5,6 @@
 
 use crate::core::Core;
 use crate::node_actions::member;
-use crate::time_text::rfc3339;
 use futures::future::join_all;
 use holdfast_audit::{Event, FOUND_MAX, Found, Hasher, Query, Settings, newest};
 use holdfast_barrier::Freshness;
@@ -13,6 +12,7 @@ use holdfast_contract::{
     Field, FieldKind, Fields, Guard, Method, NodeAction, Operation, Refusal, Reply, Route,
 };
 use holdfast_machine::{BoxFuture, PeerHandler};
+use holdfast_types::rfc3339;
 use holdfast_types::{NodeId, parse_duration};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;

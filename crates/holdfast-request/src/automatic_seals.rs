@@ -4,9 +4,9 @@
 //! learn credentials.
 
 use crate::core::Core;
-use crate::time_text::rfc3339;
 use holdfast_barrier::{AutomaticSealError, CommitError, SealReport, SealState, SealStatus};
 use holdfast_contract::{Fields, Refusal, Reply};
+use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 

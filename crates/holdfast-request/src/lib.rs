@@ -42,7 +42,6 @@ mod removal;
 mod snapshots;
 mod sync;
 mod sys;
-mod time_text;
 mod unusual;
 mod wrapping;
 

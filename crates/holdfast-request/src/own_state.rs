@@ -3,11 +3,11 @@
 
 use crate::core::Core;
 use crate::evaluate::Request;
-use crate::time_text::rfc3339;
 use holdfast_barrier::Txn;
 use holdfast_contract::{Class, Client, MountEntry, Operation, Refusal};
 use holdfast_machine::{DiskRoom, DiskSpace};
 use holdfast_types::NodeId;
+use holdfast_types::rfc3339;
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::sync::atomic::{AtomicU64, Ordering};

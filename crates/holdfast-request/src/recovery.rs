@@ -1,10 +1,10 @@
 //! Recovery from the loss of a majority. There is no leader, so tokens cannot be checked: key holders authorise it.
 
 use crate::core::Core;
-use crate::time_text::rfc3339;
 use holdfast_barrier::{Approved, Completed, UnsealError};
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_machine::{RecoveryMember, RecoveryPlan};
+use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 
 impl Core {

@@ -1,12 +1,12 @@
 //! Response wrapping: the client gets a token instead of the response. The token can be exchanged for the response once,
 //! on any node. Content and token are written and deleted in one transaction.
 
-use crate::time_text::rfc3339;
 use holdfast_access::{create_wrapping_token, wrapped_name};
 use holdfast_barrier::{Stored, Txn};
 use holdfast_contract::{
     AuthReply, Form, LeaseReply, Namespace, Object, Refusal, Reply, WrapReply,
 };
+use holdfast_types::rfc3339;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

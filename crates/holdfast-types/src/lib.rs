@@ -1,4 +1,4 @@
-//! Identifiers, canonical paths, durations, limits and the record header.
+//! Identifiers, canonical paths, durations, timestamps, limits and the record header.
 //!
 //! These types are used both with and without access to keys. They only parse and print. A value proves that its text
 //! was valid.
@@ -8,6 +8,7 @@ mod duration;
 mod ids;
 pub mod limits;
 mod record;
+mod timestamp;
 
 pub use canon_path::{CanonPath, PathError};
 pub use duration::{DurationError, format_go_duration, parse_duration};
@@ -15,3 +16,4 @@ pub use ids::{ClusterId, IdError, MountId, NamespaceId, NodeId, StoreId, TxnId};
 pub use record::{
     Class, RECORD_HEADER_LEN, RECORD_OVERHEAD, RecordHeader, RecordHeaderError, Suite, TxnHash,
 };
+pub use timestamp::{rfc3339, rfc3339_sortable};

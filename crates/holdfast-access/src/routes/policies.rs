@@ -1,7 +1,6 @@
 //! Policy routes, and the table of all routes of this crate below `sys/`.
 
 use super::passwords;
-use super::response::rfc3339;
 use crate::policy::{
     self, Capability, Policy, PolicyName, PolicyVersion, StoredPolicy, parse_moment_ms,
 };
@@ -13,6 +12,7 @@ use holdfast_contract::{
 };
 use holdfast_types::Class;
 use holdfast_types::limits::POLICY_TEXT_BYTES_MAX;
+use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 

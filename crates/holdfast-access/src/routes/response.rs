@@ -2,16 +2,8 @@
 
 use crate::token::{Expiry, TokenRecord};
 use holdfast_contract::{AuthReply, Object};
+use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-
-/// Formats milliseconds since the Unix epoch as RFC 3339 in UTC.
-pub(super) fn rfc3339(ms: u64) -> String {
-    let moment = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000).ok();
-    let text = moment.and_then(|moment| moment.format(&Rfc3339).ok());
-    text.unwrap_or_else(|| "9999-12-31T23:59:59.999999999Z".to_owned())
-}
 
 /// The `auth` object of a response. Pass an empty `token` if the response must not contain it.
 #[must_use]

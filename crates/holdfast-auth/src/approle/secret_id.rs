@@ -11,8 +11,6 @@ use holdfast_types::limits::{TOKEN_META_BYTES_MAX, TOKEN_META_MAX};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 use std::sync::Arc;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use zeroize::Zeroizing;
 
 /// Maximum length of a secret ID in bytes.
@@ -287,10 +285,10 @@ fn shown(accessor: &str, secret_id: &SecretId) -> Reply {
 
 /// Formats a time as RFC 3339. 0 stands for never, which Go's clients know as its zero time.
 fn time_text(ms: u64) -> String {
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
-    let text = time.ok().filter(|_| ms > 0);
-    text.and_then(|time| time.format(&Rfc3339).ok())
-        .unwrap_or_else(|| "0001-01-01T00:00:00Z".to_owned())
+    if ms == 0 {
+        return "0001-01-01T00:00:00Z".to_owned();
+    }
+    holdfast_types::rfc3339(ms)
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -6,8 +6,6 @@ use holdfast_contract::{Call, Context, LastRead, Object, Refusal, Reply, TokenSe
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::sync::Arc;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// Longest name: that of a host.
 const NAME_BYTES_MAX: usize = 63;
@@ -111,9 +109,9 @@ pub(super) fn update(device: &mut Device, call: &Call) -> Result<(), Refusal> {
 }
 
 pub(super) fn time_text(ms: u64) -> Json {
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms / 1000) * 1_000_000_000);
-    let text = time.ok().filter(|_| ms > 0);
-    text.and_then(|time| time.format(&Rfc3339).ok()).into()
+    (ms > 0)
+        .then(|| holdfast_types::rfc3339(ms - ms % 1000))
+        .into()
 }
 
 fn show(ctx: &mut Context<'_>, name: &str, device: &Device) -> Result<Object, Refusal> {

@@ -6,8 +6,6 @@ use crate::not_found;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use zeroize::Zeroizing;
 
 /// An application.
@@ -112,9 +110,7 @@ impl Client<'_> {
     /// # Errors
     /// When Microsoft refuses.
     pub async fn add_secret(&self, id: &str, name: &str, ends_s: u64) -> Result<NewSecret, Error> {
-        let ends = i64::try_from(ends_s).ok();
-        let ends = ends.and_then(|ends| OffsetDateTime::from_unix_timestamp(ends).ok());
-        let ends = ends.and_then(|ends| ends.format(&Rfc3339).ok());
+        let ends = holdfast_types::rfc3339(ends_s.saturating_mul(1000));
         let new = json!({ "passwordCredential": { "displayName": name, "endDateTime": ends } });
         let path = format!("/v1.0/applications/{}/addPassword", escape(id));
         let made = self.call_until_known(&[404], Method::POST, &path, &new);

@@ -4,10 +4,10 @@ use super::{NAME, ROTATE, root, text, upstream};
 use crate::rotation::{self, Credential, Rotating, Rotation};
 use crate::support::input;
 use crate::support::listing;
-use crate::support::timestamp;
 use holdfast_barrier::Stored;
 use holdfast_connectors::aws::Task;
 use holdfast_contract::{Call, Context, Field, Object, Refusal, Reply, join};
+use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -117,7 +117,7 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     let credential = role.rotation.for_caller(ctx)?;
     let now_ms = ctx.now_ms();
     let ttl_s = role.rotation.ttl_s(ctx);
-    let expiration = timestamp::rfc3339(now_ms.saturating_add(ttl_s.saturating_mul(1000)));
+    let expiration = rfc3339_sortable(now_ms.saturating_add(ttl_s.saturating_mul(1000)));
     let data = Object::from_iter([
         ("access_key".to_owned(), credential.id.as_str().into()),
         ("secret_key".to_owned(), credential.secret.as_str().into()),

@@ -4,9 +4,9 @@ use super::config::{MountConfig, nanos, requested_max_versions};
 use super::record::{SecretRecord, WrittenBy};
 use super::{check_and_set, custom_metadata, data, names, response, rotation};
 use crate::support::place::{readable, writable};
-use crate::support::timestamp::rfc3339;
 use holdfast_contract::{Call, Context, LastRead, Operation, Refusal, Reply};
 use holdfast_types::parse_duration;
+use holdfast_types::rfc3339_sortable;
 use serde_json::Value as Json;
 
 /// A key of custom metadata, with a duration such as `90d`.
@@ -37,10 +37,10 @@ pub(super) fn show(ctx: &mut Context<'_>, path: &str) -> Result<Option<Json>, Re
     let mut shown = response::metadata(&secret);
     // Up to five minutes old: the pipeline writes the times of many reads together.
     if let Some(last_read) = last_read {
-        shown["last_read_time"] = rfc3339(last_read.at_ms).into();
+        shown["last_read_time"] = rfc3339_sortable(last_read.at_ms).into();
     }
     if let Some(time_ms) = change_by_ms(&secret) {
-        shown["change_by"] = rfc3339(time_ms).into();
+        shown["change_by"] = rfc3339_sortable(time_ms).into();
     }
     Ok(Some(shown))
 }

@@ -1,9 +1,9 @@
 //! Converts records to JSON for responses.
 
 use super::record::{Deletion, SecretRecord, VersionRecord};
-use crate::support::timestamp::rfc3339;
 use holdfast_contract::Object;
 use holdfast_types::format_go_duration;
+use holdfast_types::rfc3339_sortable;
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub(super) fn version(secret: &SecretRecord, number: u64, version: &VersionRecor
     let mut shown = Object::new();
     shown.insert(
         "created_time".to_owned(),
-        Json::from(rfc3339(version.created_ms)),
+        Json::from(rfc3339_sortable(version.created_ms)),
     );
     shown.insert("custom_metadata".to_owned(), custom_metadata(secret));
     shown.insert(
@@ -30,7 +30,7 @@ pub(super) fn metadata(secret: &SecretRecord) -> Json {
         .versions()
         .map(|(number, version)| {
             let shown = json!({
-                "created_time": rfc3339(version.created_ms),
+                "created_time": rfc3339_sortable(version.created_ms),
                 "deletion_time": deletion_time(version.deletion),
                 "destroyed": version.destroyed,
             });
@@ -39,7 +39,7 @@ pub(super) fn metadata(secret: &SecretRecord) -> Json {
         .collect();
     json!({
         "cas_required": secret.cas_required,
-        "created_time": rfc3339(secret.created_ms),
+        "created_time": rfc3339_sortable(secret.created_ms),
         "current_metadata_version": secret.metadata_version,
         "current_version": secret.current,
         "custom_metadata": custom_metadata(secret),
@@ -47,7 +47,7 @@ pub(super) fn metadata(secret: &SecretRecord) -> Json {
         "max_versions": secret.max_versions,
         "metadata_cas_required": secret.metadata_cas_required,
         "oldest_version": secret.oldest,
-        "updated_time": rfc3339(secret.updated_ms),
+        "updated_time": rfc3339_sortable(secret.updated_ms),
         "versions": versions,
     })
 }
@@ -58,7 +58,10 @@ pub(super) fn duration(nanos: u64) -> String {
 }
 
 fn deletion_time(deletion: Deletion) -> String {
-    deletion.shown_ms().map(rfc3339).unwrap_or_default()
+    deletion
+        .shown_ms()
+        .map(rfc3339_sortable)
+        .unwrap_or_default()
 }
 
 fn custom_metadata(secret: &SecretRecord) -> Json {

@@ -8,12 +8,12 @@ use super::issue::ISSUER;
 use super::revoke::{issuer_of, revocation};
 use super::x509::{encoded, pem, serial_from};
 use crate::support::listing::{AFTER, LIMIT, page};
-use crate::support::timestamp::rfc3339;
 use data_encoding::BASE64;
 use der::Decode;
 use holdfast_contract::{
     Call, Context, Field, Guard, Handler, Method, Object, Refusal, Reply, Route,
 };
+use holdfast_types::rfc3339_sortable;
 use serde_json::{Value as Json, json};
 use x509_cert::Certificate;
 
@@ -314,7 +314,7 @@ fn issued(ctx: &mut Context<'_>, call: &Call, authority: &Authority) -> Result<R
         "issuer_id": issuer.map(|issuer| issuer.id.clone()).unwrap_or_default(),
     });
     if revoked_ms > 0 {
-        data["revocation_time_rfc3339"] = rfc3339(revoked_ms).into();
+        data["revocation_time_rfc3339"] = rfc3339_sortable(revoked_ms).into();
     }
     Ok(Reply::json(data))
 }

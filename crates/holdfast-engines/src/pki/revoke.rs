@@ -10,11 +10,11 @@ use super::keys;
 use super::request_ms;
 use super::x509::{Signed, encoded, not_after_s, serial_from, serial_of};
 use crate::support::listing::{AFTER, LIMIT, page};
-use crate::support::timestamp::rfc3339;
 use der::Decode;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Lease, LeaseHandlers, Method, Refusal, Reply, Route,
 };
+use holdfast_types::rfc3339_sortable;
 use serde_json::json;
 use x509_cert::Certificate;
 
@@ -171,7 +171,7 @@ pub(super) fn revoke_certificate(
     let (at_ms, warning) = add(ctx, &signer, der, certificate)?;
     let mut reply = Reply::json(json!({
         "revocation_time": at_ms / 1000,
-        "revocation_time_rfc3339": rfc3339(at_ms),
+        "revocation_time_rfc3339": rfc3339_sortable(at_ms),
         "state": "revoked",
     }));
     reply.warnings.extend(warning);

@@ -9,11 +9,11 @@ use super::certify::StoredCertificate;
 use super::crl::{self, Revoked};
 use super::fields::{inert, joined, public, shown_with, updated};
 use super::x509::not_after_s;
-use crate::support::timestamp::rfc3339;
 use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route,
 };
+use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -301,7 +301,7 @@ impl Progress {
             if ms == 0 {
                 Json::Null
             } else {
-                rfc3339(ms).into()
+                rfc3339_sortable(ms).into()
             }
         };
         data["state"] = match self.phase {

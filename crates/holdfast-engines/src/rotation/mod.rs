@@ -253,7 +253,7 @@ impl Rotation {
         self.schedule.show(data);
         self.safeguards.show(data);
         let changed =
-            (self.changed_ms > 0).then(|| crate::support::timestamp::rfc3339(self.changed_ms));
+            (self.changed_ms > 0).then(|| holdfast_types::rfc3339_sortable(self.changed_ms));
         data.insert("last_vault_rotation".to_owned(), changed.into());
     }
 

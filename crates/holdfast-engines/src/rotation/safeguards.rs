@@ -172,7 +172,7 @@ impl Safeguards {
             ca_pem: self.webhook_ca.clone(),
             path,
             event: notice.event,
-            time: crate::support::timestamp::rfc3339(notice.at_ms),
+            time: holdfast_types::rfc3339_sortable(notice.at_ms),
         };
         match ctx.lookup(&message) {
             Err(Refusal::Upstream(why)) => {

@@ -8,4 +8,3 @@ pub(crate) mod new_key;
 pub(crate) mod object;
 pub(crate) mod place;
 pub(crate) mod template;
-pub(crate) mod timestamp;

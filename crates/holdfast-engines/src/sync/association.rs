@@ -3,11 +3,11 @@
 use super::copy::{self, Copy, Status};
 use super::{ASSOCIATIONS_MAX, NAMESPACES_MAX, destination, root, source, used, with_name};
 use crate::support::fields::public;
-use crate::support::timestamp::rfc3339;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, MountEntry, Object, Refusal, Reply, Route, mounts,
 };
+use holdfast_types::rfc3339_sortable;
 use holdfast_types::{MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -254,7 +254,7 @@ impl Association {
             "accessor": self.accessor,
             "secret_name": self.path,
             "sync_status": self.status(),
-            "updated_at": rfc3339(self.updated_ms),
+            "updated_at": rfc3339_sortable(self.updated_ms),
             "path": path,
             "version": self.version,
             "error": self.error,
@@ -504,7 +504,7 @@ fn destinations(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             let id = format!("{}/{}", association.kind, association.destination);
             let shown = json!({
                 "type": association.kind, "name": association.destination,
-                "sync_status": association.status(), "updated_at": rfc3339(association.updated_ms),
+                "sync_status": association.status(), "updated_at": rfc3339_sortable(association.updated_ms),
             });
             found.insert(id, shown);
         }

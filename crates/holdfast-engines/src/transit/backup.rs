@@ -4,11 +4,11 @@ use super::cipher::Cipher;
 use super::key::{self, Algorithm, Key, Material, Secret, Version, check_name, go_ed25519_key};
 use super::manage::{self, SHOWN_MAX};
 use super::{decimal, rotation};
-use crate::support::timestamp::rfc3339;
 use data_encoding::BASE64;
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use holdfast_keys::der::{read_integers, write_integers};
 use holdfast_keys::{KeyType, PrivateKey, PublicKey};
+use holdfast_types::rfc3339_sortable;
 use serde_json::{Number, Value as Json, json};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -80,7 +80,7 @@ pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     }
     let event = key
         .backup
-        .map(|event| json!({ "time": rfc3339(event.at_ms), "version": event.version }));
+        .map(|event| json!({ "time": rfc3339_sortable(event.at_ms), "version": event.version }));
     let text = Zeroizing::new(
         json!({
             "policy": {
@@ -144,7 +144,7 @@ fn entry(version: Option<&Version>) -> Result<Json, Refusal> {
     let Some(version) = version else {
         return Ok(entry);
     };
-    entry["time"] = rfc3339(version.created_ms).into();
+    entry["time"] = rfc3339_sortable(version.created_ms).into();
     entry["creation_time"] = (version.created_ms / 1000).into();
     entry["hmac_key"] = BASE64.encode(version.hmac_key()).into();
     let wrong = || Refusal::Internal("stored key is invalid");

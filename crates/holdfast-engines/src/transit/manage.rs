@@ -4,11 +4,11 @@ use super::batch::base64;
 use super::key::{self, Algorithm, Event, Key, Material, check_deleted, check_name};
 use super::{managed, rotation, sign};
 use crate::support::listing;
-use crate::support::timestamp::rfc3339;
 use data_encoding::BASE64;
 use holdfast_barrier::Stored;
 use holdfast_contract::{Call, Context, Fields, Object, Refusal, Reply};
 use holdfast_keys::{KeyType, pem};
+use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -216,7 +216,8 @@ pub(super) fn describe(
     if key.imported {
         add("imported_key_allow_rotation", key.allow_rotation.into());
     }
-    let event = |event: Event| json!({ "time": rfc3339(event.at_ms), "version": event.version });
+    let event =
+        |event: Event| json!({ "time": rfc3339_sortable(event.at_ms), "version": event.version });
     if let Some(backup) = key.backup {
         add("backup_info", event(backup));
     }
@@ -278,7 +279,7 @@ fn describe_version(
         "name": kind,
         "public_key": public,
         "certificate_chain": "",
-        "creation_time": rfc3339(version.created_ms),
+        "creation_time": rfc3339_sortable(version.created_ms),
     });
     if let Some(managed) = managed {
         shown["managed_key_name"] = managed.as_str().into();

@@ -18,7 +18,6 @@ mod summary;
 pub(crate) use notify::{JOBS, Settings, Trouble};
 
 use crate::evaluate::Request;
-use crate::time_text::rfc3339;
 use holdfast_access::{
     ControlGroup, Factor, TokenRecord, create_wrapping_token, find_wrapping_token, revoke_token,
     tokens, wrapped_name,
@@ -30,6 +29,7 @@ use holdfast_contract::{
     Operation, Place, Refusal, Reply, Sensitivity, WrapReply, mounts,
 };
 use holdfast_lease::{Expiring, schedule, unschedule};
+use holdfast_types::rfc3339;
 use holdfast_types::{CanonPath, Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;

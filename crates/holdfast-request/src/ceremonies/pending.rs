@@ -2,9 +2,9 @@
 
 use super::transcripts::{describe, describe_verification, shown_participants};
 use crate::core::Core;
-use crate::time_text::rfc3339;
 use holdfast_barrier::{Ceremony, CeremonyKind, Txn, UNSEAL, Verification};
 use holdfast_contract::{Refusal, Reply};
+use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 
 /// How many completed ceremonies are named, for holders who wait for the end of theirs.

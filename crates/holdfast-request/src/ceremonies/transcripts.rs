@@ -1,13 +1,13 @@
 //! What holders are shown of a ceremony, and the transcripts of completed ones.
 
 use crate::members;
-use crate::time_text::rfc3339;
 use holdfast_audit::SignedTranscripts;
 use holdfast_barrier::{
     Ceremony, Completed, Contribution, Participant, Share, Task, Transcript, Txn, TxnError,
     Verification,
 };
 use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 
 /// Describes a ceremony with everything that the holders agree to. Holders compare a hash of this text, and its transcript

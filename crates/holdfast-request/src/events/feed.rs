@@ -1,10 +1,10 @@
 //! The recent events of a node, derived from its log while anybody subscribes.
 
 use crate::keyring;
-use crate::time_text::rfc3339;
 use holdfast_access::tokens;
 use holdfast_barrier::{Barrier, ChangedRecord, Txn, TxnError};
 use holdfast_contract::{Event, Kind, Kinds, Refusal, mounts, namespaces};
+use holdfast_types::rfc3339;
 use holdfast_types::{MountId, TxnId};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};

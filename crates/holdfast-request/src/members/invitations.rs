@@ -149,7 +149,7 @@ pub(crate) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     Ok(Reply::json(json!({
         "token": token.to_text().as_str(),
         "ttl": ttl.as_secs(),
-        "expire_time": crate::time_text::rfc3339(expires_ms),
+        "expire_time": holdfast_types::rfc3339(expires_ms),
     })))
 }
 

@@ -3,10 +3,10 @@
 use super::autopilot::{self, MIN_QUORUM, Settings};
 use crate::core::Core;
 use crate::node_actions::role_name;
-use crate::time_text::rfc3339;
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
 use holdfast_types::format_go_duration;
+use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json, json};
 use std::time::Duration;
 use tokio::time::Instant;

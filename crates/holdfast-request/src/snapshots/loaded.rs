@@ -3,12 +3,12 @@
 use super::files::{self, FileError};
 use super::{BEGINNING_TIME, blocking, not_received};
 use crate::core::Core;
-use crate::time_text::rfc3339;
 use holdfast_barrier::snapshot::{OpenError, OpenSnapshot};
 use holdfast_contract::{
     Call, Client, Context, Effect, Handler, Lookups, Method, Refusal, Reply, Upload, mounts,
 };
 use holdfast_types::MountId;
+use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,7 +10,6 @@ mod uploads;
 
 use crate::core::Core;
 use crate::outbound::PAUSED;
-use crate::time_text::rfc3339;
 use bytes::Bytes;
 use files::FileError;
 use futures::FutureExt as _;
@@ -18,6 +17,7 @@ use futures::future::pending;
 use holdfast_barrier::snapshot::{Authority, Keep, RestoreError, Snapshot, SnapshotWriter};
 use holdfast_barrier::{BeginError, CommitError};
 use holdfast_contract::{Client, Refusal, Reply, Upload};
+use holdfast_types::rfc3339;
 use loaded::Loaded;
 use parking_lot::Mutex;
 use serde_json::json;

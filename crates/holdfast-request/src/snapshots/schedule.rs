@@ -1,9 +1,9 @@
 //! Scheduled snapshots: their settings and results.
 
-use crate::time_text::rfc3339;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_connectors::aws::{Key, s3::Bucket};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
+use holdfast_types::rfc3339;
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

@@ -1,12 +1,12 @@
 //! `sys/control-group`: shows and approves requests that wait for approval.
 
 use crate::approvals::{self, Settings, Trouble, Waiting};
-use crate::time_text::rfc3339;
 use holdfast_access::tokens;
 use holdfast_connectors::http;
 use holdfast_contract::{
     Call, Caller, Context, Field, FieldKind, Guard, Identity, Method, Object, Refusal, Reply, Route,
 };
+use holdfast_types::rfc3339;
 use serde_json::json;
 use std::sync::Arc;
 

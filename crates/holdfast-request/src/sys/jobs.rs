@@ -1,9 +1,9 @@
 //! `sys/jobs`: the background jobs that are parked after a failure.
 
-use crate::time_text::rfc3339;
 use holdfast_contract::{Call, Context, Method, Refusal, Reply, Route, mounts};
 use holdfast_lease::jobs;
 use holdfast_types::limits::LIST_KEYS_MAX;
+use holdfast_types::rfc3339;
 use serde_json::json;
 
 pub(crate) static ROUTES: &[Route] = &[Route::new(

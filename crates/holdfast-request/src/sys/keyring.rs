@@ -1,9 +1,9 @@
 //! `sys/rotate` and `sys/key-status`: the key ring, which encrypts all records.
 
 use crate::keyring::{Progress, Schedule};
-use crate::time_text::rfc3339;
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::format_go_duration;
+use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 

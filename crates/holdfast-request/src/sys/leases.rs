@@ -180,7 +180,7 @@ fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let now_ms = ctx.stamp_ms();
     let time = |ms: u64| match ms {
         0 => Json::Null,
-        ms => Json::from(crate::time_text::rfc3339(ms)),
+        ms => Json::from(holdfast_types::rfc3339(ms)),
     };
     Ok(Reply::json(json!({
         "id": format!("{}{}", mount.path, lease.path),

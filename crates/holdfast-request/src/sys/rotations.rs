@@ -1,11 +1,11 @@
 //! `sys/rotations`: the secrets of all engines that are changed regularly.
 
-use crate::time_text::rfc3339;
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_contract::{
     Call, Context, Method, MountEntry, Refusal, Reply, RotationStatus, Route, mounts,
 };
 use holdfast_types::CanonPath;
+use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 
 pub(crate) static ROUTES: &[Route] = &[Route::new(

@@ -1,12 +1,12 @@
 //! `sys/unusual-access`: who has read secrets in an unusual way.
 
-use crate::time_text::rfc3339;
 use crate::unusual::{ENTITY_FINDINGS_MAX, FINDINGS_MAX, Finding, Secret, Settings, findings};
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_barrier::Name;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route, namespaces,
 };
+use holdfast_types::rfc3339;
 use holdfast_types::{CanonPath, NamespaceId};
 use serde_json::{Value as Json, json};
 use std::cmp::Reverse;

@@ -1,7 +1,6 @@
 //! `sys/wrapping`: unwrap, look up and rewrap wrapped responses.
 
 use crate::approvals;
-use crate::time_text::rfc3339;
 use crate::wrapping::{Wrapped, wrap as wrap_reply};
 use holdfast_access::{TokenRecord, find_wrapping_token, revoke_token};
 use holdfast_contract::{
@@ -9,6 +8,7 @@ use holdfast_contract::{
     namespaces,
 };
 use holdfast_types::NamespaceId;
+use holdfast_types::rfc3339;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;

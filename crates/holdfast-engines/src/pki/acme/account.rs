@@ -6,12 +6,12 @@ use super::{Directory, directory_path, document, limits, records};
 use crate::pki::authority::new_id;
 use crate::pki::x509::encoded;
 use crate::support::listing::page;
-use crate::support::timestamp::rfc3339;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use der::Decode;
 use holdfast_barrier::Stored;
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use holdfast_keys::PublicKey;
+use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
@@ -243,7 +243,7 @@ pub(super) fn new_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
         "key": BASE64URL_NOPAD.encode(&eab.key),
         "key_type": "hs",
         "acme_directory": format!("{}/directory", eab.directory),
-        "created_on": rfc3339(eab.created_ms),
+        "created_on": rfc3339_sortable(eab.created_ms),
     })))
 }
 
@@ -262,7 +262,7 @@ pub(super) fn list_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
             let detail = json!({
                 "key_type": "hs",
                 "acme_directory": format!("{}/directory", eab.directory),
-                "created_on": rfc3339(eab.created_ms),
+                "created_on": rfc3339_sortable(eab.created_ms),
             });
             details.insert(id.clone(), detail);
         }

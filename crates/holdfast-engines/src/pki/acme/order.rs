@@ -15,11 +15,11 @@ use crate::pki::request_ms;
 use crate::pki::revoke::revoke_certificate;
 use crate::pki::subject::subject;
 use crate::pki::x509::{encoded, pem, serial_of};
-use crate::support::timestamp::rfc3339;
 use data_encoding::BASE64URL_NOPAD;
 use der::Decode;
 use holdfast_barrier::Stored;
 use holdfast_contract::{Context, Fields, Refusal, Reply};
+use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::net::IpAddr;
@@ -137,7 +137,7 @@ impl Order {
         let authorization = |at| directory.at(&format!("authorization/{}.{at}", self.id));
         let mut shown = json!({
             "status": self.status(),
-            "expires": rfc3339(self.expires_ms),
+            "expires": rfc3339_sortable(self.expires_ms),
             "identifiers": self.authorizations.iter().map(Authorization::identifier).collect::<Vec<_>>(),
             "authorizations": (0..self.authorizations.len()).map(authorization).collect::<Vec<_>>(),
             "finalize": format!("{url}/finalize"),
@@ -302,7 +302,7 @@ pub(super) fn authorization(
     Ok(document(&json!({
         "identifier": { "type": found.kind, "value": found.value },
         "status": found.status.name(),
-        "expires": rfc3339(expires_ms),
+        "expires": rfc3339_sortable(expires_ms),
         "wildcard": found.wildcard,
         "challenges": challenges,
     })))

@@ -1,11 +1,11 @@
 //! Open incidents: what is left to do about a leaked credential.
 
 use super::reach::{LEASES_MAX, SECRETS_MAX, find_engine, rotations, show_lease, show_rotation};
-use crate::time_text::rfc3339;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{Call, Context, Refusal, Reply, RotationStatus, namespaces};
 use holdfast_lease::{LeaseId, leases};
 use holdfast_types::limits::{PATH_BYTES_MAX, RECORD_PLAINTEXT_BYTES_MAX};
+use holdfast_types::rfc3339;
 use holdfast_types::{CanonPath, Class};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

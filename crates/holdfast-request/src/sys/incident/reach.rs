@@ -2,12 +2,12 @@
 
 use super::credential::{Credential, Engine, Selected};
 use crate::sys::rights;
-use crate::time_text::rfc3339;
 use holdfast_barrier::TxnError;
 use holdfast_contract::{
     Call, Context, Object, Refusal, Reply, RotationStatus, StoredSecret, mounts, namespaces,
 };
 use holdfast_lease::leases;
+use holdfast_types::rfc3339;
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};

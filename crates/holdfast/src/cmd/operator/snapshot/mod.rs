@@ -10,14 +10,13 @@ use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_barrier::snapshot::{Snapshot, SnapshotEnd, SnapshotError, SnapshotHeader};
 use holdfast_client::{FileBody, Request};
+use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json, json};
 use std::fs::{File, OpenOptions};
 use std::io::{BufReader, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 const PAUSED: &str = "The state is that of another cluster, so outgoing work is paused: rotations, lease revocation, secrets sync, jobs, and requests that change other systems.
 When the other cluster is out of service, resume it with: holdfast operator resume
@@ -276,12 +275,6 @@ fn show(session: &Session, fields: &Map<String, Json>) -> Result<(), Failure> {
         return session.out.json(&Json::Object(fields.clone()));
     }
     session.out.pairs(fields)
-}
-
-fn rfc3339(ms: u64) -> String {
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
-    let text = time.ok().and_then(|time| time.format(&Rfc3339).ok());
-    text.unwrap_or_default()
 }
 
 /// Shows on a terminal how much was transferred.
