@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use holdfast_contract::{BINARY_BODIES, BINARY_BODY, Refusal};
-use holdfast_request::Shares;
+use holdfast_request::KeyedSemaphore;
 use holdfast_types::limits::{JSON_DEPTH_MAX, JSON_NODES_MAX};
 use http::HeaderMap;
 use http_body_util::BodyExt;
@@ -57,7 +57,7 @@ pub(crate) struct BodyBudget {
     small: Arc<SlotPool>,
     large: Arc<Semaphore>,
     /// The half of `large` that one source can take.
-    large_shares: Shares<Source>,
+    large_per_source: KeyedSemaphore<Source>,
     /// Refused bodies of which the rest is read.
     refused: Semaphore,
 }
@@ -89,7 +89,7 @@ impl BodyBudget {
             reserved: SlotPool::shared(limits.reserved_bodies),
             small: SlotPool::shared(limits.small_bodies),
             large: Arc::new(Semaphore::new(units)),
-            large_shares: Shares::new(units.div_ceil(2)),
+            large_per_source: KeyedSemaphore::new(units.div_ceil(2)),
             refused: Semaphore::new(REFUSED_AT_ONCE),
         }
     }
@@ -187,7 +187,7 @@ impl BodyBudget {
             taken.map_err(|_| no_memory())
         };
         let mut units = Units {
-            share: take(self.large_shares.of(source))?,
+            share: take(self.large_per_source.of(source))?,
             all: take(Arc::clone(&self.large))?,
         };
         if let Some(held) = held {

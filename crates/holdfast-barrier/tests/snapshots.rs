@@ -4,9 +4,7 @@
     reason = "helpers of tests fail the test that calls them"
 )]
 
-use holdfast_barrier::snapshot::{
-    Authority, Keep, RestoreError, Snapshot, SnapshotError, unpacked,
-};
+use holdfast_barrier::snapshot::{Keep, RestoreError, Restorer, Snapshot, SnapshotError, unpacked};
 use holdfast_barrier::{
     Barrier, BeginError, Freshness, InitError, InitOptions, Name, SystemEnvironment, Txn,
 };
@@ -19,8 +17,8 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 const SOON: Duration = Duration::from_secs(5);
-const OPERATOR: Authority = Authority::Operator { force: false };
-const FORCED: Authority = Authority::Operator { force: true };
+const OPERATOR: Restorer = Restorer::Operator { force: false };
+const FORCED: Restorer = Restorer::Operator { force: true };
 const ONE_SHARE: InitOptions = InitOptions {
     cluster_name: String::new(),
     shares: 1,
@@ -87,8 +85,8 @@ impl Node {
         pieces.flat_map(Result::unwrap).collect()
     }
 
-    async fn restore(&self, file: &[u8], authority: Authority) -> Result<(), RestoreError> {
-        self.restore_from(file, file, authority).await
+    async fn restore(&self, file: &[u8], restorer: Restorer) -> Result<(), RestoreError> {
+        self.restore_from(file, file, restorer).await
     }
 
     /// `source` can break off, unlike the file that was checked.
@@ -96,7 +94,7 @@ impl Node {
         &self,
         file: &[u8],
         source: impl Read + Send,
-        authority: Authority,
+        restorer: Restorer,
     ) -> Result<(), RestoreError> {
         let snapshot = Snapshot::check(file).unwrap();
         let kept = Arc::clone(&self.kept);
@@ -106,7 +104,7 @@ impl Node {
             *kept.lock().unwrap() = old;
             Ok(read)
         });
-        let restored = self.barrier.restore(&snapshot, source, authority, keep);
+        let restored = self.barrier.restore(&snapshot, source, restorer, keep);
         restored.await.map(drop)
     }
 }
@@ -187,10 +185,10 @@ async fn interrupted_restore_is_completed_by_any_node() {
     assert!(other.barrier.submit_share(&node.share, None).await.is_err());
     let init = other.barrier.initialize(&ONE_SHARE, SOON, |_| Ok(())).await;
     assert!(matches!(init, Err(InitError::Restoring)));
-    let refused = other.restore(&later, Authority::Anyone).await;
+    let refused = other.restore(&later, Restorer::Anyone).await;
     assert_eq!(refused, Err(RestoreError::Other));
 
-    other.restore(&file, Authority::Anyone).await.unwrap();
+    other.restore(&file, Restorer::Anyone).await.unwrap();
     other.unseal().await;
     node.unseal().await;
     for key in ["a", "b", "c", "d"] {
@@ -207,7 +205,7 @@ async fn other_snapshots_need_force_and_rights() {
     other.put("a", "second").await;
     let refused = other.restore(&file, OPERATOR).await;
     assert!(matches!(refused, Err(RestoreError::NeedsForce(_))));
-    let refused = other.restore(&file, Authority::Anyone).await;
+    let refused = other.restore(&file, Restorer::Anyone).await;
     assert_eq!(refused, Err(RestoreError::Changed));
     assert_eq!(other.get("a").await.unwrap(), "second");
 
@@ -219,7 +217,7 @@ async fn other_snapshots_need_force_and_rights() {
     let empty = Node::over(Arc::new(MemoryReplica::new()), &node.share);
     let refused = empty.restore(&file, FORCED).await;
     assert_eq!(refused, Err(RestoreError::Changed));
-    empty.restore(&file, Authority::Anyone).await.unwrap();
+    empty.restore(&file, Restorer::Anyone).await.unwrap();
     empty.unseal().await;
     assert_eq!(empty.get("a").await.unwrap(), "first");
 }

@@ -48,7 +48,7 @@ mod wrapping;
 pub use answer::{Answer, RateState};
 pub use core::{Core, NodeInfo};
 pub use holdfast_contract::{Compatibility, NamespaceLimits, NodeSettings};
-pub use lookups::Shares;
+pub use lookups::KeyedSemaphore;
 pub use members::{Authority, CERTIFICATE_LIFETIME, certificate_names};
 pub use metrics::{Busy, Load};
 pub use own_state::Certificates;

@@ -34,9 +34,9 @@ pub(crate) type Place = (NamespaceId, MountId);
 pub(crate) struct Workers {
     cpu_queue: Semaphore,
     cpu: Arc<Semaphore>,
-    clients: Shares<Option<IpAddr>>,
-    systems: Shares<(Place, u64)>,
-    clients_of_mounts: Shares<(Place, Option<IpAddr>)>,
+    clients: KeyedSemaphore<Option<IpAddr>>,
+    systems: KeyedSemaphore<(Place, u64)>,
+    clients_of_mounts: KeyedSemaphore<(Place, Option<IpAddr>)>,
 }
 
 impl Workers {
@@ -46,9 +46,9 @@ impl Workers {
             cpu_queue: Semaphore::new(CPU_QUEUE_MAX),
             // The other half of the cores remains for other requests.
             cpu: Arc::new(Semaphore::new((cores / 2).max(1))),
-            clients: Shares::new(PER_CLIENT_MAX),
-            systems: Shares::new(PER_SYSTEM_MAX),
-            clients_of_mounts: Shares::new(PER_MOUNT_AND_CLIENT_MAX),
+            clients: KeyedSemaphore::new(PER_CLIENT_MAX),
+            systems: KeyedSemaphore::new(PER_SYSTEM_MAX),
+            clients_of_mounts: KeyedSemaphore::new(PER_MOUNT_AND_CLIENT_MAX),
         }
     }
 
@@ -148,13 +148,13 @@ fn late() -> LookupError {
 }
 
 /// A limit for each mount, client or other key. Only those in use are stored.
-pub struct Shares<K> {
+pub struct KeyedSemaphore<K> {
     each: usize,
     known: Mutex<BTreeMap<K, Arc<Semaphore>>>,
 }
 
-impl<K: Ord> Shares<K> {
-    /// Each key gets this many places.
+impl<K: Ord> KeyedSemaphore<K> {
+    /// Each key gets this many permits.
     #[must_use]
     pub const fn new(each: usize) -> Self {
         Self {
@@ -163,7 +163,7 @@ impl<K: Ord> Shares<K> {
         }
     }
 
-    /// The places of a key.
+    /// The semaphore of a key.
     pub fn of(&self, key: K) -> Arc<Semaphore> {
         let mut known = self.known.lock();
         known.retain(|other, limit| *other == key || Arc::strong_count(limit) > 1);
@@ -216,8 +216,8 @@ mod tests {
 
     #[test]
     fn one_client_cannot_take_all_places() {
-        let shares = Shares::new(PER_CLIENT_MAX);
-        let at = |text: &str| shares.of(network(text.parse().unwrap()));
+        let limits = KeyedSemaphore::new(PER_CLIENT_MAX);
+        let at = |text: &str| limits.of(network(text.parse().unwrap()));
         let first = at("2001:db8::1");
         let all = u32::try_from(PER_CLIENT_MAX).unwrap();
         let _taken = first.try_acquire_many(all).unwrap();

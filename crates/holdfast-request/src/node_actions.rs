@@ -4,7 +4,7 @@ use crate::ceremonies::new_shares;
 use crate::core::Core;
 use crate::own_state;
 use crate::recipients::{self, ShownShares};
-use holdfast_barrier::snapshot::Authority;
+use holdfast_barrier::snapshot::Restorer;
 use holdfast_barrier::{
     CommitError, Completed, InitError, InitOptions, SealStatus, Share, Txn, TxnError,
 };
@@ -75,8 +75,8 @@ impl Core {
             NodeAction::SearchAudit => self.search_audit(fields).await,
             NodeAction::SaveSnapshot => self.send_snapshot(),
             NodeAction::RestoreSnapshot { force } => {
-                let authority = Authority::Operator { force };
-                self.restore_snapshot(client, authority).await
+                let restorer = Restorer::Operator { force };
+                self.restore_snapshot(client, restorer).await
             }
             NodeAction::LoadSnapshot => self.load_snapshot(client).await,
             NodeAction::LoadedSnapshots => Ok(self.loaded_snapshots()),

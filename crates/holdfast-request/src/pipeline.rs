@@ -26,7 +26,7 @@ use crate::metrics::{self, Counted};
 use crate::once;
 use crate::sys;
 use holdfast_audit::Settings;
-use holdfast_barrier::snapshot::Authority;
+use holdfast_barrier::snapshot::Restorer;
 use holdfast_barrier::{BeginError, CommitError, Freshness, Txn};
 use holdfast_contract::{
     Effect, Guard, Incoming, Kind, Lookups, Matched, MountEntry, Namespace, NodeAction, Refusal,
@@ -220,8 +220,8 @@ impl Core {
             && self.has_no_tokens().await?
         {
             self.audit_action(trail, request, matched).await;
-            let authority = Authority::Anyone;
-            Box::pin(self.restore_snapshot(&request.client, authority)).await
+            let restorer = Restorer::Anyone;
+            Box::pin(self.restore_snapshot(&request.client, restorer)).await
         } else {
             return Ok(None);
         };

@@ -12,7 +12,7 @@ pub use archive::unpacked;
 pub use carried::Carry;
 pub use format::{SnapshotEnd, SnapshotError, SnapshotHeader};
 pub use reader::{Snapshot, SnapshotReader};
-pub use restore::{Authority, Keep, RestoreError};
+pub use restore::{Keep, RestoreError, Restorer};
 pub use view::{OpenError, OpenSnapshot};
 pub use writer::SnapshotWriter;
 

@@ -39,7 +39,7 @@ use tokio::time::Instant;
 
 /// Who restores a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Authority {
+pub enum Restorer {
     /// Anyone, because the cluster is not initialised. It must still be so.
     Anyone,
     /// A caller who may do it.
@@ -194,14 +194,14 @@ impl Barrier {
         &self,
         snapshot: &Snapshot,
         source: impl Read + Send,
-        authority: Authority,
+        restorer: Restorer,
         keep: Keep,
     ) -> Result<Restored, RestoreError> {
         let fresh = self.replica().read_index(PROPOSAL_TIME).await;
         fresh.map_err(RestoreError::Unavailable)?;
         // The node forgets its keys when the cluster is sealed.
         let marks = self.begin_local().ok().map(|txn| Marks::of(&txn.keys));
-        let (mut mark, mut marked_at) = self.mark(snapshot, authority).await?;
+        let (mut mark, mut marked_at) = self.mark(snapshot, restorer).await?;
         self.forget_keys();
         if let Some(old) = mark.old.take() {
             match self.keep(&old, marks, keep).await {
@@ -222,7 +222,7 @@ impl Barrier {
     async fn mark(
         &self,
         snapshot: &Snapshot,
-        authority: Authority,
+        restorer: Restorer,
     ) -> Result<(Mark, u64), RestoreError> {
         let view = self.replica().view()?;
         let cluster = view.format()?;
@@ -248,11 +248,11 @@ impl Barrier {
         mark.allow(snapshot);
         let mut asserts = Vec::new();
         let mut writes = Vec::new();
-        match (authority, config, keyring) {
-            (Authority::Anyone, None, None) => {
+        match (restorer, config, keyring) {
+            (Restorer::Anyone, None, None) => {
                 asserts = rows.into_iter().map(|key| (key, 0)).collect();
             }
-            (Authority::Operator { force }, Some(config), Some(keyring)) => {
+            (Restorer::Operator { force }, Some(config), Some(keyring)) => {
                 self.check(snapshot, force)?;
                 self.carry_over(snapshot, &mut asserts, &mut writes)?;
                 let removed = rows.into_iter().zip([&config, &keyring]);
@@ -576,7 +576,7 @@ mod tests {
             let old: Vec<u8> = old.flat_map(Result::unwrap).collect();
             Ok(Snapshot::check(&*old).unwrap())
         });
-        let operator = Authority::Operator { force: false };
+        let operator = Restorer::Operator { force: false };
         let restored = barrier.restore(&snapshot, &*file, operator, keep);
         restored.await.unwrap();
         barrier.submit_share(&share, None).await.unwrap();

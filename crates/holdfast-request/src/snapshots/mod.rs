@@ -14,7 +14,7 @@ use bytes::Bytes;
 use files::FileError;
 use futures::FutureExt as _;
 use futures::future::pending;
-use holdfast_barrier::snapshot::{Authority, Keep, RestoreError, Snapshot, SnapshotWriter};
+use holdfast_barrier::snapshot::{Keep, RestoreError, Restorer, Snapshot, SnapshotWriter};
 use holdfast_barrier::{BeginError, CommitError};
 use holdfast_contract::{Client, Refusal, Reply, Upload};
 use holdfast_types::rfc3339;
@@ -128,14 +128,14 @@ impl Core {
     pub(crate) async fn restore_snapshot(
         &self,
         client: &Client,
-        authority: Authority,
+        restorer: Restorer,
     ) -> Result<Reply, Refusal> {
         let busy = || Refusal::Unavailable("this node already restores a snapshot".to_owned());
         let restoring = &self.snapshots().restoring;
-        let turn = match authority {
-            Authority::Operator { .. } => Some(restoring.try_acquire().map_err(|_| busy())?),
+        let turn = match restorer {
+            Restorer::Operator { .. } => Some(restoring.try_acquire().map_err(|_| busy())?),
             // Anyone can send bytes slowly, so the turn is taken only for a complete snapshot.
-            Authority::Anyone => None,
+            Restorer::Anyone => None,
         };
         let directory = self.snapshots().directory()?;
         let (snapshot, file) = self.receive_snapshot(client, turn.is_none()).await?;
@@ -153,7 +153,7 @@ impl Core {
         });
         let restored = self
             .barrier()
-            .restore(&snapshot, BufReader::new(file), authority, keep)
+            .restore(&snapshot, BufReader::new(file), restorer, keep)
             .await
             .map_err(|why| self.not_restored(why))?;
         if self.settings().compatibility.resume_after_restore

@@ -5,7 +5,7 @@ use crate::accounts;
 use crate::holders::ShareSet;
 use crate::request::run_on;
 use bytes::Bytes;
-use holdfast_barrier::snapshot::{Authority, Keep, RestoreError, Snapshot, SnapshotWriter};
+use holdfast_barrier::snapshot::{Keep, RestoreError, Restorer, Snapshot, SnapshotWriter};
 use holdfast_barrier::{Freshness, Restored};
 use holdfast_check::Restore;
 use parking_lot::Mutex;
@@ -111,10 +111,10 @@ impl Operator {
 
     /// Tries until the state is replaced. Returns `None` if it was not changed.
     async fn replace_state(&self, saved: &Saved) -> Option<(Restored, u64)> {
-        let mut authority = Authority::Operator { force: false };
+        let mut restorer = Restorer::Operator { force: false };
         loop {
-            let attempt = self.try_restore(saved, authority);
-            let result = if authority == Authority::Anyone && self.rng.percent(50) {
+            let attempt = self.try_restore(saved, restorer);
+            let result = if restorer == Restorer::Anyone && self.rng.percent(50) {
                 // The node continues.
                 let waited = tokio::time::timeout(IMPATIENCE, attempt);
                 waited.await.ok().flatten()
@@ -125,7 +125,7 @@ impl Operator {
             let trace = &self.cluster.trace;
             trace.event(&format!("operator: restore: {shown:?}"));
             if let Some(Err(RestoreError::NeedsForce(_))) = shown {
-                authority = Authority::Operator { force: true };
+                restorer = Restorer::Operator { force: true };
                 continue;
             }
             tokio::time::sleep(PAUSE).await;
@@ -134,7 +134,7 @@ impl Operator {
                 Progress::Done(restored, index) => return Some((restored, index)),
                 Progress::Begun => {
                     // There are no tokens now, and the snapshot itself is the permission.
-                    authority = Authority::Anyone;
+                    restorer = Restorer::Anyone;
                     self.cluster.operator.count("restore-resumed");
                 }
             }
@@ -145,7 +145,7 @@ impl Operator {
     async fn try_restore(
         &self,
         saved: &Saved,
-        authority: Authority,
+        restorer: Restorer,
     ) -> Option<Result<Restored, RestoreError>> {
         let old_state = saved.old_state.lock().clone();
         let old_state = old_state.filter(|_| self.rng.percent(30));
@@ -162,7 +162,7 @@ impl Operator {
         let restoring = run_on(&handle, async move {
             let snapshot = Snapshot::check(&file[..]).map_err(RestoreError::from)?;
             let barrier = core.barrier();
-            barrier.restore(&snapshot, &file[..], authority, keep).await
+            barrier.restore(&snapshot, &file[..], restorer, keep).await
         });
         restoring.await
     }

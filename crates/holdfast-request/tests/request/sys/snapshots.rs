@@ -5,7 +5,7 @@ use crate::fixture::{Node, TestCluster, Write, expect_ok, expect_refusal};
 use crate::sys::members;
 use bytes::Bytes;
 use futures::future::{join_all, pending};
-use holdfast_barrier::snapshot::{Authority, Keep, Snapshot};
+use holdfast_barrier::snapshot::{Keep, Restorer, Snapshot};
 use holdfast_contract::{Refusal, Reply, Upload};
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_transport::NodeKey;
@@ -111,7 +111,7 @@ async fn only_the_same_snapshot_is_received_after_an_interrupted_restore() {
     let keep: Keep = Box::new(|_| Err("there is no old state".to_owned()));
     let snapshot = Snapshot::check(&*file).unwrap();
     let broken = Breaking(&file[..file.len() / 2]);
-    let restored = (empty.0.barrier()).restore(&snapshot, broken, Authority::Anyone, keep);
+    let restored = (empty.0.barrier()).restore(&snapshot, broken, Restorer::Anyone, keep);
     assert!(restored.await.is_err());
 
     let foreign = save(&other.node);
