@@ -32,7 +32,7 @@ impl Txn {
     ///
     /// # Errors
     /// When the data is too large.
-    pub fn seal_for_client(&self, plaintext: &[u8]) -> Result<Vec<u8>, TxnError> {
+    pub fn encrypt_for_client(&self, plaintext: &[u8]) -> Result<Vec<u8>, TxnError> {
         let sealed = self.seal_text(BATCH_TOKEN, plaintext);
         sealed.ok_or(TxnError::TooLarge("token"))
     }
@@ -59,7 +59,7 @@ impl Txn {
 
     /// Decrypts data from a client; `None` if it is not from this cluster.
     #[must_use]
-    pub fn open_from_client(&self, sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    pub fn decrypt_from_client(&self, sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         self.open_text(BATCH_TOKEN, sealed)
     }
 

@@ -125,7 +125,7 @@ async fn restore_brings_back_the_state_but_no_tokens() {
     node.put("large", &large("1")).await;
     let before = node.begin().await;
     let (token, lasting) = (before.token_hmac(b"x"), before.lasting_hmac(b"x"));
-    let batch = before.seal_for_client(b"x").unwrap();
+    let batch = before.encrypt_for_client(b"x").unwrap();
     drop(before);
     let file = node.save();
     node.put("a", "new").await;
@@ -140,9 +140,9 @@ async fn restore_brings_back_the_state_but_no_tokens() {
     let after = node.begin().await;
     assert_ne!(after.token_hmac(b"x"), token);
     assert_eq!(after.lasting_hmac(b"x"), lasting);
-    assert!(after.open_from_client(&batch).is_none());
-    let batch = after.seal_for_client(b"x").unwrap();
-    assert_eq!(after.open_from_client(&batch).unwrap().as_slice(), b"x");
+    assert!(after.decrypt_from_client(&batch).is_none());
+    let batch = after.encrypt_for_client(b"x").unwrap();
+    assert_eq!(after.decrypt_from_client(&batch).unwrap().as_slice(), b"x");
     assert!(after.was_restored_since(1));
     assert!(!after.was_restored_since(u64::MAX));
     drop(after);

@@ -28,7 +28,7 @@ pub(super) fn create(txn: &mut Txn, record: TokenRecord) -> Result<Created, Refu
     }
     let plain = postcard::to_extend(&record, vec![TokenRecord::VERSION]).map(Zeroizing::new);
     let plain = plain.map_err(|_| Refusal::Internal("token cannot be encoded"))?;
-    let sealed = txn.seal_for_client(&plain)?;
+    let sealed = txn.encrypt_for_client(&plain)?;
     let token = Zeroizing::new(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(sealed)));
     if token.len() > TOKEN_BYTES_MAX {
         let text =
@@ -46,7 +46,7 @@ pub(super) fn create(txn: &mut Txn, record: TokenRecord) -> Result<Created, Refu
 pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, TxnError> {
     let sealed = token.strip_prefix(PREFIX);
     let sealed = sealed.and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
-    let plain = sealed.and_then(|sealed| txn.open_from_client(&sealed));
+    let plain = sealed.and_then(|sealed| txn.decrypt_from_client(&sealed));
     let record = plain.and_then(|plain| {
         let (version, rest) = plain.split_first()?;
         TokenRecord::decode(*version, rest)
