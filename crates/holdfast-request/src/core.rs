@@ -1,16 +1,16 @@
 //! The shared parts of a node's request pipeline.
 
-use crate::events::Feed;
-use crate::lookups::Workers;
-use crate::members::{self, Observed};
-use crate::metrics::{Inventory, Load, Metrics};
-use crate::own_state::OwnState;
-use crate::probe::Probes;
-use crate::quotas::Limiter;
-use crate::read_times::ReadTimes;
-use crate::snapshots::Snapshots;
+use crate::background::read_times::ReadTimes;
+use crate::base::lookups::Workers;
+use crate::cluster::members::{self, Observed};
+use crate::cluster::own_state::OwnState;
+use crate::cluster::snapshots::Snapshots;
+use crate::features::anomalies::Accesses;
+use crate::features::events::Feed;
+use crate::features::quotas::Limiter;
 use crate::sys;
-use crate::unusual::Accesses;
+use crate::telemetry::probe::Probes;
+use crate::telemetry::{Inventory, Load, Metrics};
 use holdfast_audit::Devices;
 use holdfast_barrier::Barrier;
 use holdfast_connectors::outbound::Rules;

@@ -15,7 +15,7 @@ const OTHERS: [&str; 7] = [
     "holdfast_barrier::snapshot::format::SnapshotHeader",
     "holdfast_barrier::snapshot::restore::Mark",
     "holdfast_crypto::share_set::Parts",
-    "holdfast_request::members::carried::Carried",
+    "holdfast_request::cluster::members::carried::Carried",
 ];
 
 #[derive(Debug, PartialEq)]

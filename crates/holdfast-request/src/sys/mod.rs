@@ -1,42 +1,30 @@
 //! The routes below `sys/`.
 
-mod automatic_seals;
-mod ceremonies;
-mod control_group;
-mod events;
-mod incident;
-mod jobs;
-mod keyring;
-mod leases;
-mod lockouts;
-mod logins;
-mod members;
-mod mfa;
 mod mount_settings;
 mod mounts;
 mod namespaces;
 mod node;
-mod quotas;
+pub(crate) mod openapi;
 mod remount;
-mod restored;
-mod rights;
 mod rotations;
-mod snapshots;
-mod unusual;
 mod visible;
-mod wrapping;
 
+use crate::background;
+use crate::cluster::{members, snapshots};
+use crate::features::{
+    anomalies, approvals, audit_search, capabilities, events, incident, leases, lockout, login,
+    quotas, wrapping,
+};
+use crate::seal::{automatic, ceremonies, keyring};
 use holdfast_contract::{Class, Kind, Route};
-
-pub(crate) use rights::filter_keys;
 
 /// Routes of actions of the node itself.
 pub(crate) static NODE_ROUTES: &[&[Route]] = &[
     node::ROUTES,
-    automatic_seals::ROUTES,
-    ceremonies::ROUTES,
-    members::NODE_ROUTES,
-    snapshots::NODE_ROUTES,
+    automatic::routes::ROUTES,
+    ceremonies::routes::ROUTES,
+    members::routes::NODE_ROUTES,
+    snapshots::routes::NODE_ROUTES,
 ];
 
 /// The mount kind of `sys/`.
@@ -46,38 +34,38 @@ pub(crate) static SYSTEM: Kind = Kind::new(
     "Administration of the cluster: mounts, policies, leases, lockouts, seal.",
     &[
         node::ROUTES,
-        automatic_seals::ROUTES,
-        members::NODE_ROUTES,
-        members::ROUTES,
-        snapshots::NODE_ROUTES,
-        crate::snapshots::schedule::ROUTES,
-        ceremonies::ROUTES,
+        automatic::routes::ROUTES,
+        members::routes::NODE_ROUTES,
+        members::routes::ROUTES,
+        snapshots::routes::NODE_ROUTES,
+        snapshots::schedule::ROUTES,
+        ceremonies::routes::ROUTES,
         mounts::ROUTES,
         visible::ROUTES,
-        leases::ROUTES,
-        control_group::ROUTES,
-        events::ROUTES,
+        leases::routes::ROUTES,
+        approvals::routes::ROUTES,
+        events::routes::ROUTES,
         incident::ROUTES,
-        jobs::ROUTES,
-        lockouts::ROUTES,
-        rights::ROUTES,
+        background::jobs::routes::ROUTES,
+        lockout::routes::ROUTES,
+        capabilities::ROUTES,
         rotations::ROUTES,
-        keyring::ROUTES,
-        mfa::ROUTES,
+        keyring::routes::ROUTES,
+        login::routes::ROUTES,
         namespaces::ROUTES,
-        wrapping::ROUTES,
+        wrapping::routes::ROUTES,
         remount::ROUTES,
-        restored::ROUTES,
-        unusual::ROUTES,
-        quotas::ROUTES,
+        snapshots::resume::ROUTES,
+        anomalies::routes::ROUTES,
+        quotas::routes::ROUTES,
         holdfast_access::POLICY_ROUTES,
         holdfast_audit::ROUTES,
-        crate::audit_search::ROUTES,
+        audit_search::ROUTES,
         holdfast_engines::SYS_TOOLS,
         holdfast_engines::MANAGED_KEYS,
         holdfast_engines::sync::DESTINATIONS,
         holdfast_engines::sync::ASSOCIATIONS,
     ],
 )
-.jobs(crate::approvals::JOBS)
-.events(&crate::unusual::EVENTS);
+.jobs(approvals::JOBS)
+.events(&anomalies::EVENTS);

@@ -1,8 +1,9 @@
 //! `sys/mounts` and `sys/auth`: manage secrets engines and auth methods.
 
-use super::leases::REVOKED_AT_ONCE;
 use super::mount_settings::{self, FLAGS, SETTINGS, check_options};
-use crate::{jobs, removal};
+use crate::background::jobs;
+use crate::background::removal;
+use crate::features::leases::routes::REVOKED_AT_ONCE;
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, FollowUp, Guard, Method, MountEntry, Object, Refusal,
     Reply, Route, join, mounts,

@@ -1,6 +1,7 @@
 //! `sys/namespaces`: manages the namespaces below the request's namespace.
 
-use crate::{first_records, removal};
+use crate::background::removal;
+use crate::base::bootstrap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{
@@ -205,7 +206,7 @@ fn create(
         return Err(Refusal::field("path", &text));
     }
     let namespace = namespaces::create(ctx.txn, &path, metadata, ctx.settings.namespaces)?;
-    first_records::write(ctx.txn, namespace.id, ctx.kinds)?;
+    bootstrap::write(ctx.txn, namespace.id, ctx.kinds)?;
     holdfast_access::create_namespace_root(ctx.txn, namespace.id)?;
     Ok(namespace)
 }

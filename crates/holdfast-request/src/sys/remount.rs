@@ -3,7 +3,7 @@
 //! This takes one transaction. Data, leases and tokens belong to the mount's id, which does not change.
 
 use super::mounts::check_path;
-use crate::quotas;
+use crate::features::quotas;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route, mounts,
 };

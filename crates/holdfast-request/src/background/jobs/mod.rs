@@ -1,0 +1,113 @@
+//! Runs the periodic jobs of mounts. The expiry index contains the time of each job's next run.
+
+pub(crate) mod routes;
+
+use crate::core::Core;
+use holdfast_barrier::{Txn, TxnError};
+use holdfast_contract::{Kind, Refusal, mounts};
+use holdfast_lease::jobs::{self, JobRecord};
+use holdfast_types::{MountId, NamespaceId};
+use std::time::Duration;
+
+/// Base delay after a failed run. It doubles with each consecutive failure, up to [`RETRY_MAX`].
+const RETRY: Duration = Duration::from_secs(10);
+const RETRY_MAX: Duration = Duration::from_secs(30 * 60);
+/// Longest error that is stored, in characters.
+const ERROR_CHARS_MAX: usize = 1024;
+
+/// Schedules a job's next run.
+fn schedule(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mount: MountId,
+    job: &str,
+    record: JobRecord,
+    wait: Duration,
+) -> Result<(), TxnError> {
+    let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+    let next_ms = txn.now_ms().saturating_add(wait_ms);
+    jobs::store(txn, namespace, mount, job, record, next_ms)
+}
+
+/// Schedules the jobs of a new mount.
+pub(crate) fn add(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mount: MountId,
+    kind: &Kind,
+) -> Result<(), TxnError> {
+    for job in kind.jobs {
+        let record = JobRecord::default();
+        schedule(txn, namespace, mount, job.name, record, job.every)?;
+    }
+    Ok(())
+}
+
+/// The job of an index entry; `None` if the entry is stale.
+pub(crate) fn due(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    id: &str,
+    due_ms: u64,
+) -> Result<Option<(MountId, String)>, TxnError> {
+    let corrupt = TxnError::Corrupt("job");
+    let (mount, job) = id.split_once('/').ok_or_else(|| corrupt.clone())?;
+    let mount: MountId = mount.parse().map_err(|_| corrupt)?;
+    let record = jobs::load(txn, namespace, mount, job)?;
+    let is_due = record.is_some_and(|record| record.due_ms == due_ms);
+    Ok(is_due.then(|| (mount, job.to_owned())))
+}
+
+/// Records the failure of a job that is still due, and delays its next run.
+pub(crate) fn park(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mount: MountId,
+    job: &str,
+    why: &Refusal,
+) -> Result<(), TxnError> {
+    let record = jobs::load(txn, namespace, mount, job)?;
+    let Some(record) = record.filter(|record| record.due_ms <= txn.now_ms()) else {
+        return Ok(());
+    };
+    let mut record = (*record).clone();
+    record.failures = record.failures.saturating_add(1);
+    record.error = why.to_string().chars().take(ERROR_CHARS_MAX).collect();
+    let wait = RETRY.saturating_mul(1 << record.failures.min(16));
+    schedule(txn, namespace, mount, job, record, wait.min(RETRY_MAX))
+}
+
+impl Core {
+    /// Runs a job that is due and schedules its next run. After an error it is still due: see [`park`].
+    pub(crate) async fn run_job(
+        &self,
+        namespace: NamespaceId,
+        mount: MountId,
+        name: &str,
+    ) -> Result<(), Refusal> {
+        self.until_committed(namespace, mount, |core, txn, lookups| {
+            let record = jobs::load(txn, namespace, mount, name)?;
+            let Some(record) = record.filter(|record| record.due_ms <= txn.now_ms()) else {
+                return Ok(());
+            };
+            let found = mounts::by_id(txn, namespace, mount)?.filter(|(_, removed)| !removed);
+            let Some((entry, _)) = found else {
+                return Ok(jobs::remove(txn, namespace, mount)?);
+            };
+            let kind = entry.kind(core.kinds());
+            let job = kind.and_then(|kind| kind.jobs.iter().find(|job| job.name == name));
+            let job = job.ok_or_else(|| {
+                let text = "the leader's version does not have this job; upgrade all nodes";
+                Refusal::Invalid(text.to_owned())
+            })?;
+            let next = (job.run)(&mut core.context(txn, lookups, namespace, &entry))?;
+            let record = JobRecord {
+                due_ms: record.due_ms,
+                ..JobRecord::default()
+            };
+            let wait = next.unwrap_or(job.every);
+            Ok(schedule(txn, namespace, mount, name, record, wait)?)
+        })
+        .await
+    }
+}

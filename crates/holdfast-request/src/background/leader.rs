@@ -1,0 +1,340 @@
+//! Background work of the leader: revokes expired tokens and leases, runs jobs, and deletes the data of removed mounts. `sync`
+//! copies secrets to other systems.
+//!
+//! Due entries of the expiry index determine the work. Tokens and lockouts are handled together in one transaction.
+//! Leases and jobs may call other systems, so each is a separate task. The number of concurrent tasks is limited.
+//!
+//! Each round examines a limited number of entries, and the next one goes on after them. So what has to wait, such as the
+//! leases of a system that does not answer, delays nothing else. Work that `outbound` holds back waits in the same way.
+
+use crate::background::jobs;
+use crate::background::removal;
+use crate::base::outbound;
+use crate::core::Core;
+use crate::features::lockout;
+use futures::stream::{FuturesUnordered, StreamExt};
+use holdfast_access::{Budget, Revoked, expire_token};
+use holdfast_barrier::{CommitError, Freshness, Name, Txn};
+use holdfast_contract::{Purpose, Refusal};
+use holdfast_lease::{DueItem, Expiring, LeaseId, due_after, leases, reschedule, unschedule};
+use holdfast_types::{Class, MountId, NamespaceId};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Maximum number of index entries in one transaction.
+const DUE_AT_ONCE: usize = 100;
+/// Maximum number of expired records of mounts to delete in one transaction.
+const RECORDS_AT_ONCE: usize = 1_000;
+/// Maximum number of concurrent tasks.
+const RUNNING_MAX: usize = 128;
+/// A mount can start a task only if this many places are free for each that it uses. It gets 32 if no other mount has
+/// tasks, and fewer otherwise, so even several systems that do not answer leave places for others.
+const FREE_PER_RUNNING: usize = 3;
+/// The same for a role, which gets 8. Otherwise one database could delay the others of its mount.
+const FREE_PER_ROLE: usize = 15;
+/// Interval at which the index is checked.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+/// Pause before the next entries if all those of a round have to wait.
+const NEXT_INTERVAL: Duration = Duration::from_millis(20);
+/// Time between runs of the hourly work, and from the start of a leadership to the first run.
+const HOUR: Duration = Duration::from_secs(60 * 60);
+const HOURLY_AFTER: Duration = Duration::from_secs(60);
+/// Interval at which the node checks whether it still leads.
+const HOURLY_CHECK: Duration = Duration::from_secs(1);
+/// Deadline for beginning and committing a transaction.
+const DEADLINE: Duration = Duration::from_secs(5);
+/// Delay in milliseconds for entries of an unknown kind.
+const UNKNOWN_DELAY_MS: u64 = 3_600_000;
+
+/// Due work that may call another system.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Task {
+    Lease(NamespaceId, LeaseId),
+    Job(NamespaceId, MountId, String),
+}
+
+impl Task {
+    const fn mount(&self) -> MountId {
+        match self {
+            Self::Lease(_, id) => id.mount,
+            Self::Job(_, mount, _) => *mount,
+        }
+    }
+
+    /// The mount, and the path of the role whose leases these are. Roles of a mount may use different systems.
+    fn role(&self) -> (MountId, &str) {
+        let path = match self {
+            Self::Lease(_, id) => id.path.rsplit_once('/').map_or("", |(role, _)| role),
+            Self::Job(..) => "",
+        };
+        (self.mount(), path)
+    }
+}
+
+/// Where the next round goes on.
+#[derive(Default)]
+struct Positions {
+    /// The key of the last examined entry of the expiry index. Empty at its start.
+    due: Vec<u8>,
+    /// In the list of removed mounts.
+    mounts: removal::Turn,
+    /// In the list of removed namespaces.
+    namespaces: removal::Turn,
+}
+
+impl Positions {
+    /// The pause after a round.
+    fn wait(&self, progress: bool) -> Duration {
+        if progress {
+            Duration::ZERO
+        } else if self.due.is_empty() && self.mounts.is_at_start() && self.namespaces.is_at_start()
+        {
+            IDLE_INTERVAL
+        } else {
+            NEXT_INTERVAL
+        }
+    }
+}
+
+impl Core {
+    /// Does the leader's background work while `leads` returns true. Never returns. If two nodes do the same work for a
+    /// short time, their transactions conflict and only one takes effect.
+    pub async fn run_leader(&self, leads: impl Fn() -> bool + Send + Sync) {
+        futures::join!(
+            self.supervise("expiry", || self.run_due(&leads)),
+            self.supervise("keyring", || self.run_keyring(&leads)),
+            self.supervise("sync", || self.run_sync(&leads)),
+            self.supervise("hourly", || self.run_hourly(&leads))
+        );
+    }
+
+    /// Work that reads much and that nobody waits for.
+    async fn run_hourly(&self, leads: &(impl Fn() -> bool + Sync)) {
+        let mut next = None;
+        loop {
+            if !leads() || self.barrier().is_sealed() {
+                next = None;
+                self.inventory().clear();
+            } else if *next.get_or_insert_with(|| Instant::now() + HOURLY_AFTER) <= Instant::now() {
+                let counted = self.count_secrets().await;
+                if let Err(error) = counted.and(self.forget_unused_profiles().await) {
+                    tracing::warn!(%error, "hourly work of the leader is incomplete");
+                }
+                next = Some(Instant::now() + HOUR);
+            }
+            sleep(HOURLY_CHECK).await;
+        }
+    }
+
+    async fn run_due(&self, leads: &(impl Fn() -> bool + Sync)) {
+        let mut running = FuturesUnordered::new();
+        let mut running_tasks = BTreeSet::new();
+        let mut positions = Positions::default();
+        loop {
+            let mut wait = IDLE_INTERVAL;
+            if leads() && !self.barrier().is_sealed() {
+                let mut tasks = Vec::new();
+                let done = self.collect_due(&running_tasks, &mut positions, &mut tasks);
+                match done.await {
+                    Ok(progress) => wait = positions.wait(progress),
+                    Err(error) => tracing::warn!(%error, "background work failed, will retry"),
+                }
+                for task in tasks {
+                    running_tasks.insert(task.clone());
+                    running.push(async move {
+                        self.run_task(&task).await;
+                        task
+                    });
+                }
+            }
+            tokio::select! {
+                Some(done) = running.next() => drop(running_tasks.remove(&done)),
+                () = sleep(wait) => {}
+            }
+        }
+    }
+
+    /// Does one round of the leader's work and waits for its tasks. Returns whether anything was due.
+    ///
+    /// # Errors
+    /// When a step could not be committed. The next round repeats it.
+    pub async fn leader_round(&self) -> Result<bool, Refusal> {
+        let mut positions = Positions::default();
+        let mut tasks = Vec::new();
+        let progress = self
+            .collect_due(&BTreeSet::new(), &mut positions, &mut tasks)
+            .await?;
+        for task in &tasks {
+            self.run_task(task).await;
+        }
+        let copied = self.sync_round().await?;
+        Ok(progress || copied || !tasks.is_empty())
+    }
+
+    /// Does the work that needs no other system and adds the other tasks, even if a later step fails. Returns true if
+    /// something was done, so that more work may be due.
+    async fn collect_due(
+        &self,
+        running_tasks: &BTreeSet<Task>,
+        positions: &mut Positions,
+        tasks: &mut Vec<Task>,
+    ) -> Result<bool, Refusal> {
+        let last = &mut positions.due;
+        let expired = self
+            .commit_step(|txn| handle_due_entries(txn, running_tasks, tasks, last))
+            .await?;
+        let turn = &mut positions.mounts;
+        let mounts = self
+            .commit_step(|txn| Ok(removal::mounts_step(txn, turn)?))
+            .await?;
+        let turn = &mut positions.namespaces;
+        let namespaces = self
+            .commit_step(|txn| Ok(removal::namespaces_step(txn, turn)?))
+            .await?;
+        Ok(expired || mounts || namespaces)
+    }
+
+    pub(crate) async fn commit_step(
+        &self,
+        step: impl FnOnce(&mut Txn) -> Result<bool, Refusal> + Send,
+    ) -> Result<bool, Refusal> {
+        let begun = self.barrier().begin(Freshness::Stale, DEADLINE).await;
+        let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
+        let progress = step(&mut txn)?;
+        if txn.has_writes() {
+            match self.barrier().commit(txn, DEADLINE).await {
+                Ok(_) | Err(CommitError::Conflict) => {}
+                Err(other) => return Err(other.into()),
+            }
+        }
+        Ok(progress)
+    }
+
+    async fn run_task(&self, task: &Task) {
+        let (done, what) = match task {
+            Task::Lease(namespace, id) => (self.revoke_or_park(*namespace, id).await, "lease"),
+            Task::Job(namespace, mount, name) => {
+                (self.run_job_or_park(*namespace, *mount, name).await, "job")
+            }
+        };
+        if let Err(error) = done {
+            tracing::warn!(what, mount = %task.mount(), %error, "background task failed, will retry");
+        }
+    }
+}
+
+/// Handles some due entries after `last`, and sets it for the next round: see [`Positions`].
+fn handle_due_entries(
+    txn: &mut Txn,
+    running_tasks: &BTreeSet<Task>,
+    tasks: &mut Vec<Task>,
+    last: &mut Vec<u8>,
+) -> Result<bool, Refusal> {
+    let now_ms = txn.now_ms();
+    let mut budget = Budget::of(DUE_AT_ONCE);
+    let mut records = RECORDS_AT_ONCE;
+    let before = last.clone();
+    let items = due_after(txn, now_ms, last, DUE_AT_ONCE)?;
+    if items.len() < DUE_AT_ONCE {
+        last.clear();
+    }
+    for item in items {
+        let DueItem {
+            at_ms,
+            namespace,
+            what,
+        } = &item;
+        let namespace = *namespace;
+        if !txn.has_namespace(namespace)? {
+            unschedule(txn, namespace, *at_ms, what)?;
+            continue;
+        }
+        match what {
+            Expiring::Token { key } => {
+                if budget.tokens == 0
+                    || expire_token(txn, key, *at_ms, &mut budget)? == Revoked::More
+                {
+                    *last = before;
+                    break;
+                }
+            }
+            Expiring::Lockout { id } => lockout::expire(txn, namespace, id, *at_ms)?,
+            Expiring::Policy { name } => {
+                holdfast_access::policies::expire(txn, namespace, name, *at_ms)?;
+            }
+            Expiring::Records { id } => {
+                let name = Name::new(namespace, Class::Engine).with_all(id.split('/'));
+                records -= txn.delete_below(&name, records)?;
+                if records == 0 {
+                    *last = before;
+                    break;
+                }
+                unschedule(txn, namespace, *at_ms, what)?;
+            }
+            Expiring::Lease { .. } if outbound::is_held(txn, namespace, Purpose::Revocation)? => {}
+            Expiring::Job { .. } if outbound::is_held(txn, namespace, Purpose::Other)? => {}
+            Expiring::Lease { id } => {
+                let id: LeaseId = id.parse()?;
+                let lease = leases::load(txn, namespace, &id)?;
+                if lease.is_some_and(|lease| lease.due_ms == Some(*at_ms)) {
+                    add_task(Task::Lease(namespace, id), running_tasks, tasks);
+                } else {
+                    unschedule(txn, namespace, *at_ms, what)?;
+                }
+            }
+            Expiring::Job { id } => match jobs::due(txn, namespace, id, *at_ms)? {
+                Some((mount, name)) => {
+                    add_task(Task::Job(namespace, mount, name), running_tasks, tasks)
+                }
+                None => unschedule(txn, namespace, *at_ms, what)?,
+            },
+            Expiring::Other { .. } => {
+                let later_ms = now_ms.saturating_add(UNKNOWN_DELAY_MS);
+                reschedule(txn, namespace, Some(*at_ms), Some(later_ms), what)?;
+            }
+        }
+    }
+    Ok(txn.has_writes())
+}
+
+/// Adds a task, unless it is already running or its mount or role has no free place. The task then remains due.
+fn add_task(task: Task, running_tasks: &BTreeSet<Task>, tasks: &mut Vec<Task>) {
+    let same_role = |other: &&Task| other.role() == task.role();
+    let all = || running_tasks.iter().chain(tasks.iter());
+    let free = RUNNING_MAX.saturating_sub(all().count());
+    let same_mount = |other: &&Task| other.mount() == task.mount();
+    let of_role = all().filter(same_role).count() * FREE_PER_ROLE;
+    let needed = of_role.max(all().filter(same_mount).count() * FREE_PER_RUNNING);
+    if running_tasks.contains(&task) || needed >= free {
+        return;
+    }
+    tasks.push(task);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hanging_leases_leave_places_for_others() {
+        let mut hanging = BTreeSet::new();
+        let mut hang = |mount: u8, role: u32| {
+            let mut tasks = Vec::new();
+            for number in 0..100 {
+                let mount = MountId([mount; 16]);
+                let path = format!("creds/{role}/{number}");
+                let lease = Task::Lease(NamespaceId::ROOT, LeaseId { mount, path });
+                add_task(lease, &hanging, &mut tasks);
+            }
+            let started = tasks.len();
+            hanging.extend(tasks);
+            started
+        };
+        assert!((0..4).all(|role| hang(1, role) > 0));
+        for role in 4..100 {
+            hang(1, role);
+        }
+        assert!(hang(2, 0) > 0, "a mount cannot take all places");
+    }
+}

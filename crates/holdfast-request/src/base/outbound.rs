@@ -1,0 +1,142 @@
+//! Decides whether a namespace may call other systems now, and tells the connectors who asks.
+//!
+//! - After the restore of another cluster's snapshot, all background work and all changes of other systems wait until an
+//!   operator resumes them.
+//! - The background work of a locked namespace waits until it is unlocked. Its leases are still revoked: a lock must not keep
+//!   credentials valid.
+//!
+//! Work that waits stays due and commits nothing, so it uses up no retries.
+
+use crate::core::Core;
+use crate::pipeline::evaluate::Next;
+use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_connectors::outbound::{Asker, Trust};
+use holdfast_contract::{
+    Context, Lease, Lookups, Operation, Purpose, Refusal, Reply, Route, Work, namespaces,
+};
+use holdfast_types::{Class, MountId, NamespaceId};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+pub(crate) const PAUSED: &str = "outgoing work is paused, because the snapshot of another cluster was restored; when that cluster is out of service, run `holdfast operator resume` (compatibility.resume_after_restore in the node configuration restores without this pause)";
+
+impl Core {
+    /// The scope for connections of a namespace.
+    pub(crate) fn asker(&self, namespace: NamespaceId, purpose: Purpose) -> Asker {
+        let trust = match purpose {
+            _ if namespace == NamespaceId::ROOT => Trust::Root,
+            Purpose::OldRevocation => Trust::OldLease,
+            Purpose::Revocation | Purpose::Other => Trust::Tenant,
+        };
+        Asker::new(namespace.to_string(), trust, Arc::clone(self.outbound()))
+    }
+}
+
+/// Why such work must wait; `None` if it can run.
+fn hold(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    purpose: Purpose,
+) -> Result<Option<&'static str>, TxnError> {
+    if txn.is_outbound_paused()? {
+        return Ok(Some(PAUSED));
+    }
+    if purpose == Purpose::Other
+        && let Some(namespace) = namespaces::by_id(txn, namespace)?
+        && namespaces::is_locked(txn, &namespace)?
+    {
+        return Ok(Some("the namespace is locked, so it calls no other system"));
+    }
+    Ok(None)
+}
+
+/// Whether such work must wait.
+pub(crate) fn is_held(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    purpose: Purpose,
+) -> Result<bool, TxnError> {
+    Ok(hold(txn, namespace, purpose)?.is_some())
+}
+
+/// Refuses the waiting lookup if it must not run now.
+pub(crate) fn check(txn: &mut Txn, lookups: &Lookups) -> Result<(), Refusal> {
+    let (Some(Work::Network | Work::Change), Some(asker)) = (lookups.work(), lookups.asker) else {
+        return Ok(());
+    };
+    match hold(txn, asker, lookups.purpose)? {
+        Some(why) => Err(Refusal::Unavailable(why.to_owned())),
+        None => Ok(()),
+    }
+}
+
+/// Which leases of a tenant's mount are subject to the defaults for tenants when they are revoked.
+///
+/// Earlier releases issued leases at any address, and these must stay revocable. A mount without this record has only such
+/// leases. The exception ends when the tenant changes the mount's connection settings, because it could otherwise aim a
+/// revocation at the node.
+#[derive(Serialize, Deserialize)]
+struct Restricted {
+    /// Milliseconds since the Unix epoch.
+    issued_from_ms: u64,
+}
+
+impl Stored for Restricted {
+    const VERSION: u8 = 1;
+}
+
+fn restricted_name(namespace: NamespaceId, mount: MountId) -> Name {
+    Name::new(namespace, Class::Engine)
+        .with(mount.to_string())
+        .with("outbound restriction")
+}
+
+/// Updates [`Restricted`] after a handler has succeeded.
+pub(crate) fn note(
+    ctx: &mut Context<'_>,
+    route: &Route,
+    operation: Operation,
+    reply: &Reply,
+    next: &Next,
+) -> Result<(), TxnError> {
+    let has_leases = || {
+        ctx.mount
+            .kind(ctx.kinds)
+            .is_some_and(|kind| kind.leases.is_some())
+    };
+    if ctx.namespace == NamespaceId::ROOT || !has_leases() {
+        return Ok(());
+    }
+    let configures = matches!(operation, Operation::Write | Operation::Patch)
+        && route.pattern.starts_with("config")
+        && !["config/lease", "config/rotate-root"].contains(&route.pattern);
+    let issued_from_ms = if configures {
+        0
+    } else if matches!(next, Next::CreateLease(_)) || reply.lease.is_some() {
+        ctx.now_ms()
+    } else {
+        return Ok(());
+    };
+    let name = restricted_name(ctx.namespace, ctx.mount.id);
+    let known = ctx.txn.load::<Restricted>(&name)?;
+    if known.is_none_or(|known| known.issued_from_ms > issued_from_ms) {
+        ctx.txn.store(&name, &Restricted { issued_from_ms })?;
+    }
+    Ok(())
+}
+
+/// The purpose of the lookups that revoke a lease.
+pub(crate) fn revocation(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    lease: &Lease,
+) -> Result<Purpose, TxnError> {
+    if namespace == NamespaceId::ROOT {
+        return Ok(Purpose::Revocation);
+    }
+    let known = txn.load::<Restricted>(&restricted_name(namespace, lease.mount))?;
+    Ok(match known {
+        Some(known) if lease.issued_ms >= known.issued_from_ms => Purpose::Revocation,
+        _ => Purpose::OldRevocation,
+    })
+}

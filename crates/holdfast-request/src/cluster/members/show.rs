@@ -1,0 +1,169 @@
+//! The members and the autopilot's settings, as Vault shows them below `sys/storage/raft`.
+
+use super::autopilot::{self, MIN_QUORUM, Settings};
+use crate::core::Core;
+use crate::pipeline::actions::role_name;
+use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
+use holdfast_types::format_go_duration;
+use holdfast_types::rfc3339;
+use serde_json::{Map, Value as Json, json};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Shortest time after which a dead node is removed. A restart must not cost a node its membership.
+const DEAD_AFTER_MS_MIN: u64 = 60_000;
+
+/// A member for the configuration of a new node.
+pub(super) fn address(member: &MemberStatus) -> Json {
+    json!({
+        "id": member.id.0,
+        "peer_addr": member.peer_addr,
+        "api_addr": member.api_addr,
+        "region": member.region,
+        "zone": member.zone,
+    })
+}
+
+impl Core {
+    pub(super) fn show_configuration(&self) -> Reply {
+        let status = self.barrier().replica().status();
+        let server = |member: &MemberStatus| {
+            json!({
+                "node_id": member.id.to_string(),
+                "address": member.peer_addr,
+                "leader": status.leader == Some(member.id),
+                "voter": member.voter,
+                "protocol_version": "3",
+            })
+        };
+        let servers: Vec<Json> = status.members.iter().map(server).collect();
+        Reply::json(json!({ "config": { "index": 0, "servers": servers } }))
+    }
+
+    pub(super) fn show_state(&self) -> Result<Reply, Refusal> {
+        let status = self.barrier().replica().status();
+        let mut txn = self.barrier().begin_local().map_err(|_| Refusal::Sealed)?;
+        let settings = autopilot::load(&mut txn)?;
+        let (now, wall_ms) = (Instant::now(), self.barrier().environment().wall_ms());
+        let mut seen = self.observed().0.lock();
+        seen.update(&status, &settings, now);
+        let mut servers = Map::new();
+        let mut healthy_voters = 0;
+        for member in &status.members {
+            let healthy_since = seen.of(member.id).and_then(|seen| seen.healthy_since);
+            healthy_voters += usize::from(member.voter && healthy_since.is_some());
+            let stable_since = healthy_since.map(|at| {
+                let ms = now.saturating_duration_since(at).as_millis();
+                rfc3339(wall_ms.saturating_sub(u64::try_from(ms).unwrap_or(u64::MAX)))
+            });
+            let shown = self.show_server(&status, member, stable_since);
+            servers.insert(member.id.to_string(), shown);
+        }
+        let ids = |voter: bool| -> Vec<String> {
+            let members = status.members.iter();
+            let members = members.filter(|member| member.voter == voter);
+            members.map(|member| member.id.to_string()).collect()
+        };
+        let voters = ids(true);
+        let tolerance = healthy_voters.saturating_sub(voters.len() / 2 + 1);
+        let all_healthy = servers.values().all(|server| server["healthy"] == true);
+        Ok(Reply::json(json!({
+            "healthy": all_healthy,
+            "failure_tolerance": tolerance,
+            "optimistic_failure_tolerance": tolerance,
+            "leader": status.leader.map(|id| id.to_string()).unwrap_or_default(),
+            "voters": voters,
+            "non_voters": ids(false),
+            "servers": servers,
+        })))
+    }
+
+    fn show_server(
+        &self,
+        status: &ReplicaStatus,
+        member: &MemberStatus,
+        stable_since: Option<String>,
+    ) -> Json {
+        let contact = member.last_contact_ms.map(Duration::from_millis);
+        let role = match (status.leader == Some(member.id), member.voter) {
+            (true, _) => role_name(Role::Leader),
+            (_, true) => "voter",
+            (_, false) => "non-voter",
+        };
+        let node_status = match (member.quarantined, contact) {
+            (true, _) => "quarantined",
+            (_, None) => "unknown",
+            (_, Some(time)) if time > Duration::from_secs(10) => "failed",
+            (_, Some(_)) => "alive",
+        };
+        json!({
+            "id": member.id.to_string(),
+            "name": format!("node-{}", member.id),
+            "address": member.peer_addr,
+            "node_status": node_status,
+            "node_type": if member.voter { "voter" } else { "non-voter" },
+            "status": role,
+            "last_contact": contact.map(format_go_duration).unwrap_or_default(),
+            "last_term": status.term,
+            "last_index": member.last_index.unwrap_or(0),
+            "healthy": stable_since.is_some(),
+            "stable_since": stable_since.unwrap_or_else(|| "0001-01-01T00:00:00Z".to_owned()),
+            "sealed": member.sealed,
+            "version": member.version,
+            "meta": null,
+        })
+    }
+}
+
+pub(crate) fn read_settings(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let settings = autopilot::load(ctx.txn)?;
+    let time = |ms: u64| format_go_duration(Duration::from_millis(ms));
+    Ok(Reply::json(json!({
+        "cleanup_dead_servers": settings.cleanup_dead_servers,
+        "dead_server_last_contact_threshold": time(settings.dead_after_ms),
+        "last_contact_threshold": time(settings.contact_ms),
+        "max_trailing_logs": settings.trailing_logs_max,
+        "min_quorum": settings.min_quorum,
+        "server_stabilization_time": time(settings.stabilization_ms),
+        "disable_upgrade_migration": settings.disable_upgrade_migration,
+    })))
+}
+
+pub(crate) fn write_settings(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let fields = &call.fields;
+    let old = autopilot::load(ctx.txn)?;
+    let ms = |name: &str, old: u64| {
+        let given = fields.duration(name).map(|time| time.as_millis());
+        given.map_or(old, |ms| u64::try_from(ms).unwrap_or(u64::MAX))
+    };
+    let count = |name: &'static str, old: u64| match fields.integer(name).map(u64::try_from) {
+        None => Ok(old),
+        Some(Ok(count)) => Ok(count),
+        Some(Err(_)) => Err(Refusal::field(name, "must not be negative")),
+    };
+    let cleanup = fields.boolean("cleanup_dead_servers");
+    let settings = Settings {
+        cleanup_dead_servers: cleanup.unwrap_or(old.cleanup_dead_servers),
+        dead_after_ms: ms("dead_server_last_contact_threshold", old.dead_after_ms),
+        contact_ms: ms("last_contact_threshold", old.contact_ms),
+        trailing_logs_max: count("max_trailing_logs", old.trailing_logs_max)?,
+        min_quorum: count("min_quorum", old.min_quorum)?,
+        stabilization_ms: ms("server_stabilization_time", old.stabilization_ms),
+        disable_upgrade_migration: fields
+            .boolean("disable_upgrade_migration")
+            .unwrap_or(old.disable_upgrade_migration),
+    };
+    if settings.dead_after_ms < DEAD_AFTER_MS_MIN {
+        let text = "must be at least 1 minute, so that no node is removed while it restarts";
+        return Err(Refusal::field("dead_server_last_contact_threshold", text));
+    }
+    if settings.cleanup_dead_servers && settings.min_quorum < MIN_QUORUM {
+        let text = format!("must be at least {MIN_QUORUM} with cleanup_dead_servers");
+        return Err(Refusal::field("min_quorum", &text));
+    }
+    autopilot::store(ctx.txn, &settings)?;
+    Ok(Reply::none())
+}

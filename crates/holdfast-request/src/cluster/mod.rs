@@ -1,0 +1,5 @@
+//! The members of the cluster, their state, and snapshots.
+
+pub(crate) mod members;
+pub(crate) mod own_state;
+pub(crate) mod snapshots;

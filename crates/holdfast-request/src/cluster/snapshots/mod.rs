@@ -1,0 +1,253 @@
+//! Saves and restores snapshots of the whole state.
+
+mod files;
+mod loaded;
+mod restored;
+pub(crate) mod resume;
+mod retention;
+pub(crate) mod routes;
+pub(crate) mod schedule;
+mod scheduled;
+mod uploads;
+
+use crate::base::outbound::PAUSED;
+use crate::core::Core;
+use bytes::Bytes;
+use files::FileError;
+use futures::FutureExt as _;
+use futures::future::pending;
+use holdfast_barrier::snapshot::{Keep, RestoreError, Restorer, Snapshot, SnapshotWriter};
+use holdfast_barrier::{BeginError, CommitError};
+use holdfast_contract::{Client, Refusal, Reply, Upload};
+use holdfast_types::rfc3339;
+use loaded::Loaded;
+use parking_lot::Mutex;
+use serde_json::json;
+use std::fs::File;
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
+use uploads::Uploads;
+
+/// Most snapshots that a node sends at once. Each keeps old rows on disk until it ends.
+const SENDING_MAX: usize = 4;
+/// Parts that wait for the client.
+const PARTS_WAITING: usize = 4;
+/// Longest time in which a client must take a part.
+const PART_TIME: Duration = Duration::from_secs(60);
+/// Longest time until the beginning of a snapshot has arrived.
+const BEGINNING_TIME: Duration = Duration::from_secs(30);
+/// The same for a client without a token.
+const STRANGERS_BEGINNING_TIME: Duration = Duration::from_secs(2);
+/// Beginning of the names of states that were replaced, and how many a node keeps.
+const OLD_STATE: &str = "before-restore-";
+const OLD_STATES_MAX: usize = 5;
+/// Longest wait for the newest state.
+const READ_TIME: Duration = Duration::from_secs(5);
+
+/// What limits and stores snapshots on this node.
+pub(crate) struct Snapshots {
+    directory: Option<PathBuf>,
+    sending: Arc<Semaphore>,
+    restoring: Semaphore,
+    uploads: Uploads,
+    loaded: Arc<Mutex<Vec<Loaded>>>,
+}
+
+impl Snapshots {
+    pub(crate) fn new(directory: Option<PathBuf>) -> Self {
+        Self {
+            directory,
+            sending: Arc::new(Semaphore::new(SENDING_MAX)),
+            restoring: Semaphore::new(1),
+            uploads: Uploads::default(),
+            loaded: Arc::default(),
+        }
+    }
+
+    fn directory(&self) -> Result<PathBuf, Refusal> {
+        let none = || Refusal::Unavailable("this node has no directory for snapshots".to_owned());
+        self.directory.clone().ok_or_else(none)
+    }
+}
+
+impl Core {
+    /// The state as this node has applied it.
+    pub(crate) fn snapshot(&self) -> Result<SnapshotWriter, Refusal> {
+        self.barrier().snapshot().map_err(|why| match why {
+            BeginError::Storage(fault) => self.fault(&fault),
+            BeginError::Sealed => Refusal::Sealed,
+            why => Refusal::Unavailable(why.to_string()),
+        })
+    }
+
+    /// Sends a snapshot to the client.
+    pub(crate) fn send_snapshot(&self) -> Result<Reply, Refusal> {
+        let busy = || Refusal::Unavailable("this node already sends other snapshots".to_owned());
+        let turn = Arc::clone(&self.snapshots().sending).try_acquire_owned();
+        let turn = turn.map_err(|_| busy())?;
+        let snapshot = self.snapshot()?;
+        let (sender, parts) = mpsc::channel(PARTS_WAITING);
+        let runtime = Handle::current();
+        tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            for part in snapshot.archived() {
+                let part = match part {
+                    Ok(part) => Bytes::from(part),
+                    Err(fault) => return tracing::error!(error = %fault, "storage failed"),
+                };
+                // If the client left or is too slow, the response ends without its last part.
+                let sent = runtime.block_on(timeout(PART_TIME, sender.send(part)));
+                if !matches!(sent, Ok(Ok(()))) {
+                    return;
+                }
+            }
+            drop(runtime.block_on(timeout(PART_TIME, sender.send(Bytes::new()))));
+        });
+        Ok(Reply::parts("application/gzip", parts))
+    }
+
+    /// Whether the cluster is not initialised, or a restore was interrupted. There are no tokens then.
+    pub(crate) async fn has_no_tokens(&self) -> Result<bool, Refusal> {
+        let missing = |core: &Self| {
+            let config = core.barrier().config().map_err(|why| core.fault(&why))?;
+            Ok::<_, Refusal>(config.is_none())
+        };
+        if !missing(self)? {
+            return Ok(false);
+        }
+        // This node may be behind.
+        let fresh = self.barrier().replica().read_index(READ_TIME).await;
+        fresh.map_err(|why| Refusal::Unavailable(why.to_string()))?;
+        missing(self)
+    }
+
+    /// Replaces the state of the cluster with the snapshot in the request's body.
+    pub(crate) async fn restore_snapshot(
+        &self,
+        client: &Client,
+        restorer: Restorer,
+    ) -> Result<Reply, Refusal> {
+        let busy = || Refusal::Unavailable("this node already restores a snapshot".to_owned());
+        let restoring = &self.snapshots().restoring;
+        let turn = match restorer {
+            Restorer::Operator { .. } => Some(restoring.try_acquire().map_err(|_| busy())?),
+            // Anyone can send bytes slowly, so the turn is taken only for a complete snapshot.
+            Restorer::Anyone => None,
+        };
+        let directory = self.snapshots().directory()?;
+        let (snapshot, file) = self.receive_snapshot(client, turn.is_none()).await?;
+        let _turn = match turn {
+            Some(turn) => turn,
+            None => restoring.acquire().await.map_err(|_| busy())?,
+        };
+        let index = self.barrier().replica().status().applied;
+        let kept = directory.join(format!("{OLD_STATE}{index}.snapshot"));
+        let path = kept.clone();
+        let keep: Keep = Box::new(move |old| {
+            let written = files::write(&path, old).map_err(|why| why.to_string())?;
+            forget_old_states(&directory).map_err(|why| why.to_string())?;
+            Ok(written)
+        });
+        let restored = self
+            .barrier()
+            .restore(&snapshot, BufReader::new(file), restorer, keep)
+            .await
+            .map_err(|why| self.not_restored(why))?;
+        if self.settings().compatibility.resume_after_restore
+            && let Err(error) = self.barrier().resume_outbound().await
+        {
+            tracing::warn!(%error, "outgoing work not resumed after the restore");
+        }
+        let is_paused = self.barrier().is_outbound_paused();
+        let is_paused = is_paused.map_err(|why| self.fault(&why))?;
+        let old_state = kept.exists().then(|| kept.display().to_string());
+        let reply = Reply::json(json!({
+            "index": restored.snapshot_index,
+            "time": rfc3339(restored.snapshot_ms),
+            "records": snapshot.end.records,
+            "node_id": self.barrier().replica().status().node.0,
+            "old_state": old_state,
+            "outbound_paused": is_paused,
+        }));
+        Ok(if is_paused { reply.warn(PAUSED) } else { reply })
+    }
+
+    /// Receives the snapshot in the request's body.
+    async fn receive_snapshot(
+        &self,
+        client: &Client,
+        is_stranger: bool,
+    ) -> Result<(Snapshot, File), Refusal> {
+        let busy = || Refusal::Unavailable("this node already receives other snapshots".to_owned());
+        let uploads = &self.snapshots().uploads;
+        let parts = client.upload.as_ref().and_then(Upload::take);
+        let mut parts =
+            parts.ok_or_else(|| Refusal::Invalid("the body must be a snapshot".to_owned()))?;
+        let path = self.upload_path()?;
+        let accepts = |beginning: &[u8; 32]| self.barrier().accepts_snapshot(beginning) == Ok(true);
+        let (time, displaced) = if is_stranger {
+            (STRANGERS_BEGINNING_TIME, uploads.displaced().left_future())
+        } else {
+            (BEGINNING_TIME, pending::<()>().right_future())
+        };
+        let beginning = tokio::select! {
+            begun = files::begin(&mut parts, time, accepts) => begun.map_err(not_received)?,
+            () = displaced => return Err(busy()),
+        };
+        // After an interrupted restore, only clients who have that snapshot get here.
+        let place = is_stranger.then(|| uploads.take(client.ip()).ok_or_else(busy));
+        let place = place.transpose()?;
+        let received = blocking(move || files::receive(&path, beginning, parts)).await?;
+        drop(place);
+        received.map_err(not_received)
+    }
+
+    /// A name for a file that is only open.
+    fn upload_path(&self) -> Result<PathBuf, Refusal> {
+        let mut random = [0; 16];
+        self.barrier().environment().fill(&mut random);
+        let name = format!(".upload-{}", hex::encode(random));
+        Ok(self.snapshots().directory()?.join(name))
+    }
+
+    fn not_restored(&self, why: RestoreError) -> Refusal {
+        match why {
+            RestoreError::Storage(fault) => self.fault(&fault),
+            // The state may have changed, so clients must not simply try again.
+            RestoreError::File(_) | RestoreError::Unavailable(_) | RestoreError::NotKept(_) => {
+                CommitError::Unknown(why.to_string()).into()
+            }
+            why => Refusal::Invalid(why.to_string()),
+        }
+    }
+}
+
+/// Deletes all but the newest old states.
+fn forget_old_states(directory: &Path) -> std::io::Result<()> {
+    let names = files::list(directory, OLD_STATE)?;
+    let mut outdated = files::outdated(names, OLD_STATES_MAX).into_iter();
+    outdated.try_for_each(|name| std::fs::remove_file(directory.join(name)))
+}
+
+fn not_received(why: FileError) -> Refusal {
+    match why {
+        FileError::Io(error) => {
+            tracing::error!(%error, "snapshot cannot be stored");
+            Refusal::Unavailable("this node cannot store the snapshot".to_owned())
+        }
+        FileError::NoRoom => Refusal::Unavailable(why.to_string()),
+        why => Refusal::Invalid(why.to_string()),
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Refusal> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|_| Refusal::Internal("a blocking task ended early"))
+}

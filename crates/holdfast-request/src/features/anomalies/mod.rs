@@ -1,0 +1,258 @@
+//! Unusual access to secrets: a caller, a network or an hour that is new for a secret, or a sudden rate.
+//!
+//! Reads write nothing. They pass through a queue into the memory of their node (`recent`). Every few seconds the node
+//! compares what is new there with what is usual (`profile`), which the cluster stores in small encrypted records. What
+//! differs becomes a finding (`finding`). Limits:
+//! - a full queue or memory leaves out reads, and a metric counts them;
+//! - the numbers of profiles and findings in a namespace are limited, and so is the size of each;
+//! - what did not happen for 90 days is not usual any more.
+
+mod finding;
+mod profile;
+mod recent;
+pub(crate) mod routes;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use finding::{ENTITY_FINDINGS_MAX, EVENTS, FINDINGS_MAX, Finding, Secret, findings};
+pub(crate) use profile::profiles_of_mount;
+pub(crate) use recent::Access;
+
+use crate::core::Core;
+use finding::Report;
+use holdfast_barrier::{CommitError, Name, Stored, Txn, TxnError};
+use holdfast_contract::{Refusal, mounts};
+use holdfast_types::{Class, NamespaceId};
+use profile::{Counts, Moment, forget_unused};
+use recent::{Recent, Seen};
+use serde::{Deserialize, Serialize};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::{Mutex, mpsc};
+use tokio::time::{Instant, sleep, timeout};
+
+/// Most reads in the queue. The task empties it after each [`PAUSE`].
+const QUEUED_MAX: usize = 8192;
+const PAUSE: Duration = Duration::from_millis(100);
+/// Interval at which a node checks whether it was sealed. It then forgets the names of secrets.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Time between two comparisons with what is usual.
+const COMPARE_EVERY: Duration = Duration::from_secs(10);
+/// Reads that are compared in one transaction, and transactions in one interval.
+const COMPARED_AT_ONCE: usize = 100;
+const TRANSACTIONS_MAX: usize = 20;
+
+/// The reads of this node.
+pub(crate) struct Accesses {
+    queue: mpsc::Sender<Access>,
+    left_out: AtomicU64,
+    state: Mutex<State>,
+}
+
+struct State {
+    queue: mpsc::Receiver<Access>,
+    recent: Recent,
+}
+
+impl Default for Accesses {
+    fn default() -> Self {
+        let (queue, receiver) = mpsc::channel(QUEUED_MAX);
+        let state = State {
+            queue: receiver,
+            recent: Recent::default(),
+        };
+        Self {
+            queue,
+            left_out: AtomicU64::new(0),
+            state: Mutex::new(state),
+        }
+    }
+}
+
+impl Accesses {
+    /// Notes that somebody has read a secret. Never waits.
+    pub(crate) fn add(&self, access: Access) {
+        if self.queue.try_send(access).is_err() {
+            self.leave_out();
+        }
+    }
+
+    fn leave_out(&self) {
+        self.left_out.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Number of reads that were not compared, because there were too many.
+    pub(crate) fn left_out(&self) -> u64 {
+        self.left_out.load(Ordering::Relaxed)
+    }
+}
+
+/// The settings of the cluster.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    /// How long a new secret is watched before anything is reported about it.
+    pub(crate) learning_s: u64,
+}
+
+impl Stored for Settings {
+    const VERSION: u8 = 1;
+}
+
+impl Settings {
+    /// Two weeks contain each weekly job twice.
+    const DEFAULT: Self = Self {
+        learning_s: 14 * 24 * 60 * 60,
+    };
+
+    fn name() -> Name {
+        Name::new(NamespaceId::ROOT, Class::Config).with("unusual-access")
+    }
+
+    pub(crate) fn load(txn: &mut Txn) -> Result<Self, TxnError> {
+        let stored = txn.load::<Self>(&Self::name())?;
+        Ok(stored.map_or(Self::DEFAULT, |stored| *stored))
+    }
+
+    pub(crate) fn store(self, txn: &mut Txn) -> Result<(), TxnError> {
+        txn.store(&Self::name(), &self)
+    }
+
+    pub(crate) const fn learning_ms(self) -> u64 {
+        self.learning_s.saturating_mul(1000)
+    }
+}
+
+impl Core {
+    /// Looks for unusual access. Never returns.
+    pub async fn run_unusual_access(&self) {
+        let accesses = self.accesses();
+        let mut state = accesses.state.lock().await;
+        let mut compared = Instant::now();
+        loop {
+            let first = timeout(CHECK_EVERY, state.queue.recv()).await;
+            if let Ok(Some(access)) = first {
+                self.count_access(&mut state.recent, access);
+                sleep(PAUSE).await;
+            }
+            self.empty_queue(&mut state);
+            if self.barrier().is_sealed() {
+                state.recent = Recent::default();
+            } else if compared.elapsed() >= COMPARE_EVERY {
+                match self.compare(&mut state).await {
+                    // They wait until there is a leader.
+                    Ok(()) | Err(Refusal::Unavailable(_)) => {}
+                    Err(error) => {
+                        tracing::warn!(%error, "reads were not compared with what is usual");
+                    }
+                }
+                compared = Instant::now();
+            }
+        }
+    }
+
+    /// Compares all reads since the last call with what is usual.
+    ///
+    /// # Errors
+    /// When the results could not be stored.
+    pub async fn compare_accesses(&self) -> Result<(), Refusal> {
+        let mut state = self.accesses().state.lock().await;
+        self.compare(&mut state).await
+    }
+
+    fn empty_queue(&self, state: &mut State) {
+        while let Ok(access) = state.queue.try_recv() {
+            self.count_access(&mut state.recent, access);
+        }
+    }
+
+    fn count_access(&self, recent: &mut Recent, access: Access) {
+        let now_ms = self.barrier().environment().wall_ms();
+        if !recent.add(access, now_ms) {
+            self.accesses().leave_out();
+        }
+    }
+
+    /// Deletes what is known about secrets that nobody reads any more.
+    pub(crate) async fn forget_unused_profiles(&self) -> Result<(), Refusal> {
+        for namespace in self.all_namespaces()? {
+            let mut cursor = Vec::new();
+            let mut more = true;
+            while more {
+                let step = |txn: &mut Txn| {
+                    let exists = txn.has_namespace(namespace)?;
+                    more = exists && forget_unused(txn, namespace, &mut cursor, COMPARED_AT_ONCE)?;
+                    Ok(more)
+                };
+                self.commit_step(step).await?;
+                sleep(PAUSE).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn compare(&self, state: &mut State) -> Result<(), Refusal> {
+        // Nothing new is stored while disks are full.
+        if !self.barrier().replica().full_disks().is_empty() {
+            return Ok(());
+        }
+        for _ in 0..TRANSACTIONS_MAX {
+            // Transactions can take long between regions.
+            self.empty_queue(state);
+            let batch = state.recent.take(COMPARED_AT_ONCE);
+            if batch.is_empty() {
+                break;
+            }
+            let done = self.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |_, txn, _| {
+                Ok(compare_all(txn, &batch)?)
+            });
+            if let Err(error) = done.await {
+                // Other errors would come again.
+                if matches!(
+                    error,
+                    Refusal::Unavailable(_)
+                        | Refusal::Commit(CommitError::Unavailable(_) | CommitError::Conflict)
+                ) {
+                    state.recent.put_back(batch);
+                }
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn compare_all(txn: &mut Txn, batch: &[Seen]) -> Result<(), TxnError> {
+    let learning_ms = Settings::load(txn)?.learning_ms();
+    let now = Moment::new(txn.now_ms());
+    let mut counts = Counts::default();
+    for seen in batch {
+        let read = &seen.read;
+        if !txn.has_namespace(read.namespace)? {
+            continue;
+        }
+        let mount = mounts::by_id(txn, read.namespace, read.mount)?;
+        if mount.is_none_or(|(_, removed)| removed) {
+            continue;
+        }
+        let Some((name, known)) = counts.profile(txn, read)? else {
+            continue;
+        };
+        if let Some(reason) = known.unusual((read, seen.reads), now, learning_ms) {
+            let report = Report {
+                seen,
+                reason,
+                known: &known,
+                now,
+            };
+            if !report.is_expected(txn, &mut counts)? {
+                continue;
+            }
+        }
+        let mut learnt = known.clone();
+        learnt.learn((read, seen.reads), now);
+        if learnt != known {
+            txn.store(&name, &learnt)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,610 @@
+//! Who may do what: `capabilities*`, `policies/test`, `access/` and `internal/ui/resultant-acl`.
+//!
+//! All answers come from the evaluation that also decides about requests.
+
+pub(crate) mod logins;
+
+use crate::features::login::add_policies;
+use holdfast_access::policies::{self, StoredPolicy};
+use holdfast_access::{
+    Acl, Capability, Inputs, Policy, PolicyName, Rule, TokenRecord, acl_with, parse_policy, tokens,
+};
+use holdfast_contract::namespaces::Namespace;
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, Fields, Guard, Identity, Matched, Method, MountEntry, Object,
+    Operation, Refusal, Reply, Route, decode, namespaces, route_call,
+};
+use holdfast_types::CanonPath;
+use holdfast_types::limits::{CAPABILITY_PATHS_MAX, TXN_ASSERTS_MAX};
+use serde_json::{Value as Json, json};
+use std::sync::Arc;
+
+/// Maximum number of policies that `access/` examines. The transaction reads each.
+const POLICIES_MAX: usize = 2_000;
+/// Maximum number of entities and of groups that it examines.
+const EXAMINED_MAX: usize = 10_000;
+/// Maximum number of tokens and of identities in its response.
+const SHOWN_MAX: usize = 1_000;
+/// Maximum number of policies, tokens, users and roles that it reads. The rest of the read set is
+/// for parent tokens and the pipeline.
+const READS_MAX: usize = TXN_ASSERTS_MAX * 3 / 4;
+
+pub(crate) static ROUTES: &[Route] = &[
+    Route::new(
+        "capabilities",
+        "Shows the capabilities of a token on the given paths.",
+        TOKEN_PATHS,
+        &[Method::query(of_token)],
+    ),
+    Route::new(
+        "capabilities-self",
+        "Shows the capabilities of the calling token on the given paths.",
+        PATHS,
+        &[Method::query(of_caller)],
+    ),
+    Route::new(
+        "capabilities-accessor",
+        "Shows the capabilities of the token with the given accessor on the given paths.",
+        ACCESSOR_PATHS,
+        &[Method::query(of_accessor)],
+    ),
+    Route::new(
+        "internal/ui/resultant-acl",
+        "Shows all rights of the calling token.",
+        &[],
+        &[Method::read(resultant)],
+    ),
+    Route::new(
+        TEST,
+        "Shows whether policies allow a request, and which rule decides. Asking about others requires `sudo`.",
+        TEST_FIELDS,
+        &[Method::query(test)],
+    ),
+    Route::new(
+        "access/{path*}",
+        "Shows which policies apply to a path, and which tokens, entities, groups, users and roles have them.",
+        &[Field::new("path", FieldKind::Text, "The full path.")
+            .in_path()
+            .public()],
+        &[Method::read(access)],
+    )
+    .guard(Guard::Sudo),
+];
+
+const TEST: &str = "policies/test";
+
+const PATH_LIST: Field = Field::new(
+    "paths",
+    FieldKind::TextList,
+    "Full paths, including the mount path.",
+)
+.formerly(&["path"])
+.public();
+const PATHS: &[Field] = &[
+    PATH_LIST,
+    holdfast_access::OWN_TOKEN,
+    Field::refused(
+        "namespace",
+        FieldKind::Text,
+        "\"\"",
+        "Send the header X-Vault-Namespace, or begin the paths with the namespace.",
+    )
+    .public(),
+];
+const TOKEN_PATHS: &[Field] = &[
+    PATH_LIST,
+    Field::new("token", FieldKind::Text, "The token.").required(),
+];
+const ACCESSOR_PATHS: &[Field] = &[
+    PATH_LIST,
+    Field::new("accessor", FieldKind::Text, "The token's accessor.").required(),
+];
+const TEST_FIELDS: &[Field] = &[
+    Field::new(
+        "path",
+        FieldKind::Text,
+        "The full path, including the mount path.",
+    )
+    .public()
+    .required(),
+    Field::new(
+        "operation",
+        FieldKind::Text,
+        "create, read (default), update, patch, delete, list or scan.",
+    )
+    .public(),
+    Field::new(
+        "parameters",
+        FieldKind::Object,
+        "The parameters of the request.",
+    ),
+    Field::new(
+        "wrap_ttl",
+        FieldKind::Duration,
+        "Time to live of the wrapped response, if it is wrapped.",
+    )
+    .public(),
+    Field::new(
+        "accessor",
+        FieldKind::Text,
+        "Ask about the token with this accessor.",
+    ),
+    Field::new(
+        "entity",
+        FieldKind::Text,
+        "Ask about the entity with this id.",
+    )
+    .public(),
+    Field::new(
+        "policies",
+        FieldKind::NameList,
+        "Ask about a token with these policies.",
+    )
+    .public(),
+    Field::new(
+        "policy",
+        FieldKind::Text,
+        "A policy to add, in HCL or JSON. It does not have to be stored.",
+    ),
+    Field::new(
+        "policy_name",
+        FieldKind::Name,
+        "The name of the added policy. It replaces a stored one.",
+    )
+    .public(),
+];
+
+/// Whose rights a request is about.
+struct Subject {
+    /// The namespace of the policies and the identity.
+    home: Arc<Namespace>,
+    policies: Vec<String>,
+    identity: Option<Arc<Identity>>,
+}
+
+impl Subject {
+    fn caller(ctx: &Context<'_>) -> Result<Self, Refusal> {
+        let caller = ctx.caller.ok_or(Refusal::Denied)?;
+        Ok(Self {
+            home: Arc::clone(&caller.home),
+            policies: caller.policies.clone(),
+            identity: caller.identity.clone(),
+        })
+    }
+
+    fn token(ctx: &mut Context<'_>, record: &TokenRecord) -> Result<Self, Refusal> {
+        let home = namespaces::by_id(ctx.txn, record.namespace)?.ok_or(Refusal::Denied)?;
+        let nobody = Self {
+            home: Arc::clone(&home),
+            policies: Vec::new(),
+            identity: None,
+        };
+        let mut subject = match Self::entity(ctx, home, &record.entity_id) {
+            // The entity is disabled, so the token cannot be used.
+            Err(Refusal::Denied) => return Ok(nobody),
+            subject => subject?,
+        };
+        add_policies(&mut subject.policies, &record.policies);
+        Ok(subject)
+    }
+
+    fn with_accessor(ctx: &mut Context<'_>, accessor: &str) -> Result<Self, Refusal> {
+        let found = tokens::find_by_accessor(ctx.txn, ctx.namespace, accessor)?;
+        let record = found.ok_or_else(|| Refusal::Invalid("invalid accessor".to_owned()))?;
+        Self::token(ctx, &record)
+    }
+
+    /// An entity without a token. An empty id stands for no entity.
+    fn entity(ctx: &mut Context<'_>, home: Arc<Namespace>, id: &str) -> Result<Self, Refusal> {
+        let identity = if id.is_empty() {
+            None
+        } else {
+            holdfast_identity::load(ctx.txn, home.id, id)?
+        };
+        let policies = identity.as_ref().map(|identity| identity.policies.clone());
+        Ok(Self {
+            home,
+            policies: policies.unwrap_or_default(),
+            identity,
+        })
+    }
+
+    /// The namespace to which paths are relative: the request's, or the own one if that is below it.
+    fn scope(&self, ctx: &mut Context<'_>) -> Result<Arc<Namespace>, Refusal> {
+        if ctx.namespace_path.starts_with(&self.home.path) {
+            let own = namespaces::by_id(ctx.txn, ctx.namespace)?;
+            return own.ok_or(Refusal::Internal("unknown namespace"));
+        }
+        Ok(Arc::clone(&self.home))
+    }
+
+    fn acl(
+        &self,
+        ctx: &mut Context<'_>,
+        given: Option<(PolicyName, Arc<Policy>)>,
+    ) -> Result<Acl, Refusal> {
+        let identity = self.identity.as_deref();
+        let acl = acl_with(ctx.txn, self.home.id, &self.policies, identity, given)?;
+        let prefix = ctx.namespace_path.strip_prefix(&self.home.path);
+        Ok(acl.below(prefix.unwrap_or_default()))
+    }
+}
+
+fn of_caller(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let subject = Subject::caller(ctx)?;
+    capabilities(ctx, call, &subject)
+}
+
+fn of_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let token = call.fields.text("token").unwrap_or_default();
+    // The calling token is not validated again, because this request may be its last allowed use.
+    if ctx.caller.is_some_and(|caller| *caller.token == token) {
+        return of_caller(ctx, call);
+    }
+    let found = tokens::find(ctx, token)?;
+    let record = found.ok_or_else(|| Refusal::Invalid("invalid token".to_owned()))?;
+    let subject = Subject::token(ctx, &record)?;
+    capabilities(ctx, call, &subject)
+}
+
+fn of_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let accessor = call.fields.text("accessor").unwrap_or_default();
+    let subject = Subject::with_accessor(ctx, accessor)?;
+    capabilities(ctx, call, &subject)
+}
+
+fn resultant(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    let acl = Subject::caller(ctx)?.acl(ctx, None)?;
+    Ok(Reply::json(acl.resultant()))
+}
+
+fn parse_path(field: &str, text: &str) -> Result<CanonPath, Refusal> {
+    let path = CanonPath::parse(text.strip_prefix('/').unwrap_or(text));
+    path.map_err(|why| Refusal::field(field, &why.to_string()))
+}
+
+fn capabilities(ctx: &mut Context<'_>, call: &Call, subject: &Subject) -> Result<Reply, Refusal> {
+    let paths = call.fields.texts("paths").unwrap_or_default();
+    if paths.is_empty() {
+        return Err(Refusal::field("paths", "is required"));
+    }
+    if paths.len() > CAPABILITY_PATHS_MAX {
+        let text = format!("has more than {CAPABILITY_PATHS_MAX} paths");
+        return Err(Refusal::field("paths", &text));
+    }
+    let acl = subject.acl(ctx, None)?;
+    let scope = subject.scope(ctx)?;
+    let any = [
+        Operation::Read,
+        Operation::Write,
+        Operation::List,
+        Operation::Delete,
+    ];
+    let mut data = Object::new();
+    for text in paths {
+        let path = parse_path("paths", text)?;
+        let (path, matched) = routed(ctx, &scope, &acl, path, &any)?;
+        let acl = acl.clone().with_names(&names(&path, matched.as_ref()));
+        let granted = Json::from(acl.capabilities(&path));
+        // Older clients request a single path and expect this key.
+        data.entry("capabilities")
+            .or_insert_with(|| granted.clone());
+        data.insert(text.clone(), granted);
+    }
+    Ok(Reply::doubled(Json::Object(data)))
+}
+
+/// Removes the keys that the caller must not see from the response to a listing.
+pub(crate) fn filter_keys(acl: &Acl, mount: &MountEntry, call: &Call, data: &mut Object) {
+    if matches!(call.operation, Operation::List | Operation::Scan)
+        && let Ok(path) = full_path("", mount, &call.path)
+    {
+        acl.filter_keys(&path, data);
+    }
+}
+
+/// The full path of a path within a mount. `below` is the path of the mount's namespace with a trailing slash.
+pub(super) fn full_path(
+    below: &str,
+    mount: &MountEntry,
+    path: &CanonPath,
+) -> Result<CanonPath, Refusal> {
+    let full = format!("{below}{}{}", mount.path, path.as_str());
+    let full = CanonPath::parse(full.trim_end_matches('/'))
+        .map_err(|why| Refusal::field("path", &why.to_string()))?;
+    Ok(if path.is_directory() {
+        full.into_directory()
+    } else {
+        full
+    })
+}
+
+/// The path on which a request is authorised, with normalised names, and its route for the first supported operation.
+/// Namespaces below `scope` in which `acl` grants nothing are treated as missing, so that nobody learns what they contain.
+fn routed(
+    ctx: &mut Context<'_>,
+    scope: &Arc<Namespace>,
+    acl: &Acl,
+    path: CanonPath,
+    operations: &[Operation],
+) -> Result<(CanonPath, Option<Matched>), Refusal> {
+    let found = namespaces::find_mount(ctx.txn, Arc::clone(scope), &path)?;
+    let Ok((namespace, mount, rest)) = found else {
+        return Ok((path, None));
+    };
+    let below = namespace.below(&scope.path).unwrap_or_default();
+    if !below.is_empty() && !acl.grants_below(below) {
+        return Ok((path, None));
+    }
+    let Some(kind) = mount.kind(ctx.kinds) else {
+        return Ok((path, None));
+    };
+    let mut operations = operations.iter();
+    let matched = operations.find_map(|operation| route_call(kind.routes, *operation, &rest).ok());
+    let Some(matched) = matched else {
+        return Ok((path, None));
+    };
+    let full = full_path(below, &mount, &matched.path)?;
+    // The path of the mount itself has no rest that could be a directory.
+    let full = if path.is_directory() {
+        full.into_directory()
+    } else {
+        full
+    };
+    Ok((full, Some(matched)))
+}
+
+/// Which segments of a path that [`routed`] has found are names, see [`Acl::with_names`].
+fn names(path: &CanonPath, matched: Option<&Matched>) -> Vec<usize> {
+    let names = matched.and_then(|matched| {
+        let mount = path.as_str().strip_suffix(matched.path.as_str())?;
+        Some(matched.names(mount))
+    });
+    names.unwrap_or_default()
+}
+
+fn test(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let fields = &call.fields;
+    let subject = test_subject(ctx, fields)?;
+    let (capability, operation) = requested(fields.text("operation").unwrap_or("read"))?;
+    let path = parse_path("path", fields.text("path").unwrap_or_default())?;
+    let scope = subject.scope(ctx)?;
+    let acl = subject.acl(ctx, given_policy(fields)?)?;
+    let (path, matched) = routed(ctx, &scope, &acl, path, &[operation])?;
+    let acl = acl.with_names(&names(&path, matched.as_ref()));
+    let (route, parameters) = parameters(fields, matched.as_ref());
+    // Like the pipeline, this reports invalid parameters only to callers who may use the route.
+    let (parameters, invalid) = match parameters {
+        Ok(parameters) => (parameters, None),
+        Err(refusal) => (Fields::default(), Some(refusal)),
+    };
+    let inputs = Inputs {
+        route,
+        fields: &parameters,
+        wrap_ttl: fields.duration("wrap_ttl"),
+    };
+    let explained = acl.explain(&path, capability, &inputs);
+    let needs_sudo = matches!(route.guard, Guard::Sudo | Guard::KeyHolder);
+    let needs_policy = route.guard.needs_policy();
+    let missing = match &explained.missing {
+        _ if !needs_policy => None,
+        None if needs_sudo && !explained.sudo => {
+            Some("the route also requires \"sudo\"".to_owned())
+        }
+        missing => missing.as_ref().map(ToString::to_string),
+    };
+    if let (None, Some(refusal)) = (&missing, invalid) {
+        return Err(refusal);
+    }
+    let overridden = match &missing {
+        Some(_) => acl.overridden(&path, capability),
+        None => Vec::new(),
+    };
+    let used = [capability, Capability::Sudo];
+    let used = if needs_sudo { &used[..] } else { &used[..1] };
+    let (mfa_methods, approvals) = acl.demands(&path, operation == Operation::List, used);
+    let shown = |rules: Vec<_>| rules.into_iter().map(shown_rule).collect::<Vec<_>>();
+    Ok(Reply::json(json!({
+        "allowed": missing.is_none(),
+        "path": path.to_string(),
+        "operation": capability.as_str(),
+        "missing": missing,
+        "needs_policy": needs_policy,
+        "needs_approval": crate::features::approvals::list(&approvals.factors),
+        "mfa_methods": mfa_methods,
+        "rules": shown(explained.rules),
+        "overridden": shown(overridden),
+        "policies": subject.policies,
+    })))
+}
+
+/// The tested route, and the parameters of the tested request in the form that its handler would use.
+fn parameters(
+    fields: &Fields,
+    matched: Option<&Matched>,
+) -> (&'static Route, Result<Fields, Refusal>) {
+    static UNKNOWN: Route = Route::new("", "", &[], &[]);
+    let body = match fields.json("parameters") {
+        Some(Json::Object(body)) => Some(body.clone()),
+        _ => None,
+    };
+    match (matched, body) {
+        (None, body) => {
+            let payload = body.unwrap_or_default();
+            (&UNKNOWN, Ok(Fields::new(Vec::new(), payload)))
+        }
+        (Some(matched), None) => (matched.route, Ok(Fields::default())),
+        (Some(matched), Some(body)) => {
+            let decoded = decode(matched.route, &matched.params, &[], body);
+            (matched.route, decoded.map(|(parameters, _)| parameters))
+        }
+    }
+}
+
+/// Whose rights to test. Only callers with `sudo` can ask about others.
+fn test_subject(ctx: &mut Context<'_>, fields: &Fields) -> Result<Subject, Refusal> {
+    let accessor = fields.text("accessor").unwrap_or_default();
+    let entity = fields.text("entity").unwrap_or_default();
+    let named = fields.texts("policies").unwrap_or_default();
+    let caller = Subject::caller(ctx)?;
+    if accessor.is_empty() && entity.is_empty() && named.is_empty() {
+        return Ok(caller);
+    }
+    let own_path = format!("{}{TEST}", ctx.mount.path);
+    if !caller.acl(ctx, None)?.has_sudo(&own_path) {
+        return Err(Refusal::Denied);
+    }
+    if !accessor.is_empty() {
+        return Subject::with_accessor(ctx, accessor);
+    }
+    let home = namespaces::by_id(ctx.txn, ctx.namespace)?;
+    let home = home.ok_or(Refusal::Internal("unknown namespace"))?;
+    let mut subject = match Subject::entity(ctx, home, entity) {
+        Err(Refusal::Denied) => return Err(Refusal::field("entity", "is unknown or disabled")),
+        subject => subject?,
+    };
+    for name in named {
+        let parsed =
+            PolicyName::parse(name).map_err(|why| Refusal::field("policies", &why.to_string()))?;
+        let given = fields.text("policy_name") == Some(name);
+        if !given && name != "root" && policies::load(ctx.txn, ctx.namespace, &parsed)?.is_none() {
+            return Err(Refusal::field(
+                "policies",
+                "contains a policy that does not exist",
+            ));
+        }
+    }
+    add_policies(&mut subject.policies, named);
+    Ok(subject)
+}
+
+/// The policy in the request.
+fn given_policy(fields: &Fields) -> Result<Option<(PolicyName, Arc<Policy>)>, Refusal> {
+    let Some(text) = fields.text("policy").filter(|text| !text.is_empty()) else {
+        return Ok(None);
+    };
+    let policy = parse_policy(text)
+        .map_err(|why| Refusal::Invalid(format!("failed to parse policy: {why}")))?;
+    let name = PolicyName::parse(fields.text("policy_name").unwrap_or("given"))
+        .map_err(|why| Refusal::field("policy_name", &why.to_string()))?;
+    Ok(Some((name, Arc::new(policy))))
+}
+
+/// The capability that an operation requires.
+fn requested(text: &str) -> Result<(Capability, Operation), Refusal> {
+    let requested = match text {
+        "read" => (Capability::Read, Operation::Read),
+        "list" => (Capability::List, Operation::List),
+        "scan" => (Capability::Scan, Operation::Scan),
+        "create" => (Capability::Create, Operation::Write),
+        "update" | "write" => (Capability::Update, Operation::Write),
+        "patch" => (Capability::Patch, Operation::Patch),
+        "delete" => (Capability::Delete, Operation::Delete),
+        _ => {
+            let text = "must be create, read, update, patch, delete, list or scan";
+            return Err(Refusal::field("operation", text));
+        }
+    };
+    Ok(requested)
+}
+
+fn shown_rule((policy, rule): (&str, &Rule)) -> Json {
+    json!({
+        "policy": policy,
+        "path": rule.pattern.as_str(),
+        "line": rule.line,
+        "capabilities": rule.capabilities.names(),
+        "unresolved": rule.pattern.is_unresolved(),
+    })
+}
+
+fn access(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let path = parse_path("path", call.param("path"))?;
+    let mut data = who(ctx, path)?;
+    let applying = data["policies"].as_array().into_iter().flatten();
+    let applying: Vec<String> = applying
+        .filter_map(|policy| policy["policy"].as_str().map(str::to_owned))
+        .collect();
+    let policies_read = policies::list(ctx.txn, ctx.namespace)?
+        .len()
+        .min(POLICIES_MAX);
+    let tokens_read = data["tokens"].as_array().map_or(0, Vec::len);
+    let reads_left = READS_MAX.saturating_sub(policies_read + tokens_read);
+    let mut logins = logins::holders(ctx, &applying, reads_left)?;
+    if data["complete"] == false {
+        let gap = "there are too many policies, tokens, entities or groups to examine all";
+        logins.gaps.insert(gap.to_owned());
+    }
+    data.insert("complete".to_owned(), logins.gaps.is_empty().into());
+    data.insert("logins".to_owned(), logins.found.into());
+    data.insert("gaps".to_owned(), logins.gaps.into_iter().collect());
+    Ok(Reply::data(data))
+}
+
+/// The policies that apply to a path, and the tokens, entities and groups that have them.
+pub(crate) fn who(ctx: &mut Context<'_>, path: CanonPath) -> Result<Object, Refusal> {
+    let any = [Operation::Read, Operation::Write, Operation::List];
+    let scope = namespaces::by_id(ctx.txn, ctx.namespace)?;
+    let scope = scope.ok_or(Refusal::Internal("unknown namespace"))?;
+    let (path, matched) = routed(ctx, &scope, &Acl::root(), path, &any)?;
+    let in_path = names(&path, matched.as_ref());
+    let names = policies::list(ctx.txn, ctx.namespace)?;
+    let mut complete = names.len() <= POLICIES_MAX;
+    let mut applying = vec!["root".to_owned()];
+    let mut shown = vec![json!({ "policy": "root", "capabilities": ["root"], "rules": [] })];
+    for name in names.into_iter().take(POLICIES_MAX) {
+        if let Some(policy) = policy_on(ctx, &name, (&path, &in_path))? {
+            shown.push(policy);
+            applying.push(name);
+        }
+    }
+    let own = |record: &TokenRecord| -> Vec<String> {
+        let policies = record.policies.iter().filter(|own| applying.contains(own));
+        policies.cloned().collect()
+    };
+    let wanted = |record: &TokenRecord| !own(record).is_empty();
+    let (found, all_tokens) = tokens::search(ctx.txn, ctx.namespace, SHOWN_MAX, wanted)?;
+    let token = |record: &Arc<TokenRecord>| {
+        json!({
+            "accessor": record.accessor,
+            "display_name": record.display_name,
+            "entity_id": record.entity_id,
+            "policies": own(record),
+        })
+    };
+    // Those from before a restore are still stored, but nobody can use them.
+    let is_usable = |record: &&Arc<TokenRecord>| !ctx.txn.was_restored_since(record.created_ms);
+    let tokens: Vec<Json> = found.values().filter(is_usable).map(token).collect();
+    let (holders, all_holders) =
+        holdfast_identity::holders(ctx.txn, ctx.namespace, &applying, EXAMINED_MAX)?;
+    complete &= all_tokens && all_holders && holders.len() <= SHOWN_MAX;
+    let holders = holders.into_iter().take(SHOWN_MAX).map(|holder| {
+        json!({ "type": holder.kind, "id": holder.id, "name": holder.name, "policies": holder.policies })
+    });
+    let mut data = Object::new();
+    data.insert("path".to_owned(), path.to_string().into());
+    data.insert("policies".to_owned(), shown.into());
+    data.insert("identities".to_owned(), holders.collect());
+    data.insert("tokens".to_owned(), tokens.into());
+    data.insert("complete".to_owned(), complete.into());
+    Ok(data)
+}
+
+/// What a stored policy grants on a path, given with its [`names`]; `None` if no rule matches. Templates count as wildcards.
+fn policy_on(
+    ctx: &mut Context<'_>,
+    name: &str,
+    (path, names): (&CanonPath, &[usize]),
+) -> Result<Option<Json>, Refusal> {
+    let parsed = PolicyName::parse(name)
+        .map_err(|_| Refusal::Internal("stored policy has an invalid name"))?;
+    let stored = policies::load(ctx.txn, ctx.namespace, &parsed)?;
+    let Some(policy) = stored.as_deref().and_then(StoredPolicy::policy) else {
+        return Ok(None);
+    };
+    let acl = Acl::new(vec![(name.to_owned(), Arc::new(policy.outline()))]).with_names(names);
+    let rules = acl.rules_on(path);
+    let rules: Vec<Json> = rules.into_iter().map(shown_rule).collect();
+    Ok((!rules.is_empty())
+        .then(|| json!({ "policy": name, "capabilities": acl.capabilities(path), "rules": rules })))
+}

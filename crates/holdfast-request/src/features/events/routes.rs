@@ -1,0 +1,118 @@
+//! `sys/events/subscribe`: what changes, as it happens.
+
+use crate::base::index;
+use holdfast_access::{Capability, acl_of_caller};
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, FollowUp, InlineAuth, Method, Refusal, Reply, Route,
+    Subscription,
+};
+
+/// Longest subscription in bytes: a node keeps thousands in memory.
+const BYTES_MAX: usize = 8192;
+
+pub(crate) static ROUTES: &[Route] = &[Route::new(
+    "events/subscribe/{type*}",
+    "Sends changes of secrets over a WebSocket as they happen. Policies must also grant `subscribe` on the paths of the secrets.",
+    &[
+        Field::new(
+            "type",
+            FieldKind::Text,
+            "Types of events, such as `kv-v2/data-write`; `*` stands for any text.",
+        )
+        .public()
+        .in_path(),
+        Field::new(
+            "json",
+            FieldKind::Boolean,
+            "Must be true: events are sent only as JSON.",
+        )
+        .public()
+        .in_query(),
+        Field::new(
+            "path",
+            FieldKind::Text,
+            "Only secrets at or below this path, such as `secret/app/`.",
+        )
+        .public()
+        .in_query(),
+        Field::new(
+            "namespaces",
+            FieldKind::TextList,
+            "Also send events of these namespaces below this one; `*` stands for any text.",
+        )
+        .public()
+        .in_query(),
+        Field::new(
+            "index",
+            FieldKind::Text,
+            "Send what happened after this index: that of an earlier event, or the `X-Vault-Index` of a response.",
+        )
+        .public()
+        .in_query(),
+        Field::refused("filter", FieldKind::Text, "\"\"", "Use `path` and the event type.").public()
+            .in_query(),
+    ],
+    &[Method::read(subscribe)],
+)];
+
+fn subscribe(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let caller = ctx.caller.ok_or(Refusal::Denied)?;
+    let invalid = |text: &str| Err(Refusal::Invalid(text.to_owned()));
+    let event_type = call.param("type");
+    if event_type.is_empty() {
+        return Err(Refusal::field("type", "is required"));
+    }
+    if call.fields.boolean("json") != Some(true) {
+        return Err(Refusal::field("json", "must be true"));
+    }
+    if ctx.client.wrap_ttl.is_some() {
+        return invalid("header X-Vault-Wrap-TTL: is not possible for this path");
+    }
+    if ctx.client.inline_auth == InlineAuth::Caller {
+        return invalid("a subscription is not possible with inline authentication; log in first");
+    }
+    if caller.last_use {
+        return invalid("token has no uses left after this request, so it would get no event");
+    }
+    let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
+    if !acl.grants_anywhere(Capability::Subscribe) {
+        return invalid(
+            "the token would get no event, because its policies do not grant \"subscribe\" on any path of a secret",
+        );
+    }
+    let texts = |name: &str| call.fields.texts(name).unwrap_or_default().to_vec();
+    let subscription = Subscription {
+        event_type: event_type.to_owned(),
+        path: call.fields.text("path").unwrap_or_default().to_owned(),
+        namespaces: texts("namespaces"),
+        after: after(ctx, call)?,
+    };
+    let namespaces = subscription.namespaces.iter();
+    let bytes: usize = namespaces
+        .map(|name| name.len() + size_of::<String>())
+        .sum();
+    if bytes + subscription.event_type.len() + subscription.path.len() > BYTES_MAX {
+        return invalid("the type, path and namespaces of a subscription are too long");
+    }
+    Ok(Reply {
+        follow_up: Some(FollowUp::Subscribe(subscription)),
+        ..Reply::none()
+    })
+}
+
+/// The index after which events are sent. `None` if the given one is not from the cluster's present history.
+fn after(ctx: &Context<'_>, call: &Call) -> Result<Option<u64>, Refusal> {
+    let now = ctx.txn.index();
+    let header = ctx.client.headers.get("x-vault-index");
+    let header = header.and_then(|value| value.to_str().ok());
+    let Some(given) = call.fields.text("index").or(header) else {
+        return Ok(Some(now));
+    };
+    let unknown = || Refusal::field("index", "is not an index of this cluster");
+    let (index, history) = index::decode_in(given).ok_or_else(unknown)?;
+    let is_same_history = match history {
+        Some(history) => history == ctx.txn.history()?,
+        None => true,
+    };
+    Ok((is_same_history && index <= now).then_some(index))
+}

@@ -1,0 +1,116 @@
+//! `sys/incident/`: what a leaked credential could reach, and what is left to do about it.
+//!
+//! A client asks what a token, an entity or the secret at a path could reach, opens an incident with this plan, and revokes
+//! the credential on the usual routes. The plan is stored, because it cannot be found again after that. So anyone can
+//! continue the work.
+
+mod credential;
+mod open;
+mod reach;
+mod report;
+
+use holdfast_contract::{Field, FieldKind, Guard, Method, Route};
+
+pub(crate) static ROUTES: &[Route] = &[
+    Route::new(
+        "incident/reach",
+        "Shows the tokens and leases of a credential, and the secrets it may read that can be changed automatically.",
+        &[ACCESSOR, TOKEN, ENTITY, PATH],
+        &[Method::query(reach::reach)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "incident/stored",
+        "Lists the secrets that a credential may read and that only clients can change.",
+        &[ACCESSOR, TOKEN, ENTITY, AFTER, SINCE],
+        &[Method::query(reach::stored)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "incident/open",
+        "Lists the open incidents.",
+        &[],
+        &[Method::list(open::list)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "incident/open/{id*}",
+        "Shows what is left to do about a leaked credential, stores the plan, and closes the incident.",
+        &[ID, TOKEN, SECRETS, LEASES, BY_HAND, CONTAINED],
+        &[
+            Method::read(open::read),
+            Method::write(open::write),
+            Method::delete(open::close),
+        ],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "incident/report-key",
+        "Shows the public key with which the cluster signs reports.",
+        &[],
+        &[Method::read(report::key)],
+    ),
+    Route::new(
+        "incident/sign",
+        "Signs a report, given by its hash.",
+        &[
+            Field::new("digest", FieldKind::Text, "SHA-256 hash of the report, hexadecimal.")
+                .public()
+                .required(),
+        ],
+        &[Method::query(report::sign)],
+    )
+    .guard(Guard::Sudo),
+];
+
+const ACCESSOR: Field = Field::new(
+    "accessor",
+    FieldKind::Text,
+    "The accessor of a leaked token.",
+);
+const TOKEN: Field = Field::new("token", FieldKind::Text, "The leaked token.");
+const ENTITY: Field = Field::new(
+    "entity",
+    FieldKind::Text,
+    "The id of the entity whose credentials leaked.",
+)
+.public();
+const PATH: Field = Field::new("path", FieldKind::Text, "The path of a leaked secret.").public();
+const AFTER: Field = Field::new(
+    "after",
+    FieldKind::Text,
+    "Continue after this mount: `next` in the last response.",
+)
+.public();
+const SINCE: Field = Field::new(
+    "since",
+    FieldKind::Integer,
+    "Leave out secrets without a recorded read since this time, in seconds since the Unix epoch.",
+)
+.public();
+const ID: Field = Field::new(
+    "id",
+    FieldKind::Text,
+    "The accessor, the id of the entity, or the path.",
+)
+.in_path();
+const SECRETS: Field = Field::new(
+    "secrets",
+    FieldKind::StatementList,
+    "The secrets to change automatically.",
+)
+.public();
+const LEASES: Field =
+    Field::new("leases", FieldKind::StatementList, "The leases to revoke.").public();
+const BY_HAND: Field = Field::new(
+    "by_hand",
+    FieldKind::StatementList,
+    "The secrets that only clients can change.",
+)
+.public();
+const CONTAINED: Field = Field::new(
+    "contained",
+    FieldKind::Boolean,
+    "The credential was revoked. Secrets count as changed from now on.",
+)
+.public();

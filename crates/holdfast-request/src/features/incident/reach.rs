@@ -1,0 +1,307 @@
+//! `incident/reach` and `incident/stored`.
+
+use super::credential::{Credential, Engine, Selected};
+use crate::features::capabilities;
+use holdfast_barrier::TxnError;
+use holdfast_contract::{
+    Call, Context, Object, Refusal, Reply, RotationStatus, StoredSecret, mounts, namespaces,
+};
+use holdfast_lease::leases;
+use holdfast_types::rfc3339;
+use holdfast_types::{CanonPath, MountId, NamespaceId};
+use serde_json::{Value as Json, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Maximum number of leases in a response.
+pub(super) const LEASES_MAX: usize = 1_000;
+/// Maximum number of secrets that can be changed automatically in a response.
+pub(super) const SECRETS_MAX: usize = 10_000;
+/// Number of stored secrets after which a page ends. It contains the whole list of its last mount.
+const STORED_PAGE: usize = 10_000;
+
+pub(super) fn reach(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    match Selected::find(ctx, &call.fields)? {
+        Selected::Open { id, tokens } => {
+            let tokens = tokens
+                .into_iter()
+                .map(|accessor| json!({ "accessor": accessor }));
+            let tokens: Vec<Json> = tokens.collect();
+            Ok(Reply::json(
+                json!({ "id": id, "open": true, "tokens": tokens }),
+            ))
+        }
+        Selected::Path(path) => of_path(ctx, &path),
+        Selected::Credential(credential) => of_credential(ctx, &credential),
+    }
+}
+
+fn of_credential(ctx: &mut Context<'_>, credential: &Credential) -> Result<Reply, Refusal> {
+    let (engines, mut complete) = credential.engines(ctx)?;
+    complete &= credential.complete;
+    let mut secrets = Vec::new();
+    for engine in &engines {
+        for status in rotations(ctx, engine)? {
+            let path = format!("{}{}", engine.path, status.read_path);
+            if credential.may_read(&path) {
+                let mut shown = show_rotation(&engine.path, &status);
+                // Only one value of such a secret is changed.
+                shown["partly"] = kind_stores(ctx, engine).into();
+                secrets.push(shown);
+            }
+        }
+    }
+    complete &= secrets.len() <= SECRETS_MAX;
+    secrets.truncate(SECRETS_MAX);
+    let (leases, all_leases) = leases_of(ctx, credential)?;
+    let calls = ctx.caller.is_some_and(|caller| {
+        credential.tokens.contains_key(&caller.lease_owner)
+            || credential.kind == "entity" && caller.entity_id == credential.id
+    });
+    // The descendants end with the tokens that created them.
+    let is_child = |parent: &Option<String>| {
+        let parent = parent.as_ref();
+        parent.is_some_and(|parent| credential.tokens.contains_key(parent))
+    };
+    let tokens = credential.tokens.values().map(|record| {
+        json!({
+            "accessor": record.accessor,
+            "display_name": record.display_name,
+            "policies": record.policies,
+            "creation_time": rfc3339(record.created_ms),
+            "child": is_child(&record.parent),
+        })
+    });
+    Ok(Reply::json(json!({
+        "id": credential.id,
+        "type": credential.kind,
+        "name": credential.name,
+        "logins": credential.logins,
+        "disabled": credential.disabled,
+        "calls": calls,
+        "unlimited": credential.unlimited,
+        "tokens": tokens.collect::<Vec<_>>(),
+        "leases": leases,
+        "secrets": secrets,
+        "complete": complete && all_leases,
+    })))
+}
+
+fn kind_stores(ctx: &Context<'_>, engine: &Engine) -> bool {
+    let kind = engine.mount.kind(ctx.kinds);
+    kind.is_some_and(|kind| kind.stored.is_some())
+}
+
+/// The state of the secrets of an engine that are changed regularly.
+pub(super) fn rotations(
+    ctx: &mut Context<'_>,
+    engine: &Engine,
+) -> Result<Vec<RotationStatus>, Refusal> {
+    let list = engine.mount.kind(ctx.kinds).and_then(|kind| kind.rotations);
+    list.map_or_else(|| Ok(Vec::new()), |list| list(&mut engine.context(ctx)))
+}
+
+pub(super) fn show_rotation(mount: &str, status: &RotationStatus) -> Json {
+    json!({
+        "path": format!("{mount}{}", status.read_path),
+        "rotate_path": format!("{mount}{}", status.rotate_path),
+        "state": status.state,
+        "error": status.error,
+    })
+}
+
+/// A lease with the path of its namespace within the request's: revoking it needs both.
+pub(super) fn show_lease(below: &str, id: &str) -> Json {
+    json!({ "namespace": below, "lease_id": id })
+}
+
+fn leases_of(ctx: &mut Context<'_>, credential: &Credential) -> Result<(Vec<Json>, bool), Refusal> {
+    let mut shown = Vec::new();
+    let mut known: BTreeMap<(NamespaceId, MountId), Option<(String, String)>> = BTreeMap::new();
+    for key in credential.tokens.keys() {
+        let left = LEASES_MAX - shown.len();
+        for (namespace, id) in leases::some_of_token(ctx.txn, key, left + 1)? {
+            if shown.len() == LEASES_MAX {
+                return Ok((shown, false));
+            }
+            let place = (namespace, id.mount);
+            let paths = match known.get(&place) {
+                Some(paths) => paths.clone(),
+                None => {
+                    let paths = mount_of_lease(ctx, namespace, id.mount)?;
+                    known.insert(place, paths.clone());
+                    paths
+                }
+            };
+            if let Some((below, mount)) = paths {
+                shown.push(show_lease(&below, &format!("{mount}{}", id.path)));
+            }
+        }
+    }
+    Ok((shown, true))
+}
+
+/// The path of the mount's namespace within the request's, and the mount's path within its namespace.
+fn mount_of_lease(
+    ctx: &mut Context<'_>,
+    namespace: NamespaceId,
+    mount: MountId,
+) -> Result<Option<(String, String)>, Refusal> {
+    let Some(found) = namespaces::by_id(ctx.txn, namespace)? else {
+        return Ok(None);
+    };
+    let Some((mount, _)) = mounts::by_id(ctx.txn, namespace, mount)? else {
+        return Ok(None);
+    };
+    let below = found.below(ctx.namespace_path);
+    Ok(below.map(|below| (below.to_owned(), mount.path.clone())))
+}
+
+/// Who can read the secret at a path, the leases below it, and how it is changed.
+fn of_path(ctx: &mut Context<'_>, path: &str) -> Result<Reply, Refusal> {
+    let canon = CanonPath::parse(path).map_err(|why| Refusal::field("path", &why.to_string()))?;
+    let Some((engine, rest)) = find_engine(ctx, &canon)? else {
+        return Err(Refusal::field("path", "is not below a secrets engine"));
+    };
+    let statuses = rotations(ctx, &engine)?.into_iter();
+    let same = |status: &RotationStatus| status.read_path == rest;
+    let secrets: Vec<Json> = statuses
+        .filter(same)
+        .map(|status| {
+            let mut shown = show_rotation(&engine.path, &status);
+            shown["partly"] = kind_stores(ctx, &engine).into();
+            shown
+        })
+        .collect();
+    let (namespace, mount) = (engine.namespace.id, engine.mount.id);
+    let found = leases::first_below(ctx.txn, namespace, mount, &rest, LEASES_MAX + 1)?;
+    let below = engine.namespace.below(ctx.namespace_path);
+    let below = below.unwrap_or_default();
+    let lease = |id: &leases::LeaseId| {
+        let id = format!("{}{}", engine.mount.path, id.path);
+        show_lease(below, &id)
+    };
+    let shown: Vec<Json> = found.iter().take(LEASES_MAX).map(lease).collect();
+    let stored = engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored);
+    let written = match stored {
+        Some(stored) if secrets.is_empty() => (stored.written_ms)(&mut engine.context(ctx), &rest)?,
+        _ => Some(0),
+    };
+    let by_hand: Vec<&str> = (written != Some(0)).then_some(path).into_iter().collect();
+    let mut data = capabilities::who(ctx, canon)?;
+    let all = data.get("complete") == Some(&Json::Bool(true)) && found.len() <= LEASES_MAX;
+    let more = json!({
+        "id": path, "type": "path", "name": path, "leases": shown, "secrets": secrets,
+        "by_hand": by_hand, "complete": all,
+    });
+    if let Json::Object(more) = more {
+        data.extend(more);
+    }
+    Ok(Reply::data(data))
+}
+
+/// The secrets engine of a path, and the path within it.
+pub(super) fn find_engine(
+    ctx: &mut Context<'_>,
+    path: &CanonPath,
+) -> Result<Option<(Engine, String)>, Refusal> {
+    let own = namespaces::by_id(ctx.txn, ctx.namespace)?;
+    let own = own.ok_or(Refusal::Internal("unknown namespace"))?;
+    let Ok((namespace, mount, rest)) = namespaces::find_mount(ctx.txn, own, path)? else {
+        return Ok(None);
+    };
+    if mount.is_auth() || mount.is_builtin() {
+        return Ok(None);
+    }
+    let below = namespace.below(ctx.namespace_path).unwrap_or_default();
+    let path = format!("{below}{}", mount.path);
+    let mount = Arc::unwrap_or_clone(mount);
+    let engine = Engine {
+        namespace,
+        mount,
+        path,
+    };
+    Ok(Some((engine, rest.as_str().to_owned())))
+}
+
+pub(super) fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let Selected::Credential(credential) = Selected::find(ctx, &call.fields)? else {
+        return Err(Refusal::Invalid("the credential is not valid".to_owned()));
+    };
+    let since_s = call.fields.integer("since").unwrap_or_default();
+    let since_ms = u64::try_from(since_s)
+        .unwrap_or_default()
+        .saturating_mul(1000);
+    let after = call.fields.text("after").unwrap_or_default();
+    let (engines, complete) = credential.engines(ctx)?;
+    let mut page = Page::default();
+    let mut data = Object::new();
+    for engine in engines.iter().filter(|engine| engine.path.as_str() > after) {
+        if page.secrets.len() >= STORED_PAGE {
+            data.insert("next".to_owned(), page.last.into());
+            page.last = String::new();
+            break;
+        }
+        page.add(ctx, &credential, engine, since_ms)?;
+    }
+    data.insert("secrets".to_owned(), page.secrets.into());
+    data.insert("unread".to_owned(), page.unread.into());
+    data.insert("hidden".to_owned(), page.hidden.into());
+    data.insert("not_listed".to_owned(), page.not_listed.into());
+    data.insert("complete".to_owned(), complete.into());
+    Ok(Reply::data(data))
+}
+
+/// A page of stored secrets.
+#[derive(Default)]
+struct Page {
+    secrets: Vec<Json>,
+    /// Number of secrets without a recorded read since the given time.
+    unread: usize,
+    /// Number of secrets whose names the caller's policies deny.
+    hidden: usize,
+    /// Mounts with too many secrets.
+    not_listed: Vec<String>,
+    /// The last mount.
+    last: String,
+}
+
+impl Page {
+    fn add(
+        &mut self,
+        ctx: &mut Context<'_>,
+        credential: &Credential,
+        engine: &Engine,
+        since_ms: u64,
+    ) -> Result<(), Refusal> {
+        self.last.clone_from(&engine.path);
+        let Some(stored) = engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored) else {
+            return Ok(());
+        };
+        let found = match (stored.list)(&mut engine.context(ctx)) {
+            Err(Refusal::Txn(TxnError::TooLarge(_))) => {
+                self.not_listed.push(engine.path.clone());
+                return Ok(());
+            }
+            found => found?,
+        };
+        let rotated = rotations(ctx, engine)?.into_iter();
+        let rotated: BTreeSet<String> = rotated.map(|status| status.read_path).collect();
+        for StoredSecret { read_path, read_ms } in found {
+            let path = format!("{}{read_path}", engine.path);
+            if rotated.contains(&read_path) || !credential.may_read(&path) {
+                continue;
+            }
+            if (ctx.denies)(&path) {
+                self.hidden += 1;
+            } else if read_ms.is_some_and(|read_ms| read_ms < since_ms) {
+                self.unread += 1;
+            } else {
+                let read = read_ms.filter(|read_ms| *read_ms > 0).map(rfc3339);
+                self.secrets
+                    .push(json!({ "path": path, "last_read": read }));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,97 @@
+//! `sys/locked-users`: users who cannot log in after failed logins or wrong MFA codes.
+
+use crate::features::lockout;
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, Guard, Lockout, Method, MountEntry, Refusal, Reply, Route,
+    mounts,
+};
+use serde_json::json;
+
+/// Maximum number of users to list per auth method.
+const LISTED_MAX: usize = 1_000;
+
+const MOUNT: Field = Field::new(
+    "mount_accessor",
+    FieldKind::Text,
+    "Accessor of the auth method.",
+)
+.public();
+const USER: Field = Field::new("alias_identifier", FieldKind::Name, "Name of the user.")
+    .public()
+    .in_path();
+
+pub(crate) static ROUTES: &[Route] = &[
+    Route::new(
+        "locked-users",
+        "Lists the locked-out users of each auth method.",
+        &[MOUNT],
+        &[Method::read(list)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "locked-users/{mount_accessor}/unlock/{alias_identifier}",
+        "Lets a locked-out user log in again.",
+        &[MOUNT.in_path(), USER],
+        &[Method::write(unlock)],
+    )
+    .guard(Guard::Sudo),
+];
+
+/// Whether users can be locked out of a mount: of an auth method, or of `identity/` after wrong MFA codes. The users of
+/// the latter are entities.
+fn has_lockouts(mount: &MountEntry) -> bool {
+    mount.is_auth() || mount.id == mounts::IDENTITY
+}
+
+fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let wanted = call.fields.text("mount_accessor").unwrap_or_default();
+    let mut shown = Vec::new();
+    let mut total = 0;
+    for mount in mounts::all(ctx.txn, ctx.namespace)? {
+        if mount.lockout.disabled
+            || !has_lockouts(&mount)
+            || !wanted.is_empty() && mount.accessor != wanted
+        {
+            continue;
+        }
+        let mut users = Vec::new();
+        let stored = ctx.txn.list(&Lockout::names(ctx.namespace, mount.id))?;
+        for user in stored.into_iter().take(LISTED_MAX) {
+            if Lockout::applies(ctx.txn, ctx.namespace, mount.id, &user.segment)? {
+                users.push(user.segment);
+            }
+        }
+        if !users.is_empty() {
+            total += users.len();
+            shown.push(json!({
+                "mount_accessor": mount.accessor,
+                "counts": users.len(),
+                "alias_identifiers": users,
+            }));
+        }
+    }
+    let namespace = json!({
+        "namespace_id": "root", "namespace_path": "", "counts": total, "mount_accessors": shown,
+    });
+    let by_namespace = if total > 0 { vec![namespace] } else { vec![] };
+    Ok(Reply::json(
+        json!({ "total": total, "by_namespace": by_namespace }),
+    ))
+}
+
+fn unlock(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let accessor = call.param("mount_accessor");
+    let all = mounts::all(ctx.txn, ctx.namespace)?;
+    let mount = all
+        .iter()
+        .find(|mount| has_lockouts(mount) && mount.accessor == accessor);
+    let mount =
+        mount.ok_or_else(|| Refusal::field("mount_accessor", "belongs to no auth method"))?;
+    lockout::unlock(
+        ctx.txn,
+        ctx.namespace,
+        mount.id,
+        call.param("alias_identifier"),
+    )?;
+    Ok(Reply::none())
+}

@@ -1,0 +1,555 @@
+//! `sys/quotas`: limits on the rate of requests and on the number of leases. Each namespace has its own quotas, for itself
+//! and those below it.
+
+use crate::features::quotas::{self, Grouping, LeaseQuota, Quotas, RateQuota};
+use holdfast_access::tokens;
+use holdfast_barrier::{Txn, TxnError};
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, Method, MountEntry, Namespace, Refusal, Reply, Route, mounts,
+    namespaces, normal_name,
+};
+use holdfast_lease::limits::{self, Scope};
+use holdfast_types::{CanonPath, NamespaceId};
+use serde_json::json;
+use std::sync::Arc;
+
+/// Maximum number of quotas of each kind, and of exempt paths, in the root namespace.
+const QUOTAS_MAX: usize = 1_000;
+/// Maximum number of quotas of each kind in each other namespace. Every node keeps them in memory.
+const NAMESPACE_QUOTAS_MAX: usize = 100;
+/// Maximum length of a name in bytes.
+const NAME_BYTES_MAX: usize = 256;
+
+const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
+    Field::new(name, kind, help).public()
+}
+
+const NAME: Field = field("name", FieldKind::Text, "Name of the quota.").in_path();
+const INHERITABLE: Field = field(
+    "inheritable",
+    FieldKind::Boolean,
+    "For the path of a namespace: also limit the namespaces below it. By default only a quota for the whole cluster does.",
+);
+const RATE: [Field; 10] = [
+    NAME,
+    field(
+        "path",
+        FieldKind::Text,
+        "What is limited: a namespace, a mount, a path in a mount, or this namespace if empty. `*` at the end stands for any characters.",
+    ),
+    field(
+        "rate",
+        FieldKind::Any,
+        "Number of requests that each client can send to each node per interval.",
+    ),
+    field(
+        "interval",
+        FieldKind::Duration,
+        "The interval; 1 second by default.",
+    ),
+    field(
+        "block_interval",
+        FieldKind::Duration,
+        "How long a client that exceeds the limit is refused; by default until the interval ends.",
+    ),
+    field(
+        "role",
+        FieldKind::Text,
+        "Limit only logins with this role. The path must be an auth method.",
+    ),
+    INHERITABLE,
+    field(
+        "group_by",
+        FieldKind::Text,
+        "What a client is: `ip` (default), `none` for all requests together, or `entity_then_ip` and `entity_then_none` for each entity and then the other requests.",
+    ),
+    field(
+        "secondary_rate",
+        FieldKind::Any,
+        "If `group_by` begins with `entity`: the rate of requests without an entity; `rate` by default.",
+    ),
+    Field::inert(
+        "type",
+        FieldKind::Text,
+        "\"rate-limit\"",
+        "The path determines the type.",
+    ),
+];
+const LEASES: [Field; 5] = [
+    NAME,
+    field(
+        "path",
+        FieldKind::Text,
+        "What is limited: the leases of a namespace, a secrets engine or a path in one, the tokens of an auth method, or the leases of this namespace if empty. `*` at the end stands for any characters.",
+    ),
+    field(
+        "role",
+        FieldKind::Text,
+        "Limit only tokens of logins with this role. The path must be an auth method.",
+    ),
+    field(
+        "max_leases",
+        FieldKind::Integer,
+        "Maximum number of leases.",
+    ),
+    INHERITABLE,
+];
+const CONFIG: [Field; 4] = [
+    field(
+        "rate_limit_exempt_paths",
+        FieldKind::TextList,
+        "Paths without a rate limit, in addition to those that operators need in an emergency.",
+    ),
+    field(
+        "absolute_rate_limit_exempt_paths",
+        FieldKind::TextList,
+        "More paths without a rate limit. Both lists are relative to the root namespace.",
+    ),
+    field(
+        "enable_rate_limit_response_headers",
+        FieldKind::Boolean,
+        "Show the limit in the headers of all responses, not only of refused requests.",
+    ),
+    field(
+        "enable_rate_limit_audit_logging",
+        FieldKind::Boolean,
+        "Audit requests that exceed a rate limit.",
+    ),
+];
+
+pub(crate) static ROUTES: &[Route] = &[
+    Route::new(
+        "quotas/config",
+        "Settings of all quotas.",
+        &CONFIG,
+        &[Method::read(read_config), Method::write(write_config)],
+    ),
+    Route::new(
+        "quotas/rate-limit",
+        "Lists the rate limits.",
+        &[],
+        &[Method::list(list_rates)],
+    ),
+    Route::new(
+        "quotas/rate-limit/{name}",
+        "Limits how many requests a client can send.",
+        &RATE,
+        &[
+            Method::read(read_rate),
+            Method::write(write_rate),
+            Method::delete(delete_rate),
+        ],
+    ),
+    Route::new(
+        "quotas/lease-count",
+        "Lists the limits on the number of leases.",
+        &[],
+        &[Method::list(list_leases)],
+    ),
+    Route::new(
+        "quotas/lease-count/{name}",
+        "Limits the number of leases.",
+        &LEASES,
+        &[
+            Method::read(read_leases),
+            Method::write(write_leases),
+            Method::delete(delete_leases),
+        ],
+    ),
+];
+
+fn load(ctx: &mut Context<'_>) -> Result<Quotas, Refusal> {
+    Ok((*quotas::load(ctx.txn, ctx.namespace)?).clone())
+}
+
+fn store(ctx: &mut Context<'_>, quotas: &Quotas) -> Result<Reply, Refusal> {
+    let lengths = [
+        quotas.rates.len(),
+        quotas.leases.len(),
+        quotas.exempt.len() + quotas.absolute_exempt.len(),
+    ];
+    let max = if ctx.namespace == NamespaceId::ROOT {
+        QUOTAS_MAX
+    } else {
+        NAMESPACE_QUOTAS_MAX
+    };
+    if lengths.into_iter().any(|length| length > max) {
+        let text = format!("there can be at most {max} quotas");
+        return Err(Refusal::Invalid(text));
+    }
+    quotas::store(ctx.txn, ctx.namespace, quotas)?;
+    Ok(Reply::none())
+}
+
+fn name(call: &Call) -> Result<&str, Refusal> {
+    let name = call.param("name");
+    if name.len() > NAME_BYTES_MAX {
+        let text = format!("is longer than {NAME_BYTES_MAX} bytes");
+        return Err(Refusal::field("name", &text));
+    }
+    Ok(name)
+}
+
+/// What a quota limits.
+struct Target {
+    /// See [`RateQuota::path`].
+    path: String,
+    namespace: Arc<Namespace>,
+    /// `None` for a whole namespace.
+    mount: Option<Arc<MountEntry>>,
+}
+
+impl Target {
+    /// The namespace, if the quota limits a whole one.
+    fn whole(&self) -> Option<NamespaceId> {
+        self.mount.is_none().then_some(self.namespace.id)
+    }
+}
+
+/// Finds what a path stands for. It must exist, because a mistyped path would limit nothing.
+fn target(ctx: &mut Context<'_>, given: &str) -> Result<Target, Refusal> {
+    let own = namespaces::at(ctx.txn, ctx.namespace_path)?.ok_or(Refusal::NotFound)?;
+    let path = given.trim().trim_start_matches('/');
+    if path.is_empty() {
+        return Ok(Target {
+            path: String::new(),
+            namespace: own,
+            mount: None,
+        });
+    }
+    let fixed = path.trim_end_matches('*').trim_end_matches('/');
+    let canon = CanonPath::parse(fixed).map_err(|why| Refusal::field("path", &why.to_string()))?;
+    let (namespace, mount, rest) = match namespaces::find_mount(ctx.txn, own, &canon)? {
+        Ok((namespace, mount, rest)) => (namespace, Some(mount), rest.as_str().to_owned()),
+        Err(namespace) => (namespace, None, String::new()),
+    };
+    let within = namespace.below(ctx.namespace_path).unwrap_or_default();
+    let whole = match &mount {
+        Some(mount) => format!("{within}{}", mount.path),
+        None if within.trim_end_matches('/') == canon.as_str() && !path.ends_with('*') => {
+            within.to_owned()
+        }
+        None => return Err(Refusal::field("path", "is not in any mount or namespace")),
+    };
+    let path = match (path.ends_with('*'), rest.is_empty()) {
+        (true, _) => path.to_owned(),
+        (false, true) => whole,
+        (false, false) => canon.as_str().to_owned(),
+    };
+    Ok(Target {
+        path,
+        namespace,
+        mount,
+    })
+}
+
+/// Whether a quota also limits the namespaces below its own. `before` is what an existing quota for a namespace did.
+fn inheritable(call: &Call, target: &Target, before: Option<bool>) -> Result<bool, Refusal> {
+    let given = call.fields.boolean("inheritable");
+    if target.mount.is_some() {
+        if given == Some(true) {
+            let text = "is possible only for the path of a namespace";
+            return Err(Refusal::field("inheritable", text));
+        }
+        return Ok(false);
+    }
+    let default = target.namespace.id == NamespaceId::ROOT;
+    Ok(given.or(before).unwrap_or(default))
+}
+
+fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let quotas = load(ctx)?;
+    Ok(Reply::json(json!({
+        "rate_limit_exempt_paths": quotas.exempt,
+        "absolute_rate_limit_exempt_paths": quotas.absolute_exempt,
+        "enable_rate_limit_response_headers": quotas.headers,
+        "enable_rate_limit_audit_logging": quotas.audit,
+    })))
+}
+
+fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let mut quotas = load(ctx)?;
+    for (name, exempt) in [
+        ("rate_limit_exempt_paths", &mut quotas.exempt),
+        (
+            "absolute_rate_limit_exempt_paths",
+            &mut quotas.absolute_exempt,
+        ),
+    ] {
+        let Some(paths) = call.fields.texts(name) else {
+            continue;
+        };
+        if paths.iter().any(|path| path.trim_matches('/').is_empty()) {
+            let text = "must not contain an empty path, which would turn all limits off";
+            return Err(Refusal::field(name, text));
+        }
+        let path = |path: &String| path.trim_start_matches('/').to_owned();
+        *exempt = paths.iter().map(path).collect();
+    }
+    let flag = |name: &str, known: bool| call.fields.boolean(name).unwrap_or(known);
+    quotas.headers = flag("enable_rate_limit_response_headers", quotas.headers);
+    quotas.audit = flag("enable_rate_limit_audit_logging", quotas.audit);
+    store(ctx, &quotas)
+}
+
+fn list_rates(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    let quotas = load(ctx)?;
+    Reply::keys(
+        quotas
+            .rates
+            .iter()
+            .map(|quota| quota.name.to_string())
+            .collect(),
+    )
+}
+
+fn read_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let quotas = load(ctx)?;
+    let mut rates = quotas.rates.iter();
+    let quota = rates.find(|quota| *quota.name == *call.param("name"));
+    let quota = quota.ok_or(Refusal::NotFound)?;
+    let grouping = quotas.grouping(&quota.name);
+    Ok(Reply::json(json!({
+        "name": *quota.name,
+        "type": "rate-limit",
+        "path": quota.path,
+        "role": quota.role,
+        "rate": quota.rate,
+        "interval": quota.interval_s,
+        "block_interval": quota.block_s,
+        "inheritable": quota.inheritable,
+        "group_by": grouping.mode(),
+        "secondary_rate": grouping.secondary_rate,
+    })))
+}
+
+fn write_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let mut quotas = load(ctx)?;
+    let name = name(call)?;
+    let known = quotas.rates.iter().position(|quota| *quota.name == *name);
+    let mut quota = match known {
+        Some(at) => quotas.rates.remove(at),
+        None => RateQuota {
+            name: name.into(),
+            path: String::new(),
+            role: String::new(),
+            rate: 0.0,
+            interval_s: 1,
+            block_s: 0,
+            inheritable: false,
+            namespace: None,
+        },
+    };
+    quota.rate = rate(call, "rate")?.unwrap_or(quota.rate);
+    if quota.rate <= 0.0 {
+        return Err(Refusal::field("rate", "must be a positive number"));
+    }
+    if let Some(interval) = call.fields.duration("interval") {
+        quota.interval_s = interval.as_secs().max(1);
+    }
+    if let Some(block) = call.fields.duration("block_interval") {
+        quota.block_s = block.as_secs();
+    }
+    if let Some(role) = call.fields.text("role") {
+        quota.role = normal_name(role);
+    }
+    let path = call.fields.text("path").unwrap_or(&quota.path).to_owned();
+    let target = target(ctx, &path)?;
+    let before = quota.namespace.map(|_| quota.inheritable);
+    quota.inheritable = inheritable(call, &target, before)?;
+    quota.namespace = target.whole();
+    if !quota.role.is_empty() && !target.mount.is_some_and(|mount| mount.is_auth()) {
+        let text = "requires the path of an auth method";
+        return Err(Refusal::field("role", text));
+    }
+    quota.path = target.path;
+    let grouping = grouping(call, quotas.grouping(name))?;
+    quotas.group_by.remove(name);
+    if grouping != Grouping::default() {
+        quotas.group_by.insert(name.into(), grouping);
+    }
+    quotas.rates.push(quota);
+    quotas.rates.sort_by(|a, b| a.name.cmp(&b.name));
+    store(ctx, &quotas)
+}
+
+/// A number of requests per interval, if the call has it.
+fn rate(call: &Call, name: &str) -> Result<Option<f64>, Refusal> {
+    let Some(given) = call.fields.json(name) else {
+        return Ok(None);
+    };
+    let text = || given.as_str()?.trim().parse::<f64>().ok();
+    match given.as_f64().or_else(text) {
+        Some(rate) if rate.is_finite() && rate >= 0.0 => Ok(Some(rate)),
+        _ => Err(Refusal::field(name, "must be a positive number")),
+    }
+}
+
+fn grouping(call: &Call, mut grouping: Grouping) -> Result<Grouping, Refusal> {
+    if let Some(mode) = call.fields.text("group_by").filter(|mode| !mode.is_empty()) {
+        let text = "must be ip, none, entity_then_ip or entity_then_none";
+        grouping = grouping
+            .with_mode(mode)
+            .ok_or_else(|| Refusal::field("group_by", text))?;
+    }
+    grouping.secondary_rate = rate(call, "secondary_rate")?.unwrap_or(grouping.secondary_rate);
+    if grouping.secondary_rate > 0.0 && !grouping.by_entity {
+        let text = "requires group_by entity_then_ip or entity_then_none";
+        return Err(Refusal::field("secondary_rate", text));
+    }
+    Ok(grouping)
+}
+
+fn delete_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let mut quotas = load(ctx)?;
+    quotas.group_by.remove(call.param("name"));
+    quotas
+        .rates
+        .retain(|quota| *quota.name != *call.param("name"));
+    store(ctx, &quotas)
+}
+
+fn list_leases(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    let quotas = load(ctx)?;
+    Reply::keys(quotas.leases.into_iter().map(|quota| quota.name).collect())
+}
+
+fn read_leases(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let quotas = load(ctx)?;
+    let mut leases = quotas.leases.iter();
+    let quota = leases.find(|quota| quota.name == call.param("name"));
+    let quota = quota.ok_or(Refusal::NotFound)?;
+    let limit = limits::get(ctx.txn, ctx.namespace, quota.namespace, &quota.scope)?;
+    let limit = limit.ok_or(Refusal::NotFound)?;
+    let namespace = namespaces::by_id(ctx.txn, quota.namespace)?.ok_or(Refusal::NotFound)?;
+    let below = namespace.below(ctx.namespace_path).unwrap_or_default();
+    let mut path = below.to_owned();
+    if let Some(id) = quota.scope.mount()
+        && let Some((mount, _)) = mounts::by_id(ctx.txn, quota.namespace, id)?
+    {
+        path.push_str(&mount.path);
+    }
+    let mut role = "";
+    match &quota.scope {
+        Scope::Path(_, within) => path.push_str(within),
+        Scope::Role(_, name) => role = name,
+        Scope::Mount(_) | Scope::Namespace | Scope::Tree => {}
+    }
+    Ok(Reply::json(json!({
+        "name": quota.name,
+        "type": "lease-count",
+        "path": path,
+        "role": role,
+        "max_leases": limit.max,
+        "counter": limit.used,
+        "inheritable": quota.scope == Scope::Tree,
+    })))
+}
+
+fn lease_target(
+    ctx: &mut Context<'_>,
+    call: &Call,
+    path: &str,
+) -> Result<(NamespaceId, Scope), Refusal> {
+    let target = target(ctx, path)?;
+    let inheritable = inheritable(call, &target, None)?;
+    let role = call.fields.text("role").map(normal_name);
+    let role = role.filter(|role| !role.is_empty());
+    let Some(mount) = &target.mount else {
+        if role.is_some() {
+            return Err(not_a_role());
+        }
+        let scope = if inheritable {
+            Scope::Tree
+        } else {
+            Scope::Namespace
+        };
+        return Ok((target.namespace.id, scope));
+    };
+    let below = target.namespace.below(ctx.namespace_path);
+    let whole = format!("{}{}", below.unwrap_or_default(), mount.path);
+    let within = target.path.strip_prefix(&whole);
+    let scope = match (mount.is_auth(), within, role) {
+        _ if mount.is_builtin() => None,
+        (true, Some(""), Some(role)) => Some(Scope::Role(mount.id, role)),
+        (_, _, Some(_)) => return Err(not_a_role()),
+        (_, Some(""), None) => Some(Scope::Mount(mount.id)),
+        (false, Some(within), None) => Some(Scope::Path(mount.id, within.to_lowercase())),
+        _ => None,
+    };
+    let text = "must be a namespace, an auth method, or a secrets engine or a path in one";
+    let scope = scope.ok_or_else(|| Refusal::field("path", text))?;
+    Ok((target.namespace.id, scope))
+}
+
+fn not_a_role() -> Refusal {
+    Refusal::field("role", "requires the path of an auth method")
+}
+
+/// The number of existing leases, or tokens of an auth method.
+fn count(txn: &mut Txn, (namespace, scope): (NamespaceId, &Scope)) -> Result<u64, TxnError> {
+    match scope {
+        Scope::Role(mount, role) => return tokens::count_issued(txn, *mount, Some(role)),
+        Scope::Mount(mount) => {
+            let found = mounts::by_id(txn, namespace, *mount)?;
+            if found.is_some_and(|(mount, _)| mount.is_auth()) {
+                return tokens::count_issued(txn, *mount, None);
+            }
+        }
+        Scope::Path(..) | Scope::Namespace | Scope::Tree => {}
+    }
+    limits::count(txn, namespace, scope)
+}
+
+fn write_leases(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let mut quotas = load(ctx)?;
+    let name = name(call)?;
+    let known = quotas.leases.iter().position(|quota| quota.name == name);
+    let known = known.map(|at| quotas.leases.remove(at));
+    let moves = ["path", "role", "inheritable"];
+    let moves = moves.iter().any(|field| call.fields.has(field));
+    let (namespace, scope) = match &known {
+        Some(known) if !moves => (known.namespace, known.scope.clone()),
+        _ => lease_target(ctx, call, call.fields.text("path").unwrap_or_default())?,
+    };
+    let same = |quota: &LeaseQuota| quota.namespace == namespace && quota.scope == scope;
+    if quotas.leases.iter().any(same) {
+        return Err(Refusal::field("path", "has a lease count quota already"));
+    }
+    let max = call
+        .fields
+        .integer("max_leases")
+        .and_then(|max| u64::try_from(max).ok());
+    let max = max.filter(|max| *max > 0);
+    let max = max.ok_or_else(|| Refusal::field("max_leases", "must be a positive number"))?;
+    if let Some(known) = known.filter(|known| !same(known)) {
+        limits::remove(ctx.txn, ctx.namespace, known.namespace, &known.scope)?;
+    }
+    let limited = (namespace, &scope);
+    limits::set(ctx.txn, ctx.namespace, limited, max, |txn| {
+        count(txn, limited)
+    })?;
+    quotas.leases.push(LeaseQuota {
+        name: name.to_owned(),
+        namespace,
+        scope,
+    });
+    quotas.leases.sort_by(|a, b| a.name.cmp(&b.name));
+    store(ctx, &quotas)
+}
+
+fn delete_leases(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let mut quotas = load(ctx)?;
+    let found = quotas
+        .leases
+        .iter()
+        .position(|quota| quota.name == call.param("name"));
+    let Some(found) = found else {
+        return Ok(Reply::none());
+    };
+    let quota = quotas.leases.remove(found);
+    limits::remove(ctx.txn, ctx.namespace, quota.namespace, &quota.scope)?;
+    store(ctx, &quotas)
+}

@@ -1,0 +1,98 @@
+//! Response wrapping: the client gets a token instead of the response. The token can be exchanged for the response once,
+//! on any node. Content and token are written and deleted in one transaction.
+
+pub(crate) mod routes;
+
+use holdfast_access::{create_wrapping_token, wrapped_name};
+use holdfast_barrier::{Stored, Txn};
+use holdfast_contract::{
+    AuthReply, Form, LeaseReply, Namespace, Object, Refusal, Reply, WrapReply,
+};
+use holdfast_types::rfc3339;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Longest time to live of a wrapping token.
+const TTL_MAX: Duration = Duration::from_secs(768 * 3600);
+
+/// The wrapped content, stored as JSON because it contains JSON.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Wrapped {
+    /// A serialized [`Content`].
+    content: String,
+}
+
+impl Stored for Wrapped {
+    const VERSION: u8 = 1;
+}
+
+#[derive(Serialize, Deserialize)]
+struct Content {
+    data: Option<Object>,
+    auth: Option<AuthReply>,
+    lease: Option<LeaseReply>,
+    warnings: Vec<String>,
+    form: Form,
+}
+
+impl Wrapped {
+    /// The response as the client would have got it.
+    pub(crate) fn reply(&self) -> Result<Reply, Refusal> {
+        let content: Content = serde_json::from_str(&self.content)
+            .map_err(|_| Refusal::Internal("invalid wrapped response"))?;
+        Ok(Reply {
+            data: content.data,
+            auth: content.auth,
+            lease: content.lease,
+            warnings: content.warnings,
+            form: content.form,
+            ..Reply::none()
+        })
+    }
+}
+
+/// Replaces the content of a response by a wrapping token. Responses without content stay as they are.
+pub(crate) fn wrap(
+    txn: &mut Txn,
+    namespace: &Namespace,
+    ttl: Duration,
+    path: &str,
+    reply: &mut Reply,
+) -> Result<(), Refusal> {
+    // A login that waits for MFA codes gives no token yet; the client needs the answer to go on.
+    let unfinished = reply.auth.as_ref().is_some_and(|auth| auth.mfa.is_some());
+    if reply.data.is_none() && reply.auth.is_none() || unfinished {
+        return Ok(());
+    }
+    if ttl > TTL_MAX {
+        let text = "header X-Vault-Wrap-TTL: must be at most 768 hours";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
+    let whole = std::mem::take(reply);
+    let wrapped_accessor = whole.auth.as_ref().map(|auth| auth.accessor.clone());
+    let content = Content {
+        data: whole.data,
+        auth: whole.auth,
+        lease: whole.lease,
+        warnings: whole.warnings,
+        form: whole.form,
+    };
+    let content = serde_json::to_string(&content)
+        .map_err(|_| Refusal::Internal("response cannot be wrapped"))?;
+    let ttl_s = ttl.as_secs().max(1);
+    let created = create_wrapping_token(txn, namespace.id, None, ttl_s, path.to_owned())?;
+    txn.store(
+        &wrapped_name(namespace.id, &created.key),
+        &Wrapped { content },
+    )?;
+    reply.reads = whole.reads;
+    reply.wrap = Some(WrapReply {
+        token: created.token.to_string(),
+        accessor: created.record.accessor,
+        ttl_s,
+        creation_time: rfc3339(created.record.created_ms),
+        creation_path: path.to_owned(),
+        wrapped_accessor: wrapped_accessor.unwrap_or_default(),
+    });
+    Ok(())
+}

@@ -1,0 +1,396 @@
+//! Writes the audit records of requests.
+//!
+//! - The record of a request is durable before its first lookup, commit or refusal; otherwise the request fails and
+//!   changes nothing. The record of the response is durable before the answer.
+//! - Every transaction reads the settings, so no change commits on a node that does not know a new device yet.
+//! - Operators can disable a device, seal the cluster, transfer leadership and read metrics even if no device works.
+//! - A sealed node has no key. Its records contain no values, and the request does not depend on them.
+
+use crate::core::Core;
+use crate::pipeline::PATIENCE;
+use crate::pipeline::evaluate::{Evaluation, Request};
+use crate::sys;
+use holdfast_audit::{
+    Checkpoint, Device, Entry, Hasher, Mount, Record, Settings, Subject, newest, store_checkpoint,
+    write,
+};
+use holdfast_barrier::{Barrier, CommitError, Freshness, Txn, TxnError};
+use holdfast_contract::{
+    Caller, Effect, Matched, MountEntry, Namespace, Operation, Refusal, Reply, mounts,
+};
+use holdfast_lease::{LeaseId, leases};
+use holdfast_types::{CanonPath, NamespaceId};
+use std::sync::Arc;
+use tokio::sync::mpsc::Receiver;
+
+/// Attempts to store a checkpoint. The next one replaces it.
+const STORE_ATTEMPTS: usize = 3;
+
+/// What an evaluation found out about a request.
+pub(crate) struct Seen<'a> {
+    request: &'a Request,
+    namespace: Arc<Namespace>,
+    /// The path within the namespace.
+    path: CanonPath,
+    pub(crate) mount: Option<Arc<MountEntry>>,
+    caller: Option<Caller>,
+    /// The settings before the evaluation, which may change them.
+    settings: Arc<Settings>,
+}
+
+impl<'a> Seen<'a> {
+    pub(crate) fn new(
+        request: &'a Request,
+        evaluation: &mut Evaluation<'_>,
+        settings: Arc<Settings>,
+    ) -> Self {
+        Self {
+            request,
+            namespace: Arc::clone(&evaluation.namespace),
+            path: evaluation.path.clone(),
+            mount: evaluation.mount.take(),
+            caller: evaluation.caller.take(),
+            settings,
+        }
+    }
+
+    /// Whether the request is allowed although no device stores its record. Otherwise a full disk could not be handled.
+    fn is_exempt(&self) -> bool {
+        let path = self.request.path.as_str();
+        match self.request.operation {
+            Operation::Delete => path.starts_with("sys/audit/"),
+            Operation::Write => matches!(path, "sys/seal" | "sys/step-down"),
+            // They contain no secrets, and alerts about failing devices need them.
+            Operation::Read => path == "sys/metrics",
+            _ => false,
+        }
+    }
+}
+
+/// The audit records of one request.
+pub(crate) struct Trail {
+    request_id: String,
+    namespace: Arc<Namespace>,
+    /// The settings under which the request was recorded, see [`Settings::generation`].
+    generation: u64,
+    copies: Vec<Copy>,
+    /// An evaluation wrote something.
+    writes: bool,
+    /// The result does not depend on the records.
+    exempt: bool,
+}
+
+/// A device's record of the request.
+struct Copy {
+    device: Arc<Device>,
+    hasher: Hasher,
+    record: Record,
+}
+
+impl Trail {
+    pub(crate) fn new(request_id: &str) -> Self {
+        Self {
+            request_id: request_id.to_owned(),
+            namespace: Arc::new(Namespace::root()),
+            generation: 0,
+            copies: Vec::new(),
+            writes: false,
+            exempt: false,
+        }
+    }
+}
+
+impl Core {
+    /// Closes audit files that were rotated, and creates new ones.
+    pub fn reopen_audit_files(&self) {
+        self.devices().reopen();
+    }
+
+    /// Records a request, unless this was done already.
+    pub(crate) async fn audit_request(
+        &self,
+        trail: &mut Trail,
+        txn: &mut Txn,
+        seen: &Seen<'_>,
+        refusal: Option<&Refusal>,
+    ) -> Result<(), Refusal> {
+        trail.writes |= txn.has_writes();
+        if trail.generation != seen.settings.generation {
+            self.record_request(trail, txn, seen, refusal).await?;
+        }
+        if seen.request.path.as_str().starts_with("sys/audit/") && refusal.is_none() {
+            self.check_new_devices(trail, txn, seen).await?;
+        }
+        Ok(())
+    }
+
+    async fn record_request(
+        &self,
+        trail: &mut Trail,
+        txn: &mut Txn,
+        seen: &Seen<'_>,
+        refusal: Option<&Refusal>,
+    ) -> Result<(), Refusal> {
+        trail.generation = seen.settings.generation;
+        trail.namespace = Arc::clone(&seen.namespace);
+        trail.exempt = seen.is_exempt();
+        let node = || self.barrier().replica().status().node;
+        let devices = self.devices().follow(&seen.settings, || {
+            if let Some(checkpoints) = self.devices().take_checkpoints() {
+                tokio::spawn(store_checkpoints(self.shared_barrier(), checkpoints));
+            }
+            Ok::<_, TxnError>((node(), newest(txn)?))
+        })?;
+        let stored = match devices {
+            Ok(devices) => {
+                let copies = devices.iter().map(|device| {
+                    let hasher = Hasher::new(txn.audit_key(), &device.entry().accessor);
+                    let record = self.record(trail, seen, &hasher, device.entry());
+                    Copy {
+                        device: Arc::clone(device),
+                        hasher,
+                        record,
+                    }
+                });
+                trail.copies = copies.collect();
+                let now_ms = self.barrier().environment().wall_ms();
+                let line = |copy: &Copy| {
+                    let line = copy.record.request_line(refusal, now_ms);
+                    (Arc::clone(&copy.device), line)
+                };
+                write(trail.copies.iter().map(line).collect(), false).await
+            }
+            Err(why) => Err(why),
+        };
+        match stored {
+            Ok(()) => Ok(()),
+            Err(_) if trail.exempt => {
+                tracing::error!(
+                    request = trail.request_id,
+                    "request allowed without audit record"
+                );
+                Ok(())
+            }
+            Err(why) => {
+                trail.copies.clear();
+                Err(Refusal::Unavailable(why.to_string()))
+            }
+        }
+    }
+
+    fn record(&self, trail: &Trail, seen: &Seen<'_>, hasher: &Hasher, device: &Entry) -> Record {
+        let mount = seen.mount.as_deref().map(|mount| Mount {
+            path: &mount.path,
+            kind: &mount.kind,
+            accessor: &mount.accessor,
+            routes: mount.kind(self.kinds()).map_or(&[], |kind| kind.routes),
+            plain_request: &mount.audit_non_hmac_request_keys,
+            plain_response: &mount.audit_non_hmac_response_keys,
+        });
+        let headers = &seen.settings.headers;
+        let subject = subject(trail, seen.request, &seen.namespace, mount, headers);
+        let subject = Subject {
+            caller: seen.caller.as_ref(),
+            path: &seen.path,
+            ..subject
+        };
+        Record::new(&subject, hasher, device)
+    }
+
+    /// Tries devices that the request is about to enable, so that a wrong address cannot stop the cluster.
+    async fn check_new_devices(
+        &self,
+        trail: &Trail,
+        txn: &mut Txn,
+        seen: &Seen<'_>,
+    ) -> Result<(), Refusal> {
+        let changed = Settings::load(txn)?;
+        for entry in &changed.devices {
+            if seen.settings.devices.contains(entry) {
+                continue;
+            }
+            let hasher = Hasher::new(txn.audit_key(), &entry.accessor);
+            let line = self.record(trail, seen, &hasher, entry);
+            let line = line.request_line(None, self.barrier().environment().wall_ms());
+            let node = self.barrier().replica().status().node;
+            let known = newest(txn)?;
+            let checked = self.devices().check(entry, node, &known, line).await;
+            checked.map_err(|_| {
+                let text = "this node cannot write there; its log contains the reason";
+                Refusal::field("options", text)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Records a change of the node that needs no token. It may be sealed, so this is not required to succeed.
+    pub(crate) async fn audit_action(
+        &self,
+        trail: &mut Trail,
+        request: &Request,
+        matched: &Matched,
+    ) {
+        if matched.method.effect == Effect::Read {
+            return;
+        }
+        trail.exempt = true;
+        let mount = Mount {
+            path: "sys/",
+            kind: "system",
+            routes: sys::NODE_ROUTES,
+            ..Mount::default()
+        };
+        let node = self.barrier().replica().status().node;
+        for device in self.devices().for_sealed_node(node).await.iter() {
+            let hasher = Hasher::without_key();
+            let subject = subject(trail, request, &trail.namespace, Some(mount.clone()), &[]);
+            trail.copies.push(Copy {
+                device: Arc::clone(device),
+                record: Record::new(&subject, &hasher, device.entry()),
+                hasher,
+            });
+        }
+        let now_ms = self.barrier().environment().wall_ms();
+        let line = |copy: &Copy| {
+            let line = copy.record.request_line(None, now_ms);
+            (Arc::clone(&copy.device), line)
+        };
+        if write(trail.copies.iter().map(line).collect(), false)
+            .await
+            .is_err()
+        {
+            tracing::error!(
+                request = trail.request_id,
+                "request allowed without audit record"
+            );
+        }
+    }
+
+    /// Records the response. If that fails, revokes what the response contains and returns an error instead.
+    pub(crate) async fn audit_response(
+        &self,
+        trail: Trail,
+        result: Result<Reply, Refusal>,
+    ) -> Result<Reply, Refusal> {
+        let now_ms = self.barrier().environment().wall_ms();
+        let line = |copy: &Copy| {
+            let line = copy.record.response_line(&result, &copy.hasher, now_ms);
+            (Arc::clone(&copy.device), line)
+        };
+        let lines = trail.copies.iter().map(line).collect();
+        let Err(why) = write(lines, false).await else {
+            return result;
+        };
+        if trail.exempt {
+            tracing::error!(
+                request = trail.request_id,
+                "response sent without audit record"
+            );
+            return result;
+        }
+        match result {
+            Ok(reply) => self.revoke_issued(&trail, &reply).await,
+            // It already says that the change may stand.
+            Err(Refusal::Commit(unknown @ CommitError::Unknown(_))) => return Err(unknown.into()),
+            Err(_) => return Err(Refusal::Unavailable(why.to_string())),
+        }
+        Err(if trail.writes {
+            let text = format!("{why}, so the response is withheld; the change may stand");
+            CommitError::Unknown(text).into()
+        } else {
+            Refusal::Unavailable(why.to_string())
+        })
+    }
+
+    /// Revokes a token or lease that a withheld response contains, unless the client had it before.
+    async fn revoke_issued(&self, trail: &Trail, reply: &Reply) {
+        let namespace = trail.namespace.id;
+        let is_new = |value: &str| {
+            let known = |copy: &Copy| copy.record.mentions(value, &copy.hasher);
+            !value.is_empty() && !trail.copies.iter().any(known)
+        };
+        let token = reply.auth.as_ref().map(|auth| auth.client_token.as_str());
+        let token = token.or(reply.wrap.as_ref().map(|wrap| wrap.token.as_str()));
+        let lease = reply.lease.as_ref().map(|lease| lease.lease_id.as_str());
+        let mut done = Ok(());
+        if let Some(token) = token.filter(|token| is_new(token)) {
+            let revoked = self.until_committed(namespace, mounts::TOKEN, |_, txn, _| {
+                Ok(holdfast_access::revoke_token(txn, token)?)
+            });
+            done = revoked.await;
+        }
+        if let Some(lease) = lease.filter(|lease| is_new(lease)) {
+            done = done.and(self.revoke_lease_called(namespace, lease).await);
+        }
+        if let Err(error) = done {
+            tracing::error!(%error, request = trail.request_id, "withheld secret not revoked");
+        }
+    }
+
+    async fn revoke_lease_called(
+        &self,
+        namespace: NamespaceId,
+        lease_id: &str,
+    ) -> Result<(), Refusal> {
+        let path = CanonPath::parse(lease_id).map_err(|why| Refusal::Invalid(why.to_string()))?;
+        let mut ended = None;
+        self.until_committed(namespace, mounts::SYSTEM, |_, txn, _| {
+            ended = mounts::find(txn, namespace, &path)?.map(|(mount, rest)| LeaseId {
+                mount: mount.id,
+                path: rest.as_str().to_owned(),
+            });
+            match &ended {
+                Some(id) => Ok(leases::end(txn, namespace, id)?),
+                None => Ok(()),
+            }
+        })
+        .await?;
+        match ended {
+            Some(id) => self.revoke_lease(namespace, &id).await,
+            None => Ok(()),
+        }
+    }
+}
+
+fn subject<'a>(
+    trail: &'a Trail,
+    request: &'a Request,
+    namespace: &'a Namespace,
+    mount: Option<Mount<'a>>,
+    headers: &'a [(String, bool)],
+) -> Subject<'a> {
+    Subject {
+        id: &trail.request_id,
+        operation: request.operation,
+        namespace,
+        path: &request.path,
+        mount,
+        token: request.token.as_deref(),
+        body: &request.body,
+        query: &request.query,
+        client: &request.client,
+        caller: None,
+        headers,
+        approved_by: (request.approved.as_ref()).map_or(&[], |approved| &approved.by),
+    }
+}
+
+/// Stores the checkpoints of this node's devices in the cluster.
+async fn store_checkpoints(barrier: Arc<Barrier>, mut checkpoints: Receiver<Checkpoint>) {
+    while let Some(checkpoint) = checkpoints.recv().await {
+        let mut stored = false;
+        for _ in 0..STORE_ATTEMPTS {
+            let Ok(mut txn) = barrier.begin(Freshness::Linearizable, PATIENCE).await else {
+                break;
+            };
+            stored = store_checkpoint(&mut txn, &checkpoint).is_ok()
+                && barrier.commit(txn, PATIENCE).await.is_ok();
+            if stored {
+                break;
+            }
+        }
+        if !stored {
+            tracing::warn!("audit checkpoint not stored in the cluster");
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Writes that clients can safely repeat (`Idempotency-Key`).
+//!
+//! A client that got no answer cannot know whether its write took effect. With this header it sends the same request again, to
+//! any node, and the write takes effect once. Nothing is stored for this: all evaluations of the request, on all nodes, derive
+//! the ids of their transactions from the header, and the state machine applies only the first transaction with an id.
+//!
+//! - Evaluations are numbered, because one that conflicted must not succeed later. An evaluation uses the first number that has
+//!   no outcome yet, so at most one of them takes effect.
+//! - An id depends on the token and the whole request. Nobody can use up the id of another client.
+//! - The header contains an index that the client saw before its first attempt. The ids are new after it.
+//! - The response is derived from the log entry that took effect, whichever attempt made it.
+
+use crate::base::index;
+use crate::core::Core;
+use crate::pipeline::evaluate::{Evaluated, Next, Request};
+use crate::seal::keyring;
+use holdfast_barrier::{CommitError, Txn};
+use holdfast_contract::{Class, Events, InlineAuth, MountEntry, Namespace, Refusal, Reply};
+use holdfast_machine::Outcome;
+use holdfast_types::TxnId;
+use holdfast_types::limits::DEDUPE_ENTRIES;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+const HEADER: &str = "idempotency-key";
+/// Length of the part that the client chooses.
+const KEY_LENGTHS: std::ops::RangeInclusive<usize> = 16..=128;
+/// Most evaluations of a request, on all nodes together.
+const EVALUATIONS_MAX: u32 = 64;
+
+/// The identity of a write that can be repeated.
+pub(crate) struct Once {
+    /// Index that the client saw before its first attempt.
+    seen: u64,
+    /// Keyed hash of the request.
+    request: [u8; 32],
+    events: &'static Events,
+}
+
+fn invalid(what: &str) -> Refusal {
+    Refusal::Invalid(format!("header Idempotency-Key: {what}"))
+}
+
+fn unknown(why: &str) -> Refusal {
+    CommitError::Unknown(why.to_owned()).into()
+}
+
+impl Once {
+    fn of(txn: &Txn, request: &Request, events: &'static Events) -> Result<Self, Refusal> {
+        let value = request.client.headers.get(HEADER);
+        let given = value.and_then(|value| value.to_str().ok()?.split_once('.'));
+        let given = given.filter(|(_, key)| KEY_LENGTHS.contains(&key.len()));
+        let number = |text: &str| index::decode(text).or_else(|| text.parse().ok());
+        let given = given.and_then(|(seen, key)| Some((number(seen)?, key)));
+        let (seen, key) = given.ok_or_else(|| {
+            invalid("must be a log index (`raft_applied_index` of sys/leader, or an X-Vault-Index), a dot, and 16 to 128 random characters")
+        })?;
+        if seen > txn.index() {
+            return Err(Refusal::Behind);
+        }
+        // Half of the window is left for the time until the last attempt.
+        if txn.index() - seen > DEDUPE_ENTRIES / 2 {
+            return Err(unknown("the index in the Idempotency-Key is too old"));
+        }
+        let body = serde_json::to_string(&(&request.body, &request.query))
+            .map_err(|_| Refusal::Internal("body of a request"))?;
+        let token = request.token.as_deref().ok_or(Refusal::Denied)?;
+        let operation = format!("{:?}", request.operation);
+        let (namespace, path) = (request.given_namespace(), request.path.as_str());
+        let mut message = b"once\0".to_vec();
+        for part in [token, key, &operation, namespace, path, &body] {
+            message.extend_from_slice(&(part.len() as u64).to_be_bytes());
+            message.extend_from_slice(part.as_bytes());
+        }
+        Ok(Self {
+            seen,
+            request: txn.token_hmac(&Zeroizing::new(message)),
+            events,
+        })
+    }
+
+    fn id(&self, txn: &Txn, number: u32) -> TxnId {
+        let message = [&self.request[..], &number.to_be_bytes()].concat();
+        let mut random = [0; 8];
+        random.copy_from_slice(&txn.token_hmac(&message)[..8]);
+        TxnId::new(self.seen, random)
+    }
+
+    /// The index at which an earlier attempt took effect, or the id for the next one.
+    fn look_back(&self, txn: &Txn) -> Result<Result<u64, TxnId>, Refusal> {
+        for number in 0..EVALUATIONS_MAX {
+            let id = self.id(txn, number);
+            match txn.outcome_of(id)? {
+                Some(Outcome::Applied { index }) => return Ok(Ok(index)),
+                Some(_) => {}
+                None => return Ok(Err(id)),
+            }
+        }
+        let text =
+            "too many conflicts with concurrent writes; try again with a new Idempotency-Key";
+        Err(Refusal::Unavailable(text.to_owned()))
+    }
+
+    /// The response to the write that took effect at an index.
+    pub(crate) fn response(&self, core: &Core, index: u64) -> Result<Reply, Refusal> {
+        let rewritten = keyring::Progress::name();
+        // Other errors would tell the client that nothing was written.
+        let Ok(Some((txn, changes))) = core.barrier().changes_at(index, &rewritten) else {
+            return Err(unknown("its response can no longer be read"));
+        };
+        Ok(Reply {
+            data: (self.events.response)(&txn, &changes.records),
+            ..Reply::none()
+        })
+    }
+}
+
+/// Prepares the transaction of a write that can be repeated. If an earlier attempt took effect, replaces the result by the
+/// response to that one. Otherwise returns what gives the response after the commit.
+pub(crate) fn prepare(
+    core: &Core,
+    txn: &mut Txn,
+    request: &Request,
+    mount: Option<&MountEntry>,
+    evaluated: &mut Result<Evaluated, Refusal>,
+) -> Result<Option<Once>, Refusal> {
+    let may_repeat = match evaluated {
+        // The request only waits for approval.
+        Ok(done) if done.reply.wrap.is_some() && request.client.wrap_ttl.is_none() => false,
+        Ok(_) => txn.has_writes(),
+        // After the first attempt, a check-and-set fails.
+        Err(Refusal::Invalid(_) | Refusal::NotFound | Refusal::Gone(_)) => true,
+        Err(_) => false,
+    };
+    if !may_repeat || !request.client.headers.contains_key(HEADER) {
+        return Ok(None);
+    }
+    let kind = mount.and_then(|mount| mount.kind(core.kinds()));
+    // With inline authentication, each attempt has another token and would be another write.
+    let has_own_token = request.client.inline_auth == InlineAuth::No;
+    let engine = kind.filter(|kind| kind.class == Class::Secret);
+    let events = engine.and_then(|kind| kind.events);
+    let events = events.filter(|_| has_own_token && request.client.wrap_ttl.is_none());
+    let Some(events) = events else {
+        return match evaluated {
+            Ok(_) => Err(invalid(
+                "is possible only for secrets of a KV engine, without response wrapping and inline authentication",
+            )),
+            Err(_) => Ok(None),
+        };
+    };
+    let once = Once::of(txn, request, events)?;
+    let id = match once.look_back(txn)? {
+        Err(id) => id,
+        Ok(index) => {
+            txn.discard_writes();
+            *evaluated = Ok(Evaluated {
+                reply: once.response(core, index)?,
+                kind: kind.map_or("", |kind| kind.name),
+                namespace: Arc::new(Namespace::root()),
+                accesses: Vec::new(),
+                next: Next::Nothing,
+            });
+            return Ok(None);
+        }
+    };
+    let Ok(evaluated) = evaluated else {
+        return Ok(None);
+    };
+    if !matches!(evaluated.next, Next::Nothing) || evaluated.reply.again {
+        return Err(invalid("is not possible for this path"));
+    }
+    txn.identify(id);
+    Ok(Some(once))
+}

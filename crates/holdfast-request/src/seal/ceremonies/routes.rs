@@ -1,0 +1,271 @@
+//! Routes of ceremonies.
+//!
+//! Starting and cancelling one needs a share or `sudo`. Submitting a share needs nothing else: the share is the proof.
+
+use crate::seal::ceremonies::{read_transcripts, xor};
+use base64::Engine;
+use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
+use holdfast_barrier::ShareBackup;
+use holdfast_contract::{
+    Call, CeremonyAction, Context, Effect, Field, FieldKind, Guard, Method, NodeAction, Operation,
+    Refusal, Reply, Route,
+};
+use serde_json::{Map, Value as Json, json};
+
+const fn action(operation: Operation, action: CeremonyAction) -> Method {
+    Method::node(operation, NodeAction::Ceremony(action))
+}
+
+const KEY: Field = Field::new("key", FieldKind::Text, "A share in hexadecimal or base64.");
+const NONCE: Field = Field::new("nonce", FieldKind::Text, "The nonce of the attempt.").public();
+const STARTING_KEY: Field = Field::new(
+    "key",
+    FieldKind::Text,
+    "A share, in place of a token with sudo. Counts as the first one.",
+);
+const CANCELLING_KEY: Field = Field::new(
+    "key",
+    FieldKind::Text,
+    "A share, in place of a token with sudo.",
+);
+
+const SHOW_ROOT: Route = Route::new(
+    "generate-root/attempt",
+    "Shows the progress of creating a root token.",
+    &[],
+    &[action(Operation::Read, CeremonyAction::RootStatus)],
+)
+.guard(Guard::Open);
+const START_ROOT: Route = Route::new(
+    "generate-root/attempt",
+    "Starts to create a root token.",
+    &[
+        Field::new(
+            "otp",
+            FieldKind::Text,
+            "One-time password that encodes the token, as long as a token. Made by the server if it is missing.",
+        ),
+        Field::new(
+            "pgp_key",
+            FieldKind::Text,
+            "PGP key or age recipient that the token is encrypted to, in place of otp.",
+        )
+        .public(),
+        Field::new(
+            "ttl",
+            FieldKind::Duration,
+            "Time to live of the token, at most 24h. Default: 1h.",
+        )
+        .public(),
+        STARTING_KEY,
+    ],
+    &[action(Operation::Write, CeremonyAction::RootStart)],
+)
+.guard(Guard::KeyHolder);
+const CANCEL_ROOT: Route = Route::new(
+    "generate-root/attempt",
+    "Cancels the creation of a root token.",
+    &[CANCELLING_KEY],
+    &[action(Operation::Delete, CeremonyAction::RootCancel)],
+)
+.guard(Guard::KeyHolder);
+const UPDATE_ROOT: Route = Route::new(
+    "generate-root/update",
+    "Submits a share. With the last one, returns the encoded root token.",
+    &[KEY, NONCE],
+    &[action(Operation::Write, CeremonyAction::RootUpdate)],
+)
+.guard(Guard::Open);
+
+pub(crate) static ROUTES: &[Route] = &[
+    Route::new(
+        "ceremonies",
+        "Shows what waits for key holders: sealed nodes, new shares, a new root token.",
+        &[],
+        &[action(Operation::Read, CeremonyAction::Pending)],
+    )
+    .guard(Guard::Open),
+    Route::new(
+        "ceremonies/transcripts",
+        "Returns a signed file that describes the last ceremonies: what was done, when, and with which shares.",
+        &[Field::new(
+            "key",
+            FieldKind::Text,
+            "A share, in place of a token with sudo.",
+        )],
+        &[Method::query(read_transcripts)],
+    )
+    .guard(Guard::KeyHolder),
+    SHOW_ROOT,
+    START_ROOT,
+    CANCEL_ROOT,
+    UPDATE_ROOT,
+    // Where OpenBao's clients look for the same.
+    Route {
+        pattern: "generate-root-token/attempt",
+        ..SHOW_ROOT
+    },
+    Route {
+        pattern: "generate-root-token/attempt",
+        ..START_ROOT
+    },
+    Route {
+        pattern: "generate-root-token/attempt",
+        ..CANCEL_ROOT
+    },
+    Route {
+        pattern: "generate-root-token/update",
+        ..UPDATE_ROOT
+    },
+    Route::new(
+        "decode-token",
+        "Decodes a root token.",
+        &[
+            Field::new("encoded_token", FieldKind::Text, "The encoded token.").required(),
+            Field::new("otp", FieldKind::Text, "The one-time password.").required(),
+        ],
+        &[Method::query(decode_token)],
+    )
+    .guard(Guard::Open),
+    Route::new(
+        "rekey/init",
+        "Shows the progress of replacing the shares.",
+        &[],
+        &[action(Operation::Read, CeremonyAction::RekeyStatus)],
+    )
+    .guard(Guard::Open),
+    Route::new(
+        "rekey/init",
+        "Starts to replace the shares.",
+        &[
+            Field::new(
+                "secret_shares",
+                FieldKind::Integer,
+                "Number of shares to create, 1 to 255.",
+            )
+            .public(),
+            Field::new(
+                "secret_threshold",
+                FieldKind::Integer,
+                "Number of shares required to unseal.",
+            )
+            .public(),
+            Field::new(
+                "pgp_keys",
+                FieldKind::TextList,
+                "PGP keys or age recipients, one for each share, that the shares are encrypted to.",
+            )
+            .public(),
+            Field::new(
+                "backup",
+                FieldKind::Boolean,
+                "Keep the encrypted shares at rekey/backup. Only with pgp_keys.",
+            )
+            .public(),
+            Field::new(
+                "require_verification",
+                FieldKind::Boolean,
+                "Keep the former shares valid until all holders have submitted the new ones to rekey/verify.",
+            )
+            .public(),
+            Field::inert("stored_shares", FieldKind::Integer, "0", "Automatic seals have a key of their own and store no shares."),
+            STARTING_KEY,
+        ],
+        &[action(Operation::Write, CeremonyAction::RekeyStart)],
+    )
+    .guard(Guard::KeyHolder),
+    Route::new(
+        "rekey/init",
+        "Cancels the replacement of the shares. The former ones stay valid.",
+        &[CANCELLING_KEY, Field::inert("nonce", FieldKind::Text, "\"\"", "Cancelling requires a share or a token with sudo instead.")],
+        &[action(Operation::Delete, CeremonyAction::RekeyCancel)],
+    )
+    .guard(Guard::KeyHolder),
+    Route::new(
+        "rekey/update",
+        "Submits a share. With the last one, returns the new shares.",
+        &[KEY, NONCE],
+        &[action(Operation::Write, CeremonyAction::RekeyUpdate)],
+    )
+    .guard(Guard::Open),
+    Route::new(
+        "rekey/verify",
+        "Shows how many holders have shown their new shares, or submits one.",
+        &[KEY, NONCE],
+        &[
+            action(Operation::Read, CeremonyAction::VerifyStatus),
+            action(Operation::Write, CeremonyAction::VerifyUpdate),
+        ],
+    )
+    .guard(Guard::Open),
+    Route::new(
+        "rekey/backup",
+        "Returns or deletes the encrypted shares of the last rekey.",
+        &[],
+        &[
+            Method::read(read_backup),
+            Method::new(Operation::Delete, Effect::Write, delete_backup),
+        ],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "rekey/verify",
+        "Starts the verification again.",
+        &[CANCELLING_KEY],
+        &[action(Operation::Delete, CeremonyAction::VerifyRestart)],
+    )
+    .guard(Guard::KeyHolder),
+];
+
+fn read_backup(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let backup = ctx.txn.load::<ShareBackup>(&ShareBackup::record())?;
+    let Some(backup) = backup else {
+        return Err(Refusal::Invalid("no backed-up keys found".to_owned()));
+    };
+    let (mut keys, mut keys_base64) = (Map::new(), Map::new());
+    for (fingerprint, share) in &backup.shares {
+        let bytes = hex::decode(share).map_err(|_| Refusal::Internal("backup of shares"))?;
+        let base64 = Json::from(BASE64_STANDARD.encode(bytes));
+        // One person can have several shares.
+        for (list, share) in [
+            (&mut keys, Json::from(share.as_str())),
+            (&mut keys_base64, base64),
+        ] {
+            let shares = list
+                .entry(fingerprint.as_str())
+                .or_insert_with(|| json!([]));
+            shares
+                .as_array_mut()
+                .into_iter()
+                .for_each(|shares| shares.push(share.clone()));
+        }
+    }
+    Ok(Reply::doubled(
+        json!({ "nonce": backup.nonce, "keys": keys, "keys_base64": keys_base64 }),
+    ))
+}
+
+fn delete_backup(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    ctx.txn.delete(&ShareBackup::record())?;
+    Ok(Reply::none())
+}
+
+/// Needs no state: clients that cannot XOR use it.
+fn decode_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let text = |name| call.fields.text(name).unwrap_or_default();
+    let (encoded, otp) = (text("encoded_token"), text("otp"));
+    let decoded = BASE64_STANDARD_NO_PAD
+        .decode(encoded)
+        .or_else(|_| BASE64_STANDARD.decode(encoded));
+    let decoded = decoded.map_err(|_| Refusal::field("encoded_token", "must be base64"))?;
+    if decoded.len() != otp.len() {
+        return Err(Refusal::field("otp", "has another length than the token"));
+    }
+    let token = xor(&decoded, otp.as_bytes());
+    let token = std::str::from_utf8(&token)
+        .map_err(|_| Refusal::field("otp", "does not belong to the token"))?;
+    Ok(Reply::json(json!({ "token": token })))
+}

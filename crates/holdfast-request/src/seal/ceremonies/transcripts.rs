@@ -1,0 +1,130 @@
+//! What holders are shown of a ceremony, and the transcripts of completed ones.
+
+use crate::cluster::members;
+use holdfast_audit::SignedTranscripts;
+use holdfast_barrier::{
+    Ceremony, Completed, Contribution, Participant, Share, Task, Transcript, Txn, TxnError,
+    Verification,
+};
+use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_types::rfc3339;
+use serde_json::{Value as Json, json};
+
+/// Describes a ceremony with everything that the holders agree to. Holders compare a hash of this text, and its transcript
+/// contains it, so it must stay the same until the ceremony ends.
+pub(super) fn describe(ceremony: &Ceremony) -> Json {
+    let mut shown = match &ceremony.task {
+        Task::GenerateRoot {
+            recipient,
+            fingerprint,
+            ttl_s,
+            ..
+        } => {
+            let recipient = (!recipient.is_empty()).then_some(fingerprint);
+            json!({ "kind": "generate-root", "ttl": ttl_s, "recipient": recipient })
+        }
+        Task::Rekey(new) => json!({
+            "kind": "rekey",
+            "shares": new.count,
+            "threshold": new.threshold,
+            "recipients": new.fingerprints,
+            "backup": new.backup,
+            "verify": new.verify,
+        }),
+    };
+    shown["id"] = Json::from(ceremony.nonce());
+    shown
+}
+
+/// Describes the verification of new shares.
+pub(super) fn describe_verification(verification: &Verification) -> Json {
+    json!({ "kind": "verify-shares", "shares": verification.count, "id": verification.nonce() })
+}
+
+/// The numbers of new shares and the fingerprints of their recipients.
+pub(crate) fn new_shares(shares: &[Share], recipients: &[String]) -> Json {
+    let shares = shares.iter().enumerate().map(|(at, share)| {
+        let mut shown = json!({ "share": share.index() });
+        if let Some(recipient) = recipients.get(at) {
+            shown["recipient"] = Json::from(recipient.as_str());
+        }
+        shown
+    });
+    json!({ "new_shares": shares.collect::<Vec<_>>() })
+}
+
+/// Writes the transcript of a ceremony whose task the transaction has done.
+pub(super) fn record(
+    txn: &mut Txn,
+    contribution: &Contribution,
+    result: &Json,
+) -> Result<(), TxnError> {
+    txn.record_ceremony(Completed {
+        ceremony: describe(&contribution.ceremony).to_string(),
+        result: result.to_string(),
+        required: contribution.threshold,
+        participants: contribution.participants.clone(),
+    })
+}
+
+/// Writes the transcript of a verification that has ended with this share.
+pub(super) fn record_verification(
+    txn: &mut Txn,
+    verification: &Verification,
+) -> Result<(), TxnError> {
+    let participants = verification.shown().iter().map(|share| Participant {
+        share: *share,
+        given: None,
+    });
+    txn.record_ceremony(Completed {
+        ceremony: describe_verification(verification).to_string(),
+        result: json!({}).to_string(),
+        required: verification.count,
+        participants: participants.collect(),
+    })
+}
+
+/// Participants in responses and transcripts.
+pub(super) fn shown_participants(participants: &[Participant]) -> Json {
+    let shown = participants.iter().map(|participant| {
+        let mut shown = json!({ "share": participant.share });
+        if let Some((node, time_ms)) = participant.given {
+            shown["node_id"] = Json::from(node.0);
+            shown["time"] = Json::from(rfc3339(time_ms));
+        }
+        shown
+    });
+    shown.collect()
+}
+
+fn line(transcript: &Transcript) -> Result<String, Refusal> {
+    let parse = |text: &str| {
+        let parsed = serde_json::from_str::<Json>(text);
+        parsed.map_err(|_| Refusal::Internal("transcript"))
+    };
+    let fingerprints = |sets: &[[u8; 16]]| sets.iter().map(hex::encode).collect::<Vec<_>>();
+    let shown = json!({
+        "number": transcript.number,
+        "time": rfc3339(transcript.time_ms),
+        "ceremony": parse(&transcript.ceremony)?,
+        "result": parse(&transcript.result)?,
+        "required": transcript.required,
+        "participants": shown_participants(&transcript.participants),
+        "share_sets_before": fingerprints(&transcript.before),
+        "share_sets_after": fingerprints(&transcript.after),
+    });
+    Ok(shown.to_string())
+}
+
+/// `sys/ceremonies/transcripts`: a signed file.
+pub(crate) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let kept = ctx.txn.transcripts()?;
+    let lines = kept.iter().map(line).collect::<Result<Vec<_>, _>>()?;
+    let authority = members::authority(ctx.txn)?;
+    let signed = SignedTranscripts::sign(ctx.txn.audit_key(), &lines, ctx.stamp_ms(), |text| {
+        authority.map(|authority| authority.sign(text)).transpose()
+    });
+    let signed = signed.map_err(|_| Refusal::Internal("certificate authority"))?;
+    Ok(Reply::json(json!({ "file": signed.file(&lines) })))
+}

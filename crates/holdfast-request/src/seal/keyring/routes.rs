@@ -1,0 +1,145 @@
+//! `sys/rotate` and `sys/key-status`: the key ring, which encrypts all records.
+
+use crate::seal::keyring::{Progress, Schedule};
+use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
+use holdfast_types::format_go_duration;
+use holdfast_types::rfc3339;
+use serde_json::{Value as Json, json};
+use std::time::Duration;
+
+const CONFIG: &[Field] = &[
+    Field::new(
+        "enabled",
+        FieldKind::Boolean,
+        "Rotate the key ring regularly.",
+    )
+    .public(),
+    Field::new(
+        "interval",
+        FieldKind::Duration,
+        "Age of the active key at which it is replaced, at least 24 hours; 0 for never.",
+    )
+    .public(),
+    Field::refused(
+        "max_operations",
+        FieldKind::Integer,
+        "3865470566",
+        "Encryptions are not counted, because nonces have 192 bits. Use `interval`.",
+    )
+    .public(),
+];
+const CONFIG_METHODS: &[Method] = &[Method::read(show_schedule), Method::write(set_schedule)];
+const CONFIG_HELP: &str = "Shows or sets when the key ring is rotated.";
+const ROTATE_HELP: &str = "Adds a key to the key ring, which encrypts all new records. Older records are re-encrypted in the background.";
+
+pub(crate) static ROUTES: &[Route] = &[
+    Route::new("rotate", ROTATE_HELP, &[], &[Method::write(rotate)]).guard(Guard::Sudo),
+    Route::new("rotate/keyring", ROTATE_HELP, &[], &[Method::write(rotate)]).guard(Guard::Sudo),
+    Route::new(
+        "rotate/root",
+        "Replaces the root key, which encrypts the key ring. The shares stay valid.",
+        &[],
+        &[Method::write(rotate_root)],
+    )
+    .guard(Guard::Sudo),
+    Route::new("rotate/config", CONFIG_HELP, CONFIG, CONFIG_METHODS),
+    Route::new("rotate/keyring/config", CONFIG_HELP, CONFIG, CONFIG_METHODS),
+    Route::new(
+        "rotate/keyring/status",
+        "Shows the keys of the key ring and the progress of re-encryption.",
+        &[],
+        &[Method::read(status)],
+    ),
+    Route::new(
+        "key-status",
+        "Shows the term and age of the active encryption key.",
+        &[],
+        &[Method::read(key_status)],
+    ),
+];
+
+fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    ctx.txn.rotate_keyring()?;
+    Ok(Reply::none())
+}
+
+fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    ctx.txn.rotate_root_key()?;
+    Ok(Reply::none())
+}
+
+fn key_status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let terms = ctx.txn.key_terms();
+    let active = terms.last().ok_or(Refusal::Internal("key ring"))?;
+    Ok(Reply::doubled(json!({
+        "term": active.term,
+        "install_time": rfc3339(active.created_ms),
+        "encryptions": 0,
+    })))
+}
+
+fn show_schedule(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let schedule = Schedule::load(ctx.txn)?;
+    let interval = match schedule.interval_s {
+        0 => Json::from(0),
+        seconds => Json::from(format_go_duration(Duration::from_secs(seconds))),
+    };
+    Ok(Reply::json(json!({
+        "enabled": schedule.enabled,
+        "interval": interval,
+        "max_operations": Schedule::MAX_OPERATIONS,
+    })))
+}
+
+fn set_schedule(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let mut schedule = Schedule::load(ctx.txn)?;
+    if let Some(enabled) = call.fields.boolean("enabled") {
+        schedule.enabled = enabled;
+    }
+    if let Some(interval) = call.fields.duration("interval") {
+        schedule.interval_s = interval.as_secs();
+        if !interval.is_zero() && schedule.interval_s < Schedule::INTERVAL_S_MIN {
+            return Err(Refusal::field(
+                "interval",
+                "must be at least 24 hours, or 0",
+            ));
+        }
+    }
+    schedule.store(ctx.txn)?;
+    Ok(Reply::none())
+}
+
+fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let terms = ctx.txn.key_terms();
+    let in_use = terms.iter().filter(|term| term.is_in_use());
+    let in_use: Vec<Json> = in_use
+        .map(|term| json!({ "term": term.term, "install_time": rfc3339(term.created_ms) }))
+        .collect();
+    let active = terms.last().map_or(0, |term| term.term);
+    let progress = Progress::load(ctx.txn)?;
+    let progress = progress.filter(|progress| progress.term == active);
+    let state = if in_use.len() == 1 {
+        "complete"
+    } else {
+        "running"
+    };
+    let time = |at_ms: u64| (at_ms > 0).then(|| rfc3339(at_ms));
+    let progress = progress.as_deref().cloned().unwrap_or_default();
+    Ok(Reply::json(json!({
+        "term": active,
+        "terms_in_use": in_use,
+        "state": state,
+        "records_total": progress.total,
+        "records_checked": progress.checked,
+        "records_reencrypted": progress.changed,
+        "records_unreadable": progress.unreadable,
+        "started": time(progress.started_ms),
+        "finished": time(progress.finished_ms),
+    })))
+}

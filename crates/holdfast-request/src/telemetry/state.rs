@@ -1,0 +1,299 @@
+//! The state of this node and what it knows of the others.
+//!
+//! A sealed node cannot check the token of whoever reads its metrics. So the `peer` metrics of the other nodes show that it is
+//! sealed.
+
+use super::sheet::{Labels, Sheet, label};
+use crate::cluster::snapshots::schedule;
+use crate::core::Core;
+use holdfast_barrier::{Tally, Txn, TxnError};
+use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
+use prometheus_client::registry::{Registry, Unit};
+
+/// A node that was not heard of for this long is unreachable.
+const UNREACHABLE_MS: u64 = 10_000;
+
+pub(super) fn measure(core: &Core) -> Registry {
+    let mut sheet = Sheet(Registry::with_prefix("holdfast"));
+    let status = core.barrier().replica().status();
+    node(&mut sheet, core, &status);
+    raft(&mut sheet, core, &status);
+    peers(&mut sheet, &status);
+    storage(&mut sheet, core, &status);
+    secrets(&mut sheet, core);
+    stored(&mut sheet, core);
+    audit(&mut sheet, core);
+    core.probes().show(&mut sheet);
+    core.inventory().show(&mut sheet);
+    sheet.0
+}
+
+fn seconds(ms: u64) -> f64 {
+    ms as f64 / 1000.0
+}
+
+fn node(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
+    let own = status.members.iter().find(|one| one.id == status.node);
+    let text = |text: Option<&String>| text.cloned().unwrap_or_default();
+    let labels = vec![
+        ("node", status.node.0.to_string()),
+        ("region", text(own.map(|own| &own.region))),
+        ("zone", text(own.map(|own| &own.zone))),
+        ("version", core.info().version.clone()),
+        ("voter", own.is_some_and(|own| own.voter).to_string()),
+    ];
+    sheet.numbers(
+        "node_info",
+        "Always 1; the labels describe this node",
+        None,
+        [(labels, 1)],
+    );
+    sheet.flag(
+        "sealed",
+        "1 if this node is sealed",
+        core.barrier().is_sealed(),
+    );
+    sheet.flag(
+        "warning",
+        "1 if this node reports a problem in sys/health",
+        status.trouble.is_some(),
+    );
+    let certificates = core.certificates();
+    let expiry = [("peer", certificates.peer), ("api", certificates.api)];
+    let expiry = expiry.into_iter().filter_map(|(name, at)| {
+        let at = u64::try_from(at?).ok()?;
+        Some((label("certificate", name), seconds(at.saturating_mul(1000))))
+    });
+    sheet.seconds(
+        "certificate_expiry_timestamp",
+        "When this node's certificates end, since the Unix epoch",
+        expiry,
+    );
+}
+
+fn raft(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
+    sheet.flag(
+        "raft_leads",
+        "1 if this node is the leader",
+        status.role == Role::Leader,
+    );
+    sheet.flag(
+        "raft_has_leader",
+        "1 if this node knows the leader",
+        status.leader.is_some(),
+    );
+    sheet.number("raft_term", "Current Raft term", status.term);
+    sheet.number(
+        "raft_committed_index",
+        "Index of the last log entry known to be committed",
+        status.committed,
+    );
+    sheet.number(
+        "raft_applied_index",
+        "Index of the last applied log entry",
+        status.applied,
+    );
+    let voters = status.members.iter().filter(|member| member.voter).count();
+    sheet.number("raft_voters", "Number of nodes with a vote", voters as u64);
+    let age_ms = core.barrier().replica().staleness_ms();
+    sheet.seconds(
+        "raft_state_age",
+        "Age of this node's state at most",
+        age_ms.map(|age_ms| (Labels::new(), seconds(age_ms))),
+    );
+}
+
+fn peers(sheet: &mut Sheet, status: &ReplicaStatus) {
+    let peers = || {
+        let others = status
+            .members
+            .iter()
+            .filter(move |one| one.id != status.node);
+        others.map(|one| (label("peer", one.id.0), one))
+    };
+    let heard = |member: &MemberStatus| {
+        let contact_ms = member.last_contact_ms;
+        contact_ms.is_some_and(|ms| ms < UNREACHABLE_MS)
+    };
+    // What an unreachable node said last may have changed.
+    let reachable = || peers().filter(move |(_, one)| heard(one));
+    sheet.numbers(
+        "peer_reachable",
+        "1 if the other node has answered within ten seconds",
+        None,
+        peers().map(|(labels, one)| (labels, u64::from(heard(one)))),
+    );
+    sheet.numbers(
+        "peer_sealed",
+        "1 if the other node is sealed",
+        None,
+        reachable().filter_map(|(labels, one)| Some((labels, u64::from(one.sealed?)))),
+    );
+    sheet.numbers(
+        "peer_quarantined",
+        "1 if the other node has lost data and takes no part",
+        None,
+        peers().map(|(labels, one)| (labels, u64::from(one.quarantined))),
+    );
+    let newest = status.members.iter().filter_map(|one| one.last_index);
+    let newest = newest.max().unwrap_or(0);
+    sheet.numbers(
+        "peer_lag_entries",
+        "Number of log entries that the other node lacks, by its last answer",
+        None,
+        peers().filter_map(|(labels, one)| Some((labels, newest - one.last_index?))),
+    );
+    sheet.seconds(
+        "peer_round_trip",
+        "Time for a message to the other node and back",
+        reachable().filter_map(|(labels, one)| Some((labels, seconds(one.rtt_us?) / 1000.0))),
+    );
+    let skew = |(labels, one): (Labels, &MemberStatus)| {
+        let skew_ms = one.clock_skew_ms?;
+        let size = seconds(skew_ms.unsigned_abs());
+        Some((labels, if skew_ms < 0 { -size } else { size }))
+    };
+    sheet.seconds(
+        "peer_clock_skew",
+        "Clock of the other node minus that of this node",
+        reachable().filter_map(skew),
+    );
+}
+
+fn storage(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
+    let replica = core.barrier().replica();
+    let disks = replica.disks();
+    let own = disks.iter().find(|(node, _)| *node == status.node);
+    sheet.bytes(
+        "disk_free",
+        "Free space on the disk with this node's data",
+        own.map(|(_, space)| space.free),
+    );
+    sheet.bytes(
+        "disk_total",
+        "Size of the disk with this node's data",
+        own.map(|(_, space)| space.total),
+    );
+    sheet.flag(
+        "storing_refused",
+        "1 if secrets engines store nothing new, because disks are full",
+        !replica.full_disks().is_empty(),
+    );
+    let stored = replica.stored_bytes();
+    sheet.bytes("raft_log", "Size of the Raft log", Some(stored.log));
+    sheet.bytes("state", "Size of the stored state", Some(stored.state));
+    let checks = replica.digest_checks();
+    sheet.counters(
+        "state_digest_checks",
+        "Number of scans that compared this node's rows with its state digest",
+        [
+            (label("result", "match"), checks.matched),
+            (label("result", "mismatch"), checks.mismatched),
+        ],
+    );
+    let (hits, misses) = core.barrier().cache_counts();
+    sheet.counters(
+        "cache_lookups",
+        "Number of values that were needed decoded, and whether they were in the cache",
+        [
+            (label("result", "hit"), hits),
+            (label("result", "miss"), misses),
+        ],
+    );
+}
+
+/// What happened to credentials. Mostly the leader's work.
+fn secrets(sheet: &mut Sheet, core: &Core) {
+    let tally = |event| core.barrier().tally(event);
+    sheet.counters(
+        "credentials_expired",
+        "Number of tokens and leases that ended because their time had passed",
+        [
+            (label("credential", "token"), tally(Tally::TokenExpired)),
+            (label("credential", "lease"), tally(Tally::LeaseExpired)),
+        ],
+    );
+    sheet.counters(
+        "rotations",
+        "Number of attempts to replace a credential in another system",
+        [
+            (label("outcome", "ok"), tally(Tally::Rotated)),
+            (label("outcome", "failed"), tally(Tally::RotationFailed)),
+        ],
+    );
+    sheet.counters(
+        "unusual_access",
+        "Number of causes of unusual access to secrets that this node has found",
+        [(Labels::new(), tally(Tally::UnusualAccess))],
+    );
+    sheet.counters(
+        "unusual_access_left_out",
+        "Number of reads that were not compared with what is usual, because there were too many",
+        [(Labels::new(), core.accesses().left_out())],
+    );
+}
+
+/// What the state says about backups and about expired items that wait for the leader.
+struct Stored {
+    /// The age in milliseconds of the oldest schedule's last snapshot, and the number of failing schedules.
+    snapshots: Option<(u64, u64)>,
+    overdue_ms: u64,
+}
+
+impl Stored {
+    fn read(txn: &mut Txn) -> Result<Self, TxnError> {
+        let due_ms = holdfast_lease::next_ms(txn)?.unwrap_or(u64::MAX);
+        Ok(Self {
+            snapshots: schedule::health(txn)?,
+            overdue_ms: txn.now_ms().saturating_sub(due_ms),
+        })
+    }
+}
+
+fn stored(sheet: &mut Sheet, core: &Core) {
+    let read = core.barrier().begin_local().ok().map(|mut txn| {
+        let read = Stored::read(&mut txn);
+        read.inspect_err(|error| tracing::error!(%error, "state for metrics cannot be read"))
+    });
+    let read = read.and_then(Result::ok);
+    let snapshots = read.as_ref().and_then(|read| read.snapshots);
+    sheet.seconds(
+        "scheduled_snapshot_age",
+        "Age of the newest scheduled snapshot; with several schedules, the oldest of these",
+        snapshots.map(|(age_ms, _)| (Labels::new(), seconds(age_ms))),
+    );
+    sheet.number(
+        "scheduled_snapshots_failing",
+        "Number of schedules whose last snapshot failed",
+        snapshots.map_or(0, |(_, failing)| failing),
+    );
+    sheet.seconds(
+        "expiry_overdue",
+        "How long the oldest expired item waits for the leader",
+        read.map(|read| (Labels::new(), seconds(read.overdue_ms))),
+    );
+}
+
+fn audit(sheet: &mut Sheet, core: &Core) {
+    let devices = core.devices().states();
+    let device = |of: fn(&holdfast_audit::DeviceState) -> u64| {
+        let each = devices.iter();
+        each.map(move |one| (label("device", &one.accessor), of(one)))
+    };
+    sheet.counters(
+        "audit_records",
+        "Number of audit records that the device has stored on this node",
+        device(|one| one.records),
+    );
+    sheet.counters(
+        "audit_failures",
+        "Number of audit records that the device could not store",
+        device(|one| one.failures),
+    );
+    sheet.numbers(
+        "audit_waiting",
+        "Size of the audit records that wait to be sent to another system",
+        Some(Unit::Bytes),
+        device(|one| one.waiting_bytes),
+    );
+}
