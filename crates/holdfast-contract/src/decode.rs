@@ -274,12 +274,9 @@ fn text_map(raw: Json) -> Option<Vec<(String, String)>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::route::Guard;
     use serde_json::json;
 
     static ROUTE: Route = Route {
-        pattern: "x/{name}",
-        summary: "",
         fields: &[
             Field::new("name", FieldKind::Text, "").in_path(),
             Field::new("ttl", FieldKind::Duration, ""),
@@ -288,10 +285,7 @@ mod tests {
             Field::new("meta", FieldKind::TextMap, ""),
             Field::new("renewable", FieldKind::Boolean, ""),
         ],
-        body: Body::Declared,
-        guard: Guard::Token,
-        exists: None,
-        methods: &[],
+        ..Route::new("x/{name}", "", &[], &[])
     };
 
     fn run(body: Json) -> Result<(Fields, Vec<String>), Refusal> {

@@ -36,6 +36,8 @@ pub struct Kind {
     pub summary: &'static str,
     /// Tables of routes below the mount. The first matching route applies.
     pub routes: &'static [&'static [Route]],
+    /// Whether its mounts hold data of clients. Full disks refuse to store more of it.
+    pub holds_client_data: bool,
     /// Functions for its leases, if it issues any.
     pub leases: Option<&'static LeaseHandlers>,
     /// For auth methods: decides whether a token that the method issued may be renewed.
@@ -71,6 +73,7 @@ impl Kind {
             class,
             summary,
             routes,
+            holds_client_data: matches!(class, Class::Secret),
             leases: None,
             renew_login: None,
             resume_login: None,
@@ -87,6 +90,13 @@ impl Kind {
     #[must_use]
     pub const fn version(mut self, version: &'static str) -> Self {
         self.version = version;
+        self
+    }
+
+    /// For a built-in kind: its mounts hold data of clients, as secrets engines do.
+    #[must_use]
+    pub const fn holds_client_data(mut self) -> Self {
+        self.holds_client_data = true;
         self
     }
 

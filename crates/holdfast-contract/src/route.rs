@@ -60,6 +60,12 @@ pub struct Route {
     pub exists: Option<Existence>,
     /// The supported operations.
     pub methods: &'static [Method],
+    /// For routes of `sys/` that do the same in all namespaces: the namespace header is ignored, so
+    /// that it cannot be used to find out which namespaces exist.
+    pub ignores_namespace: bool,
+    /// Errors that mean "ask again". Callers without permissions in the namespace get them too,
+    /// instead of "permission denied".
+    pub pending_errors: &'static [&'static str],
 }
 
 impl Route {
@@ -79,6 +85,8 @@ impl Route {
             guard: Guard::Token,
             exists: None,
             methods,
+            ignores_namespace: false,
+            pending_errors: &[],
         }
     }
 
@@ -93,6 +101,20 @@ impl Route {
     #[must_use]
     pub const fn exists(mut self, exists: Existence) -> Self {
         self.exists = Some(exists);
+        self
+    }
+
+    /// Ignores the namespace header. The pattern must have no parameters.
+    #[must_use]
+    pub const fn ignores_namespace(mut self) -> Self {
+        self.ignores_namespace = true;
+        self
+    }
+
+    /// Sets the errors that mean "ask again".
+    #[must_use]
+    pub const fn pending_errors(mut self, errors: &'static [&'static str]) -> Self {
+        self.pending_errors = errors;
         self
     }
 

@@ -17,7 +17,8 @@ pub(crate) static CUBBYHOLE: Kind = Kind::new(
     Class::Builtin,
     "Private secrets of a token, deleted when the token expires or is revoked.",
     &[ROUTES],
-);
+)
+.holds_client_data();
 
 static ROUTES: &[Route] = &[Route::new(
     "{path*}",

@@ -1,64 +1,49 @@
-//! The shared parts of a node's request pipeline.
+//! [`Core`] owns the state of all features of a node, and gives each the parts that it needs.
 
 use crate::background::read_times::ReadTimes;
-use crate::base::lookups::Workers;
-use crate::cluster::members::{self, Observed};
-use crate::cluster::own_state::OwnState;
-use crate::cluster::snapshots::Snapshots;
+use crate::background::{failures, leader};
+use crate::base::load::Load;
+use crate::base::{Base, NodeInfo};
+use crate::cluster::members::{self, Authority, Observed, authority, carried};
+use crate::cluster::own_state::{Certificates, OwnState};
+use crate::cluster::snapshots::{Snapshots, restored};
 use crate::features::anomalies::Accesses;
+use crate::features::audit_search;
 use crate::features::events::Feed;
 use crate::features::quotas::Limiter;
+use crate::seal::keyring;
 use crate::sys;
+use crate::telemetry::inventory::Inventory;
 use crate::telemetry::probe::Probes;
-use crate::telemetry::{Inventory, Load, Metrics};
+use futures::future::BoxFuture;
 use holdfast_audit::Devices;
 use holdfast_barrier::Barrier;
 use holdfast_connectors::outbound::Rules;
-use holdfast_contract::{Client, KeyModules, Kind, Kinds, NoModules, NodeSettings};
-use std::path::PathBuf;
+use holdfast_contract::{KeyModules, Kind, Kinds, NodeSettings, Refusal};
+use holdfast_machine::PeerHandler;
+use holdfast_types::NodeId;
 use std::sync::Arc;
+use std::time::Duration;
 
-/// Information about the node for clients.
-#[derive(Clone, Debug)]
-pub struct NodeInfo {
-    /// The version in strict SemVer. Clients enable features depending on it.
-    pub version: String,
-    /// Display name for a new cluster.
-    pub cluster_name: String,
-    /// Directory for the files of audit devices. Without one, no device can run on this node.
-    pub audit_directory: Option<PathBuf>,
-    /// Directory for snapshots. Without one, this node cannot restore any.
-    pub snapshot_directory: Option<PathBuf>,
-}
-
-/// The request pipeline of one node.
+/// One node above the barrier: it answers requests ([`Core::handle`]) and does background work.
 pub struct Core {
-    barrier: Arc<Barrier>,
-    info: NodeInfo,
-    metrics: Metrics,
-    kinds: Kinds,
-    modules: Arc<dyn KeyModules>,
-    settings: NodeSettings,
-    outbound: Arc<Rules>,
-    workers: Workers,
-    read_times: ReadTimes,
-    accesses: Accesses,
-    inventory: Inventory,
-    devices: Devices,
-    limiter: Limiter,
-    observed: Observed,
-    snapshots: Snapshots,
-    own_state: OwnState,
-    probes: Probes,
-    /// Makes a span the child of the one that a header `traceparent` names.
-    set_trace_parent: fn(&tracing::Span, &str),
-    /// The client of the node's own work.
-    own_client: Client,
-    feed: Arc<Feed>,
+    pub(crate) base: Base,
+    pub(crate) accesses: Accesses,
+    pub(crate) devices: Devices,
+    pub(crate) feed: Arc<Feed>,
+    pub(crate) inventory: Inventory,
+    pub(crate) limiter: Limiter,
+    pub(crate) observed: Observed,
+    pub(crate) own_state: OwnState,
+    pub(crate) probes: Probes,
+    pub(crate) read_times: ReadTimes,
+    pub(crate) snapshots: Snapshots,
+    /// Makes a span the child of the one that a `traceparent` header names.
+    pub(crate) set_trace_parent: fn(&tracing::Span, &str),
 }
 
 impl Core {
-    /// A pipeline with all secrets engines and auth methods.
+    /// A node with all secrets engines and auth methods.
     #[must_use]
     pub fn new(barrier: Arc<Barrier>, info: NodeInfo) -> Self {
         Self::with_kinds(barrier, info, &[])
@@ -72,155 +57,178 @@ impl Core {
             &holdfast_access::TOKENS,
             &holdfast_identity::IDENTITY,
         ];
-        let kinds = [
-            &builtin,
-            holdfast_engines::KINDS,
-            holdfast_auth::KINDS,
-            more,
-        ]
-        .concat();
-        barrier.carry(members::carry);
-        let kinds = Kinds::new(kinds);
+        let (engines, methods) = (holdfast_engines::KINDS, holdfast_auth::KINDS);
+        let kinds = Kinds::new([&builtin, engines, methods, more].concat());
+        barrier.carry(carried::collect);
         Self {
-            feed: Feed::new(Arc::clone(&barrier), &kinds),
-            barrier,
+            accesses: Accesses::default(),
             devices: Devices::new(info.audit_directory.clone()),
-            snapshots: Snapshots::new(info.snapshot_directory.clone()),
-            info,
-            metrics: Metrics::new(),
-            kinds,
-            modules: Arc::new(NoModules),
-            settings: NodeSettings::DEFAULT,
-            outbound: Arc::default(),
-            workers: Workers::new(),
+            feed: Feed::new(Arc::clone(&barrier), &kinds),
+            inventory: Inventory::default(),
             limiter: Limiter::default(),
             observed: Observed::default(),
-            read_times: ReadTimes::default(),
-            accesses: Accesses::default(),
-            inventory: Inventory::default(),
             own_state: OwnState::default(),
             probes: Probes::default(),
+            read_times: ReadTimes::default(),
+            snapshots: Snapshots::new(info.snapshot_directory.clone()),
             set_trace_parent: |_, _| {},
-            own_client: Client::default(),
+            base: Base::new(barrier, info, kinds),
         }
     }
 
-    /// Lets engines use keys in the node's hardware security modules.
+    /// Lets engines use keys in the node's HSMs.
     #[must_use]
-    pub fn with_modules(self, modules: Arc<dyn KeyModules>) -> Self {
-        Self { modules, ..self }
+    pub fn with_modules(mut self, modules: Arc<dyn KeyModules>) -> Self {
+        self.base.modules = modules;
+        self
     }
 
     /// Applies the node's configuration.
     #[must_use]
-    pub fn with_settings(self, settings: NodeSettings, outbound: Rules) -> Self {
-        Self {
-            settings,
-            outbound: Arc::new(outbound),
-            ..self
-        }
+    pub fn with_settings(mut self, settings: NodeSettings, outbound: Rules) -> Self {
+        self.base.settings = settings;
+        self.base.outbound = Arc::new(outbound);
+        self
     }
 
     /// Connects traces of requests with those of their clients.
     #[must_use]
-    pub fn with_traces(self, set_trace_parent: fn(&tracing::Span, &str)) -> Self {
-        Self {
-            set_trace_parent,
-            ..self
-        }
+    pub fn with_traces(mut self, set_trace_parent: fn(&tracing::Span, &str)) -> Self {
+        self.set_trace_parent = set_trace_parent;
+        self
     }
 
     /// The node's barrier.
     #[must_use]
     pub fn barrier(&self) -> &Barrier {
-        &self.barrier
-    }
-
-    pub(crate) fn shared_barrier(&self) -> Arc<Barrier> {
-        Arc::clone(&self.barrier)
-    }
-
-    pub(crate) const fn info(&self) -> &NodeInfo {
-        &self.info
-    }
-
-    pub(crate) const fn metrics(&self) -> &Metrics {
-        &self.metrics
+        &self.base.barrier
     }
 
     /// The kinds of mounts, with their routes.
     #[must_use]
     pub const fn kinds(&self) -> &Kinds {
-        &self.kinds
-    }
-
-    pub(crate) const fn modules(&self) -> &Arc<dyn KeyModules> {
-        &self.modules
-    }
-
-    pub(crate) const fn settings(&self) -> &NodeSettings {
-        &self.settings
-    }
-
-    pub(crate) const fn outbound(&self) -> &Arc<Rules> {
-        &self.outbound
-    }
-
-    pub(crate) const fn own_client(&self) -> &Client {
-        &self.own_client
-    }
-
-    pub(crate) const fn devices(&self) -> &Devices {
-        &self.devices
-    }
-
-    pub(crate) const fn read_times(&self) -> &ReadTimes {
-        &self.read_times
-    }
-
-    pub(crate) const fn accesses(&self) -> &Accesses {
-        &self.accesses
-    }
-
-    pub(crate) const fn inventory(&self) -> &Inventory {
-        &self.inventory
-    }
-
-    pub(crate) const fn snapshots(&self) -> &Snapshots {
-        &self.snapshots
-    }
-
-    pub(crate) const fn workers(&self) -> &Workers {
-        &self.workers
-    }
-
-    pub(crate) const fn observed(&self) -> &Observed {
-        &self.observed
-    }
-
-    pub(crate) const fn own_state(&self) -> &OwnState {
-        &self.own_state
-    }
-
-    pub(crate) const fn probes(&self) -> &Probes {
-        &self.probes
-    }
-
-    pub(crate) fn set_trace_parent(&self, span: &tracing::Span, traceparent: &str) {
-        (self.set_trace_parent)(span, traceparent);
+        &self.base.kinds
     }
 
     /// How busy the node's listener is. The listener updates it.
     #[must_use]
     pub const fn load(&self) -> &Load {
-        self.metrics.load()
+        &self.base.metrics.load
     }
 
-    pub(crate) const fn feed(&self) -> &Arc<Feed> {
-        &self.feed
+    /// Reports when this node's certificates expire.
+    pub fn set_certificates(&self, certificates: Certificates) {
+        self.own_state.set_certificates(certificates);
     }
 
-    pub(crate) const fn limiter(&self) -> &Limiter {
-        &self.limiter
+    /// Closes audit files that were rotated, and creates new ones.
+    pub fn reopen_audit_files(&self) {
+        self.devices.reopen();
+    }
+
+    /// Stores the cluster CA that this node trusts, unless it is stored already.
+    pub async fn store_authority(&self, authority: &Authority) -> Result<(), Refusal> {
+        authority::store_authority(&self.base, authority).await
+    }
+
+    /// Issues a certificate for this node, also without a leader. `None` without the CA's key.
+    pub fn certify_node(
+        &self,
+        request_pem: &str,
+        node: NodeId,
+        api_host: &str,
+        validity: Duration,
+    ) -> Result<Option<String>, Refusal> {
+        authority::certify_node(&self.base, request_pem, node, api_host, validity)
+    }
+
+    /// After a restore, puts back what the cluster knew of its members.
+    pub async fn restore_members(&self, trusted_pem: &str) -> Result<(), Refusal> {
+        carried::restore_members(&self.base, trusted_pem).await
+    }
+}
+
+/// The background loops. They never return. Those with `leads` act only while it returns true.
+impl Core {
+    /// Runs a loop, and restarts it after a panic.
+    pub async fn supervise<F: Future<Output = ()>>(
+        &self,
+        name: &'static str,
+        start: impl Fn() -> F,
+    ) {
+        failures::supervise(&self.base, name, start).await;
+    }
+
+    /// Expires tokens and leases, runs jobs, syncs secrets, and rotates the keyring.
+    pub async fn run_leader(&self, leads: impl Fn() -> bool + Send + Sync) {
+        leader::run_leader(&self.base, &self.inventory, leads).await;
+    }
+
+    /// Saves scheduled snapshots.
+    pub async fn run_snapshots(&self, leads: impl Fn() -> bool + Send) {
+        self.snapshots.run_snapshots(&self.base, leads).await;
+    }
+
+    /// Promotes and removes members.
+    pub async fn run_autopilot(&self, leads: impl Fn() -> bool + Send) {
+        members::run_autopilot(self.barrier(), &self.observed, leads).await;
+    }
+
+    /// Probes all nodes every minute, for the metrics.
+    pub async fn run_probe(&self, leads: impl Fn() -> bool + Send + Sync) {
+        self.probes.run_probe(self.barrier(), leads).await;
+    }
+
+    /// Stores when secrets were last read.
+    pub async fn run_read_times(&self) {
+        self.read_times.run_read_times(&self.base).await;
+    }
+
+    /// Detects anomalies in reads.
+    pub async fn run_unusual_access(&self) {
+        self.accesses.run_unusual_access(&self.base).await;
+    }
+}
+
+/// Single rounds of those loops, for tests and the simulator.
+impl Core {
+    /// Does the leader's due work and waits for it. Returns whether anything was due.
+    pub async fn leader_round(&self) -> Result<bool, Refusal> {
+        leader::leader_round(&self.base).await
+    }
+
+    /// Does all due work on the keyring, without pauses.
+    pub async fn keyring_round(&self) -> Result<(), Refusal> {
+        keyring::keyring_round(self.barrier()).await
+    }
+
+    /// Makes all jobs due, if a snapshot was restored since this was last done.
+    pub async fn run_jobs_after_restore(&self) -> Result<(), Refusal> {
+        restored::run_jobs_after_restore(&self.base).await
+    }
+
+    /// Counts the secrets of all engines for the metrics.
+    pub async fn count_secrets(&self) -> Result<(), Refusal> {
+        self.inventory.count_secrets(&self.base).await
+    }
+
+    /// Stores the times of all reads since the last call.
+    pub async fn write_read_times(&self) -> Result<(), Refusal> {
+        self.read_times.write_read_times(&self.base).await
+    }
+
+    /// Checks all reads since the last call for anomalies.
+    pub async fn compare_accesses(&self) -> Result<(), Refusal> {
+        self.accesses.compare_accesses(&self.base).await
+    }
+}
+
+impl PeerHandler for Core {
+    fn handle(&self, _from: NodeId, question: Vec<u8>) -> BoxFuture<'_, Vec<u8>> {
+        Box::pin(audit_search::answer_peer(
+            self.barrier(),
+            &self.devices,
+            question,
+        ))
     }
 }

@@ -1,9 +1,21 @@
-//! The request pipeline, and the routes below `sys/`.
+//! The request pipeline, the routes below `sys/`, and the background work of a node.
 //!
-//! # Caller contract
-//! 1. Create one [`Core`] per node and pass all requests to [`Core::handle`].
-//! 2. Run [`Core::run_leader`] and [`Core::run_snapshots`] for the lifetime of the node, and [`Core::run_autopilot`] if it
-//!    has real peers. Run [`Core::run_probe`] if its results are wanted.
+//! Create one [`Core`] per node, pass all requests to [`Core::handle`], and run each of its `run_…`
+//! loops for the lifetime of the node. The autopilot needs real peers, and the probe is optional.
+//!
+//! A module imports only from those below it. `cargo xtask tidy` checks this.
+//!
+//! ```text
+//! pipeline     takes a request from routing to the response; `steps` calls the features
+//! core         owns the state of everything below
+//! sys          the route table of sys/; mounts and namespaces
+//! background   the leader's loops: expiry, jobs, secrets sync, removal of mounts
+//! telemetry    metrics and the probe
+//! features     what applies across mounts: leases, quotas, wrapping, approvals, events, …
+//! seal         initialization, unsealing, key ceremonies, the keyring
+//! cluster      members, health, snapshots
+//! base         the barrier, settings, transactions, lookups
+//! ```
 
 mod background;
 mod base;
@@ -15,11 +27,12 @@ mod seal;
 mod sys;
 mod telemetry;
 
-pub use base::index;
+pub use base::load::{Busy, Load};
 pub use base::lookups::KeyedSemaphore;
+pub use base::{NodeInfo, index};
 pub use cluster::members::{Authority, CERTIFICATE_LIFETIME, certificate_names};
 pub use cluster::own_state::Certificates;
-pub use core::{Core, NodeInfo};
+pub use core::Core;
+pub use features::quotas::RateState;
 pub use holdfast_contract::{Compatibility, NamespaceLimits, NodeSettings};
-pub use pipeline::answer::{Answer, RateState};
-pub use telemetry::{Busy, Load};
+pub use pipeline::Answer;

@@ -112,7 +112,9 @@ pub(super) static ROUTES: &[Route] = &[
         &[STATE, CLIENT_NONCE],
         &[Method::generate(poll), Method::write(poll)],
     )
-    .guard(Guard::Open),
+    .guard(Guard::Open)
+    // The caller knows the secret of this login.
+    .pending_errors(&["authorization_pending", "slow_down"]),
 ];
 
 /// Deletes records of states that have expired.

@@ -7,14 +7,18 @@
 //! Each round examines a limited number of entries, and the next one goes on after them. So what has to wait, such as the
 //! leases of a system that does not answer, delays nothing else. Work that `outbound` holds back waits in the same way.
 
+use super::{failures, sync};
 use crate::background::jobs;
 use crate::background::removal;
+use crate::base::Base;
 use crate::base::outbound;
-use crate::core::Core;
+use crate::features::anomalies;
 use crate::features::lockout;
+use crate::seal::keyring;
+use crate::telemetry::inventory::Inventory;
 use futures::stream::{FuturesUnordered, StreamExt};
 use holdfast_access::{Budget, Revoked, expire_token};
-use holdfast_barrier::{CommitError, Freshness, Name, Txn};
+use holdfast_barrier::{Name, Txn};
 use holdfast_contract::{Purpose, Refusal};
 use holdfast_lease::{DueItem, Expiring, LeaseId, due_after, leases, reschedule, unschedule};
 use holdfast_types::{Class, MountId, NamespaceId};
@@ -42,8 +46,6 @@ const HOUR: Duration = Duration::from_secs(60 * 60);
 const HOURLY_AFTER: Duration = Duration::from_secs(60);
 /// Interval at which the node checks whether it still leads.
 const HOURLY_CHECK: Duration = Duration::from_secs(1);
-/// Deadline for beginning and committing a transaction.
-const DEADLINE: Duration = Duration::from_secs(5);
 /// Delay in milliseconds for entries of an unknown kind.
 const UNKNOWN_DELAY_MS: u64 = 3_600_000;
 
@@ -97,130 +99,120 @@ impl Positions {
     }
 }
 
-impl Core {
-    /// Does the leader's background work while `leads` returns true. Never returns. If two nodes do the same work for a
-    /// short time, their transactions conflict and only one takes effect.
-    pub async fn run_leader(&self, leads: impl Fn() -> bool + Send + Sync) {
-        futures::join!(
-            self.supervise("expiry", || self.run_due(&leads)),
-            self.supervise("keyring", || self.run_keyring(&leads)),
-            self.supervise("sync", || self.run_sync(&leads)),
-            self.supervise("hourly", || self.run_hourly(&leads))
-        );
-    }
+/// Does the leader's background work while `leads` returns true. Never returns. If two nodes do the same work for a
+/// short time, their transactions conflict and only one takes effect.
+pub(crate) async fn run_leader(
+    base: &Base,
+    inventory: &Inventory,
+    leads: impl Fn() -> bool + Send + Sync,
+) {
+    futures::join!(
+        failures::supervise(base, "expiry", || run_due(base, &leads)),
+        failures::supervise(base, "keyring", || keyring::run_keyring(
+            &base.barrier,
+            &leads
+        )),
+        failures::supervise(base, "sync", || sync::run_sync(base, &leads)),
+        failures::supervise(base, "hourly", || run_hourly(base, inventory, &leads))
+    );
+}
 
-    /// Work that reads much and that nobody waits for.
-    async fn run_hourly(&self, leads: &(impl Fn() -> bool + Sync)) {
-        let mut next = None;
-        loop {
-            if !leads() || self.barrier().is_sealed() {
-                next = None;
-                self.inventory().clear();
-            } else if *next.get_or_insert_with(|| Instant::now() + HOURLY_AFTER) <= Instant::now() {
-                let counted = self.count_secrets().await;
-                if let Err(error) = counted.and(self.forget_unused_profiles().await) {
-                    tracing::warn!(%error, "hourly work of the leader is incomplete");
-                }
-                next = Some(Instant::now() + HOUR);
+/// Work that reads much and that nobody waits for.
+async fn run_hourly(base: &Base, inventory: &Inventory, leads: &(impl Fn() -> bool + Sync)) {
+    let mut next = None;
+    loop {
+        if !leads() || base.barrier.is_sealed() {
+            next = None;
+            inventory.clear();
+        } else if *next.get_or_insert_with(|| Instant::now() + HOURLY_AFTER) <= Instant::now() {
+            let counted = inventory.count_secrets(base).await;
+            if let Err(error) = counted.and(anomalies::forget_unused_profiles(base).await) {
+                tracing::warn!(%error, "hourly work of the leader is incomplete");
             }
-            sleep(HOURLY_CHECK).await;
+            next = Some(Instant::now() + HOUR);
         }
+        sleep(HOURLY_CHECK).await;
     }
+}
 
-    async fn run_due(&self, leads: &(impl Fn() -> bool + Sync)) {
-        let mut running = FuturesUnordered::new();
-        let mut running_tasks = BTreeSet::new();
-        let mut positions = Positions::default();
-        loop {
-            let mut wait = IDLE_INTERVAL;
-            if leads() && !self.barrier().is_sealed() {
-                let mut tasks = Vec::new();
-                let done = self.collect_due(&running_tasks, &mut positions, &mut tasks);
-                match done.await {
-                    Ok(progress) => wait = positions.wait(progress),
-                    Err(error) => tracing::warn!(%error, "background work failed, will retry"),
-                }
-                for task in tasks {
-                    running_tasks.insert(task.clone());
-                    running.push(async move {
-                        self.run_task(&task).await;
-                        task
-                    });
-                }
+async fn run_due(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
+    let mut running = FuturesUnordered::new();
+    let mut running_tasks = BTreeSet::new();
+    let mut positions = Positions::default();
+    loop {
+        let mut wait = IDLE_INTERVAL;
+        if leads() && !base.barrier.is_sealed() {
+            let mut tasks = Vec::new();
+            let done = collect_due(base, &running_tasks, &mut positions, &mut tasks);
+            match done.await {
+                Ok(progress) => wait = positions.wait(progress),
+                Err(error) => tracing::warn!(%error, "background work failed, will retry"),
             }
-            tokio::select! {
-                Some(done) = running.next() => drop(running_tasks.remove(&done)),
-                () = sleep(wait) => {}
-            }
-        }
-    }
-
-    /// Does one round of the leader's work and waits for its tasks. Returns whether anything was due.
-    ///
-    /// # Errors
-    /// When a step could not be committed. The next round repeats it.
-    pub async fn leader_round(&self) -> Result<bool, Refusal> {
-        let mut positions = Positions::default();
-        let mut tasks = Vec::new();
-        let progress = self
-            .collect_due(&BTreeSet::new(), &mut positions, &mut tasks)
-            .await?;
-        for task in &tasks {
-            self.run_task(task).await;
-        }
-        let copied = self.sync_round().await?;
-        Ok(progress || copied || !tasks.is_empty())
-    }
-
-    /// Does the work that needs no other system and adds the other tasks, even if a later step fails. Returns true if
-    /// something was done, so that more work may be due.
-    async fn collect_due(
-        &self,
-        running_tasks: &BTreeSet<Task>,
-        positions: &mut Positions,
-        tasks: &mut Vec<Task>,
-    ) -> Result<bool, Refusal> {
-        let last = &mut positions.due;
-        let expired = self
-            .commit_step(|txn| handle_due_entries(txn, running_tasks, tasks, last))
-            .await?;
-        let turn = &mut positions.mounts;
-        let mounts = self
-            .commit_step(|txn| Ok(removal::mounts_step(txn, turn)?))
-            .await?;
-        let turn = &mut positions.namespaces;
-        let namespaces = self
-            .commit_step(|txn| Ok(removal::namespaces_step(txn, turn)?))
-            .await?;
-        Ok(expired || mounts || namespaces)
-    }
-
-    pub(crate) async fn commit_step(
-        &self,
-        step: impl FnOnce(&mut Txn) -> Result<bool, Refusal> + Send,
-    ) -> Result<bool, Refusal> {
-        let begun = self.barrier().begin(Freshness::Stale, DEADLINE).await;
-        let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
-        let progress = step(&mut txn)?;
-        if txn.has_writes() {
-            match self.barrier().commit(txn, DEADLINE).await {
-                Ok(_) | Err(CommitError::Conflict) => {}
-                Err(other) => return Err(other.into()),
+            for task in tasks {
+                running_tasks.insert(task.clone());
+                running.push(async move {
+                    run_task(base, &task).await;
+                    task
+                });
             }
         }
-        Ok(progress)
-    }
-
-    async fn run_task(&self, task: &Task) {
-        let (done, what) = match task {
-            Task::Lease(namespace, id) => (self.revoke_or_park(*namespace, id).await, "lease"),
-            Task::Job(namespace, mount, name) => {
-                (self.run_job_or_park(*namespace, *mount, name).await, "job")
-            }
-        };
-        if let Err(error) = done {
-            tracing::warn!(what, mount = %task.mount(), %error, "background task failed, will retry");
+        tokio::select! {
+            Some(done) = running.next() => drop(running_tasks.remove(&done)),
+            () = sleep(wait) => {}
         }
+    }
+}
+
+/// Does one round of the leader's work and waits for its tasks. Returns whether anything was due.
+///
+/// Fails when a step could not be committed. The next round repeats it.
+pub(crate) async fn leader_round(base: &Base) -> Result<bool, Refusal> {
+    let mut positions = Positions::default();
+    let mut tasks = Vec::new();
+    let progress = collect_due(base, &BTreeSet::new(), &mut positions, &mut tasks).await?;
+    for task in &tasks {
+        run_task(base, task).await;
+    }
+    let copied = sync::sync_round(base).await?;
+    Ok(progress || copied || !tasks.is_empty())
+}
+
+/// Does the work that needs no other system and adds the other tasks, even if a later step fails. Returns true if
+/// something was done, so that more work may be due.
+async fn collect_due(
+    base: &Base,
+    running_tasks: &BTreeSet<Task>,
+    positions: &mut Positions,
+    tasks: &mut Vec<Task>,
+) -> Result<bool, Refusal> {
+    let last = &mut positions.due;
+    let expired = base
+        .commit_step(|txn| handle_due_entries(txn, running_tasks, tasks, last))
+        .await?;
+    let turn = &mut positions.mounts;
+    let mounts = base
+        .commit_step(|txn| Ok(removal::mounts_step(txn, turn)?))
+        .await?;
+    let turn = &mut positions.namespaces;
+    let namespaces = base
+        .commit_step(|txn| Ok(removal::namespaces_step(txn, turn)?))
+        .await?;
+    Ok(expired || mounts || namespaces)
+}
+
+async fn run_task(base: &Base, task: &Task) {
+    let (done, what) = match task {
+        Task::Lease(namespace, id) => (
+            failures::revoke_or_park(base, *namespace, id).await,
+            "lease",
+        ),
+        Task::Job(namespace, mount, name) => (
+            failures::run_job_or_park(base, *namespace, *mount, name).await,
+            "job",
+        ),
+    };
+    if let Err(error) = done {
+        tracing::warn!(what, mount = %task.mount(), %error, "background task failed, will retry");
     }
 }
 

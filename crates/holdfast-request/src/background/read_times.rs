@@ -1,7 +1,8 @@
 //! Times of the last read of secrets. Each node collects them in memory and writes them in batches, so that reads cost no
 //! writes. Answers are therefore up to [`INTERVAL`] old.
 
-use crate::core::Core;
+use crate::base::Base;
+use crate::base::transactions::DEADLINE;
 use holdfast_barrier::{CommitError, Freshness, Name};
 use holdfast_contract::{LastRead, Refusal, SecretRead};
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
@@ -18,8 +19,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SECRETS_MAX: usize = 10_000;
 /// Maximum number of times in one transaction.
 const WRITTEN_AT_ONCE: usize = 100;
-/// Deadline for beginning and committing a transaction.
-const DEADLINE: Duration = Duration::from_secs(5);
 
 /// The last reads since the last write, by the name of the record for the time.
 #[derive(Default)]
@@ -32,19 +31,17 @@ impl ReadTimes {
             reads.insert(read.time.clone(), read);
         }
     }
-}
 
-impl Core {
     /// Writes the times of reads from time to time. Never returns.
-    pub async fn run_read_times(&self) {
+    pub(crate) async fn run_read_times(&self, base: &Base) {
         let mut last = Instant::now();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            if self.barrier().is_sealed() {
-                self.read_times().0.lock().clear();
+            if base.barrier.is_sealed() {
+                self.0.lock().clear();
             } else if last.elapsed() >= INTERVAL {
                 last = Instant::now();
-                if let Err(error) = self.write_read_times().await {
+                if let Err(error) = self.write_read_times(base).await {
                     tracing::warn!(%error, "times of last reads are incomplete");
                 }
             }
@@ -53,39 +50,35 @@ impl Core {
 
     /// Writes the times of all reads since the last call.
     ///
-    /// # Errors
-    /// When some could not be written. They are not repeated.
-    pub async fn write_read_times(&self) -> Result<(), Refusal> {
-        let reads = std::mem::take(&mut *self.read_times().0.lock());
+    /// Fails when some could not be written. They are not repeated.
+    pub(crate) async fn write_read_times(&self, base: &Base) -> Result<(), Refusal> {
+        let reads = std::mem::take(&mut *self.0.lock());
         let reads: Vec<SecretRead> = reads.into_values().collect();
         let mut result = Ok(());
         for batch in reads.chunks(WRITTEN_AT_ONCE) {
-            result = result.and(self.write_batch(batch).await);
+            result = result.and(write_batch(base, batch).await);
         }
         result
     }
+}
 
-    async fn write_batch(&self, batch: &[SecretRead]) -> Result<(), Refusal> {
-        for attempt in 1..=TXN_ATTEMPTS_MAX {
-            let begun = self
-                .barrier()
-                .begin(Freshness::Linearizable, DEADLINE)
-                .await;
-            let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
-            for read in batch {
-                let known = txn.load::<LastRead>(&read.time)?;
-                let is_newer = known.is_none_or(|known| known.at_ms < read.at_ms);
-                // The secret may have been deleted since.
-                if is_newer && txn.contains(&read.secret)? {
-                    let at_ms = read.at_ms;
-                    txn.store(&read.time, &LastRead { at_ms })?;
-                }
-            }
-            match self.barrier().commit(txn, DEADLINE).await {
-                Err(CommitError::Conflict) => self.back_off(attempt).await,
-                done => return Ok(done.map(drop)?),
+async fn write_batch(base: &Base, batch: &[SecretRead]) -> Result<(), Refusal> {
+    for attempt in 1..=TXN_ATTEMPTS_MAX {
+        let begun = base.barrier.begin(Freshness::Linearizable, DEADLINE).await;
+        let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
+        for read in batch {
+            let known = txn.load::<LastRead>(&read.time)?;
+            let is_newer = known.is_none_or(|known| known.at_ms < read.at_ms);
+            // The secret may have been deleted since.
+            if is_newer && txn.contains(&read.secret)? {
+                let at_ms = read.at_ms;
+                txn.store(&read.time, &LastRead { at_ms })?;
             }
         }
-        Err(CommitError::Conflict.into())
+        match base.barrier.commit(txn, DEADLINE).await {
+            Err(CommitError::Conflict) => base.back_off(attempt).await,
+            done => return Ok(done.map(drop)?),
+        }
     }
+    Err(CommitError::Conflict.into())
 }

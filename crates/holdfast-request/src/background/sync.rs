@@ -4,9 +4,11 @@
 //! misses nothing, whatever happened before it became the leader. Each destination has its own task, so one that does not
 //! answer delays no other.
 
+use super::failures;
+use crate::base::Base;
 use crate::base::outbound;
-use crate::core::Core;
 use futures::stream::{FuturesUnordered, StreamExt};
+use holdfast_barrier::Barrier;
 use holdfast_contract::{Purpose, Refusal, mounts};
 use holdfast_engines::sync::{self, Due};
 use holdfast_types::NamespaceId;
@@ -37,106 +39,104 @@ fn has_place(busy: &BTreeSet<Destination>, destination: &Destination) -> bool {
         && !busy.contains(destination)
 }
 
-impl Core {
-    /// Copies changed secrets while `leads` returns true. Never returns.
-    pub(crate) async fn run_sync(&self, leads: &(impl Fn() -> bool + Sync)) {
-        let mut running = FuturesUnordered::new();
-        let mut busy: BTreeSet<Destination> = BTreeSet::new();
-        let mut last: Option<Destination> = None;
-        loop {
-            let mut wait = INTERVAL;
-            if leads() && !self.barrier().is_sealed() && busy.len() < RUNNING_MAX {
-                let started = Instant::now();
-                match self.due_copies().await {
-                    Ok(due) => {
-                        let mut due: Vec<_> = due.into_iter().collect();
-                        // Begins after the last one, so that each gets its turn.
-                        let next = due.iter().position(|(id, _)| Some(id) > last.as_ref());
-                        due.rotate_left(next.unwrap_or(0));
-                        for (destination, secrets) in due {
-                            if !has_place(&busy, &destination) {
-                                continue;
-                            }
-                            last = Some(destination.clone());
-                            busy.insert(destination.clone());
-                            running.push(async move {
-                                self.copy_some(&secrets).await;
-                                destination
-                            });
+/// Copies changed secrets while `leads` returns true. Never returns.
+pub(crate) async fn run_sync(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
+    let mut running = FuturesUnordered::new();
+    let mut busy: BTreeSet<Destination> = BTreeSet::new();
+    let mut last: Option<Destination> = None;
+    loop {
+        let mut wait = INTERVAL;
+        if leads() && !base.barrier.is_sealed() && busy.len() < RUNNING_MAX {
+            let started = Instant::now();
+            match due_copies(&base.barrier).await {
+                Ok(due) => {
+                    let mut due: Vec<_> = due.into_iter().collect();
+                    // Begins after the last one, so that each gets its turn.
+                    let next = due.iter().position(|(id, _)| Some(id) > last.as_ref());
+                    due.rotate_left(next.unwrap_or(0));
+                    for (destination, secrets) in due {
+                        if !has_place(&busy, &destination) {
+                            continue;
                         }
+                        last = Some(destination.clone());
+                        busy.insert(destination.clone());
+                        running.push(async move {
+                            copy_some(base, &secrets).await;
+                            destination
+                        });
                     }
-                    Err(error) => tracing::warn!(%error, "cannot find changed secrets, will retry"),
                 }
-                wait = wait.max(started.elapsed() * LOAD_MAX);
+                Err(error) => tracing::warn!(%error, "cannot find changed secrets, will retry"),
             }
-            tokio::select! {
-                Some(done) = running.next() => drop(busy.remove(&done)),
-                () = tokio::time::sleep(wait) => {}
-            }
+            wait = wait.max(started.elapsed() * LOAD_MAX);
+        }
+        tokio::select! {
+            Some(done) = running.next() => drop(busy.remove(&done)),
+            () = tokio::time::sleep(wait) => {}
         }
     }
+}
 
-    /// Copies the secrets that have changed, once. For [`Core::leader_round`].
-    pub(crate) async fn sync_round(&self) -> Result<bool, Refusal> {
-        let due = self.due_copies().await?;
-        for secrets in due.values() {
-            self.copy_some(secrets).await;
-        }
-        Ok(!due.is_empty())
+/// Copies the secrets that have changed, once. For `leader_round`.
+pub(crate) async fn sync_round(base: &Base) -> Result<bool, Refusal> {
+    let due = due_copies(&base.barrier).await?;
+    for secrets in due.values() {
+        copy_some(base, secrets).await;
     }
+    Ok(!due.is_empty())
+}
 
-    async fn due_copies(&self) -> Result<BTreeMap<Destination, Vec<Due>>, Refusal> {
-        let begin = || self.barrier().begin_local().map_err(|_| Refusal::Sealed);
-        let namespaces = sync::namespaces(&mut begin()?)?;
-        let mut found: BTreeMap<Destination, Vec<Due>> = BTreeMap::new();
-        for namespace in namespaces {
-            if outbound::is_held(&mut begin()?, namespace, Purpose::Other)? {
-                continue;
-            }
-            let due = sync::due(&mut begin()?, namespace);
-            let due = due.unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot find changed secrets of a namespace, will retry");
-                Vec::new()
-            });
-            for due in due {
-                let destination = (due.namespace, due.destination.clone());
-                found.entry(destination).or_default().push(due);
-            }
-            // Other work of this thread must not wait for all namespaces.
-            tokio::task::yield_now().await;
+async fn due_copies(barrier: &Barrier) -> Result<BTreeMap<Destination, Vec<Due>>, Refusal> {
+    let begin = || barrier.begin_local().map_err(|_| Refusal::Sealed);
+    let namespaces = sync::namespaces(&mut begin()?)?;
+    let mut found: BTreeMap<Destination, Vec<Due>> = BTreeMap::new();
+    for namespace in namespaces {
+        if outbound::is_held(&mut begin()?, namespace, Purpose::Other)? {
+            continue;
         }
-        Ok(found)
+        let due = sync::due(&mut begin()?, namespace);
+        let due = due.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot find changed secrets of a namespace, will retry");
+            Vec::new()
+        });
+        for due in due {
+            let destination = (due.namespace, due.destination.clone());
+            found.entry(destination).or_default().push(due);
+        }
+        // Other work of this thread must not wait for all namespaces.
+        tokio::task::yield_now().await;
     }
+    Ok(found)
+}
 
-    /// Copies secrets to one destination.
-    async fn copy_some(&self, secrets: &[Due]) {
-        for due in secrets.iter().take(SECRETS_AT_ONCE) {
-            if let Err(error) = self.sync_or_park(due, self.copy(due)).await {
-                let (kind, name) = &due.destination;
-                tracing::warn!(kind, name, %error, "cannot copy secrets, will retry");
-                return;
-            }
+/// Copies secrets to one destination.
+async fn copy_some(base: &Base, secrets: &[Due]) {
+    for due in secrets.iter().take(SECRETS_AT_ONCE) {
+        if let Err(error) = failures::sync_or_park(base, due, copy(base, due)).await {
+            let (kind, name) = &due.destination;
+            tracing::warn!(kind, name, %error, "cannot copy secrets, will retry");
+            return;
         }
     }
+}
 
-    async fn copy(&self, due: &Due) -> Result<(), Refusal> {
-        let mut again = true;
-        for _ in 0..STEPS_MAX {
-            let step = self.until_committed(due.namespace, mounts::SYSTEM, |core, txn, lookups| {
-                again = false;
-                let system = mounts::by_id(txn, due.namespace, mounts::SYSTEM)?;
-                let Some((system, _)) = system else {
-                    return Ok(());
-                };
-                let mut ctx = core.context(txn, lookups, due.namespace, &system);
-                again = sync::advance(&mut ctx, due)?;
-                Ok(())
-            });
-            step.await?;
-            if !again {
-                break;
-            }
+async fn copy(base: &Base, due: &Due) -> Result<(), Refusal> {
+    let mut again = true;
+    for _ in 0..STEPS_MAX {
+        let step = base.until_committed(due.namespace, mounts::SYSTEM, |txn, lookups| {
+            again = false;
+            let system = mounts::by_id(txn, due.namespace, mounts::SYSTEM)?;
+            let Some((system, _)) = system else {
+                return Ok(());
+            };
+            let mut ctx = base.context(txn, lookups, due.namespace, &system);
+            again = sync::advance(&mut ctx, due)?;
+            Ok(())
+        });
+        step.await?;
+        if !again {
+            break;
         }
-        Ok(())
     }
+    Ok(())
 }

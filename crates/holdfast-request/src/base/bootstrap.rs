@@ -1,10 +1,8 @@
-//! The initial records of a cluster and of a namespace: built-in mounts, default policy, root token.
+//! The initial records of a namespace: built-in mounts and the default policy.
 
-use crate::core::Core;
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{Class, Kinds, MountEntry, mounts};
 use holdfast_types::NamespaceId;
-use zeroize::Zeroizing;
 
 const BUILTIN: [(holdfast_types::MountId, &str, &str, &str); 4] = [
     (
@@ -39,17 +37,4 @@ pub(crate) fn write(txn: &mut Txn, namespace: NamespaceId, kinds: &Kinds) -> Res
         mounts::insert(txn, namespace, &entry)?;
     }
     Ok(())
-}
-
-impl Core {
-    /// Writes the initial records of a cluster. Stores the new root token in `root_token`.
-    pub(crate) fn write_first_records(
-        &self,
-        txn: &mut Txn,
-        root_token: &mut Zeroizing<String>,
-    ) -> Result<(), TxnError> {
-        write(txn, NamespaceId::ROOT, self.kinds())?;
-        *root_token = holdfast_access::create_root_token(txn)?;
-        Ok(())
-    }
 }

@@ -7,12 +7,11 @@
 //!
 //! Work that waits stays due and commits nothing, so it uses up no retries.
 
-use crate::core::Core;
-use crate::pipeline::evaluate::Next;
+use super::Base;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_connectors::outbound::{Asker, Trust};
 use holdfast_contract::{
-    Context, Lease, Lookups, Operation, Purpose, Refusal, Reply, Route, Work, namespaces,
+    Context, Lease, Lookups, Operation, Purpose, Refusal, Route, Work, namespaces,
 };
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -20,7 +19,7 @@ use std::sync::Arc;
 
 pub(crate) const PAUSED: &str = "outgoing work is paused, because the snapshot of another cluster was restored; when that cluster is out of service, run `holdfast operator resume` (compatibility.resume_after_restore in the node configuration restores without this pause)";
 
-impl Core {
+impl Base {
     /// The scope for connections of a namespace.
     pub(crate) fn asker(&self, namespace: NamespaceId, purpose: Purpose) -> Asker {
         let trust = match purpose {
@@ -28,7 +27,7 @@ impl Core {
             Purpose::OldRevocation => Trust::OldLease,
             Purpose::Revocation | Purpose::Other => Trust::Tenant,
         };
-        Asker::new(namespace.to_string(), trust, Arc::clone(self.outbound()))
+        Asker::new(namespace.to_string(), trust, Arc::clone(&self.outbound))
     }
 }
 
@@ -96,8 +95,7 @@ pub(crate) fn note(
     ctx: &mut Context<'_>,
     route: &Route,
     operation: Operation,
-    reply: &Reply,
-    next: &Next,
+    issues_lease: bool,
 ) -> Result<(), TxnError> {
     let has_leases = || {
         ctx.mount
@@ -112,7 +110,7 @@ pub(crate) fn note(
         && !["config/lease", "config/rotate-root"].contains(&route.pattern);
     let issued_from_ms = if configures {
         0
-    } else if matches!(next, Next::CreateLease(_)) || reply.lease.is_some() {
+    } else if issues_lease {
         ctx.now_ms()
     } else {
         return Ok(());

@@ -3,3 +3,4 @@
 pub(crate) mod members;
 pub(crate) mod own_state;
 pub(crate) mod snapshots;
+pub(crate) mod status;

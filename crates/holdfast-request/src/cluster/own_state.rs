@@ -1,10 +1,7 @@
-//! What `sys/ha-status` and the metrics show about this node and about disks, and the refusal to store more while disks
-//! are full.
+//! What `sys/ha-status` and the metrics show about this node and about disks.
 
-use crate::core::Core;
-use crate::pipeline::evaluate::Request;
-use holdfast_barrier::Txn;
-use holdfast_contract::{Class, Client, MountEntry, Operation, Refusal};
+use holdfast_barrier::Barrier;
+use holdfast_contract::Client;
 use holdfast_machine::{DiskRoom, DiskSpace};
 use holdfast_types::NodeId;
 use holdfast_types::rfc3339;
@@ -29,18 +26,18 @@ pub(crate) struct OwnState {
     metrics_read_ms: AtomicU64,
 }
 
-impl Core {
+impl OwnState {
     /// Reports when this node's certificates expire.
-    pub fn set_certificates(&self, certificates: Certificates) {
-        *self.own_state().certificates.lock() = certificates;
+    pub(crate) fn set_certificates(&self, certificates: Certificates) {
+        *self.certificates.lock() = certificates;
     }
 
     pub(crate) fn certificates(&self) -> Certificates {
-        *self.own_state().certificates.lock()
+        *self.certificates.lock()
     }
 
     /// Remembers when a monitoring system read the metrics. Such systems ask for the text format, people with `curl` do not.
-    pub(crate) fn note_metrics_read(&self, client: &Client) {
+    pub(crate) fn note_metrics_read(&self, barrier: &Barrier, client: &Client) {
         let accepted = client.headers.get("accept").map(|value| value.as_bytes());
         let formats = [&b"text/plain"[..], b"openmetrics-text"];
         let names = |accepted: &[u8], format: &[u8]| {
@@ -50,14 +47,14 @@ impl Core {
         if !accepted.is_some_and(|accepted| formats.iter().any(|format| names(accepted, format))) {
             return;
         }
-        let now_ms = self.barrier().environment().wall_ms();
-        let own = self.own_state();
+        let now_ms = barrier.environment().wall_ms();
+        let own = self;
         own.metrics_read_ms.store(now_ms, Ordering::Relaxed);
     }
 
     /// The facts about this node for `sys/ha-status`.
     pub(crate) fn shown_own_state(&self, id: NodeId) -> Json {
-        let own = self.own_state();
+        let own = self;
         let Certificates { peer, api } = *own.certificates.lock();
         let seconds = |at: Option<i64>| {
             let at = at.and_then(|at| u64::try_from(at).ok());
@@ -70,34 +67,6 @@ impl Core {
             "peer_certificate_expires": seconds(peer),
             "api_certificate_expires": seconds(api),
         })
-    }
-
-    /// Refuses what would store more for a caller while too many disks are full: in a secrets engine, in a cubbyhole, or as a
-    /// wrapped response. What remains is needed to log in, to delete and revoke, and for the cluster itself.
-    pub(crate) fn check_room(
-        &self,
-        txn: &Txn,
-        request: &Request,
-        mount: Option<&MountEntry>,
-    ) -> Result<(), Refusal> {
-        let kind = mount.and_then(|mount| mount.kind(self.kinds()));
-        let stores =
-            kind.is_some_and(|kind| kind.class == Class::Secret || kind.name == "cubbyhole");
-        let wraps =
-            request.client.wrap_ttl.is_some() || request.path.as_str().starts_with("sys/wrapping/");
-        let changes = matches!(request.operation, Operation::Write | Operation::Patch);
-        if !(wraps || changes && stores) {
-            return Ok(());
-        }
-        let full = self.barrier().replica().full_disks();
-        if full.is_empty() || !txn.stores_more()? {
-            return Ok(());
-        }
-        let nodes: Vec<String> = full.iter().map(ToString::to_string).collect();
-        let nodes = nodes.join(", ");
-        Err(Refusal::Unavailable(format!(
-            "disks are full (nodes: {nodes}), so nothing new can be stored. Delete secrets or enlarge the disks"
-        )))
     }
 }
 

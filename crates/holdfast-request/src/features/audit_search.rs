@@ -3,15 +3,15 @@
 //! The node that got the request has checked the caller's rights. It asks the others through the barrier, which lets only
 //! unsealed nodes ask.
 
-use crate::core::Core;
-use crate::pipeline::actions::member;
+use crate::base::Base;
+use crate::cluster::status::member;
 use futures::future::join_all;
+use holdfast_audit::Devices;
 use holdfast_audit::{Event, FOUND_MAX, Found, Hasher, Query, Settings, newest};
-use holdfast_barrier::Freshness;
+use holdfast_barrier::Barrier;
 use holdfast_contract::{
     Field, FieldKind, Fields, Guard, Method, NodeAction, Operation, Refusal, Reply, Route,
 };
-use holdfast_machine::{BoxFuture, PeerHandler};
 use holdfast_types::rfc3339;
 use holdfast_types::{NodeId, parse_duration};
 use serde_json::{Value as Json, json};
@@ -115,100 +115,101 @@ fn query(fields: &Fields, now_ms: u64) -> Result<Query, Refusal> {
     })
 }
 
-impl Core {
-    /// Searches the files of all nodes at once.
-    pub(crate) async fn search_audit(&self, fields: &Fields) -> Result<Reply, Refusal> {
-        let query = query(fields, self.barrier().environment().wall_ms())?;
-        let status = self.barrier().replica().status();
-        let own = status.node;
-        let question = serde_json::to_vec(&query).map_err(|_| Refusal::Internal("audit query"))?;
-        let ask = |node: NodeId| {
-            let (query, question) = (query.clone(), &question);
-            async move {
-                let found = if node == own {
-                    self.search_own(query).await
-                } else {
-                    self.ask_for_audit(node, question).await
-                };
-                (node, found)
-            }
-        };
-        let mut nodes: Vec<NodeId> = status.members.iter().map(|member| member.id).collect();
-        if member(&status, own).is_none() {
-            nodes.push(own);
+/// Searches the files of all nodes at once.
+pub(crate) async fn search_audit(
+    base: &Base,
+    devices: &Devices,
+    fields: &Fields,
+) -> Result<Reply, Refusal> {
+    let query = query(fields, base.barrier.environment().wall_ms())?;
+    let status = base.barrier.replica().status();
+    let own = status.node;
+    let question = serde_json::to_vec(&query).map_err(|_| Refusal::Internal("audit query"))?;
+    let ask = |node: NodeId| {
+        let (query, question) = (query.clone(), &question);
+        async move {
+            let found = if node == own {
+                search_own(&base.barrier, devices, query).await
+            } else {
+                ask_for_audit(&base.barrier, node, question).await
+            };
+            (node, found)
         }
-        let removed = self.removed_nodes(&nodes, query.since_ms)?;
-        let mut answers = join_all(nodes.into_iter().map(ask)).await;
-        answers.extend(removed.into_iter().map(|node| {
-            let why = "it was removed from the cluster, so its files were not searched";
-            (node, Err(why.to_owned()))
-        }));
-        Ok(Reply::json(merged(answers, query.limit)))
+    };
+    let mut nodes: Vec<NodeId> = status.members.iter().map(|member| member.id).collect();
+    if member(&status, own).is_none() {
+        nodes.push(own);
     }
-
-    /// Nodes that wrote records since this time and are no members any more.
-    fn removed_nodes(
-        &self,
-        members: &[NodeId],
-        since_ms: u64,
-    ) -> Result<BTreeSet<NodeId>, Refusal> {
-        let txn = self.barrier().begin_local();
-        let mut txn = txn.map_err(|why| self.not_begun(why, Freshness::Stale))?;
-        let known = newest(&mut txn)?;
-        let recent = known.iter().filter(|known| known.time_ms >= since_ms);
-        let nodes = recent.map(|known| NodeId(known.node));
-        Ok(nodes.filter(|node| !members.contains(node)).collect())
-    }
-
-    async fn ask_for_audit(&self, node: NodeId, question: &[u8]) -> Result<Found, String> {
-        let asked = self.barrier().ask_pipeline(node, question, ANSWER_TIME);
-        let answer = tokio::time::timeout(ANSWER_TIME, asked).await;
-        let answer = answer.map_err(|_| "no answer in time".to_owned())??;
-        let answer: Result<Found, String> =
-            serde_json::from_slice(&answer).map_err(|_| "unexpected answer".to_owned())?;
-        answer
-    }
-
-    /// Searches the files of this node. The error is for operators.
-    async fn search_own(&self, mut query: Query) -> Result<Found, String> {
-        let own = self.barrier().replica().status().node;
-        let (device, has_records) = {
-            let mut txn = self
-                .barrier()
-                .begin_local()
-                .map_err(|why| why.to_string())?;
-            let settings = Settings::load(&mut txn).map_err(|why| why.to_string())?;
-            let files = settings.devices.iter().filter(|one| one.writes_file());
-            // An optional device may have left out records.
-            let device = files.max_by_key(|one| one.required).cloned();
-            let device = device.ok_or("no audit device writes to a file")?;
-            if !query.accessor.is_empty() && !query.accessor.starts_with(HASHED) {
-                let hasher = Hasher::new(txn.audit_key(), &device.accessor);
-                query.accessor = hasher.text(&query.accessor);
-            }
-            // A node that has answered nothing yet has no file.
-            let known = newest(&mut txn).map_err(|why| why.to_string())?;
-            let mut known = known.iter();
-            let has_records =
-                known.any(|known| known.device == device.accessor && known.node == own.0);
-            (device, has_records)
-        };
-        let found = self.devices().search(&device, has_records, query).await;
-        found.map_err(|why| why.to_string())
-    }
+    let removed = removed_nodes(base, &nodes, query.since_ms)?;
+    let mut answers = join_all(nodes.into_iter().map(ask)).await;
+    answers.extend(removed.into_iter().map(|node| {
+        let why = "it was removed from the cluster, so its files were not searched";
+        (node, Err(why.to_owned()))
+    }));
+    Ok(Reply::json(merged(answers, query.limit)))
 }
 
-/// Answers other nodes.
-impl PeerHandler for Core {
-    fn handle(&self, _from: NodeId, question: Vec<u8>) -> BoxFuture<'_, Vec<u8>> {
-        Box::pin(async move {
-            let found = match serde_json::from_slice(&question) {
-                Ok(query) => self.search_own(query).await,
-                Err(_) => Err("this node does not know the question; update it".to_owned()),
-            };
-            serde_json::to_vec(&found).unwrap_or_default()
-        })
-    }
+/// Nodes that wrote records since this time and are no members any more.
+fn removed_nodes(
+    base: &Base,
+    members: &[NodeId],
+    since_ms: u64,
+) -> Result<BTreeSet<NodeId>, Refusal> {
+    let mut txn = base.begin_local()?;
+    let known = newest(&mut txn)?;
+    let recent = known.iter().filter(|known| known.time_ms >= since_ms);
+    let nodes = recent.map(|known| NodeId(known.node));
+    Ok(nodes.filter(|node| !members.contains(node)).collect())
+}
+
+async fn ask_for_audit(barrier: &Barrier, node: NodeId, question: &[u8]) -> Result<Found, String> {
+    let asked = barrier.ask_pipeline(node, question, ANSWER_TIME);
+    let answer = tokio::time::timeout(ANSWER_TIME, asked).await;
+    let answer = answer.map_err(|_| "no answer in time".to_owned())??;
+    let answer: Result<Found, String> =
+        serde_json::from_slice(&answer).map_err(|_| "unexpected answer".to_owned())?;
+    answer
+}
+
+/// Searches the files of this node. The error is for operators.
+async fn search_own(
+    barrier: &Barrier,
+    devices: &Devices,
+    mut query: Query,
+) -> Result<Found, String> {
+    let own = barrier.replica().status().node;
+    let (device, has_records) = {
+        let mut txn = barrier.begin_local().map_err(|why| why.to_string())?;
+        let settings = Settings::load(&mut txn).map_err(|why| why.to_string())?;
+        let files = settings.devices.iter().filter(|one| one.writes_file());
+        // An optional device may have left out records.
+        let device = files.max_by_key(|one| one.required).cloned();
+        let device = device.ok_or("no audit device writes to a file")?;
+        if !query.accessor.is_empty() && !query.accessor.starts_with(HASHED) {
+            let hasher = Hasher::new(txn.audit_key(), &device.accessor);
+            query.accessor = hasher.text(&query.accessor);
+        }
+        // A node that has answered nothing yet has no file.
+        let known = newest(&mut txn).map_err(|why| why.to_string())?;
+        let mut known = known.iter();
+        let has_records = known.any(|known| known.device == device.accessor && known.node == own.0);
+        (device, has_records)
+    };
+    let found = devices.search(&device, has_records, query).await;
+    found.map_err(|why| why.to_string())
+}
+
+/// Answers the search of another node.
+pub(crate) async fn answer_peer(
+    barrier: &Barrier,
+    devices: &Devices,
+    question: Vec<u8>,
+) -> Vec<u8> {
+    let found = match serde_json::from_slice(&question) {
+        Ok(query) => search_own(barrier, devices, query).await,
+        Err(_) => Err("this node does not know the question; update it".to_owned()),
+    };
+    serde_json::to_vec(&found).unwrap_or_default()
 }
 
 /// One answer of all nodes, newest first.

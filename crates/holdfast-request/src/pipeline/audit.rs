@@ -6,69 +6,39 @@
 //! - Operators can disable a device, seal the cluster, transfer leadership and read metrics even if no device works.
 //! - A sealed node has no key. Its records contain no values, and the request does not depend on them.
 
+use super::evaluate::Seen;
+use super::steps;
+use crate::base::request::Request;
+use crate::base::transactions::DEADLINE;
 use crate::core::Core;
-use crate::pipeline::PATIENCE;
-use crate::pipeline::evaluate::{Evaluation, Request};
 use crate::sys;
 use holdfast_audit::{
     Checkpoint, Device, Entry, Hasher, Mount, Record, Settings, Subject, newest, store_checkpoint,
     write,
 };
 use holdfast_barrier::{Barrier, CommitError, Freshness, Txn, TxnError};
-use holdfast_contract::{
-    Caller, Effect, Matched, MountEntry, Namespace, Operation, Refusal, Reply, mounts,
-};
-use holdfast_lease::{LeaseId, leases};
-use holdfast_types::{CanonPath, NamespaceId};
+use holdfast_contract::{Effect, Matched, Namespace, Operation, Refusal, Reply};
 use std::sync::Arc;
 use tokio::sync::mpsc::Receiver;
 
 /// Attempts to store a checkpoint. The next one replaces it.
 const STORE_ATTEMPTS: usize = 3;
 
-/// What an evaluation found out about a request.
-pub(crate) struct Seen<'a> {
-    request: &'a Request,
-    namespace: Arc<Namespace>,
-    /// The path within the namespace.
-    path: CanonPath,
-    pub(crate) mount: Option<Arc<MountEntry>>,
-    caller: Option<Caller>,
-    /// The settings before the evaluation, which may change them.
-    settings: Arc<Settings>,
-}
-
-impl<'a> Seen<'a> {
-    pub(crate) fn new(
-        request: &'a Request,
-        evaluation: &mut Evaluation<'_>,
-        settings: Arc<Settings>,
-    ) -> Self {
-        Self {
-            request,
-            namespace: Arc::clone(&evaluation.namespace),
-            path: evaluation.path.clone(),
-            mount: evaluation.mount.take(),
-            caller: evaluation.caller.take(),
-            settings,
-        }
-    }
-
-    /// Whether the request is allowed although no device stores its record. Otherwise a full disk could not be handled.
-    fn is_exempt(&self) -> bool {
-        let path = self.request.path.as_str();
-        match self.request.operation {
-            Operation::Delete => path.starts_with("sys/audit/"),
-            Operation::Write => matches!(path, "sys/seal" | "sys/step-down"),
-            // They contain no secrets, and alerts about failing devices need them.
-            Operation::Read => path == "sys/metrics",
-            _ => false,
-        }
+/// Whether the request is allowed although no device stores its record. Otherwise an operator could
+/// not recover from a full disk.
+fn is_exempt(request: &Request) -> bool {
+    let path = request.path.as_str();
+    match request.operation {
+        Operation::Delete => path.starts_with("sys/audit/"),
+        Operation::Write => matches!(path, "sys/seal" | "sys/step-down"),
+        // They contain no secrets, and alerts about failing devices need them.
+        Operation::Read => path == "sys/metrics",
+        _ => false,
     }
 }
 
 /// The audit records of one request.
-pub(crate) struct Trail {
+pub(super) struct Trail {
     request_id: String,
     namespace: Arc<Namespace>,
     /// The settings under which the request was recorded, see [`Settings::generation`].
@@ -88,7 +58,7 @@ struct Copy {
 }
 
 impl Trail {
-    pub(crate) fn new(request_id: &str) -> Self {
+    pub(super) fn new(request_id: &str) -> Self {
         Self {
             request_id: request_id.to_owned(),
             namespace: Arc::new(Namespace::root()),
@@ -101,13 +71,8 @@ impl Trail {
 }
 
 impl Core {
-    /// Closes audit files that were rotated, and creates new ones.
-    pub fn reopen_audit_files(&self) {
-        self.devices().reopen();
-    }
-
     /// Records a request, unless this was done already.
-    pub(crate) async fn audit_request(
+    pub(super) async fn audit_request(
         &self,
         trail: &mut Trail,
         txn: &mut Txn,
@@ -115,7 +80,7 @@ impl Core {
         refusal: Option<&Refusal>,
     ) -> Result<(), Refusal> {
         trail.writes |= txn.has_writes();
-        if trail.generation != seen.settings.generation {
+        if trail.generation != seen.audit.generation {
             self.record_request(trail, txn, seen, refusal).await?;
         }
         if seen.request.path.as_str().starts_with("sys/audit/") && refusal.is_none() {
@@ -131,13 +96,16 @@ impl Core {
         seen: &Seen<'_>,
         refusal: Option<&Refusal>,
     ) -> Result<(), Refusal> {
-        trail.generation = seen.settings.generation;
+        trail.generation = seen.audit.generation;
         trail.namespace = Arc::clone(&seen.namespace);
-        trail.exempt = seen.is_exempt();
+        trail.exempt = is_exempt(seen.request);
         let node = || self.barrier().replica().status().node;
-        let devices = self.devices().follow(&seen.settings, || {
-            if let Some(checkpoints) = self.devices().take_checkpoints() {
-                tokio::spawn(store_checkpoints(self.shared_barrier(), checkpoints));
+        let devices = self.devices.follow(&seen.audit, || {
+            if let Some(checkpoints) = self.devices.take_checkpoints() {
+                tokio::spawn(store_checkpoints(
+                    Arc::clone(&self.base.barrier),
+                    checkpoints,
+                ));
             }
             Ok::<_, TxnError>((node(), newest(txn)?))
         })?;
@@ -187,7 +155,7 @@ impl Core {
             plain_request: &mount.audit_non_hmac_request_keys,
             plain_response: &mount.audit_non_hmac_response_keys,
         });
-        let headers = &seen.settings.headers;
+        let headers = &seen.audit.headers;
         let subject = subject(trail, seen.request, &seen.namespace, mount, headers);
         let subject = Subject {
             caller: seen.caller.as_ref(),
@@ -206,7 +174,7 @@ impl Core {
     ) -> Result<(), Refusal> {
         let changed = Settings::load(txn)?;
         for entry in &changed.devices {
-            if seen.settings.devices.contains(entry) {
+            if seen.audit.devices.contains(entry) {
                 continue;
             }
             let hasher = Hasher::new(txn.audit_key(), &entry.accessor);
@@ -214,7 +182,7 @@ impl Core {
             let line = line.request_line(None, self.barrier().environment().wall_ms());
             let node = self.barrier().replica().status().node;
             let known = newest(txn)?;
-            let checked = self.devices().check(entry, node, &known, line).await;
+            let checked = self.devices.check(entry, node, &known, line).await;
             checked.map_err(|_| {
                 let text = "this node cannot write there; its log contains the reason";
                 Refusal::field("options", text)
@@ -224,7 +192,7 @@ impl Core {
     }
 
     /// Records a change of the node that needs no token. It may be sealed, so this is not required to succeed.
-    pub(crate) async fn audit_action(
+    pub(super) async fn audit_action(
         &self,
         trail: &mut Trail,
         request: &Request,
@@ -241,7 +209,7 @@ impl Core {
             ..Mount::default()
         };
         let node = self.barrier().replica().status().node;
-        for device in self.devices().for_sealed_node(node).await.iter() {
+        for device in self.devices.for_sealed_node(node).await.iter() {
             let hasher = Hasher::without_key();
             let subject = subject(trail, request, &trail.namespace, Some(mount.clone()), &[]);
             trail.copies.push(Copy {
@@ -267,7 +235,7 @@ impl Core {
     }
 
     /// Records the response. If that fails, revokes what the response contains and returns an error instead.
-    pub(crate) async fn audit_response(
+    pub(super) async fn audit_response(
         &self,
         trail: Trail,
         result: Result<Reply, Refusal>,
@@ -312,42 +280,12 @@ impl Core {
         let token = reply.auth.as_ref().map(|auth| auth.client_token.as_str());
         let token = token.or(reply.wrap.as_ref().map(|wrap| wrap.token.as_str()));
         let lease = reply.lease.as_ref().map(|lease| lease.lease_id.as_str());
-        let mut done = Ok(());
-        if let Some(token) = token.filter(|token| is_new(token)) {
-            let revoked = self.until_committed(namespace, mounts::TOKEN, |_, txn, _| {
-                Ok(holdfast_access::revoke_token(txn, token)?)
-            });
-            done = revoked.await;
-        }
-        if let Some(lease) = lease.filter(|lease| is_new(lease)) {
-            done = done.and(self.revoke_lease_called(namespace, lease).await);
-        }
-        if let Err(error) = done {
+        let (token, lease) = (
+            token.filter(|new| is_new(new)),
+            lease.filter(|new| is_new(new)),
+        );
+        if let Err(error) = steps::after_withholding(&self.base, namespace, token, lease).await {
             tracing::error!(%error, request = trail.request_id, "withheld secret not revoked");
-        }
-    }
-
-    async fn revoke_lease_called(
-        &self,
-        namespace: NamespaceId,
-        lease_id: &str,
-    ) -> Result<(), Refusal> {
-        let path = CanonPath::parse(lease_id).map_err(|why| Refusal::Invalid(why.to_string()))?;
-        let mut ended = None;
-        self.until_committed(namespace, mounts::SYSTEM, |_, txn, _| {
-            ended = mounts::find(txn, namespace, &path)?.map(|(mount, rest)| LeaseId {
-                mount: mount.id,
-                path: rest.as_str().to_owned(),
-            });
-            match &ended {
-                Some(id) => Ok(leases::end(txn, namespace, id)?),
-                None => Ok(()),
-            }
-        })
-        .await?;
-        match ended {
-            Some(id) => self.revoke_lease(namespace, &id).await,
-            None => Ok(()),
         }
     }
 }
@@ -380,11 +318,11 @@ async fn store_checkpoints(barrier: Arc<Barrier>, mut checkpoints: Receiver<Chec
     while let Some(checkpoint) = checkpoints.recv().await {
         let mut stored = false;
         for _ in 0..STORE_ATTEMPTS {
-            let Ok(mut txn) = barrier.begin(Freshness::Linearizable, PATIENCE).await else {
+            let Ok(mut txn) = barrier.begin(Freshness::Linearizable, DEADLINE).await else {
                 break;
             };
             stored = store_checkpoint(&mut txn, &checkpoint).is_ok()
-                && barrier.commit(txn, PATIENCE).await.is_ok();
+                && barrier.commit(txn, DEADLINE).await.is_ok();
             if stored {
                 break;
             }

@@ -2,6 +2,68 @@
 
 pub(crate) mod automatic;
 pub(crate) mod ceremonies;
+pub(crate) mod init;
 pub(crate) mod keyring;
 pub(crate) mod recipients;
 pub(crate) mod recovery;
+
+use crate::base::Base;
+use crate::cluster::status::{CLUSTER_ACTION_TIME, api_version};
+use holdfast_barrier::{Barrier, CommitError, SealStatus};
+use holdfast_contract::{Fields, Refusal, Reply};
+use serde_json::{Value as Json, json};
+
+/// `sys/seal`.
+pub(crate) async fn seal_cluster(barrier: &Barrier) -> Result<Reply, Refusal> {
+    let sealed = barrier.seal_cluster(CLUSTER_ACTION_TIME).await;
+    // This node is sealed, and the others may be: the client must check before it retries.
+    sealed.map_err(|why| CommitError::Unknown(why.to_string()))?;
+    Ok(Reply::none())
+}
+
+/// `sys/seal-status`.
+pub(crate) fn seal_status(base: &Base) -> Result<Reply, Refusal> {
+    let status = base.barrier.seal_status().map_err(|why| base.fault(&why))?;
+    Ok(Reply::bare(shown_seal(base, &status)))
+}
+
+fn shown_seal(base: &Base, status: &SealStatus) -> Json {
+    let kind = match status.automatic.as_str() {
+        "" => "shamir",
+        automatic => automatic,
+    };
+    let mut shown = json!({
+        "type": kind,
+        "initialized": status.initialized,
+        "sealed": status.sealed,
+        "t": status.threshold,
+        "n": status.shares,
+        "progress": status.progress,
+        "nonce": status.nonce,
+        "version": api_version(&base.info.version),
+        "build_date": "",
+        "migration": false,
+        "recovery_seal": !status.automatic.is_empty(),
+        "storage_type": "raft",
+    });
+    if let Some((cluster, name)) = &status.cluster {
+        shown["cluster_name"] = Json::from(name.as_str());
+        shown["cluster_id"] = Json::from(cluster.to_string());
+    }
+    if base.barrier.replica().is_removed() {
+        shown["removed_from_cluster"] = Json::from(true);
+        shown["trouble"] = Json::from(base.barrier.replica().status().trouble);
+    }
+    if base.barrier.is_outbound_paused() == Ok(true) {
+        shown["outbound_paused"] = Json::from(true);
+    }
+    automatic::show(status, &mut shown);
+    shown
+}
+
+fn count(fields: &Fields, name: &str) -> Result<u8, Refusal> {
+    let given = fields
+        .integer(name)
+        .ok_or_else(|| Refusal::field(name, "is required"))?;
+    u8::try_from(given).map_err(|_| Refusal::field(name, "must be 1 to 255"))
+}

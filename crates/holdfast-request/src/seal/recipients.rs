@@ -1,6 +1,6 @@
 //! Shares and tokens that are encrypted to people.
 
-use crate::core::Core;
+use crate::base::Base;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::Share;
@@ -90,16 +90,14 @@ impl ShownShares {
     }
 }
 
-impl Core {
-    /// What is needed to check a share without sending it. Public.
-    pub(crate) fn share_set(&self) -> Result<Reply, Refusal> {
-        let config = self.barrier().config().map_err(|why| self.fault(&why))?;
-        let config =
-            config.ok_or_else(|| Refusal::Unavailable("Vault is not initialized".to_owned()))?;
-        Ok(Reply::bare(json!({
-            "cluster_id": config.cluster.to_string(),
-            "active": config.active.shares,
-            "next": config.next.map(|next| next.shares),
-        })))
-    }
+/// What is needed to check a share without sending it. Public.
+pub(crate) fn share_set(base: &Base) -> Result<Reply, Refusal> {
+    let config = base.barrier.config().map_err(|why| base.fault(&why))?;
+    let config =
+        config.ok_or_else(|| Refusal::Unavailable("Vault is not initialized".to_owned()))?;
+    Ok(Reply::bare(json!({
+        "cluster_id": config.cluster.to_string(),
+        "active": config.active.shares,
+        "next": config.next.map(|next| next.shares),
+    })))
 }

@@ -1,76 +1,74 @@
 //! Recovery from the loss of a majority. There is no leader, so tokens cannot be checked: key holders authorise it.
 
-use crate::core::Core;
-use holdfast_barrier::{Approved, Completed, UnsealError};
+use crate::base::Base;
+use holdfast_barrier::{Approved, Barrier, Completed, UnsealError};
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_machine::{RecoveryMember, RecoveryPlan};
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 
-impl Core {
-    pub(crate) fn recovery_plan(&self) -> Result<Reply, Refusal> {
-        let plan = self.barrier().replica().plan_recovery();
-        let plan = plan.map_err(Refusal::Invalid)?;
-        let approved = self.barrier().recovery_approvals(&plan.id);
-        let approved = approved.map_err(|why| self.not_approved(&why))?;
-        let members: Vec<Json> = plan.members.iter().map(shown_member).collect();
-        Ok(Reply::bare(json!({
-            "plan": plan.id,
-            "node_id": plan.node.0,
-            "last_index": plan.last_index,
-            "last_time": rfc3339(plan.time_ms),
-            "members": members,
-            "approvals": approved.count,
-            "required": approved.required,
-        })))
-    }
+pub(crate) fn recovery_plan(base: &Base) -> Result<Reply, Refusal> {
+    let plan = base.barrier.replica().plan_recovery();
+    let plan = plan.map_err(Refusal::Invalid)?;
+    let approved = base.barrier.recovery_approvals(&plan.id);
+    let approved = approved.map_err(|why| not_approved(base, &why))?;
+    let members: Vec<Json> = plan.members.iter().map(shown_member).collect();
+    Ok(Reply::bare(json!({
+        "plan": plan.id,
+        "node_id": plan.node.0,
+        "last_index": plan.last_index,
+        "last_time": rfc3339(plan.time_ms),
+        "members": members,
+        "approvals": approved.count,
+        "required": approved.required,
+    })))
+}
 
-    pub(crate) async fn recover(&self, fields: &Fields) -> Result<Reply, Refusal> {
-        let required = |name: &'static str| {
-            let given = fields.text(name);
-            given.ok_or_else(|| Refusal::field(name, "is required"))
-        };
-        let (approved_plan, share) = (required("plan")?, required("key")?);
-        let replica = self.barrier().replica();
-        let plan = replica.plan_recovery().map_err(Refusal::Invalid)?;
-        if plan.id != approved_plan {
-            let what = "is outdated: the nodes that answer, or their logs, have changed";
-            return Err(Refusal::field("plan", what));
-        }
-        let approved = self.barrier().approve_recovery(&plan.id, share);
-        let approved = approved.map_err(|why| self.not_approved(&why))?;
-        if approved.is_enough() {
-            let recovered = replica.recover(plan.id.clone()).await;
-            recovered.map_err(Refusal::Unavailable)?;
-            self.record_recovery(&plan, approved.required).await;
-        }
-        Ok(Reply::bare(progress(approved)))
+pub(crate) async fn recover(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+    let required = |name: &'static str| {
+        let given = fields.text(name);
+        given.ok_or_else(|| Refusal::field(name, "is required"))
+    };
+    let (approved_plan, share) = (required("plan")?, required("key")?);
+    let replica = base.barrier.replica();
+    let plan = replica.plan_recovery().map_err(Refusal::Invalid)?;
+    if plan.id != approved_plan {
+        let what = "is outdated: the nodes that answer, or their logs, have changed";
+        return Err(Refusal::field("plan", what));
     }
-
-    async fn record_recovery(&self, plan: &RecoveryPlan, required: u8) {
-        let members = |stay: bool| {
-            let members = plan.members.iter().filter(|member| member.stays == stay);
-            members.map(|member| member.id.0).collect::<Vec<u64>>()
-        };
-        let result = json!({
-            "last_index": plan.last_index,
-            "members": members(true),
-            "shut_out": members(false),
-        });
-        let done = Completed {
-            ceremony: json!({ "kind": "recover", "id": plan.id }).to_string(),
-            result: result.to_string(),
-            required,
-            participants: self.barrier().recovery_participants(),
-        };
-        self.barrier().record_completed(done).await;
+    let approved = base.barrier.approve_recovery(&plan.id, share);
+    let approved = approved.map_err(|why| not_approved(base, &why))?;
+    if approved.is_enough() {
+        let recovered = replica.recover(plan.id.clone()).await;
+        recovered.map_err(Refusal::Unavailable)?;
+        record_recovery(&base.barrier, &plan, approved.required).await;
     }
+    Ok(Reply::bare(progress(approved)))
+}
 
-    fn not_approved(&self, why: &UnsealError) -> Refusal {
-        match why {
-            UnsealError::Storage(fault) => self.fault(fault),
-            why => Refusal::Invalid(why.to_string()),
-        }
+async fn record_recovery(barrier: &Barrier, plan: &RecoveryPlan, required: u8) {
+    let members = |stay: bool| {
+        let members = plan.members.iter().filter(|member| member.stays == stay);
+        members.map(|member| member.id.0).collect::<Vec<u64>>()
+    };
+    let result = json!({
+        "last_index": plan.last_index,
+        "members": members(true),
+        "shut_out": members(false),
+    });
+    let done = Completed {
+        ceremony: json!({ "kind": "recover", "id": plan.id }).to_string(),
+        result: result.to_string(),
+        required,
+        participants: barrier.recovery_participants(),
+    };
+    barrier.record_completed(done).await;
+}
+
+fn not_approved(base: &Base, why: &UnsealError) -> Refusal {
+    match why {
+        UnsealError::Storage(fault) => base.fault(fault),
+        why => Refusal::Invalid(why.to_string()),
     }
 }
 

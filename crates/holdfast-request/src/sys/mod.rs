@@ -17,6 +17,7 @@ use crate::features::{
 };
 use crate::seal::{automatic, ceremonies, keyring};
 use holdfast_contract::{Class, Kind, Route};
+use holdfast_types::CanonPath;
 
 /// Routes of actions of the node itself.
 pub(crate) static NODE_ROUTES: &[&[Route]] = &[
@@ -69,3 +70,10 @@ pub(crate) static SYSTEM: Kind = Kind::new(
 )
 .jobs(approvals::JOBS)
 .events(&anomalies::EVENTS);
+
+/// Whether a path is that of a route with [`Route::ignores_namespace`].
+pub(crate) fn ignores_namespace(path: &CanonPath) -> bool {
+    let rest = path.as_str().trim_end_matches('/').strip_prefix("sys/");
+    let mut routes = SYSTEM.routes.iter().copied().flatten();
+    rest.is_some_and(|rest| routes.any(|route| route.ignores_namespace && route.pattern == rest))
+}

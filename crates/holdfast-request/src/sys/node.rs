@@ -1,7 +1,7 @@
 //! Routes of actions of the node itself, which must work on a sealed node or without a leader.
 
 use holdfast_contract::{
-    Body, CeremonyAction, Field, FieldKind, Guard, Method, NodeAction, Operation, Route,
+    CeremonyAction, Field, FieldKind, Guard, Method, NodeAction, Operation, Route,
 };
 
 const fn route(
@@ -11,15 +11,7 @@ const fn route(
     guard: Guard,
     methods: &'static [Method],
 ) -> Route {
-    Route {
-        pattern,
-        summary,
-        fields,
-        body: Body::Declared,
-        guard,
-        exists: None,
-        methods,
-    }
+    Route::new(pattern, summary, fields, methods).guard(guard)
 }
 
 pub(crate) static ROUTES: &[Route] = &[

@@ -2,9 +2,8 @@
 //! secrets.
 
 use super::sheet::{Labels, Sheet, label};
-use crate::core::Core;
-use holdfast_barrier::Txn;
-use holdfast_contract::{Lookups, MountEntry, NextSecrets, Refusal, SecretAge, mounts, namespaces};
+use crate::base::Base;
+use holdfast_contract::{Lookups, MountEntry, NextSecrets, Refusal, SecretAge, mounts};
 use holdfast_types::{NamespaceId, limits::LIST_KEYS_MAX};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -76,6 +75,29 @@ impl Inventory {
             sheet.numbers(name, help, None, values);
         }
     }
+
+    /// Counts the secrets of all engines for the metrics.
+    ///
+    /// Fails when this node is sealed or its disk fails. The former numbers remain.
+    pub(crate) async fn count_secrets(&self, base: &Base) -> Result<(), Refusal> {
+        let mut classes = BTreeMap::new();
+        for namespace in base.all_namespaces()? {
+            let mut txn = base.begin_local()?;
+            if !txn.has_namespace(namespace)? {
+                continue;
+            }
+            let all = mounts::some(&mut txn, namespace, LIST_KEYS_MAX)?;
+            drop(txn);
+            for mount in &all {
+                let stored = mount.kind(&base.kinds).and_then(|kind| kind.stored);
+                if let Some(next) = stored.and_then(|stored| stored.inventory) {
+                    count_mount(base, namespace, mount, next, &mut classes).await?;
+                }
+            }
+        }
+        *self.0.lock() = classes;
+        Ok(())
+    }
 }
 
 /// The label for a class. Only plain words: other texts are hardly names of classes.
@@ -105,72 +127,32 @@ fn count(classes: &mut BTreeMap<String, Counts>, secret: &SecretAge, now_ms: u64
     counts.ending += u64::from(ends_soon(secret.change_by_ms) || ends_soon(secret.ends_ms));
 }
 
-impl Core {
-    /// Counts the secrets of all engines for the metrics.
-    ///
-    /// # Errors
-    /// When this node is sealed or its disk fails. The former numbers remain.
-    pub async fn count_secrets(&self) -> Result<(), Refusal> {
-        let mut classes = BTreeMap::new();
-        for namespace in self.all_namespaces()? {
-            let mut txn = self.begin_inventory()?;
+async fn count_mount(
+    base: &Base,
+    namespace: NamespaceId,
+    mount: &MountEntry,
+    next: NextSecrets,
+    classes: &mut BTreeMap<String, Counts>,
+) -> Result<(), Refusal> {
+    let mut cursor = Vec::new();
+    loop {
+        {
+            let mut txn = base.begin_local()?;
+            // It may have been deleted since the last step.
             if !txn.has_namespace(namespace)? {
-                continue;
+                return Ok(());
             }
-            let all = mounts::some(&mut txn, namespace, LIST_KEYS_MAX)?;
-            drop(txn);
-            for mount in &all {
-                let stored = mount.kind(self.kinds()).and_then(|kind| kind.stored);
-                if let Some(next) = stored.and_then(|stored| stored.inventory) {
-                    self.count_mount(namespace, mount, next, &mut classes)
-                        .await?;
-                }
+            let now_ms = txn.now_ms();
+            let mut lookups = Lookups::default();
+            let mut ctx = base.context(&mut txn, &mut lookups, namespace, mount);
+            let Some(secrets) = next(&mut ctx, &mut cursor, PAGE)? else {
+                return Ok(());
+            };
+            for secret in &secrets {
+                count(classes, secret, now_ms);
             }
         }
-        *self.inventory().0.lock() = classes;
-        Ok(())
-    }
-
-    async fn count_mount(
-        &self,
-        namespace: NamespaceId,
-        mount: &MountEntry,
-        next: NextSecrets,
-        classes: &mut BTreeMap<String, Counts>,
-    ) -> Result<(), Refusal> {
-        let mut cursor = Vec::new();
-        loop {
-            {
-                let mut txn = self.begin_inventory()?;
-                // It may have been deleted since the last step.
-                if !txn.has_namespace(namespace)? {
-                    return Ok(());
-                }
-                let now_ms = txn.now_ms();
-                let mut lookups = Lookups::default();
-                let mut ctx = self.context(&mut txn, &mut lookups, namespace, mount);
-                let Some(secrets) = next(&mut ctx, &mut cursor, PAGE)? else {
-                    return Ok(());
-                };
-                for secret in &secrets {
-                    count(classes, secret, now_ms);
-                }
-            }
-            sleep(PAUSE).await;
-        }
-    }
-
-    /// All namespaces that exist now.
-    pub(crate) fn all_namespaces(&self) -> Result<Vec<NamespaceId>, Refusal> {
-        let mut txn = self.begin_inventory()?;
-        let mut all = namespaces::all_below(&mut txn, NamespaceId::ROOT)?;
-        all.push(NamespaceId::ROOT);
-        Ok(all)
-    }
-
-    fn begin_inventory(&self) -> Result<Txn, Refusal> {
-        let begun = self.barrier().begin_local();
-        begun.map_err(|why| Refusal::Unavailable(why.to_string()))
+        sleep(PAUSE).await;
     }
 }
 

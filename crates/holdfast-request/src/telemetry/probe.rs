@@ -1,9 +1,8 @@
 //! The built-in probe: every minute, the leader writes, reads on every node, rotates and revokes a test record. The metrics show
 //! the results.
 
-use crate::core::Core;
-use crate::telemetry::{Sheet, label};
-use holdfast_barrier::{ProbeStep, Probed};
+use super::sheet::{Sheet, label};
+use holdfast_barrier::{Barrier, ProbeStep, Probed};
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -36,7 +35,7 @@ const fn step_name(step: ProbeStep) -> &'static str {
 
 impl Probes {
     /// Only the leader has results.
-    pub(crate) fn show(&self, sheet: &mut Sheet) {
+    pub(super) fn show(&self, sheet: &mut Sheet) {
         let last = self.0.lock();
         let results = || last.iter().flat_map(|last| &last.results);
         let labels = |probed: &Probed| {
@@ -65,25 +64,27 @@ impl Probes {
             last.iter().map(|last| (Vec::new(), last.at_s)),
         );
     }
-}
 
-impl Core {
     /// Probes the cluster every minute while `leads` returns true and this node is unsealed. Never returns.
-    pub async fn run_probe(&self, leads: impl Fn() -> bool + Send + Sync) {
+    pub(crate) async fn run_probe(
+        &self,
+        barrier: &Barrier,
+        leads: impl Fn() -> bool + Send + Sync,
+    ) {
         let mut due: Option<Instant> = None;
         let mut failing = false;
         loop {
             sleep(CHECK_EVERY).await;
-            if !leads() || self.barrier().is_sealed() {
+            if !leads() || barrier.is_sealed() {
                 (due, failing) = (None, false);
-                *self.probes().0.lock() = None;
+                *self.0.lock() = None;
                 continue;
             }
             if Instant::now() < *due.get_or_insert_with(|| Instant::now() + FIRST_AFTER) {
                 continue;
             }
             due = Some(Instant::now() + EVERY);
-            let results = self.barrier().probe().await;
+            let results = barrier.probe().await;
             let failed = results.iter().find_map(|one| {
                 // The members' state shows which nodes are sealed, such as one that has just joined.
                 let why = one.result.as_ref().err();
@@ -99,8 +100,8 @@ impl Core {
                 _ => {}
             }
             failing = failed.is_some();
-            let at_s = self.barrier().environment().wall_ms() / 1000;
-            *self.probes().0.lock() = Some(Last { at_s, results });
+            let at_s = barrier.environment().wall_ms() / 1000;
+            *self.0.lock() = Some(Last { at_s, results });
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Metrics that are measured when they are read.
 
-use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
-use prometheus_client::metrics::MetricType;
+use crate::base::metrics::Always;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -9,20 +8,6 @@ use prometheus_client::registry::{Registry, Unit};
 use std::sync::atomic::AtomicU64;
 
 pub(crate) type Labels = Vec<(&'static str, String)>;
-
-/// A metric that appears with its description also while it has no values. So all names can be found on each node.
-#[derive(Debug)]
-pub(crate) struct Always<M>(pub(crate) M);
-
-impl<M: EncodeMetric> EncodeMetric for Always<M> {
-    fn encode(&self, encoder: MetricEncoder<'_>) -> std::fmt::Result {
-        self.0.encode(encoder)
-    }
-
-    fn metric_type(&self) -> MetricType {
-        self.0.metric_type()
-    }
-}
 
 /// Collects measured values.
 pub(crate) struct Sheet(pub(crate) Registry);

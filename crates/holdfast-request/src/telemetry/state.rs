@@ -3,28 +3,44 @@
 //! A sealed node cannot check the token of whoever reads its metrics. So the `peer` metrics of the other nodes show that it is
 //! sealed.
 
+use super::inventory::Inventory;
+use super::probe::Probes;
 use super::sheet::{Labels, Sheet, label};
+use crate::base::Base;
+use crate::cluster::own_state::Certificates;
 use crate::cluster::snapshots::schedule;
-use crate::core::Core;
-use holdfast_barrier::{Tally, Txn, TxnError};
+use crate::features::anomalies::Accesses;
+use holdfast_audit::Devices;
+use holdfast_barrier::{Barrier, Tally, Txn, TxnError};
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
 use prometheus_client::registry::{Registry, Unit};
 
 /// A node that was not heard of for this long is unreachable.
 const UNREACHABLE_MS: u64 = 10_000;
 
-pub(super) fn measure(core: &Core) -> Registry {
+/// The parts of a node that are measured at each scrape.
+pub(crate) struct Sources<'a> {
+    pub(crate) base: &'a Base,
+    pub(crate) certificates: Certificates,
+    pub(crate) accesses: &'a Accesses,
+    pub(crate) devices: &'a Devices,
+    pub(crate) probes: &'a Probes,
+    pub(crate) inventory: &'a Inventory,
+}
+
+pub(super) fn measure(sources: &Sources<'_>) -> Registry {
     let mut sheet = Sheet(Registry::with_prefix("holdfast"));
-    let status = core.barrier().replica().status();
-    node(&mut sheet, core, &status);
-    raft(&mut sheet, core, &status);
+    let barrier = &sources.base.barrier;
+    let status = barrier.replica().status();
+    node(&mut sheet, sources.base, sources.certificates, &status);
+    raft(&mut sheet, barrier, &status);
     peers(&mut sheet, &status);
-    storage(&mut sheet, core, &status);
-    secrets(&mut sheet, core);
-    stored(&mut sheet, core);
-    audit(&mut sheet, core);
-    core.probes().show(&mut sheet);
-    core.inventory().show(&mut sheet);
+    storage(&mut sheet, barrier, &status);
+    secrets(&mut sheet, barrier, sources.accesses);
+    stored(&mut sheet, barrier);
+    audit(&mut sheet, sources.devices);
+    sources.probes.show(&mut sheet);
+    sources.inventory.show(&mut sheet);
     sheet.0
 }
 
@@ -32,14 +48,14 @@ fn seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
 }
 
-fn node(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
+fn node(sheet: &mut Sheet, base: &Base, certificates: Certificates, status: &ReplicaStatus) {
     let own = status.members.iter().find(|one| one.id == status.node);
     let text = |text: Option<&String>| text.cloned().unwrap_or_default();
     let labels = vec![
         ("node", status.node.0.to_string()),
         ("region", text(own.map(|own| &own.region))),
         ("zone", text(own.map(|own| &own.zone))),
-        ("version", core.info().version.clone()),
+        ("version", base.info.version.clone()),
         ("voter", own.is_some_and(|own| own.voter).to_string()),
     ];
     sheet.numbers(
@@ -51,14 +67,13 @@ fn node(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
     sheet.flag(
         "sealed",
         "1 if this node is sealed",
-        core.barrier().is_sealed(),
+        base.barrier.is_sealed(),
     );
     sheet.flag(
         "warning",
         "1 if this node reports a problem in sys/health",
         status.trouble.is_some(),
     );
-    let certificates = core.certificates();
     let expiry = [("peer", certificates.peer), ("api", certificates.api)];
     let expiry = expiry.into_iter().filter_map(|(name, at)| {
         let at = u64::try_from(at?).ok()?;
@@ -71,7 +86,7 @@ fn node(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
     );
 }
 
-fn raft(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
+fn raft(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
     sheet.flag(
         "raft_leads",
         "1 if this node is the leader",
@@ -95,7 +110,7 @@ fn raft(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
     );
     let voters = status.members.iter().filter(|member| member.voter).count();
     sheet.number("raft_voters", "Number of nodes with a vote", voters as u64);
-    let age_ms = core.barrier().replica().staleness_ms();
+    let age_ms = barrier.replica().staleness_ms();
     sheet.seconds(
         "raft_state_age",
         "Age of this node's state at most",
@@ -160,8 +175,8 @@ fn peers(sheet: &mut Sheet, status: &ReplicaStatus) {
     );
 }
 
-fn storage(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
-    let replica = core.barrier().replica();
+fn storage(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
+    let replica = barrier.replica();
     let disks = replica.disks();
     let own = disks.iter().find(|(node, _)| *node == status.node);
     sheet.bytes(
@@ -191,7 +206,7 @@ fn storage(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
             (label("result", "mismatch"), checks.mismatched),
         ],
     );
-    let (hits, misses) = core.barrier().cache_counts();
+    let (hits, misses) = barrier.cache_counts();
     sheet.counters(
         "cache_lookups",
         "Number of values that were needed decoded, and whether they were in the cache",
@@ -203,8 +218,8 @@ fn storage(sheet: &mut Sheet, core: &Core, status: &ReplicaStatus) {
 }
 
 /// What happened to credentials. Mostly the leader's work.
-fn secrets(sheet: &mut Sheet, core: &Core) {
-    let tally = |event| core.barrier().tally(event);
+fn secrets(sheet: &mut Sheet, barrier: &Barrier, accesses: &Accesses) {
+    let tally = |event| barrier.tally(event);
     sheet.counters(
         "credentials_expired",
         "Number of tokens and leases that ended because their time had passed",
@@ -229,7 +244,7 @@ fn secrets(sheet: &mut Sheet, core: &Core) {
     sheet.counters(
         "unusual_access_left_out",
         "Number of reads that were not compared with what is usual, because there were too many",
-        [(Labels::new(), core.accesses().left_out())],
+        [(Labels::new(), accesses.left_out())],
     );
 }
 
@@ -250,8 +265,8 @@ impl Stored {
     }
 }
 
-fn stored(sheet: &mut Sheet, core: &Core) {
-    let read = core.barrier().begin_local().ok().map(|mut txn| {
+fn stored(sheet: &mut Sheet, barrier: &Barrier) {
+    let read = barrier.begin_local().ok().map(|mut txn| {
         let read = Stored::read(&mut txn);
         read.inspect_err(|error| tracing::error!(%error, "state for metrics cannot be read"))
     });
@@ -274,8 +289,8 @@ fn stored(sheet: &mut Sheet, core: &Core) {
     );
 }
 
-fn audit(sheet: &mut Sheet, core: &Core) {
-    let devices = core.devices().states();
+fn audit(sheet: &mut Sheet, devices: &Devices) {
+    let devices = devices.states();
     let device = |of: fn(&holdfast_audit::DeviceState) -> u64| {
         let each = devices.iter();
         each.map(move |one| (label("device", &one.accessor), of(one)))

@@ -2,7 +2,7 @@
 
 pub(crate) mod routes;
 
-use crate::core::Core;
+use crate::base::Base;
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{Kind, Refusal, mounts};
 use holdfast_lease::jobs::{self, JobRecord};
@@ -77,37 +77,35 @@ pub(crate) fn park(
     schedule(txn, namespace, mount, job, record, wait.min(RETRY_MAX))
 }
 
-impl Core {
-    /// Runs a job that is due and schedules its next run. After an error it is still due: see [`park`].
-    pub(crate) async fn run_job(
-        &self,
-        namespace: NamespaceId,
-        mount: MountId,
-        name: &str,
-    ) -> Result<(), Refusal> {
-        self.until_committed(namespace, mount, |core, txn, lookups| {
-            let record = jobs::load(txn, namespace, mount, name)?;
-            let Some(record) = record.filter(|record| record.due_ms <= txn.now_ms()) else {
-                return Ok(());
-            };
-            let found = mounts::by_id(txn, namespace, mount)?.filter(|(_, removed)| !removed);
-            let Some((entry, _)) = found else {
-                return Ok(jobs::remove(txn, namespace, mount)?);
-            };
-            let kind = entry.kind(core.kinds());
-            let job = kind.and_then(|kind| kind.jobs.iter().find(|job| job.name == name));
-            let job = job.ok_or_else(|| {
-                let text = "the leader's version does not have this job; upgrade all nodes";
-                Refusal::Invalid(text.to_owned())
-            })?;
-            let next = (job.run)(&mut core.context(txn, lookups, namespace, &entry))?;
-            let record = JobRecord {
-                due_ms: record.due_ms,
-                ..JobRecord::default()
-            };
-            let wait = next.unwrap_or(job.every);
-            Ok(schedule(txn, namespace, mount, name, record, wait)?)
-        })
-        .await
-    }
+/// Runs a job that is due and schedules its next run. After an error it is still due: see [`park`].
+pub(crate) async fn run_job(
+    base: &Base,
+    namespace: NamespaceId,
+    mount: MountId,
+    name: &str,
+) -> Result<(), Refusal> {
+    base.until_committed(namespace, mount, |txn, lookups| {
+        let record = jobs::load(txn, namespace, mount, name)?;
+        let Some(record) = record.filter(|record| record.due_ms <= txn.now_ms()) else {
+            return Ok(());
+        };
+        let found = mounts::by_id(txn, namespace, mount)?.filter(|(_, removed)| !removed);
+        let Some((entry, _)) = found else {
+            return Ok(jobs::remove(txn, namespace, mount)?);
+        };
+        let kind = entry.kind(&base.kinds);
+        let job = kind.and_then(|kind| kind.jobs.iter().find(|job| job.name == name));
+        let job = job.ok_or_else(|| {
+            let text = "the leader's version does not have this job; upgrade all nodes";
+            Refusal::Invalid(text.to_owned())
+        })?;
+        let next = (job.run)(&mut base.context(txn, lookups, namespace, &entry))?;
+        let record = JobRecord {
+            due_ms: record.due_ms,
+            ..JobRecord::default()
+        };
+        let wait = next.unwrap_or(job.every);
+        Ok(schedule(txn, namespace, mount, name, record, wait)?)
+    })
+    .await
 }

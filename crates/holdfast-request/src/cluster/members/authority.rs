@@ -1,8 +1,8 @@
 //! The cluster's certificate authority, stored as an encrypted record: only unsealed nodes can issue certificates.
 
 use super::carried;
-use crate::core::Core;
-use crate::pipeline::PATIENCE;
+use crate::base::Base;
+use crate::base::transactions::DEADLINE;
 use holdfast_barrier::{BeginError, Freshness, Name, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_transport::{AuthorityError, CertificateRequest, ClusterAuthority};
@@ -103,48 +103,44 @@ pub(super) fn refused(why: AuthorityError) -> Refusal {
     }
 }
 
-impl Core {
-    /// Stores the certificate authority that this node and its peers trust. Another one came from a restored snapshot.
-    ///
-    /// # Errors
-    /// When this node is sealed, the key does not belong to the certificate, or the state cannot be changed now.
-    pub async fn store_authority(&self, authority: &Authority) -> Result<(), Refusal> {
-        authority.open()?;
-        let mut txn = self.begin(Freshness::Linearizable, PATIENCE).await?;
-        match load(&mut txn)? {
-            Some(known) if known.cert_pem == authority.cert_pem => return Ok(()),
-            _ => replace(&mut txn, Some(authority))?,
-        }
-        self.barrier().commit(txn, PATIENCE).await?;
-        Ok(())
+/// Stores the certificate authority that this node and its peers trust. Another one came from a restored snapshot.
+///
+/// Fails when this node is sealed, the key does not belong to the certificate, or the state cannot be changed now.
+pub(crate) async fn store_authority(base: &Base, authority: &Authority) -> Result<(), Refusal> {
+    authority.open()?;
+    let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+    match load(&mut txn)? {
+        Some(known) if known.cert_pem == authority.cert_pem => return Ok(()),
+        _ => replace(&mut txn, Some(authority))?,
     }
+    base.barrier.commit(txn, DEADLINE).await?;
+    Ok(())
+}
 
-    /// Issues a certificate for this node. Works without a leader, so that nodes whose certificates have expired can find
-    /// each other again. `None` if the cluster does not have the authority's key.
-    ///
-    /// # Errors
-    /// When this node is sealed, or the request is not valid.
-    pub fn certify_node(
-        &self,
-        request_pem: &str,
-        node: NodeId,
-        api_host: &str,
-        validity: Duration,
-    ) -> Result<Option<String>, Refusal> {
-        let mut txn = self.barrier().begin_local().map_err(|why| match why {
-            BeginError::Storage(fault) => self.fault(&fault),
-            _ => Refusal::Sealed,
-        })?;
-        let Some(authority) = load(&mut txn)? else {
-            return Ok(None);
-        };
-        let request = CertificateRequest::parse(request_pem).map_err(refused)?;
-        let issued =
-            authority
-                .open()?
-                .certify_node(&request, node, &certificate_names(api_host), validity);
-        issued.map(Some).map_err(refused)
-    }
+/// Issues a certificate for this node. Works without a leader, so that nodes whose certificates have expired can find
+/// each other again. `None` if the cluster does not have the authority's key.
+///
+/// Fails when this node is sealed, or the request is not valid.
+pub(crate) fn certify_node(
+    base: &Base,
+    request_pem: &str,
+    node: NodeId,
+    api_host: &str,
+    validity: Duration,
+) -> Result<Option<String>, Refusal> {
+    let mut txn = base.barrier.begin_local().map_err(|why| match why {
+        BeginError::Storage(fault) => base.fault(&fault),
+        _ => Refusal::Sealed,
+    })?;
+    let Some(authority) = load(&mut txn)? else {
+        return Ok(None);
+    };
+    let request = CertificateRequest::parse(request_pem).map_err(refused)?;
+    let issued =
+        authority
+            .open()?
+            .certify_node(&request, node, &certificate_names(api_host), validity);
+    issued.map(Some).map_err(refused)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! one. Every node observes the others, so that a new leader knows their past; only the leader acts.
 
 use super::plans::Plans;
-use crate::pipeline::actions::member;
+use crate::cluster::status::member;
 use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
 use holdfast_machine::{MemberChange, MemberStatus, ReplicaStatus};
 use holdfast_types::{Class, NamespaceId, NodeId};

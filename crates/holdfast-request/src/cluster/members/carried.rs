@@ -3,8 +3,8 @@
 
 use super::plans::{self, Plans};
 use super::{authority, invitations};
-use crate::core::Core;
-use crate::pipeline::PATIENCE;
+use crate::base::Base;
+use crate::base::transactions::DEADLINE;
 use authority::Authority;
 use holdfast_barrier::{CommitError, Freshness, Txn, TxnError};
 use holdfast_contract::Refusal;
@@ -32,35 +32,31 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
     ))
 }
 
-impl Core {
-    /// After a restore, puts back what the cluster knew of its members. `trusted_pem` are the authorities that this node trusts:
-    /// any member can write the row from which this is read, but not choose another authority.
-    ///
-    /// # Errors
-    /// When the state cannot be read or changed now.
-    pub async fn restore_members(&self, trusted_pem: &str) -> Result<(), Refusal> {
-        // Most calls end here, at the price of one read.
-        let waits = |txn: Txn| txn.has_carried().unwrap_or_default();
-        if !self.barrier().begin_local().is_ok_and(waits) {
-            return Ok(());
-        }
-        let mut txn = self.begin(Freshness::Linearizable, PATIENCE).await?;
-        let taken = txn.take_carried()?;
-        let carried = taken.and_then(|bytes| postcard::from_bytes::<Carried>(&bytes).ok());
-        if let Some(carried) = carried {
-            invitations::continue_at(&mut txn, carried.next_id)?;
-            plans::store(&mut txn, &carried.plans)?;
-            let restored = authority::find(&mut txn)?.map(|known| (*known).clone());
-            let mut known = carried.authority.into_iter().chain(restored);
-            let trusted =
-                known.find(|known| ClusterAuthority::is_among(&known.cert_pem, trusted_pem));
-            authority::replace(&mut txn, trusted.as_ref())?;
-        }
-        match self.barrier().commit(txn, PATIENCE).await {
-            // Another node has done it.
-            Err(CommitError::Conflict) => Ok(()),
-            done => Ok(done.map(drop)?),
-        }
+/// After a restore, puts back what the cluster knew of its members. `trusted_pem` are the authorities that this node trusts:
+/// any member can write the row from which this is read, but not choose another authority.
+///
+/// Fails when the state cannot be read or changed now.
+pub(crate) async fn restore_members(base: &Base, trusted_pem: &str) -> Result<(), Refusal> {
+    // Most calls end here, at the price of one read.
+    let waits = |txn: Txn| txn.has_carried().unwrap_or_default();
+    if !base.barrier.begin_local().is_ok_and(waits) {
+        return Ok(());
+    }
+    let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+    let taken = txn.take_carried()?;
+    let carried = taken.and_then(|bytes| postcard::from_bytes::<Carried>(&bytes).ok());
+    if let Some(carried) = carried {
+        invitations::continue_at(&mut txn, carried.next_id)?;
+        plans::store(&mut txn, &carried.plans)?;
+        let restored = authority::find(&mut txn)?.map(|known| (*known).clone());
+        let mut known = carried.authority.into_iter().chain(restored);
+        let trusted = known.find(|known| ClusterAuthority::is_among(&known.cert_pem, trusted_pem));
+        authority::replace(&mut txn, trusted.as_ref())?;
+    }
+    match base.barrier.commit(txn, DEADLINE).await {
+        // Another node has done it.
+        Err(CommitError::Conflict) => Ok(()),
+        done => Ok(done.map(drop)?),
     }
 }
 

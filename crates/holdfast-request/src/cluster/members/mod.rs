@@ -1,17 +1,17 @@
 //! Members of the cluster: how new machines join, and what the leader does by itself.
 
-mod authority;
+pub(crate) mod authority;
 mod autopilot;
-mod carried;
+pub(crate) mod carried;
 mod invitations;
 mod plans;
 pub(crate) mod routes;
 mod show;
 
-use crate::core::Core;
-use crate::pipeline::PATIENCE;
+use crate::base::Base;
+use crate::base::transactions::DEADLINE;
 use autopilot::Observations;
-use holdfast_barrier::{CommitError, Freshness, Txn};
+use holdfast_barrier::{Barrier, CommitError, Freshness, Txn};
 use holdfast_contract::{Fields, MembersAction, Refusal, Reply};
 use holdfast_machine::{
     MemberChange, MemberChangeError, ReplicaStatus, StorageFault, SystemKey, View,
@@ -27,7 +27,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 pub use authority::{Authority, certificate_names};
-pub(crate) use carried::collect as carry;
 pub(crate) use invitations::create as invite;
 pub(crate) use show::{read_settings, write_settings};
 
@@ -45,260 +44,271 @@ const TEXT_BYTES_MAX: usize = 255;
 #[derive(Default)]
 pub(crate) struct Observed(Mutex<Observations>);
 
-impl Core {
-    /// Runs an action on the members. The caller has checked the route's guard.
-    pub(crate) async fn act_on_members(
-        &self,
-        action: MembersAction,
-        fields: &Fields,
-    ) -> Result<Reply, Refusal> {
-        match action {
-            MembersAction::Join => self.join(fields).await,
-            MembersAction::Configuration => Ok(self.show_configuration()),
-            MembersAction::State => self.show_state(),
-            MembersAction::Promote => {
-                self.change_member(fields, MemberChange::Promote, |plan| Plan {
-                    standby: false,
-                    ..plan
-                })
-                .await
-            }
-            MembersAction::Demote => {
-                self.change_member(fields, MemberChange::Demote, |plan| Plan {
-                    standby: true,
-                    ..plan
-                })
-                .await
-            }
-            MembersAction::Remove => {
-                self.change_member(fields, MemberChange::Remove, |_| Plan::default())
-                    .await
-            }
+/// Runs an action on the members. The caller has checked the route's guard.
+pub(crate) async fn act_on_members(
+    base: &Base,
+    observed: &Observed,
+    action: MembersAction,
+    fields: &Fields,
+) -> Result<Reply, Refusal> {
+    match action {
+        MembersAction::Join => join(base, fields).await,
+        MembersAction::Configuration => Ok(show::show_configuration(&base.barrier)),
+        MembersAction::State => show::show_state(&base.barrier, observed),
+        MembersAction::Promote => {
+            change_member(base, fields, MemberChange::Promote, |plan| Plan {
+                standby: false,
+                ..plan
+            })
+            .await
+        }
+        MembersAction::Demote => {
+            change_member(base, fields, MemberChange::Demote, |plan| Plan {
+                standby: true,
+                ..plan
+            })
+            .await
+        }
+        MembersAction::Remove => {
+            change_member(base, fields, MemberChange::Remove, |_| Plan::default()).await
         }
     }
+}
 
-    /// Changes one member. Its plan is changed first, so that the leader does not undo the change.
-    async fn change_member(
-        &self,
-        fields: &Fields,
-        change: fn(NodeId) -> MemberChange,
-        plan: fn(Plan) -> Plan,
-    ) -> Result<Reply, Refusal> {
-        let given = fields.text("server_id").unwrap_or_default();
-        let id = given.strip_prefix("node-").unwrap_or(given).parse();
-        let id = id.map_err(|_| Refusal::field("server_id", "must be the id of a node"))?;
-        let status = self.barrier().replica().status();
-        if !status.members.iter().any(|member| member.id.0 == id) {
-            return Err(Refusal::field("server_id", "is not a member"));
-        }
-        self.change_plans(|plans| plans.set(id, plan(plans.of(id))))
-            .await?;
-        let replica = self.barrier().replica();
-        let changed = replica
-            .change_members(change(NodeId(id)), CHANGE_TIME)
-            .await;
-        changed
-            .map(|()| Reply::none())
-            .map_err(|why| not_changed(&why))
+/// Changes one member. Its plan is changed first, so that the leader does not undo the change.
+async fn change_member(
+    base: &Base,
+    fields: &Fields,
+    change: fn(NodeId) -> MemberChange,
+    plan: fn(Plan) -> Plan,
+) -> Result<Reply, Refusal> {
+    let given = fields.text("server_id").unwrap_or_default();
+    let id = given.strip_prefix("node-").unwrap_or(given).parse();
+    let id = id.map_err(|_| Refusal::field("server_id", "must be the id of a node"))?;
+    let status = base.barrier.replica().status();
+    if !status.members.iter().any(|member| member.id.0 == id) {
+        return Err(Refusal::field("server_id", "is not a member"));
     }
+    plans::change_plans(base, |plans| plans.set(id, plan(plans.of(id)))).await?;
+    let replica = base.barrier.replica();
+    let changed = replica
+        .change_members(change(NodeId(id)), CHANGE_TIME)
+        .await;
+    changed
+        .map(|()| Reply::none())
+        .map_err(|why| not_changed(&why))
+}
 
-    /// `sys/cluster/join`. A new machine first gets its identity. When it runs with it, it names its node id and becomes a member.
-    async fn join(&self, fields: &Fields) -> Result<Reply, Refusal> {
-        let token = fields.text("token").and_then(Invitation::parse);
-        let token = token.ok_or(Refusal::Denied)?;
-        let txn = self.begin(Freshness::Stale, PATIENCE).await?;
-        if !invitations::is_genuine(&txn, &token) {
-            return Err(Refusal::Denied);
+/// `sys/cluster/join`. A new machine first gets its identity. When it runs with it, it names its node id and becomes a member.
+async fn join(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+    let token = fields.text("token").and_then(Invitation::parse);
+    let token = token.ok_or(Refusal::Denied)?;
+    let txn = base.begin(Freshness::Stale, DEADLINE).await?;
+    if !invitations::is_genuine(&txn, &token) {
+        return Err(Refusal::Denied);
+    }
+    drop(txn);
+    match (
+        fields.text("certificate_request"),
+        fields.integer("node_id"),
+    ) {
+        (Some(request), None) => identify(base, &token, request, fields).await,
+        (request, node) => admit(base, &token, request, node).await,
+    }
+}
+
+async fn identify(
+    base: &Base,
+    token: &Invitation,
+    request: &str,
+    fields: &Fields,
+) -> Result<Reply, Refusal> {
+    let request = CertificateRequest::parse(request).map_err(authority::refused)?;
+    let mut guest = read_guest(&request, fields)?;
+    for _ in 0..TXN_ATTEMPTS_MAX {
+        let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+        let status = base.barrier.replica().status();
+        let view = base.barrier.replica().view();
+        let view = view.map_err(|why| base.fault(&why))?;
+        let highest = highest_id(&*view, &status).map_err(|why| base.fault(&why))?;
+        let (plan, before) = invitations::redeem(&mut txn, token, &mut guest, highest)?;
+        if status.members.len() >= NODES_MAX {
+            let text = format!("a cluster has at most {NODES_MAX} nodes");
+            return Err(Refusal::Invalid(text));
         }
-        drop(txn);
-        match (
-            fields.text("certificate_request"),
-            fields.integer("node_id"),
-        ) {
-            (Some(request), None) => self.identify(&token, request, fields).await,
-            (request, node) => self.admit(&token, request, node).await,
+        let mut plans = plans::load(&mut txn)?;
+        plans.set(guest.node, plan);
+        if let Some(before) = before {
+            let record = view.get(&SystemKey::Node(before).to_bytes());
+            // It was a member, and must not come back after its removal.
+            if record.map_err(|why| base.fault(&why))?.is_some() {
+                return Err(Refusal::Denied);
+            }
+            plans.set(before, Plan::default());
+        }
+        drop(view);
+        plans::store(&mut txn, &plans)?;
+        let authority = authority::load(&mut txn)?.ok_or_else(authority::missing)?;
+        let certificate = authority.open()?.certify_node(
+            &request,
+            NodeId(guest.node),
+            // Its address is confirmed when it becomes a member.
+            &certificate_names("localhost"),
+            CERTIFICATE_LIFETIME,
+        );
+        let reply = json!({
+            "node_id": guest.node,
+            "cluster": authority.cluster,
+            "timing": authority.timing,
+            "authority": authority.cert_pem,
+            "certificate": certificate.map_err(authority::refused)?,
+            "members": status.members.iter().map(show::address).collect::<Vec<Json>>(),
+        });
+        match base.barrier.commit(txn, DEADLINE).await {
+            Ok(_) => {
+                tracing::info!(node = guest.node, "issued an identity to a new node");
+                return Ok(Reply::json(reply));
+            }
+            Err(CommitError::Conflict) => base.back_off(1).await,
+            Err(why) => return Err(why.into()),
         }
     }
+    Err(CommitError::Conflict.into())
+}
 
-    async fn identify(
-        &self,
-        token: &Invitation,
-        request: &str,
-        fields: &Fields,
-    ) -> Result<Reply, Refusal> {
-        let request = CertificateRequest::parse(request).map_err(authority::refused)?;
-        let mut guest = read_guest(&request, fields)?;
-        for _ in 0..TXN_ATTEMPTS_MAX {
-            let mut txn = self.begin(Freshness::Linearizable, PATIENCE).await?;
-            let status = self.barrier().replica().status();
-            let view = self.barrier().replica().view();
-            let view = view.map_err(|why| self.fault(&why))?;
-            let highest = highest_id(&*view, &status).map_err(|why| self.fault(&why))?;
-            let (plan, before) = invitations::redeem(&mut txn, token, &mut guest, highest)?;
-            if status.members.len() >= NODES_MAX {
-                let text = format!("a cluster has at most {NODES_MAX} nodes");
-                return Err(Refusal::Invalid(text));
-            }
-            let mut plans = plans::load(&mut txn)?;
-            plans.set(guest.node, plan);
-            if let Some(before) = before {
-                let record = view.get(&SystemKey::Node(before).to_bytes());
-                // It was a member, and must not come back after its removal.
-                if record.map_err(|why| self.fault(&why))?.is_some() {
-                    return Err(Refusal::Denied);
-                }
-                plans.set(before, Plan::default());
-            }
-            drop(view);
-            plans::store(&mut txn, &plans)?;
-            let authority = authority::load(&mut txn)?.ok_or_else(authority::missing)?;
-            let certificate = authority.open()?.certify_node(
-                &request,
-                NodeId(guest.node),
-                // Its address is confirmed when it becomes a member.
-                &certificate_names("localhost"),
-                CERTIFICATE_LIFETIME,
-            );
-            let reply = json!({
-                "node_id": guest.node,
-                "cluster": authority.cluster,
-                "timing": authority.timing,
-                "authority": authority.cert_pem,
-                "certificate": certificate.map_err(authority::refused)?,
-                "members": status.members.iter().map(show::address).collect::<Vec<Json>>(),
-            });
-            match self.barrier().commit(txn, PATIENCE).await {
-                Ok(_) => {
-                    tracing::info!(node = guest.node, "issued an identity to a new node");
-                    return Ok(Reply::json(reply));
-                }
-                Err(CommitError::Conflict) => self.back_off(1).await,
-                Err(why) => return Err(why.into()),
-            }
-        }
-        Err(CommitError::Conflict.into())
+/// Adds a node that runs with the identity that it got for this token. The leader has then reached it at its address, so
+/// it gets a certificate that contains the address.
+async fn admit(
+    base: &Base,
+    token: &Invitation,
+    request: Option<&str>,
+    node: Option<i64>,
+) -> Result<Reply, Refusal> {
+    let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+    let guest = invitations::guest(&mut txn, token)?;
+    drop(txn);
+    let outdated = || {
+        let reason = "this machine has got another node id since";
+        Ok(Reply::json(json!({ "added": false, "reason": reason })))
+    };
+    if node.is_some_and(|node| u64::try_from(node) != Ok(guest.node)) {
+        return outdated();
     }
+    let replica = base.barrier.replica();
+    let is_member = || {
+        let members = replica.status().members;
+        members.iter().any(|member| member.id.0 == guest.node)
+    };
+    let added = MemberChange::Add(guest.member());
+    let refused = match replica.change_members(added, CHANGE_TIME).await {
+        Ok(()) => {
+            tracing::info!(node = guest.node, "a new node joined the cluster");
+            None
+        }
+        // An earlier request has added it. Otherwise it needs another id and an empty store.
+        Err(MemberChangeError::Refused(why)) => Some(why).filter(|_| !is_member()),
+        Err(why) => Err(Refusal::Unavailable(format!(
+            "the leader does not reach the new node at {} (UDP), or is busy: {why}",
+            guest.peer_addr
+        )))?,
+    };
+    if refused.is_none() && !close_invitation(base, token, guest.node).await? {
+        // It got another id while this one was added.
+        let remove = MemberChange::Remove(NodeId(guest.node));
+        let removed = replica.change_members(remove, CHANGE_TIME).await;
+        removed.map_err(|why| Refusal::Unavailable(why.to_string()))?;
+        return outdated();
+    }
+    let request = request.filter(|_| refused.is_none());
+    let certificate = request.map(|request| certify_guest(base, &guest, request));
+    Ok(Reply::json(json!({
+        "added": refused.is_none(),
+        "reason": refused,
+        "certificate": certificate.transpose()?,
+    })))
+}
 
-    /// Adds a node that runs with the identity that it got for this token. The leader has then reached it at its address, so
-    /// it gets a certificate that contains the address.
-    async fn admit(
-        &self,
-        token: &Invitation,
-        request: Option<&str>,
-        node: Option<i64>,
-    ) -> Result<Reply, Refusal> {
-        let mut txn = self.begin(Freshness::Linearizable, PATIENCE).await?;
-        let guest = invitations::guest(&mut txn, token)?;
-        drop(txn);
-        let outdated = || {
-            let reason = "this machine has got another node id since";
-            Ok(Reply::json(json!({ "added": false, "reason": reason })))
+async fn close_invitation(base: &Base, token: &Invitation, node: u64) -> Result<bool, Refusal> {
+    for _ in 0..TXN_ATTEMPTS_MAX {
+        let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+        let closed = invitations::close(&mut txn, token, node)?;
+        match base.barrier.commit(txn, DEADLINE).await {
+            Ok(_) => return Ok(closed),
+            Err(CommitError::Conflict) => base.back_off(1).await,
+            Err(why) => return Err(why.into()),
+        }
+    }
+    Err(CommitError::Conflict.into())
+}
+
+fn certify_guest(base: &Base, guest: &Guest, request: &str) -> Result<String, Refusal> {
+    let parsed = CertificateRequest::parse(request).map_err(authority::refused)?;
+    if parsed.key_bytes() != guest.public_key {
+        return Err(Refusal::Denied);
+    }
+    let host = api_host(&guest.api_addr).unwrap_or("localhost");
+    let issued = authority::certify_node(
+        base,
+        request,
+        NodeId(guest.node),
+        host,
+        CERTIFICATE_LIFETIME,
+    );
+    issued?.ok_or_else(authority::missing)
+}
+
+/// Observes the members, and while `leads` returns true, makes the changes that are due. Never returns.
+pub(crate) async fn run_autopilot(
+    barrier: &Barrier,
+    observed: &Observed,
+    leads: impl Fn() -> bool + Send,
+) {
+    let mut last_failure = String::new();
+    loop {
+        tokio::time::sleep(OBSERVE_INTERVAL).await;
+        let Some(change) = due_change(barrier, observed, &leads) else {
+            continue;
         };
-        if node.is_some_and(|node| u64::try_from(node) != Ok(guest.node)) {
-            return outdated();
+        let replica = barrier.replica();
+        let own_id = replica.status().node;
+        if change == MemberChange::Remove(own_id) {
+            // The next leader removes this node.
+            drop(replica.step_down(None, CHANGE_TIME).await);
+            continue;
         }
-        let replica = self.barrier().replica();
-        let is_member = || {
-            let members = replica.status().members;
-            members.iter().any(|member| member.id.0 == guest.node)
-        };
-        let added = MemberChange::Add(guest.member());
-        let refused = match replica.change_members(added, CHANGE_TIME).await {
+        match replica.change_members(change.clone(), CHANGE_TIME).await {
             Ok(()) => {
-                tracing::info!(node = guest.node, "a new node joined the cluster");
-                None
+                tracing::info!(?change, "changed the members");
+                last_failure.clear();
             }
-            // An earlier request has added it. Otherwise it needs another id and an empty store.
-            Err(MemberChangeError::Refused(why)) => Some(why).filter(|_| !is_member()),
-            Err(why) => Err(Refusal::Unavailable(format!(
-                "the leader does not reach the new node at {} (UDP), or is busy: {why}",
-                guest.peer_addr
-            )))?,
-        };
-        if refused.is_none() && !self.close_invitation(token, guest.node).await? {
-            // It got another id while this one was added.
-            let remove = MemberChange::Remove(NodeId(guest.node));
-            let removed = replica.change_members(remove, CHANGE_TIME).await;
-            removed.map_err(|why| Refusal::Unavailable(why.to_string()))?;
-            return outdated();
-        }
-        let request = request.filter(|_| refused.is_none());
-        let certificate = request.map(|request| self.certify_guest(&guest, request));
-        Ok(Reply::json(json!({
-            "added": refused.is_none(),
-            "reason": refused,
-            "certificate": certificate.transpose()?,
-        })))
-    }
-
-    async fn close_invitation(&self, token: &Invitation, node: u64) -> Result<bool, Refusal> {
-        for _ in 0..TXN_ATTEMPTS_MAX {
-            let mut txn = self.begin(Freshness::Linearizable, PATIENCE).await?;
-            let closed = invitations::close(&mut txn, token, node)?;
-            match self.barrier().commit(txn, PATIENCE).await {
-                Ok(_) => return Ok(closed),
-                Err(CommitError::Conflict) => self.back_off(1).await,
-                Err(why) => return Err(why.into()),
-            }
-        }
-        Err(CommitError::Conflict.into())
-    }
-
-    fn certify_guest(&self, guest: &Guest, request: &str) -> Result<String, Refusal> {
-        let parsed = CertificateRequest::parse(request).map_err(authority::refused)?;
-        if parsed.key_bytes() != guest.public_key {
-            return Err(Refusal::Denied);
-        }
-        let host = api_host(&guest.api_addr).unwrap_or("localhost");
-        let issued = self.certify_node(request, NodeId(guest.node), host, CERTIFICATE_LIFETIME);
-        issued?.ok_or_else(authority::missing)
-    }
-
-    /// Observes the members, and while `leads` returns true, makes the changes that are due. Never returns.
-    pub async fn run_autopilot(&self, leads: impl Fn() -> bool + Send) {
-        let mut last_failure = String::new();
-        loop {
-            tokio::time::sleep(OBSERVE_INTERVAL).await;
-            let Some(change) = self.due_change(&leads) else {
-                continue;
-            };
-            let replica = self.barrier().replica();
-            let own_id = replica.status().node;
-            if change == MemberChange::Remove(own_id) {
-                // The next leader removes this node.
-                drop(replica.step_down(None, CHANGE_TIME).await);
-                continue;
-            }
-            match replica.change_members(change.clone(), CHANGE_TIME).await {
-                Ok(()) => {
-                    tracing::info!(?change, "changed the members");
-                    last_failure.clear();
-                }
-                Err(why) => {
-                    let why = why.to_string();
-                    if why != last_failure {
-                        tracing::warn!(?change, %why, "the members were not changed, will retry");
-                        last_failure = why;
-                    }
+            Err(why) => {
+                let why = why.to_string();
+                if why != last_failure {
+                    tracing::warn!(?change, %why, "the members were not changed, will retry");
+                    last_failure = why;
                 }
             }
         }
     }
+}
 
-    fn due_change(&self, leads: &impl Fn() -> bool) -> Option<MemberChange> {
-        let status = self.barrier().replica().status();
-        let mut txn = self.barrier().begin_local().ok()?;
-        carried::check(&txn).ok()?;
-        let settings = autopilot::load(&mut txn).ok()?;
-        let now = Instant::now();
-        let mut seen = self.observed().0.lock();
-        seen.update(&status, &settings, now);
-        if !leads() {
-            return None;
-        }
-        let plans = plans::load(&mut txn).ok()?;
-        autopilot::next(&status, &seen, &settings, &plans, now)
+fn due_change(
+    barrier: &Barrier,
+    observed: &Observed,
+    leads: &impl Fn() -> bool,
+) -> Option<MemberChange> {
+    let status = barrier.replica().status();
+    let mut txn = barrier.begin_local().ok()?;
+    carried::check(&txn).ok()?;
+    let settings = autopilot::load(&mut txn).ok()?;
+    let now = Instant::now();
+    let mut seen = observed.0.lock();
+    seen.update(&status, &settings, now);
+    if !leads() {
+        return None;
     }
+    let plans = plans::load(&mut txn).ok()?;
+    autopilot::next(&status, &seen, &settings, &plans, now)
 }
 
 fn not_changed(why: &MemberChangeError) -> Refusal {

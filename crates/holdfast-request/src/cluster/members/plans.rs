@@ -1,7 +1,7 @@
 //! What operators want each node to be. The leader brings the members to it.
 
-use crate::core::Core;
-use crate::pipeline::PATIENCE;
+use crate::base::Base;
+use crate::base::transactions::DEADLINE;
 use holdfast_barrier::{CommitError, Freshness, Name, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
@@ -59,24 +59,22 @@ pub(super) fn store(txn: &mut Txn, plans: &Plans) -> Result<(), TxnError> {
     txn.store(&name(txn), plans)
 }
 
-impl Core {
-    /// Changes the plans in a transaction of its own.
-    pub(super) async fn change_plans(&self, change: impl Fn(&mut Plans)) -> Result<(), Refusal> {
-        for _ in 0..TXN_ATTEMPTS_MAX {
-            let mut txn = self.begin(Freshness::Linearizable, PATIENCE).await?;
-            let before = load(&mut txn)?;
-            let mut plans = before.clone();
-            change(&mut plans);
-            if plans == before {
-                return Ok(());
-            }
-            store(&mut txn, &plans)?;
-            match self.barrier().commit(txn, PATIENCE).await {
-                Ok(_) => return Ok(()),
-                Err(CommitError::Conflict) => {}
-                Err(why) => return Err(why.into()),
-            }
+/// Changes the plans in a transaction of its own.
+pub(super) async fn change_plans(base: &Base, change: impl Fn(&mut Plans)) -> Result<(), Refusal> {
+    for _ in 0..TXN_ATTEMPTS_MAX {
+        let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+        let before = load(&mut txn)?;
+        let mut plans = before.clone();
+        change(&mut plans);
+        if plans == before {
+            return Ok(());
         }
-        Err(CommitError::Conflict.into())
+        store(&mut txn, &plans)?;
+        match base.barrier.commit(txn, DEADLINE).await {
+            Ok(_) => return Ok(()),
+            Err(CommitError::Conflict) => {}
+            Err(why) => return Err(why.into()),
+        }
     }
+    Err(CommitError::Conflict.into())
 }

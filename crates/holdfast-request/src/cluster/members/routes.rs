@@ -95,7 +95,8 @@ pub(crate) static ROUTES: &[Route] = &[
         &[],
         &[Method::read(show_authority)],
     )
-    .guard(Guard::Open),
+    .guard(Guard::Open)
+    .ignores_namespace(),
     Route::new(
         "cluster/invite",
         "Creates a token with which one new machine can join the cluster.",

@@ -1,8 +1,9 @@
 //! The members and the autopilot's settings, as Vault shows them below `sys/storage/raft`.
 
 use super::autopilot::{self, MIN_QUORUM, Settings};
-use crate::core::Core;
-use crate::pipeline::actions::role_name;
+use crate::cluster::members::Observed;
+use crate::cluster::status::role_name;
+use holdfast_barrier::Barrier;
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
 use holdfast_types::format_go_duration;
@@ -25,95 +26,92 @@ pub(super) fn address(member: &MemberStatus) -> Json {
     })
 }
 
-impl Core {
-    pub(super) fn show_configuration(&self) -> Reply {
-        let status = self.barrier().replica().status();
-        let server = |member: &MemberStatus| {
-            json!({
-                "node_id": member.id.to_string(),
-                "address": member.peer_addr,
-                "leader": status.leader == Some(member.id),
-                "voter": member.voter,
-                "protocol_version": "3",
-            })
-        };
-        let servers: Vec<Json> = status.members.iter().map(server).collect();
-        Reply::json(json!({ "config": { "index": 0, "servers": servers } }))
-    }
-
-    pub(super) fn show_state(&self) -> Result<Reply, Refusal> {
-        let status = self.barrier().replica().status();
-        let mut txn = self.barrier().begin_local().map_err(|_| Refusal::Sealed)?;
-        let settings = autopilot::load(&mut txn)?;
-        let (now, wall_ms) = (Instant::now(), self.barrier().environment().wall_ms());
-        let mut seen = self.observed().0.lock();
-        seen.update(&status, &settings, now);
-        let mut servers = Map::new();
-        let mut healthy_voters = 0;
-        for member in &status.members {
-            let healthy_since = seen.of(member.id).and_then(|seen| seen.healthy_since);
-            healthy_voters += usize::from(member.voter && healthy_since.is_some());
-            let stable_since = healthy_since.map(|at| {
-                let ms = now.saturating_duration_since(at).as_millis();
-                rfc3339(wall_ms.saturating_sub(u64::try_from(ms).unwrap_or(u64::MAX)))
-            });
-            let shown = self.show_server(&status, member, stable_since);
-            servers.insert(member.id.to_string(), shown);
-        }
-        let ids = |voter: bool| -> Vec<String> {
-            let members = status.members.iter();
-            let members = members.filter(|member| member.voter == voter);
-            members.map(|member| member.id.to_string()).collect()
-        };
-        let voters = ids(true);
-        let tolerance = healthy_voters.saturating_sub(voters.len() / 2 + 1);
-        let all_healthy = servers.values().all(|server| server["healthy"] == true);
-        Ok(Reply::json(json!({
-            "healthy": all_healthy,
-            "failure_tolerance": tolerance,
-            "optimistic_failure_tolerance": tolerance,
-            "leader": status.leader.map(|id| id.to_string()).unwrap_or_default(),
-            "voters": voters,
-            "non_voters": ids(false),
-            "servers": servers,
-        })))
-    }
-
-    fn show_server(
-        &self,
-        status: &ReplicaStatus,
-        member: &MemberStatus,
-        stable_since: Option<String>,
-    ) -> Json {
-        let contact = member.last_contact_ms.map(Duration::from_millis);
-        let role = match (status.leader == Some(member.id), member.voter) {
-            (true, _) => role_name(Role::Leader),
-            (_, true) => "voter",
-            (_, false) => "non-voter",
-        };
-        let node_status = match (member.quarantined, contact) {
-            (true, _) => "quarantined",
-            (_, None) => "unknown",
-            (_, Some(time)) if time > Duration::from_secs(10) => "failed",
-            (_, Some(_)) => "alive",
-        };
+pub(super) fn show_configuration(barrier: &Barrier) -> Reply {
+    let status = barrier.replica().status();
+    let server = |member: &MemberStatus| {
         json!({
-            "id": member.id.to_string(),
-            "name": format!("node-{}", member.id),
+            "node_id": member.id.to_string(),
             "address": member.peer_addr,
-            "node_status": node_status,
-            "node_type": if member.voter { "voter" } else { "non-voter" },
-            "status": role,
-            "last_contact": contact.map(format_go_duration).unwrap_or_default(),
-            "last_term": status.term,
-            "last_index": member.last_index.unwrap_or(0),
-            "healthy": stable_since.is_some(),
-            "stable_since": stable_since.unwrap_or_else(|| "0001-01-01T00:00:00Z".to_owned()),
-            "sealed": member.sealed,
-            "version": member.version,
-            "meta": null,
+            "leader": status.leader == Some(member.id),
+            "voter": member.voter,
+            "protocol_version": "3",
         })
+    };
+    let servers: Vec<Json> = status.members.iter().map(server).collect();
+    Reply::json(json!({ "config": { "index": 0, "servers": servers } }))
+}
+
+pub(super) fn show_state(barrier: &Barrier, observed: &Observed) -> Result<Reply, Refusal> {
+    let status = barrier.replica().status();
+    let mut txn = barrier.begin_local().map_err(|_| Refusal::Sealed)?;
+    let settings = autopilot::load(&mut txn)?;
+    let (now, wall_ms) = (Instant::now(), barrier.environment().wall_ms());
+    let mut seen = observed.0.lock();
+    seen.update(&status, &settings, now);
+    let mut servers = Map::new();
+    let mut healthy_voters = 0;
+    for member in &status.members {
+        let healthy_since = seen.of(member.id).and_then(|seen| seen.healthy_since);
+        healthy_voters += usize::from(member.voter && healthy_since.is_some());
+        let stable_since = healthy_since.map(|at| {
+            let ms = now.saturating_duration_since(at).as_millis();
+            rfc3339(wall_ms.saturating_sub(u64::try_from(ms).unwrap_or(u64::MAX)))
+        });
+        let shown = show_server(&status, member, stable_since);
+        servers.insert(member.id.to_string(), shown);
     }
+    let ids = |voter: bool| -> Vec<String> {
+        let members = status.members.iter();
+        let members = members.filter(|member| member.voter == voter);
+        members.map(|member| member.id.to_string()).collect()
+    };
+    let voters = ids(true);
+    let tolerance = healthy_voters.saturating_sub(voters.len() / 2 + 1);
+    let all_healthy = servers.values().all(|server| server["healthy"] == true);
+    Ok(Reply::json(json!({
+        "healthy": all_healthy,
+        "failure_tolerance": tolerance,
+        "optimistic_failure_tolerance": tolerance,
+        "leader": status.leader.map(|id| id.to_string()).unwrap_or_default(),
+        "voters": voters,
+        "non_voters": ids(false),
+        "servers": servers,
+    })))
+}
+
+fn show_server(
+    status: &ReplicaStatus,
+    member: &MemberStatus,
+    stable_since: Option<String>,
+) -> Json {
+    let contact = member.last_contact_ms.map(Duration::from_millis);
+    let role = match (status.leader == Some(member.id), member.voter) {
+        (true, _) => role_name(Role::Leader),
+        (_, true) => "voter",
+        (_, false) => "non-voter",
+    };
+    let node_status = match (member.quarantined, contact) {
+        (true, _) => "quarantined",
+        (_, None) => "unknown",
+        (_, Some(time)) if time > Duration::from_secs(10) => "failed",
+        (_, Some(_)) => "alive",
+    };
+    json!({
+        "id": member.id.to_string(),
+        "name": format!("node-{}", member.id),
+        "address": member.peer_addr,
+        "node_status": node_status,
+        "node_type": if member.voter { "voter" } else { "non-voter" },
+        "status": role,
+        "last_contact": contact.map(format_go_duration).unwrap_or_default(),
+        "last_term": status.term,
+        "last_index": member.last_index.unwrap_or(0),
+        "healthy": stable_since.is_some(),
+        "stable_since": stable_since.unwrap_or_else(|| "0001-01-01T00:00:00Z".to_owned()),
+        "sealed": member.sealed,
+        "version": member.version,
+        "meta": null,
+    })
 }
 
 pub(crate) fn read_settings(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {

@@ -2,7 +2,8 @@
 
 use super::files::{self, FileError};
 use super::{BEGINNING_TIME, blocking, not_received};
-use crate::core::Core;
+use crate::cluster::snapshots::Snapshots;
+use holdfast_barrier::Barrier;
 use holdfast_barrier::snapshot::{OpenError, OpenSnapshot};
 use holdfast_contract::{
     Call, Client, Context, Effect, Handler, Lookups, Method, Refusal, Reply, Upload, mounts,
@@ -41,32 +42,36 @@ impl Loaded {
     }
 }
 
-impl Core {
+impl Snapshots {
     /// Loads the snapshot in the request's body.
-    pub(crate) async fn load_snapshot(&self, client: &Client) -> Result<Reply, Refusal> {
+    pub(crate) async fn load_snapshot(
+        &self,
+        barrier: &Barrier,
+        client: &Client,
+    ) -> Result<Reply, Refusal> {
         let parts = client.upload.as_ref().and_then(Upload::take);
         let mut parts =
             parts.ok_or_else(|| Refusal::Invalid("the body must be a snapshot".to_owned()))?;
         let beginning = files::begin(&mut parts, BEGINNING_TIME, |_| true).await;
         let beginning = beginning.map_err(not_received)?;
         let mut random = [0; 16];
-        self.barrier().environment().fill(&mut random);
+        barrier.environment().fill(&mut random);
         let id = MountId(random).to_string();
-        let path = self.upload_path()?;
+        let path = self.upload_path(barrier)?;
         let work = move || {
             let (_, file) = files::receive(&path, beginning, parts)?;
             Ok::<_, FileError>(OpenSnapshot::new(file)?)
         };
         let snapshot = blocking(work).await?.map_err(not_received)?;
         // Shows whether the keys are right.
-        self.barrier().begin_in(&snapshot).map_err(not_opened)?;
+        barrier.begin_in(&snapshot).map_err(not_opened)?;
         let loaded = Loaded {
             id: id.clone(),
             until: Instant::now() + LOADED_TIME,
             snapshot,
         };
         let shown = loaded.show();
-        let all = Arc::clone(&self.snapshots().loaded);
+        let all = Arc::clone(&self.loaded);
         {
             let mut all = all.lock();
             if all.len() >= LOADED_MAX {
@@ -84,14 +89,14 @@ impl Core {
 
     /// Lists the loaded snapshots of this node.
     pub(crate) fn loaded_snapshots(&self) -> Reply {
-        let all = self.snapshots().loaded.lock();
+        let all = self.loaded.lock();
         let shown: Vec<Json> = all.iter().map(Loaded::show).collect();
         Reply::json(json!({ "snapshots": shown }))
     }
 
     /// Forgets a loaded snapshot.
     pub(crate) fn unload_snapshot(&self, id: &str) -> Reply {
-        let mut all = self.snapshots().loaded.lock();
+        let mut all = self.loaded.lock();
         all.retain(|loaded| loaded.id != id);
         Reply::none()
     }
@@ -100,9 +105,12 @@ impl Core {
     /// policies are those of the live state.
     pub(crate) fn run_handler(
         &self,
+        barrier: &Barrier,
         ctx: &mut Context<'_>,
         call: &Call,
-        (method, handler, query): (&Method, Handler, &[(String, String)]),
+        method: &Method,
+        handler: Handler,
+        query: &[(String, String)],
     ) -> Result<Reply, Refusal> {
         let Some((_, id)) = query.iter().find(|(name, _)| name == PARAMETER) else {
             return handler(ctx, call);
@@ -115,12 +123,12 @@ impl Core {
             ));
         }
         let snapshot = {
-            let all = self.snapshots().loaded.lock();
+            let all = self.loaded.lock();
             let loaded = all.iter().find(|loaded| loaded.id == *id);
             loaded.map(|loaded| loaded.snapshot.clone())
         };
         let snapshot = snapshot.ok_or_else(|| refuse("this node has no such snapshot"))?;
-        let mut txn = self.barrier().begin_in(&snapshot).map_err(not_opened)?;
+        let mut txn = barrier.begin_in(&snapshot).map_err(not_opened)?;
         // The mount may have been moved or created again since.
         let found = match mounts::by_id(&mut txn, ctx.namespace, ctx.mount.id)? {
             Some((mount, false)) => Some(mount),

@@ -2,7 +2,7 @@
 
 mod files;
 mod loaded;
-mod restored;
+pub(crate) mod restored;
 pub(crate) mod resume;
 mod retention;
 pub(crate) mod routes;
@@ -10,14 +10,14 @@ pub(crate) mod schedule;
 mod scheduled;
 mod uploads;
 
+use crate::base::Base;
 use crate::base::outbound::PAUSED;
-use crate::core::Core;
 use bytes::Bytes;
 use files::FileError;
 use futures::FutureExt as _;
 use futures::future::pending;
 use holdfast_barrier::snapshot::{Keep, RestoreError, Restorer, Snapshot, SnapshotWriter};
-use holdfast_barrier::{BeginError, CommitError};
+use holdfast_barrier::{Barrier, BeginError, CommitError};
 use holdfast_contract::{Client, Refusal, Reply, Upload};
 use holdfast_types::rfc3339;
 use loaded::Loaded;
@@ -73,24 +73,13 @@ impl Snapshots {
         let none = || Refusal::Unavailable("this node has no directory for snapshots".to_owned());
         self.directory.clone().ok_or_else(none)
     }
-}
-
-impl Core {
-    /// The state as this node has applied it.
-    pub(crate) fn snapshot(&self) -> Result<SnapshotWriter, Refusal> {
-        self.barrier().snapshot().map_err(|why| match why {
-            BeginError::Storage(fault) => self.fault(&fault),
-            BeginError::Sealed => Refusal::Sealed,
-            why => Refusal::Unavailable(why.to_string()),
-        })
-    }
 
     /// Sends a snapshot to the client.
-    pub(crate) fn send_snapshot(&self) -> Result<Reply, Refusal> {
+    pub(crate) fn send_snapshot(&self, base: &Base) -> Result<Reply, Refusal> {
         let busy = || Refusal::Unavailable("this node already sends other snapshots".to_owned());
-        let turn = Arc::clone(&self.snapshots().sending).try_acquire_owned();
+        let turn = Arc::clone(&self.sending).try_acquire_owned();
         let turn = turn.map_err(|_| busy())?;
-        let snapshot = self.snapshot()?;
+        let snapshot = snapshot(base)?;
         let (sender, parts) = mpsc::channel(PARTS_WAITING);
         let runtime = Handle::current();
         tokio::task::spawn_blocking(move || {
@@ -111,41 +100,29 @@ impl Core {
         Ok(Reply::parts("application/gzip", parts))
     }
 
-    /// Whether the cluster is not initialised, or a restore was interrupted. There are no tokens then.
-    pub(crate) async fn has_no_tokens(&self) -> Result<bool, Refusal> {
-        let missing = |core: &Self| {
-            let config = core.barrier().config().map_err(|why| core.fault(&why))?;
-            Ok::<_, Refusal>(config.is_none())
-        };
-        if !missing(self)? {
-            return Ok(false);
-        }
-        // This node may be behind.
-        let fresh = self.barrier().replica().read_index(READ_TIME).await;
-        fresh.map_err(|why| Refusal::Unavailable(why.to_string()))?;
-        missing(self)
-    }
-
     /// Replaces the state of the cluster with the snapshot in the request's body.
     pub(crate) async fn restore_snapshot(
         &self,
+        base: &Base,
         client: &Client,
         restorer: Restorer,
     ) -> Result<Reply, Refusal> {
         let busy = || Refusal::Unavailable("this node already restores a snapshot".to_owned());
-        let restoring = &self.snapshots().restoring;
+        let restoring = &self.restoring;
         let turn = match restorer {
             Restorer::Operator { .. } => Some(restoring.try_acquire().map_err(|_| busy())?),
             // Anyone can send bytes slowly, so the turn is taken only for a complete snapshot.
             Restorer::Anyone => None,
         };
-        let directory = self.snapshots().directory()?;
-        let (snapshot, file) = self.receive_snapshot(client, turn.is_none()).await?;
+        let directory = self.directory()?;
+        let (snapshot, file) = self
+            .receive_snapshot(&base.barrier, client, turn.is_none())
+            .await?;
         let _turn = match turn {
             Some(turn) => turn,
             None => restoring.acquire().await.map_err(|_| busy())?,
         };
-        let index = self.barrier().replica().status().applied;
+        let index = base.barrier.replica().status().applied;
         let kept = directory.join(format!("{OLD_STATE}{index}.snapshot"));
         let path = kept.clone();
         let keep: Keep = Box::new(move |old| {
@@ -153,24 +130,24 @@ impl Core {
             forget_old_states(&directory).map_err(|why| why.to_string())?;
             Ok(written)
         });
-        let restored = self
-            .barrier()
+        let restored = base
+            .barrier
             .restore(&snapshot, BufReader::new(file), restorer, keep)
             .await
-            .map_err(|why| self.not_restored(why))?;
-        if self.settings().compatibility.resume_after_restore
-            && let Err(error) = self.barrier().resume_outbound().await
+            .map_err(|why| not_restored(base, why))?;
+        if base.settings.compatibility.resume_after_restore
+            && let Err(error) = base.barrier.resume_outbound().await
         {
             tracing::warn!(%error, "outgoing work not resumed after the restore");
         }
-        let is_paused = self.barrier().is_outbound_paused();
-        let is_paused = is_paused.map_err(|why| self.fault(&why))?;
+        let is_paused = base.barrier.is_outbound_paused();
+        let is_paused = is_paused.map_err(|why| base.fault(&why))?;
         let old_state = kept.exists().then(|| kept.display().to_string());
         let reply = Reply::json(json!({
             "index": restored.snapshot_index,
             "time": rfc3339(restored.snapshot_ms),
             "records": snapshot.end.records,
-            "node_id": self.barrier().replica().status().node.0,
+            "node_id": base.barrier.replica().status().node.0,
             "old_state": old_state,
             "outbound_paused": is_paused,
         }));
@@ -180,16 +157,17 @@ impl Core {
     /// Receives the snapshot in the request's body.
     async fn receive_snapshot(
         &self,
+        barrier: &Barrier,
         client: &Client,
         is_stranger: bool,
     ) -> Result<(Snapshot, File), Refusal> {
         let busy = || Refusal::Unavailable("this node already receives other snapshots".to_owned());
-        let uploads = &self.snapshots().uploads;
+        let uploads = &self.uploads;
         let parts = client.upload.as_ref().and_then(Upload::take);
         let mut parts =
             parts.ok_or_else(|| Refusal::Invalid("the body must be a snapshot".to_owned()))?;
-        let path = self.upload_path()?;
-        let accepts = |beginning: &[u8; 32]| self.barrier().accepts_snapshot(beginning) == Ok(true);
+        let path = self.upload_path(barrier)?;
+        let accepts = |beginning: &[u8; 32]| barrier.accepts_snapshot(beginning) == Ok(true);
         let (time, displaced) = if is_stranger {
             (STRANGERS_BEGINNING_TIME, uploads.displaced().left_future())
         } else {
@@ -208,22 +186,46 @@ impl Core {
     }
 
     /// A name for a file that is only open.
-    fn upload_path(&self) -> Result<PathBuf, Refusal> {
+    fn upload_path(&self, barrier: &Barrier) -> Result<PathBuf, Refusal> {
         let mut random = [0; 16];
-        self.barrier().environment().fill(&mut random);
+        barrier.environment().fill(&mut random);
         let name = format!(".upload-{}", hex::encode(random));
-        Ok(self.snapshots().directory()?.join(name))
+        Ok(self.directory()?.join(name))
     }
+}
 
-    fn not_restored(&self, why: RestoreError) -> Refusal {
-        match why {
-            RestoreError::Storage(fault) => self.fault(&fault),
-            // The state may have changed, so clients must not simply try again.
-            RestoreError::File(_) | RestoreError::Unavailable(_) | RestoreError::NotKept(_) => {
-                CommitError::Unknown(why.to_string()).into()
-            }
-            why => Refusal::Invalid(why.to_string()),
+/// The state as this node has applied it.
+pub(crate) fn snapshot(base: &Base) -> Result<SnapshotWriter, Refusal> {
+    base.barrier.snapshot().map_err(|why| match why {
+        BeginError::Storage(fault) => base.fault(&fault),
+        BeginError::Sealed => Refusal::Sealed,
+        why => Refusal::Unavailable(why.to_string()),
+    })
+}
+
+/// Whether the cluster is not initialised, or a restore was interrupted. There are no tokens then.
+pub(crate) async fn has_no_tokens(base: &Base) -> Result<bool, Refusal> {
+    let missing = || {
+        let config = base.barrier.config().map_err(|why| base.fault(&why))?;
+        Ok::<_, Refusal>(config.is_none())
+    };
+    if !missing()? {
+        return Ok(false);
+    }
+    // This node may be behind.
+    let fresh = base.barrier.replica().read_index(READ_TIME).await;
+    fresh.map_err(|why| Refusal::Unavailable(why.to_string()))?;
+    missing()
+}
+
+fn not_restored(base: &Base, why: RestoreError) -> Refusal {
+    match why {
+        RestoreError::Storage(fault) => base.fault(&fault),
+        // The state may have changed, so clients must not simply try again.
+        RestoreError::File(_) | RestoreError::Unavailable(_) | RestoreError::NotKept(_) => {
+            CommitError::Unknown(why.to_string()).into()
         }
+        why => Refusal::Invalid(why.to_string()),
     }
 }
 

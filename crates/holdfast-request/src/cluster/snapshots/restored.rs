@@ -3,8 +3,8 @@
 //! The snapshot says when they run next, and what other systems contain. Both are outdated: the passwords of static roles, for
 //! example, may have been changed after it was saved.
 
-use crate::core::Core;
-use holdfast_barrier::{Freshness, Name, Stored, Txn};
+use crate::base::Base;
+use holdfast_barrier::{Name, Stored, Txn};
 use holdfast_contract::{Job, Refusal, mounts};
 use holdfast_lease::jobs::run_by;
 use holdfast_types::limits::LIST_KEYS_MAX;
@@ -25,64 +25,55 @@ fn name() -> Name {
     Name::new(NamespaceId::ROOT, Class::Config).with("jobs after a restore")
 }
 
-impl Core {
-    /// Makes all jobs run now, if a snapshot was restored since this was last done.
-    ///
-    /// # Errors
-    /// When a step could not be committed. The next call repeats all.
-    pub async fn run_jobs_after_restore(&self) -> Result<(), Refusal> {
-        if !self.has_old_jobs()? {
-            return Ok(());
-        }
-        for namespace in self.all_namespaces()? {
-            for (mount, jobs) in self.mounts_with_jobs(namespace)? {
-                let woken = self.until_committed(namespace, mount, |_, txn, _| {
-                    wake(txn, namespace, mount, jobs)
-                });
-                match woken.await {
-                    Err(why @ (Refusal::Sealed | Refusal::Unavailable(_) | Refusal::Commit(_))) => {
-                        return Err(why);
-                    }
-                    Err(error) => {
-                        tracing::warn!(%mount, %error, "jobs of a mount not run after a restore");
-                    }
-                    Ok(()) => {}
+/// Makes all jobs run now, if a snapshot was restored since this was last done.
+///
+/// Fails when a step could not be committed. The next call repeats all.
+pub(crate) async fn run_jobs_after_restore(base: &Base) -> Result<(), Refusal> {
+    if !has_old_jobs(base)? {
+        return Ok(());
+    }
+    for namespace in base.all_namespaces()? {
+        for (mount, jobs) in mounts_with_jobs(base, namespace)? {
+            let woken =
+                base.until_committed(namespace, mount, |txn, _| wake(txn, namespace, mount, jobs));
+            match woken.await {
+                Err(why @ (Refusal::Sealed | Refusal::Unavailable(_) | Refusal::Commit(_))) => {
+                    return Err(why);
                 }
+                Err(error) => {
+                    tracing::warn!(%mount, %error, "jobs of a mount not run after a restore");
+                }
+                Ok(()) => {}
             }
         }
-        self.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |_, txn, _| {
-            let at_ms = txn.now_ms();
-            Ok(txn.store(&name(), &Woken { at_ms })?)
-        })
-        .await
     }
+    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+        let at_ms = txn.now_ms();
+        Ok(txn.store(&name(), &Woken { at_ms })?)
+    })
+    .await
+}
 
-    fn has_old_jobs(&self) -> Result<bool, Refusal> {
-        let mut txn = self.begin_here()?;
-        let last = txn.load::<Woken>(&name())?;
-        Ok(txn.was_restored_since(last.map_or(0, |last| last.at_ms)))
-    }
+fn has_old_jobs(base: &Base) -> Result<bool, Refusal> {
+    let mut txn = base.begin_local()?;
+    let last = txn.load::<Woken>(&name())?;
+    Ok(txn.was_restored_since(last.map_or(0, |last| last.at_ms)))
+}
 
-    fn mounts_with_jobs(
-        &self,
-        namespace: NamespaceId,
-    ) -> Result<Vec<(MountId, &'static [Job])>, Refusal> {
-        let mut txn = self.begin_here()?;
-        if !txn.has_namespace(namespace)? {
-            return Ok(Vec::new());
-        }
-        let all = mounts::some(&mut txn, namespace, LIST_KEYS_MAX)?;
-        let jobs = all.iter().filter_map(|mount| {
-            let kind = mount.kind(self.kinds())?;
-            (!kind.jobs.is_empty()).then_some((mount.id, kind.jobs))
-        });
-        Ok(jobs.collect())
+fn mounts_with_jobs(
+    base: &Base,
+    namespace: NamespaceId,
+) -> Result<Vec<(MountId, &'static [Job])>, Refusal> {
+    let mut txn = base.begin_local()?;
+    if !txn.has_namespace(namespace)? {
+        return Ok(Vec::new());
     }
-
-    fn begin_here(&self) -> Result<Txn, Refusal> {
-        let begun = self.barrier().begin_local();
-        begun.map_err(|why| self.not_begun(why, Freshness::Stale))
-    }
+    let all = mounts::some(&mut txn, namespace, LIST_KEYS_MAX)?;
+    let jobs = all.iter().filter_map(|mount| {
+        let kind = mount.kind(&base.kinds)?;
+        (!kind.jobs.is_empty()).then_some((mount.id, kind.jobs))
+    });
+    Ok(jobs.collect())
 }
 
 fn wake(

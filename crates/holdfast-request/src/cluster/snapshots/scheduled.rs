@@ -5,8 +5,11 @@
 use super::retention::Series;
 use super::schedule::{self, Saved, Schedule};
 use super::{blocking, files};
-use crate::core::Core;
+use super::{restored, snapshot};
+use crate::base::Base;
+use crate::cluster::snapshots::Snapshots;
 use bytes::Bytes;
+use holdfast_barrier::Barrier;
 use holdfast_barrier::snapshot::{Snapshot, SnapshotWriter};
 use holdfast_connectors::aws::s3::{Bucket, PART_BYTES};
 use holdfast_contract::{Purpose, Refusal, mounts};
@@ -17,27 +20,27 @@ use tokio::sync::mpsc;
 /// Interval at which schedules are checked.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Core {
+impl Snapshots {
     /// Saves scheduled snapshots while `leads` returns true, and runs all jobs after a restore. Never returns. If two nodes do
     /// so for a short time, both snapshots are complete.
-    pub async fn run_snapshots(&self, leads: impl Fn() -> bool + Send) {
+    pub(crate) async fn run_snapshots(&self, base: &Base, leads: impl Fn() -> bool + Send) {
         loop {
             tokio::time::sleep(IDLE_INTERVAL).await;
-            if !leads() || self.barrier().is_sealed() {
+            if !leads() || base.barrier.is_sealed() {
                 continue;
             }
-            if let Err(error) = self.run_jobs_after_restore().await {
+            if let Err(error) = restored::run_jobs_after_restore(base).await {
                 tracing::warn!(%error, "jobs not run after a restore, will retry");
             }
-            if let Err(error) = self.save_due().await {
+            if let Err(error) = self.save_due(base).await {
                 tracing::warn!(%error, "scheduled snapshot failed, will retry");
             }
         }
     }
 
     /// Saves a snapshot that is due, if there is one.
-    async fn save_due(&self) -> Result<(), Refusal> {
-        let Ok(mut txn) = self.barrier().begin_local() else {
+    async fn save_due(&self, base: &Base) -> Result<(), Refusal> {
+        let Ok(mut txn) = base.barrier.begin_local() else {
             return Ok(());
         };
         let Some((name, schedule)) = schedule::due(&mut txn)? else {
@@ -49,14 +52,13 @@ impl Core {
         };
         let created_ms = schedule::load_status(&mut txn, &name)?.created_ms;
         drop(txn);
-        let snapshot = self.snapshot()?;
+        let snapshot = snapshot(base)?;
         let series = Series::new(prefix, snapshot.header(), created_ms);
         let path = series.newest.clone();
-        let start_ms = self.barrier().environment().wall_ms();
-        let url = self.url(&schedule, &path);
-        self.change_status(&name, |status| status.begin(start_ms, &url))
-            .await?;
-        let asker = self.asker(NamespaceId::ROOT, Purpose::Other);
+        let start_ms = base.barrier.environment().wall_ms();
+        let url = self.url(&base.barrier, &schedule, &path);
+        change_status(base, &name, |status| status.begin(start_ms, &url)).await?;
+        let asker = base.asker(NamespaceId::ROOT, Purpose::Other);
         let result = asker
             .scope(Box::pin(self.save(&schedule, series, snapshot)))
             .await;
@@ -70,37 +72,20 @@ impl Core {
             Ok(saved) => tracing::info!(schedule = name, url = saved.url, "snapshot saved"),
             Err(error) => tracing::error!(schedule = name, error, "snapshot not saved"),
         }
-        let end_ms = self.barrier().environment().wall_ms();
-        self.change_status(&name, |status| {
+        let end_ms = base.barrier.environment().wall_ms();
+        change_status(base, &name, |status| {
             status.end(&schedule, end_ms, result.clone())
         })
         .await
     }
 
-    async fn change_status(
-        &self,
-        name: &str,
-        change: impl Fn(&mut schedule::Status),
-    ) -> Result<(), Refusal> {
-        self.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |_, txn, _| {
-            // The schedule may have been deleted.
-            if schedule::load(txn, name)?.is_none() {
-                return Ok(());
-            }
-            let mut status = schedule::load_status(txn, name)?;
-            change(&mut status);
-            Ok(schedule::store_status(txn, name, &status)?)
-        })
-        .await
-    }
-
     /// Where a snapshot is stored, for operators.
-    fn url(&self, schedule: &Schedule, path: &str) -> String {
+    fn url(&self, barrier: &Barrier, schedule: &Schedule, path: &str) -> String {
         match schedule.bucket() {
             Some(bucket) => format!("s3://{}/{path}", bucket.name),
             None => {
-                let node = self.barrier().replica().status().node;
-                let directory = self.snapshots().directory().unwrap_or_default();
+                let node = barrier.replica().status().node;
+                let directory = self.directory().unwrap_or_default();
                 format!("file://node-{node}{}", directory.join(path).display())
             }
         }
@@ -126,7 +111,7 @@ impl Core {
             }
             saved
         } else {
-            let directory = self.snapshots().directory().map_err(text)?;
+            let directory = self.directory().map_err(text)?;
             let work = move || {
                 let saved = files::write(&directory.join(&series.newest), snapshot);
                 let saved = saved.map_err(|why| why.to_string())?;
@@ -140,6 +125,23 @@ impl Core {
         };
         Ok((saved.header, saved.end.records))
     }
+}
+
+async fn change_status(
+    base: &Base,
+    name: &str,
+    change: impl Fn(&mut schedule::Status),
+) -> Result<(), Refusal> {
+    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+        // The schedule may have been deleted.
+        if schedule::load(txn, name)?.is_none() {
+            return Ok(());
+        }
+        let mut status = schedule::load_status(txn, name)?;
+        change(&mut status);
+        Ok(schedule::store_status(txn, name, &status)?)
+    })
+    .await
 }
 
 /// Sends a snapshot to a bucket and reads it back. The file appears only when all of it was sent.

@@ -18,9 +18,9 @@ pub(crate) use finding::{ENTITY_FINDINGS_MAX, EVENTS, FINDINGS_MAX, Finding, Sec
 pub(crate) use profile::profiles_of_mount;
 pub(crate) use recent::Access;
 
-use crate::core::Core;
+use crate::base::Base;
 use finding::Report;
-use holdfast_barrier::{CommitError, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Barrier, CommitError, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_types::{Class, NamespaceId};
 use profile::{Counts, Moment, forget_unused};
@@ -85,6 +85,84 @@ impl Accesses {
     pub(crate) fn left_out(&self) -> u64 {
         self.left_out.load(Ordering::Relaxed)
     }
+
+    /// Looks for unusual access. Never returns.
+    pub(crate) async fn run_unusual_access(&self, base: &Base) {
+        let accesses = self;
+        let mut state = accesses.state.lock().await;
+        let mut compared = Instant::now();
+        loop {
+            let first = timeout(CHECK_EVERY, state.queue.recv()).await;
+            if let Ok(Some(access)) = first {
+                self.count_access(&base.barrier, &mut state.recent, access);
+                sleep(PAUSE).await;
+            }
+            self.empty_queue(&base.barrier, &mut state);
+            if base.barrier.is_sealed() {
+                state.recent = Recent::default();
+            } else if compared.elapsed() >= COMPARE_EVERY {
+                match self.compare(base, &mut state).await {
+                    // They wait until there is a leader.
+                    Ok(()) | Err(Refusal::Unavailable(_)) => {}
+                    Err(error) => {
+                        tracing::warn!(%error, "reads were not compared with what is usual");
+                    }
+                }
+                compared = Instant::now();
+            }
+        }
+    }
+
+    /// Compares all reads since the last call with what is usual.
+    ///
+    /// Fails when the results could not be stored.
+    pub(crate) async fn compare_accesses(&self, base: &Base) -> Result<(), Refusal> {
+        let mut state = self.state.lock().await;
+        self.compare(base, &mut state).await
+    }
+
+    fn empty_queue(&self, barrier: &Barrier, state: &mut State) {
+        while let Ok(access) = state.queue.try_recv() {
+            self.count_access(barrier, &mut state.recent, access);
+        }
+    }
+
+    fn count_access(&self, barrier: &Barrier, recent: &mut Recent, access: Access) {
+        let now_ms = barrier.environment().wall_ms();
+        if !recent.add(access, now_ms) {
+            self.leave_out();
+        }
+    }
+
+    async fn compare(&self, base: &Base, state: &mut State) -> Result<(), Refusal> {
+        // Nothing new is stored while disks are full.
+        if !base.barrier.replica().full_disks().is_empty() {
+            return Ok(());
+        }
+        for _ in 0..TRANSACTIONS_MAX {
+            // Transactions can take long between regions.
+            self.empty_queue(&base.barrier, state);
+            let batch = state.recent.take(COMPARED_AT_ONCE);
+            if batch.is_empty() {
+                break;
+            }
+            let done = base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+                Ok(compare_all(txn, &batch)?)
+            });
+            if let Err(error) = done.await {
+                // Other errors would come again.
+                if matches!(
+                    error,
+                    Refusal::Unavailable(_)
+                        | Refusal::Commit(CommitError::Unavailable(_) | CommitError::Conflict)
+                ) {
+                    state.recent.put_back(batch);
+                }
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The settings of the cluster.
@@ -122,103 +200,22 @@ impl Settings {
     }
 }
 
-impl Core {
-    /// Looks for unusual access. Never returns.
-    pub async fn run_unusual_access(&self) {
-        let accesses = self.accesses();
-        let mut state = accesses.state.lock().await;
-        let mut compared = Instant::now();
-        loop {
-            let first = timeout(CHECK_EVERY, state.queue.recv()).await;
-            if let Ok(Some(access)) = first {
-                self.count_access(&mut state.recent, access);
-                sleep(PAUSE).await;
-            }
-            self.empty_queue(&mut state);
-            if self.barrier().is_sealed() {
-                state.recent = Recent::default();
-            } else if compared.elapsed() >= COMPARE_EVERY {
-                match self.compare(&mut state).await {
-                    // They wait until there is a leader.
-                    Ok(()) | Err(Refusal::Unavailable(_)) => {}
-                    Err(error) => {
-                        tracing::warn!(%error, "reads were not compared with what is usual");
-                    }
-                }
-                compared = Instant::now();
-            }
+/// Deletes what is known about secrets that nobody reads any more.
+pub(crate) async fn forget_unused_profiles(base: &Base) -> Result<(), Refusal> {
+    for namespace in base.all_namespaces()? {
+        let mut cursor = Vec::new();
+        let mut more = true;
+        while more {
+            let step = |txn: &mut Txn| {
+                let exists = txn.has_namespace(namespace)?;
+                more = exists && forget_unused(txn, namespace, &mut cursor, COMPARED_AT_ONCE)?;
+                Ok(more)
+            };
+            base.commit_step(step).await?;
+            sleep(PAUSE).await;
         }
     }
-
-    /// Compares all reads since the last call with what is usual.
-    ///
-    /// # Errors
-    /// When the results could not be stored.
-    pub async fn compare_accesses(&self) -> Result<(), Refusal> {
-        let mut state = self.accesses().state.lock().await;
-        self.compare(&mut state).await
-    }
-
-    fn empty_queue(&self, state: &mut State) {
-        while let Ok(access) = state.queue.try_recv() {
-            self.count_access(&mut state.recent, access);
-        }
-    }
-
-    fn count_access(&self, recent: &mut Recent, access: Access) {
-        let now_ms = self.barrier().environment().wall_ms();
-        if !recent.add(access, now_ms) {
-            self.accesses().leave_out();
-        }
-    }
-
-    /// Deletes what is known about secrets that nobody reads any more.
-    pub(crate) async fn forget_unused_profiles(&self) -> Result<(), Refusal> {
-        for namespace in self.all_namespaces()? {
-            let mut cursor = Vec::new();
-            let mut more = true;
-            while more {
-                let step = |txn: &mut Txn| {
-                    let exists = txn.has_namespace(namespace)?;
-                    more = exists && forget_unused(txn, namespace, &mut cursor, COMPARED_AT_ONCE)?;
-                    Ok(more)
-                };
-                self.commit_step(step).await?;
-                sleep(PAUSE).await;
-            }
-        }
-        Ok(())
-    }
-
-    async fn compare(&self, state: &mut State) -> Result<(), Refusal> {
-        // Nothing new is stored while disks are full.
-        if !self.barrier().replica().full_disks().is_empty() {
-            return Ok(());
-        }
-        for _ in 0..TRANSACTIONS_MAX {
-            // Transactions can take long between regions.
-            self.empty_queue(state);
-            let batch = state.recent.take(COMPARED_AT_ONCE);
-            if batch.is_empty() {
-                break;
-            }
-            let done = self.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |_, txn, _| {
-                Ok(compare_all(txn, &batch)?)
-            });
-            if let Err(error) = done.await {
-                // Other errors would come again.
-                if matches!(
-                    error,
-                    Refusal::Unavailable(_)
-                        | Refusal::Commit(CommitError::Unavailable(_) | CommitError::Conflict)
-                ) {
-                    state.recent.put_back(batch);
-                }
-                return Err(error);
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 fn compare_all(txn: &mut Txn, batch: &[Seen]) -> Result<(), TxnError> {

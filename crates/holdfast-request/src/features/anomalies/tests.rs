@@ -2,7 +2,7 @@
 
 use super::recent::{Access, Recent};
 use super::{ENTITY_FINDINGS_MAX, FINDINGS_MAX, Settings, findings, profile};
-use crate::core::{Core, NodeInfo};
+use crate::{Core, NodeInfo};
 use holdfast_barrier::{Barrier, Freshness, SystemEnvironment, Tally};
 use holdfast_contract::{
     Caller, Client, Incoming, MountEntry, Namespace, Operation, Refusal, mounts,
@@ -97,23 +97,23 @@ async fn flood_cannot_grow_the_stored_state() {
     let profiles = profile::profiles_of_mount(NamespaceId::ROOT, mount.id);
     for number in 0..250 {
         let path = format!("one/{number}");
-        core.accesses().add(access(&mount, &path, "web"));
+        core.accesses.add(access(&mount, &path, "web"));
     }
     compare(&core).await.unwrap();
     assert_eq!(count(&profiles), 101, "a directory has a limit of its own");
     for round in 0..3 {
         for number in 0..4_000 {
             let path = format!("{round}-{number}/a");
-            core.accesses().add(access(&mount, &path, "web"));
+            core.accesses.add(access(&mount, &path, "web"));
         }
         compare(&core).await.unwrap();
     }
     assert_eq!(count(&profiles), 9_001);
-    assert_eq!(core.accesses().left_out(), 0);
+    assert_eq!(core.accesses.left_out(), 0);
 
     for number in 0..1_000 {
         let name = format!("caller-{number}");
-        core.accesses().add(access(&mount, "one/1", &name));
+        core.accesses.add(access(&mount, "one/1", &name));
     }
     compare(&core).await.unwrap();
     assert_eq!(count(&findings(NamespaceId::ROOT)), FINDINGS_MAX);
@@ -130,7 +130,7 @@ async fn invented_names_hide_nobody() {
             let mut caller = caller(name);
             entity_id.clone_into(&mut caller.entity_id);
             let place = (NamespaceId::ROOT, &mount, &path);
-            core.accesses().add(Access::new(place, &caller, None));
+            core.accesses.add(Access::new(place, &caller, None));
         }
         compare(&core).await.unwrap();
         let mut txn = core.barrier().begin_local().unwrap();
@@ -174,7 +174,7 @@ async fn flood_cannot_grow_memory() {
 
     // Nobody empties the queue.
     for _ in 0..100_000 {
-        core.accesses().add(access(&mount, "a", "web"));
+        core.accesses.add(access(&mount, "a", "web"));
     }
-    assert!(core.accesses().left_out() > 90_000);
+    assert!(core.accesses.left_out() > 90_000);
 }

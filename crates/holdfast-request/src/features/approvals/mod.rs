@@ -18,7 +18,7 @@ mod summary;
 
 pub(crate) use notify::{JOBS, Settings, Trouble};
 
-use crate::pipeline::evaluate::Request;
+use crate::base::request::{Approved, Request};
 use holdfast_access::{
     ControlGroup, Factor, TokenRecord, create_wrapping_token, find_wrapping_token, revoke_token,
     tokens, wrapped_name,
@@ -97,14 +97,6 @@ struct Content {
     wrapping_token: String,
 }
 
-/// The approvals with which a request is carried out.
-pub(crate) struct Approved {
-    /// The wrapping token.
-    token: Zeroizing<String>,
-    /// Ids of the entities that have approved, for audit records.
-    pub(crate) by: Vec<String>,
-}
-
 fn names(home: NamespaceId) -> Name {
     Name::new(home, Class::Engine)
         .with(mounts::SYSTEM.to_string())
@@ -137,7 +129,8 @@ fn find(txn: &mut Txn, token: &str) -> Result<(TokenRecord, Name, Arc<Waiting>),
 pub(crate) fn hold(
     ctx: &mut Context<'_>,
     request: &Request,
-    (matched, call): (&Matched, &Call),
+    matched: &Matched,
+    call: &Call,
     needed: ControlGroup,
 ) -> Result<Option<Reply>, Refusal> {
     let Some(approved) = &request.approved else {

@@ -4,7 +4,7 @@
 
 pub(crate) mod logins;
 
-use crate::features::login::add_policies;
+use crate::base::request::add_policies;
 use holdfast_access::policies::{self, StoredPolicy};
 use holdfast_access::{
     Acl, Capability, Inputs, Policy, PolicyName, Rule, TokenRecord, acl_with, parse_policy, tokens,

@@ -11,27 +11,24 @@ mod subscriber;
 
 pub(crate) use feed::Feed;
 
-use crate::core::Core;
-use crate::pipeline::evaluate::Request;
+use crate::base::request::Request;
 use holdfast_contract::{Namespace, Notices, Refusal, Subscription};
 use std::sync::Arc;
 use subscriber::{Subscriber, Wanted};
 
-impl Core {
-    /// Begins to send events. The caller has checked the route's guard.
-    pub(crate) fn subscribe(
-        &self,
-        subscription: Subscription,
-        request: &Request,
-        namespace: &Arc<Namespace>,
-    ) -> Result<Box<dyn Notices>, Refusal> {
-        let token = request.token.clone().ok_or(Refusal::Denied)?;
-        let place = self.feed().join(&token)?;
-        let wanted = Wanted {
-            subscription,
-            namespace: Arc::clone(namespace),
-        };
-        let client = (token.into(), request.client.ip());
-        Ok(Box::new(Subscriber::new(place, wanted, client)))
-    }
+/// Begins to send events. The caller has checked the route's guard.
+pub(crate) fn subscribe(
+    feed: &Arc<Feed>,
+    subscription: Subscription,
+    request: &Request,
+    namespace: &Arc<Namespace>,
+) -> Result<Box<dyn Notices>, Refusal> {
+    let token = request.token.clone().ok_or(Refusal::Denied)?;
+    let place = feed.join(&token)?;
+    let wanted = Wanted {
+        subscription,
+        namespace: Arc::clone(namespace),
+    };
+    let client = (token.into(), request.client.ip());
+    Ok(Box::new(Subscriber::new(place, wanted, client)))
 }

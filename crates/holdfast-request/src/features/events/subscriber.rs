@@ -5,7 +5,7 @@
 
 use super::feed::{Indexed, Part, Place};
 use crate::base::index;
-use crate::pipeline::evaluate::authenticate_token;
+use crate::base::request::authenticate_token;
 use holdfast_access::{Acl, Capability, acl_of_caller};
 use holdfast_barrier::{BeginError, Txn};
 use holdfast_contract::{

@@ -7,23 +7,21 @@
 //! If the node crashes in between, the lease becomes due in the expiry index and the leader revokes it. If the secret
 //! may have been created late, it is removed a second time after an hour. The third step also fails if the client has left.
 
+pub(crate) mod issue;
 pub(crate) mod routes;
 
+use crate::base::Base;
+use crate::base::metrics::Revocation;
 use crate::base::outbound;
-use crate::core::Core;
-use crate::features::login;
-use crate::pipeline::evaluate::Request;
-use crate::pipeline::{Flow, PATIENCE};
-use crate::telemetry::Revocation;
+use crate::base::request::Request;
+use crate::base::transactions::DEADLINE;
 use holdfast_access::tokens;
-use holdfast_barrier::{CommitError, Freshness, Tally, Txn};
+use holdfast_barrier::{Freshness, Tally, Txn};
 use holdfast_contract::{
-    Context, Lease, LeaseHandlers, LeaseState, Lookups, MountEntry, Namespace, Refusal, Reply,
-    mounts,
+    Lease, LeaseHandlers, LeaseState, Lookups, MountEntry, Namespace, Refusal, Reply, mounts,
 };
 use holdfast_lease::{LeaseId, leases};
-use holdfast_types::limits::TXN_ATTEMPTS_MAX;
-use holdfast_types::{MountId, NamespaceId};
+use holdfast_types::{CanonPath, MountId, NamespaceId};
 use std::sync::Arc;
 
 /// Delay in milliseconds before the secret of a pending lease is removed a second time.
@@ -38,306 +36,242 @@ const ATTEMPTS_MAX: u32 = 20;
 /// Maximum number of leases to count per mount.
 pub(crate) const COUNTED_MAX: usize = 100_000;
 
-/// The result of an attempt.
-enum Attempt<T> {
-    Done(T),
-    Again,
+/// Creates the secret of a pending lease and completes the response.
+pub(crate) async fn create_lease(
+    base: &Base,
+    home: &Namespace,
+    id: LeaseId,
+    request: &Request,
+    reply: &mut Reply,
+) -> Result<(), Refusal> {
+    let namespace = home.id;
+    let mut done = Reply::none();
+    let mut answers = 0;
+    let created = base.until_committed(namespace, id.mount, |txn, lookups| {
+        done = Reply::none();
+        answers = lookups.count();
+        if request.client.has_left() {
+            let text = "the client has left, so it gets no secret with a lease";
+            return Err(Refusal::Unavailable(text.to_owned()));
+        }
+        try_create(base, txn, lookups, namespace, &id, &mut done)?;
+        if lookups.is_waiting() {
+            return Ok(());
+        }
+        let mut data = reply.data.clone().unwrap_or_default();
+        data.extend(done.data.take().unwrap_or_default());
+        done.data = Some(data);
+        done.warnings.clone_from(&reply.warnings);
+        match request.client.wrap_ttl {
+            Some(ttl) => {
+                crate::features::wrapping::wrap(txn, home, ttl, request.path.as_str(), &mut done)
+            }
+            None => Ok(()),
+        }
+    });
+    let refusal = match created.await {
+        Ok(()) => {
+            *reply = done;
+            return Ok(());
+        }
+        Err(refusal) => refusal,
+    };
+    // The secret may exist. If this commit fails too, the pending lease expires.
+    let ended = base.until_committed(namespace, id.mount, |txn, _| {
+        Ok(leases::end(txn, namespace, &id)?)
+    });
+    if ended.await.is_err() {
+        tracing::warn!("failed lease not revoked, will be revoked when it expires");
+    } else if answers > 0 && matches!(refusal, Refusal::Denied | Refusal::Commit(_)) {
+        // The other system has the secret. After its own errors the leader does this, so that the client need not wait.
+        let removed = Box::pin(revoke_lease(base, namespace, &id)).await;
+        if let Err(error) = removed {
+            tracing::warn!(%error, "secret of a failed lease not removed, will retry");
+        }
+    }
+    Err(refusal)
 }
 
-impl Core {
-    /// Creates the secret of a pending lease and completes the response.
-    pub(crate) async fn create_lease(
-        &self,
-        home: &Namespace,
-        id: LeaseId,
-        request: &Request,
-        reply: &mut Reply,
-    ) -> Result<(), Refusal> {
-        let namespace = home.id;
-        let mut done = Reply::none();
-        let mut answers = 0;
-        let created = self.until_committed(namespace, id.mount, |core, txn, lookups| {
-            done = Reply::none();
-            answers = lookups.count();
-            if request.client.has_left() {
-                let text = "the client has left, so it gets no secret with a lease";
-                return Err(Refusal::Unavailable(text.to_owned()));
+fn try_create(
+    base: &Base,
+    txn: &mut Txn,
+    lookups: &mut Lookups,
+    namespace: NamespaceId,
+    id: &LeaseId,
+    reply: &mut Reply,
+) -> Result<(), Refusal> {
+    let lease = leases::load(txn, namespace, id)?;
+    let now_ms = txn.now_ms();
+    let is_pending =
+        |lease: &Arc<Lease>| lease.state == LeaseState::Pending && lease.expires_ms > now_ms;
+    // Denied if the token or mount was revoked or removed in the meantime. If many tokens were revoked at once, their leases
+    // end later.
+    let lease = lease.filter(is_pending).ok_or(Refusal::Denied)?;
+    if !lease.token_key.is_empty() && !tokens::is_valid(txn, &lease.token_key)? {
+        return Err(Refusal::Denied);
+    }
+    let (mount, handlers) = issuer(base, txn, namespace, id.mount)?.ok_or(Refusal::Denied)?;
+    let create = handlers.create.ok_or(Refusal::Internal(
+        "mount kind does not create leased secrets",
+    ))?;
+    lookups.pauses = true;
+    let mut ctx = base.context(txn, lookups, namespace, &mount);
+    let data = create(&mut ctx, &lease)?;
+    let now_ms = ctx.stamp_ms();
+    let mut lease = (*lease).clone();
+    issue::activate(&mut lease, now_ms);
+    let due_ms = Some(lease.expires_ms);
+    leases::store(txn, namespace, &mut lease, due_ms)?;
+    reply.lease = Some(issue::shown(&mount, &lease, now_ms));
+    reply.data = Some(data);
+    Ok(())
+}
+
+/// Removes the secrets of revoked leases. After an error, the leader removes the remaining ones: if another system does
+/// not answer, the client should not wait for each of them.
+pub(crate) async fn revoke_now(
+    base: &Base,
+    namespace: NamespaceId,
+    ended: Vec<(MountId, String)>,
+) -> Result<(), Refusal> {
+    for (mount, path) in ended {
+        match revoke_lease(base, namespace, &LeaseId { mount, path }).await {
+            Err(Refusal::Upstream(why)) => {
+                return Err(not_removed(base, namespace, mount, &why).await);
             }
-            core.try_create(txn, lookups, namespace, &id, &mut done)?;
-            if lookups.is_waiting() {
-                return Ok(());
-            }
-            let mut data = reply.data.clone().unwrap_or_default();
-            data.extend(done.data.take().unwrap_or_default());
-            done.data = Some(data);
-            done.warnings.clone_from(&reply.warnings);
-            match request.client.wrap_ttl {
-                Some(ttl) => crate::features::wrapping::wrap(
-                    txn,
-                    home,
-                    ttl,
-                    request.path.as_str(),
-                    &mut done,
-                ),
-                None => Ok(()),
-            }
+            done => done?,
+        }
+    }
+    Ok(())
+}
+
+/// Revokes the lease with an ID as clients know it, and removes its secret.
+pub(crate) async fn revoke_by_id(
+    base: &Base,
+    namespace: NamespaceId,
+    lease_id: &str,
+) -> Result<(), Refusal> {
+    let path = CanonPath::parse(lease_id).map_err(|why| Refusal::Invalid(why.to_string()))?;
+    let mut ended = None;
+    base.until_committed(namespace, mounts::SYSTEM, |txn, _| {
+        ended = mounts::find(txn, namespace, &path)?.map(|(mount, rest)| LeaseId {
+            mount: mount.id,
+            path: rest.as_str().to_owned(),
         });
-        let refusal = match created.await {
-            Ok(()) => {
-                *reply = done;
-                return Ok(());
-            }
-            Err(refusal) => refusal,
-        };
-        // The secret may exist. If this commit fails too, the pending lease expires.
-        let ended = self.until_committed(namespace, id.mount, |_, txn, _| {
-            Ok(leases::end(txn, namespace, &id)?)
-        });
-        if ended.await.is_err() {
-            tracing::warn!("failed lease not revoked, will be revoked when it expires");
-        } else if answers > 0 && matches!(refusal, Refusal::Denied | Refusal::Commit(_)) {
-            // The other system has the secret. After its own errors the leader does this, so that the client need not wait.
-            let removed = Box::pin(self.revoke_lease(namespace, &id)).await;
-            if let Err(error) = removed {
-                tracing::warn!(%error, "secret of a failed lease not removed, will retry");
-            }
-        }
-        Err(refusal)
-    }
-
-    fn try_create(
-        &self,
-        txn: &mut Txn,
-        lookups: &mut Lookups,
-        namespace: NamespaceId,
-        id: &LeaseId,
-        reply: &mut Reply,
-    ) -> Result<(), Refusal> {
-        let lease = leases::load(txn, namespace, id)?;
-        let now_ms = txn.now_ms();
-        let is_pending =
-            |lease: &Arc<Lease>| lease.state == LeaseState::Pending && lease.expires_ms > now_ms;
-        // Denied if the token or mount was revoked or removed in the meantime. If many tokens were revoked at once, their leases
-        // end later.
-        let lease = lease.filter(is_pending).ok_or(Refusal::Denied)?;
-        if !lease.token_key.is_empty() && !tokens::is_valid(txn, &lease.token_key)? {
-            return Err(Refusal::Denied);
-        }
-        let (mount, handlers) = self
-            .issuer(txn, namespace, id.mount)?
-            .ok_or(Refusal::Denied)?;
-        let create = handlers.create.ok_or(Refusal::Internal(
-            "mount kind does not create leased secrets",
-        ))?;
-        lookups.pauses = true;
-        let mut ctx = self.context(txn, lookups, namespace, &mount);
-        let data = create(&mut ctx, &lease)?;
-        let now_ms = ctx.stamp_ms();
-        let mut lease = (*lease).clone();
-        login::activate(&mut lease, now_ms);
-        let due_ms = Some(lease.expires_ms);
-        leases::store(txn, namespace, &mut lease, due_ms)?;
-        reply.lease = Some(login::shown(&mount, &lease, now_ms));
-        reply.data = Some(data);
-        Ok(())
-    }
-
-    /// Removes the secrets of revoked leases. After an error, the leader removes the remaining ones: if another system does
-    /// not answer, the client should not wait for each of them.
-    pub(crate) async fn revoke_now(
-        &self,
-        namespace: NamespaceId,
-        ended: Vec<(MountId, String)>,
-    ) -> Result<(), Refusal> {
-        for (mount, path) in ended {
-            match self.revoke_lease(namespace, &LeaseId { mount, path }).await {
-                Err(Refusal::Upstream(why)) => {
-                    return Err(self.not_removed(namespace, mount, &why).await);
-                }
-                done => done?,
-            }
-        }
-        Ok(())
-    }
-
-    /// The error for the client when the secret of a revoked lease could not be removed.
-    async fn not_removed(&self, namespace: NamespaceId, mount: MountId, why: &str) -> Refusal {
-        let text = match self.left_by_removed(namespace, mount).await {
-            Ok(Some((path, count))) => format!(
-                "{path}/ is disabled, but its secrets in another system could not be removed yet ({count} left): {why}. The cluster keeps trying. To give up: `holdfast lease revoke --force --removed --prefix {path}`"
-            ),
-            _ => format!("lease is revoked, but its secret could not be removed yet: {why}"),
-        };
-        Refusal::Upstream(text)
-    }
-
-    /// The path of a removed mount and the number of its leases; `None` if the mount was not removed.
-    async fn left_by_removed(
-        &self,
-        namespace: NamespaceId,
-        mount: MountId,
-    ) -> Result<Option<(String, usize)>, Refusal> {
-        let mut txn = self.begin(Freshness::Linearizable, PATIENCE).await?;
-        let Some((mount, true)) = mounts::by_id(&mut txn, namespace, mount)? else {
-            return Ok(None);
-        };
-        let count = leases::count(&mut txn, namespace, mount.id, COUNTED_MAX)?;
-        Ok(Some((mount.path.trim_end_matches('/').to_owned(), count)))
-    }
-
-    /// Removes the secret of a revoked lease, then deletes the lease. A failure is stored, and the leader retries
-    /// later.
-    pub(crate) async fn revoke_lease(
-        &self,
-        namespace: NamespaceId,
-        id: &LeaseId,
-    ) -> Result<(), Refusal> {
-        let mut failure = None;
-        let mut revocation = None;
-        self.until_committed(namespace, id.mount, |core, txn, lookups| {
-            failure = None;
-            revocation = ended_since(txn, namespace, id)?.map(Revocation::Done);
-            match core.try_revoke(txn, lookups, namespace, id) {
-                Err(
-                    refusal
-                    @ (Refusal::Upstream(_) | Refusal::Unavailable(_) | Refusal::Invalid(_)),
-                ) => {
-                    txn.discard_writes();
-                    revocation = Some(postpone(txn, namespace, id, &refusal)?);
-                    failure = Some(refusal);
-                    Ok(())
-                }
-                other => other,
-            }
-        })
-        .await?;
-        if let Some(revocation) = revocation {
-            self.metrics().revocation(revocation);
-        }
-        match failure {
+        match &ended {
+            Some(id) => Ok(leases::end(txn, namespace, id)?),
             None => Ok(()),
-            Some(why) => Err(Refusal::Upstream(why.to_string())),
         }
+    })
+    .await?;
+    match ended {
+        Some(id) => revoke_lease(base, namespace, &id).await,
+        None => Ok(()),
     }
+}
 
-    fn try_revoke(
-        &self,
-        txn: &mut Txn,
-        lookups: &mut Lookups,
-        namespace: NamespaceId,
-        id: &LeaseId,
-    ) -> Result<(), Refusal> {
-        let now_ms = txn.now_ms();
-        let lease = leases::load(txn, namespace, id)?;
-        let Some(lease) = lease.filter(|lease| lease.expires_ms <= now_ms) else {
-            return Ok(());
-        };
-        if let Some((mount, handlers)) = self.issuer(txn, namespace, id.mount)? {
-            lookups.purpose = outbound::revocation(txn, namespace, &lease)?;
-            (handlers.revoke)(&mut self.context(txn, lookups, namespace, &mount), &lease)?;
-        }
-        if lease.state == LeaseState::Pending {
-            let mut again = (*lease).clone();
-            again.state = LeaseState::Repeating;
-            again.attempts = 0;
-            again.secret.clear();
-            let due_ms = Some(now_ms.saturating_add(REPEAT_MS));
-            return Ok(leases::store(txn, namespace, &mut again, due_ms)?);
-        }
-        if lease.state == LeaseState::Active {
-            txn.tally(Tally::LeaseExpired);
-        }
-        Ok(leases::delete(txn, namespace, &lease)?)
-    }
+/// The error for the client when the secret of a revoked lease could not be removed.
+async fn not_removed(base: &Base, namespace: NamespaceId, mount: MountId, why: &str) -> Refusal {
+    let text = match left_by_removed(base, namespace, mount).await {
+        Ok(Some((path, count))) => format!(
+            "{path}/ is disabled, but its secrets in another system could not be removed yet ({count} left): {why}. The cluster keeps trying. To give up: `holdfast lease revoke --force --removed --prefix {path}`"
+        ),
+        _ => format!("lease is revoked, but its secret could not be removed yet: {why}"),
+    };
+    Refusal::Upstream(text)
+}
 
-    /// The mount that issued a lease, even if it was removed.
-    fn issuer(
-        &self,
-        txn: &mut Txn,
-        namespace: NamespaceId,
-        mount: MountId,
-    ) -> Result<Option<(Arc<MountEntry>, &'static LeaseHandlers)>, Refusal> {
-        let Some((mount, _)) = mounts::by_id(txn, namespace, mount)? else {
-            return Ok(None);
-        };
-        let handlers = mount.kind(self.kinds()).and_then(|kind| kind.leases);
-        let handlers = handlers.ok_or(Refusal::Internal("mount kind without leases"))?;
-        Ok(Some((mount, handlers)))
-    }
+/// The path of a removed mount and the number of its leases; `None` if the mount was not removed.
+async fn left_by_removed(
+    base: &Base,
+    namespace: NamespaceId,
+    mount: MountId,
+) -> Result<Option<(String, usize)>, Refusal> {
+    let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+    let Some((mount, true)) = mounts::by_id(&mut txn, namespace, mount)? else {
+        return Ok(None);
+    };
+    let count = leases::count(&mut txn, namespace, mount.id, COUNTED_MAX)?;
+    Ok(Some((mount.path.trim_end_matches('/').to_owned(), count)))
+}
 
-    /// The context for lease functions and jobs.
-    pub(crate) fn context<'a>(
-        &'a self,
-        txn: &'a mut Txn,
-        lookups: &'a mut Lookups,
-        namespace: NamespaceId,
-        mount: &'a MountEntry,
-    ) -> Context<'a> {
-        lookups.changes = true;
-        Context {
-            txn,
-            mount,
-            namespace,
-            namespace_path: "",
-            caller: None,
-            client: self.own_client(),
-            kinds: self.kinds(),
-            modules: self.modules(),
-            settings: self.settings(),
-            lookups,
-            denies: &|_| false,
-        }
-    }
-
-    /// Runs a function in a transaction and commits it. Repeats this after lookups and conflicts. The answers of
-    /// lookups are kept, so a conflict does not repeat a change in another system.
-    pub(crate) async fn until_committed(
-        &self,
-        namespace: NamespaceId,
-        mount: MountId,
-        mut work: impl FnMut(&Self, &mut Txn, &mut Lookups) -> Result<(), Refusal>,
-    ) -> Result<(), Refusal> {
-        let mut flow = Flow::with_freshness(Freshness::Linearizable);
-        while flow.attempts < TXN_ATTEMPTS_MAX {
-            match self
-                .try_once(namespace, mount, &mut flow, &mut work)
-                .await?
-            {
-                Attempt::Done(()) => return Ok(()),
-                Attempt::Again => {}
+/// Removes the secret of a revoked lease, then deletes the lease. A failure is stored, and the leader retries
+/// later.
+pub(crate) async fn revoke_lease(
+    base: &Base,
+    namespace: NamespaceId,
+    id: &LeaseId,
+) -> Result<(), Refusal> {
+    let mut failure = None;
+    let mut revocation = None;
+    base.until_committed(namespace, id.mount, |txn, lookups| {
+        failure = None;
+        revocation = ended_since(txn, namespace, id)?.map(Revocation::Done);
+        match try_revoke(base, txn, lookups, namespace, id) {
+            Err(
+                refusal @ (Refusal::Upstream(_) | Refusal::Unavailable(_) | Refusal::Invalid(_)),
+            ) => {
+                txn.discard_writes();
+                revocation = Some(postpone(txn, namespace, id, &refusal)?);
+                failure = Some(refusal);
+                Ok(())
             }
+            other => other,
         }
-        Err(CommitError::Conflict.into())
+    })
+    .await?;
+    if let Some(revocation) = revocation {
+        base.metrics.revocation(revocation);
     }
+    match failure {
+        None => Ok(()),
+        Some(why) => Err(Refusal::Upstream(why.to_string())),
+    }
+}
 
-    async fn try_once(
-        &self,
-        namespace: NamespaceId,
-        mount: MountId,
-        flow: &mut Flow,
-        work: &mut impl FnMut(&Self, &mut Txn, &mut Lookups) -> Result<(), Refusal>,
-    ) -> Result<Attempt<()>, Refusal> {
-        let mut txn = self.begin(flow.fresh, flow.left()).await?;
-        let done = work(self, &mut txn, &mut flow.lookups);
-        if flow.lookups.is_waiting() {
-            outbound::check(&mut txn, &flow.lookups)?;
-            let mount = mounts::by_id(&mut txn, namespace, mount)?;
-            drop(txn);
-            let mount = mount.as_ref().map(|(mount, _)| &**mount);
-            self.look_up(flow, (namespace, mount), None).await?;
-            return Ok(Attempt::Again);
-        }
-        done?;
-        match self.barrier().commit(txn, flow.left()).await {
-            Ok(_) => Ok(Attempt::Done(())),
-            Err(CommitError::Conflict) => {
-                flow.attempts += 1;
-                self.back_off(flow.attempts).await;
-                Ok(Attempt::Again)
-            }
-            Err(other) => Err(other.into()),
-        }
+fn try_revoke(
+    base: &Base,
+    txn: &mut Txn,
+    lookups: &mut Lookups,
+    namespace: NamespaceId,
+    id: &LeaseId,
+) -> Result<(), Refusal> {
+    let now_ms = txn.now_ms();
+    let lease = leases::load(txn, namespace, id)?;
+    let Some(lease) = lease.filter(|lease| lease.expires_ms <= now_ms) else {
+        return Ok(());
+    };
+    if let Some((mount, handlers)) = issuer(base, txn, namespace, id.mount)? {
+        lookups.purpose = outbound::revocation(txn, namespace, &lease)?;
+        (handlers.revoke)(&mut base.context(txn, lookups, namespace, &mount), &lease)?;
     }
+    if lease.state == LeaseState::Pending {
+        let mut again = (*lease).clone();
+        again.state = LeaseState::Repeating;
+        again.attempts = 0;
+        again.secret.clear();
+        let due_ms = Some(now_ms.saturating_add(REPEAT_MS));
+        return Ok(leases::store(txn, namespace, &mut again, due_ms)?);
+    }
+    if lease.state == LeaseState::Active {
+        txn.tally(Tally::LeaseExpired);
+    }
+    Ok(leases::delete(txn, namespace, &lease)?)
+}
+
+/// The mount that issued a lease, even if it was removed.
+fn issuer(
+    base: &Base,
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mount: MountId,
+) -> Result<Option<(Arc<MountEntry>, &'static LeaseHandlers)>, Refusal> {
+    let Some((mount, _)) = mounts::by_id(txn, namespace, mount)? else {
+        return Ok(None);
+    };
+    let handlers = mount.kind(&base.kinds).and_then(|kind| kind.leases);
+    let handlers = handlers.ok_or(Refusal::Internal("mount kind without leases"))?;
+    Ok(Some((mount, handlers)))
 }
 
 /// The milliseconds since a lease ended. `None` if it has not ended, or if its secret is only removed a second time.

@@ -1,7 +1,7 @@
 //! `sys/leases`: look up, renew and revoke leased secrets.
 
+use super::issue;
 use crate::features::leases::COUNTED_MAX;
-use crate::features::login;
 use holdfast_barrier::Txn;
 use holdfast_contract::{
     Call, Context, Effect, Field, FieldKind, FollowUp, Guard, Lease, LeaseState, Method,
@@ -255,7 +255,7 @@ fn renew(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     lease.renewed_ms = now_ms;
     leases::store(ctx.txn, ctx.namespace, &mut lease, Some(end_ms))?;
     let mut reply = Reply {
-        lease: Some(login::shown(&mount, &lease, now_ms)),
+        lease: Some(issue::shown(&mount, &lease, now_ms)),
         ..Reply::none()
     };
     if left_s < ttl_s {

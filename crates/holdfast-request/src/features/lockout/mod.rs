@@ -11,7 +11,7 @@
 pub(crate) mod routes;
 
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
-use holdfast_contract::{Lockout, LockoutSettings};
+use holdfast_contract::{Lockout, LockoutSettings, MountEntry, Refusal, mounts};
 use holdfast_lease::{Expiring, reschedule, unschedule};
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -69,7 +69,7 @@ pub(crate) fn unlock(
 
 /// Counts a failed login, unless the mount does not lock users out. Returns true if the user was already locked out; the
 /// failure is then not counted.
-pub(crate) fn count_failure(
+fn count_failure(
     txn: &mut Txn,
     namespace: NamespaceId,
     mount: MountId,
@@ -142,6 +142,36 @@ pub(crate) fn expire(
             ..(*known).clone()
         };
         return txn.store(&failed, &later);
+    }
+    Ok(())
+}
+
+/// Counts a failed login or a wrong MFA code. If the user is locked out, replaces the error, so that it does not reveal whether the
+/// password was correct; and in other namespaces than the root, so that it does not reveal that the namespace exists.
+pub(crate) fn count_failed_login(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mount: Option<&MountEntry>,
+    refusal: &mut Refusal,
+) -> Result<(), Refusal> {
+    if let Refusal::WrongCode {
+        entity: Some((home, entity)),
+    } = &*refusal
+    {
+        let settings = holdfast_identity::mfa_lockout(txn, *home, entity)?;
+        count_failure(txn, *home, mounts::IDENTITY, &settings, entity)?;
+    }
+    if let (Refusal::LoginFailed { alias, .. }, Some(mount)) = (&*refusal, mount)
+        && count_failure(txn, namespace, mount.id, &mount.lockout, alias)?
+    {
+        *refusal = Refusal::Denied;
+    }
+    let of_nobody = matches!(
+        refusal,
+        Refusal::LoginFailed { .. } | Refusal::WrongCode { entity: None }
+    );
+    if of_nobody && namespace != NamespaceId::ROOT {
+        *refusal = Refusal::Denied;
     }
     Ok(())
 }

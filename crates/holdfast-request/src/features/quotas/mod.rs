@@ -13,13 +13,13 @@ pub(crate) mod rate_limit;
 pub(crate) mod routes;
 
 pub(crate) use grouping::Grouping;
+pub use rate_limit::RateState;
 
-use crate::core::Core;
+use crate::base::Base;
+use crate::base::request::{Request, authenticate};
 use crate::features::quotas::rate_limit::{Counters, Rate};
-use crate::pipeline::answer::RateState;
-use crate::pipeline::evaluate::{Request, authenticate};
 use holdfast_access::acl_of_caller;
-use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, Barrier, Name, Stored, Txn, TxnError};
 use holdfast_contract::{MountEntry, Namespace, Refusal, namespaces, normal_name};
 use holdfast_lease::limits::{self, Scope};
 use holdfast_types::{Class, MountId, NamespaceId};
@@ -362,14 +362,15 @@ struct Known {
 
 type ByNamespace = BTreeMap<String, (NamespaceId, Arc<Quotas>)>;
 
-impl Core {
+impl Limiter {
     /// Applies the rate limit quotas to a request. `shown` is what the response's headers show.
     pub(crate) fn limit(
         &self,
+        base: &Base,
         request: &Request,
         shown: &mut Option<RateState>,
     ) -> Result<(), Refusal> {
-        let quotas = self.quotas();
+        let quotas = self.quotas(&base.barrier);
         let full = &*full_path(request);
         let global = quotas.get("").map(|(_, quotas)| quotas);
         if quotas.values().all(|(_, quotas)| quotas.rates.is_empty())
@@ -391,18 +392,19 @@ impl Core {
             };
             let found = set_there.rate_for(
                 &normal_path(path),
-                || self.login_role(request),
-                || self.namespace_of(request),
+                || login_role(base, request),
+                || namespace_of(&base.barrier, request),
             );
             let Some(quota) = found else { continue };
             let grouping = set_there.grouping(&quota.name);
-            let (client, rate) =
-                grouping.client(quota.rate, request.client.ip(), || self.entity_of(request));
+            let (client, rate) = grouping.client(quota.rate, request.client.ip(), || {
+                entity_of(&base.barrier, request)
+            });
             let counted = (*id, Arc::clone(&quota.name), client);
-            let mut counters = self.limiter().counters.lock();
+            let mut counters = self.counters.lock();
             let (state, allowed) = counters.take(counted, quota.per_client(rate), Instant::now());
             drop(counters);
-            let refused = !allowed && !self.is_operator(request, namespace, path);
+            let refused = !allowed && !is_operator(&base.barrier, request, namespace, path);
             let is_closest =
                 |known: &RateState| refused || headers && state.remaining < known.remaining;
             if shown.as_ref().map_or(refused || headers, is_closest) {
@@ -416,8 +418,8 @@ impl Core {
         Ok(())
     }
 
-    fn quotas(&self) -> Arc<ByNamespace> {
-        let mut known = self.limiter().known.lock();
+    fn quotas(&self, barrier: &Barrier) -> Arc<ByNamespace> {
+        let mut known = self.known.lock();
         let thousands = u32::try_from(known.quotas.len() / 1000).unwrap_or(u32::MAX);
         let interval = REFRESH_INTERVAL.saturating_mul(thousands.saturating_add(1));
         let fresh = |read: Instant| read.elapsed() < interval;
@@ -427,85 +429,85 @@ impl Core {
         known.read = Some(Instant::now());
         // Other requests do not wait for the disk.
         drop(known);
-        let found = self.read_quotas();
-        let mut known = self.limiter().known.lock();
+        let found = read_quotas(barrier);
+        let mut known = self.known.lock();
         // A sealed node keeps the quotas that it knows.
         if let Some(found) = found {
             known.quotas = Arc::new(found);
         }
         Arc::clone(&known.quotas)
     }
+}
 
-    /// Reads the quotas of all namespaces that have rate limits. Uses a transaction for each, because the size of one is
-    /// limited.
-    fn read_quotas(&self) -> Option<ByNamespace> {
-        let mut txn = self.barrier().begin_local().ok()?;
-        let global = load(&mut txn, NamespaceId::ROOT).ok()?;
-        let mut found = ByNamespace::new();
-        found.insert(String::new(), (NamespaceId::ROOT, global));
-        for id in txn.first_below(&limited(), usize::MAX).ok()? {
-            let id: NamespaceId = id.concat().parse().ok()?;
-            let mut txn = self.barrier().begin_local().ok()?;
-            if let Some(namespace) = namespaces::by_id(&mut txn, id).ok()? {
-                let quotas = load(&mut txn, id).ok()?;
-                found.insert(namespace.path.clone(), (id, quotas));
-            }
+/// Reads the quotas of all namespaces that have rate limits. Uses a transaction for each, because the size of one is
+/// limited.
+fn read_quotas(barrier: &Barrier) -> Option<ByNamespace> {
+    let mut txn = barrier.begin_local().ok()?;
+    let global = load(&mut txn, NamespaceId::ROOT).ok()?;
+    let mut found = ByNamespace::new();
+    found.insert(String::new(), (NamespaceId::ROOT, global));
+    for id in txn.first_below(&limited(), usize::MAX).ok()? {
+        let id: NamespaceId = id.concat().parse().ok()?;
+        let mut txn = barrier.begin_local().ok()?;
+        if let Some(namespace) = namespaces::by_id(&mut txn, id).ok()? {
+            let quotas = load(&mut txn, id).ok()?;
+            found.insert(namespace.path.clone(), (id, quotas));
         }
-        Some(found)
     }
+    Some(found)
+}
 
-    /// The namespace that a request leads to, as far as this node knows.
-    fn namespace_of(&self, request: &Request) -> Option<NamespaceId> {
-        let mut txn = self.barrier().begin_local().ok()?;
-        let above = namespaces::at(&mut txn, request.given_namespace()).ok()??;
-        let found = namespaces::find_mount(&mut txn, above, &request.path).ok()?;
-        Some(found.map_or_else(|last| last.id, |(namespace, _, _)| namespace.id))
+/// The namespace that a request leads to, as far as this node knows.
+fn namespace_of(barrier: &Barrier, request: &Request) -> Option<NamespaceId> {
+    let mut txn = barrier.begin_local().ok()?;
+    let above = namespaces::at(&mut txn, request.given_namespace()).ok()??;
+    let found = namespaces::find_mount(&mut txn, above, &request.path).ok()?;
+    Some(found.map_or_else(|last| last.id, |(namespace, _, _)| namespace.id))
+}
+
+/// The caller's entity, as far as this node knows.
+fn entity_of(barrier: &Barrier, request: &Request) -> Option<String> {
+    let mut txn = barrier.begin_local().ok()?;
+    let identity = authenticate(&mut txn, request).ok()?.identity?;
+    Some(identity.id.clone())
+}
+
+/// The role that a login request names: in the path as a user's name, or as a parameter.
+fn login_role(base: &Base, request: &Request) -> Option<String> {
+    let mut txn = base.barrier.begin_local().ok()?;
+    let above = namespaces::at(&mut txn, request.given_namespace()).ok()??;
+    let found = namespaces::find_mount(&mut txn, above, &request.path).ok()?;
+    let (namespace, mount, rest) = found.ok()?;
+    let user = rest.as_str().strip_prefix("login")?;
+    let mut given: Map<String, Json> = Map::new();
+    for (name, value) in &request.query {
+        given.insert(name.clone(), Json::from(value.as_str()));
     }
-
-    /// The caller's entity, as far as this node knows.
-    fn entity_of(&self, request: &Request) -> Option<String> {
-        let mut txn = self.barrier().begin_local().ok()?;
-        let identity = authenticate(&mut txn, request).ok()?.identity?;
-        Some(identity.id.clone())
-    }
-
-    /// The role that a login request names: in the path as a user's name, or as a parameter.
-    fn login_role(&self, request: &Request) -> Option<String> {
-        let mut txn = self.barrier().begin_local().ok()?;
-        let above = namespaces::at(&mut txn, request.given_namespace()).ok()??;
-        let found = namespaces::find_mount(&mut txn, above, &request.path).ok()?;
-        let (namespace, mount, rest) = found.ok()?;
-        let user = rest.as_str().strip_prefix("login")?;
-        let mut given: Map<String, Json> = Map::new();
-        for (name, value) in &request.query {
-            given.insert(name.clone(), Json::from(value.as_str()));
+    given.extend(request.body.clone());
+    let role = match mount.kind(&base.kinds)?.login_role {
+        Some(find) => {
+            let root = Name::new(namespace.id, Class::Engine).with(mount.id.to_string());
+            find(&mut txn, &root, &given).ok()??
         }
-        given.extend(request.body.clone());
-        let role = match mount.kind(self.kinds())?.login_role {
-            Some(find) => {
-                let root = Name::new(namespace.id, Class::Engine).with(mount.id.to_string());
-                find(&mut txn, &root, &given).ok()??
-            }
-            None => match user.trim_matches('/') {
-                "" => given.get("role")?.as_str()?.to_owned(),
-                user => user.to_owned(),
-            },
-        };
-        Some(normal_name(&role))
-    }
+        None => match user.trim_matches('/') {
+            "" => given.get("role")?.as_str()?.to_owned(),
+            user => user.to_owned(),
+        },
+    };
+    Some(normal_name(&role))
+}
 
-    /// Whether the caller has `sudo` on a path, as far as this node knows. The path is relative to the namespace that a
-    /// quota was set in. Callers from namespaces below it are limited too.
-    fn is_operator(&self, request: &Request, namespace: &str, path: &str) -> bool {
-        let Ok(mut txn) = self.barrier().begin_local() else {
-            return false;
-        };
-        let Ok(caller) = authenticate(&mut txn, request) else {
-            return false;
-        };
-        let acl = acl_of_caller(&mut txn, &caller, namespace);
-        acl.is_ok_and(|acl| acl.has_sudo(path))
-    }
+/// Whether the caller has `sudo` on a path, as far as this node knows. The path is relative to the namespace that a
+/// quota was set in. Callers from namespaces below it are limited too.
+fn is_operator(barrier: &Barrier, request: &Request, namespace: &str, path: &str) -> bool {
+    let Ok(mut txn) = barrier.begin_local() else {
+        return false;
+    };
+    let Ok(caller) = authenticate(&mut txn, request) else {
+        return false;
+    };
+    let acl = acl_of_caller(&mut txn, &caller, namespace);
+    acl.is_ok_and(|acl| acl.has_sudo(path))
 }
 
 /// A path in the form that [`covers`] expects.

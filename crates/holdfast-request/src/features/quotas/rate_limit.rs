@@ -3,13 +3,23 @@
 //! The memory is limited: when there are too many clients, new ones share one counter per quota, so that a flood from many
 //! addresses does not affect the others.
 
-use crate::pipeline::answer::RateState;
 use holdfast_types::NamespaceId;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// What a rate limit quota allows a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RateState {
+    /// Number of requests per interval.
+    pub limit: u64,
+    /// Number of requests left.
+    pub remaining: u64,
+    /// Seconds until the client can send `limit` requests again.
+    pub reset_s: u64,
+}
 
 /// Maximum number of counted clients, in total.
 const CLIENTS_MAX: usize = 50_000;

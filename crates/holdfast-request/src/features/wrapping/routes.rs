@@ -33,14 +33,16 @@ pub(crate) static ROUTES: &[Route] = &[
         TOKEN,
         &[Method::write(unwrap)],
     )
-    .guard(Guard::WrappingToken),
+    .guard(Guard::WrappingToken)
+    .ignores_namespace(),
     Route::new(
         "wrapping/lookup",
         "Shows when and by which request a wrapping token was created.",
         TOKEN,
         &[Method::read(lookup), Method::query(lookup)],
     )
-    .guard(Guard::OptionalToken),
+    .guard(Guard::OptionalToken)
+    .ignores_namespace(),
     Route::new(
         "wrapping/rewrap",
         "Moves the wrapped response to a new wrapping token with the same time to live.",

@@ -5,8 +5,10 @@
 
 pub(crate) mod routes;
 
-use crate::core::Core;
-use holdfast_barrier::{AutomaticSealError, CommitError, SealReport, SealState, SealStatus};
+use crate::base::Base;
+use holdfast_barrier::{
+    AutomaticSealError, Barrier, CommitError, SealReport, SealState, SealStatus,
+};
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
@@ -55,62 +57,63 @@ pub(crate) fn show(status: &SealStatus, shown: &mut Json) {
     }
 }
 
-impl Core {
-    /// The names that the client uses for the shares of a new cluster.
-    pub(crate) fn share_names(&self, fields: &Fields) -> Result<&'static ShareNames, Refusal> {
-        let is_used = |name: &&str| {
-            fields.integer(name).is_some_and(|count| count != 0)
-                || fields.texts(name).is_some_and(|keys| !keys.is_empty())
-        };
-        let names = [RECOVERY.shares, RECOVERY.threshold, RECOVERY.pgp_keys];
-        match names.into_iter().find(is_used) {
-            None => Ok(&SECRET),
-            Some(name) if !self.barrier().has_seals() => {
-                let text = "is only for nodes with a [[seal]] in their configuration; use secret_shares, secret_threshold and pgp_keys";
-                Err(Refusal::field(name, text))
-            }
-            // Ignoring them would return the shares in clear.
-            Some(_) if is_used(&SECRET.pgp_keys) => {
-                let text = "cannot be used with recovery_shares; use recovery_pgp_keys";
-                Err(Refusal::field(SECRET.pgp_keys, text))
-            }
-            Some(_) => Ok(&RECOVERY),
+/// The names that the client uses for the shares of a new cluster.
+pub(crate) fn share_names(
+    barrier: &Barrier,
+    fields: &Fields,
+) -> Result<&'static ShareNames, Refusal> {
+    let is_used = |name: &&str| {
+        fields.integer(name).is_some_and(|count| count != 0)
+            || fields.texts(name).is_some_and(|keys| !keys.is_empty())
+    };
+    let names = [RECOVERY.shares, RECOVERY.threshold, RECOVERY.pgp_keys];
+    match names.into_iter().find(is_used) {
+        None => Ok(&SECRET),
+        Some(name) if !barrier.has_seals() => {
+            let text = "is only for nodes with a [[seal]] in their configuration; use secret_shares, secret_threshold and pgp_keys";
+            Err(Refusal::field(name, text))
         }
+        // Ignoring them would return the shares in clear.
+        Some(_) if is_used(&SECRET.pgp_keys) => {
+            let text = "cannot be used with recovery_shares; use recovery_pgp_keys";
+            Err(Refusal::field(SECRET.pgp_keys, text))
+        }
+        Some(_) => Ok(&RECOVERY),
     }
+}
 
-    pub(crate) async fn automatic_seals(&self) -> Result<Reply, Refusal> {
-        let reports = self.barrier().seal_reports().await;
-        let reports = reports.map_err(|why| self.fault(&why))?;
-        let node = self.barrier().replica().status().node.0;
-        let seals: Vec<Json> = reports.iter().map(shown_report).collect();
-        Ok(Reply::json(json!({ "node_id": node, "seals": seals })))
-    }
+pub(crate) async fn automatic_seals(base: &Base) -> Result<Reply, Refusal> {
+    let reports = base.barrier.seal_reports().await;
+    let reports = reports.map_err(|why| base.fault(&why))?;
+    let node = base.barrier.replica().status().node.0;
+    let seals: Vec<Json> = reports.iter().map(shown_report).collect();
+    Ok(Reply::json(json!({ "node_id": node, "seals": seals })))
+}
 
-    pub(crate) async fn add_automatic_seal(&self, fields: &Fields) -> Result<Reply, Refusal> {
-        let added = self.barrier().add_seal(name(fields)?, CHANGE_TIME).await;
-        self.changed(added)
-    }
+pub(crate) async fn add_automatic_seal(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+    let added = base.barrier.add_seal(name(fields)?, CHANGE_TIME).await;
+    changed(base, added)
+}
 
-    pub(crate) async fn remove_automatic_seal(&self, fields: &Fields) -> Result<Reply, Refusal> {
-        let removed = self.barrier().remove_seal(name(fields)?, CHANGE_TIME).await;
-        self.changed(removed)
-    }
+pub(crate) async fn remove_automatic_seal(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+    let removed = base.barrier.remove_seal(name(fields)?, CHANGE_TIME).await;
+    changed(base, removed)
+}
 
-    fn changed(&self, result: Result<(), AutomaticSealError>) -> Result<Reply, Refusal> {
-        let Err(why) = result else {
-            return Ok(Reply::none());
-        };
-        Err(match why {
-            AutomaticSealError::Sealed => Refusal::Sealed,
-            AutomaticSealError::NotConfigured
-            | AutomaticSealError::Missing
-            | AutomaticSealError::TooMany => Refusal::Invalid(why.to_string()),
-            AutomaticSealError::Provider(..) => Refusal::Upstream(why.to_string()),
-            AutomaticSealError::NotProposed(_) => Refusal::Unavailable(why.to_string()),
-            AutomaticSealError::Unknown(_) => CommitError::Unknown(why.to_string()).into(),
-            AutomaticSealError::Storage(fault) => self.fault(&fault),
-        })
-    }
+fn changed(base: &Base, result: Result<(), AutomaticSealError>) -> Result<Reply, Refusal> {
+    let Err(why) = result else {
+        return Ok(Reply::none());
+    };
+    Err(match why {
+        AutomaticSealError::Sealed => Refusal::Sealed,
+        AutomaticSealError::NotConfigured
+        | AutomaticSealError::Missing
+        | AutomaticSealError::TooMany => Refusal::Invalid(why.to_string()),
+        AutomaticSealError::Provider(..) => Refusal::Upstream(why.to_string()),
+        AutomaticSealError::NotProposed(_) => Refusal::Unavailable(why.to_string()),
+        AutomaticSealError::Unknown(_) => CommitError::Unknown(why.to_string()).into(),
+        AutomaticSealError::Storage(fault) => base.fault(&fault),
+    })
 }
 
 fn name(fields: &Fields) -> Result<&str, Refusal> {

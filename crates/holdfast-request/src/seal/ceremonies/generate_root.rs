@@ -3,12 +3,13 @@
 //! Vault's clients read the top level of the responses, and those of OpenBao `data`.
 
 use super::{cannot_encrypt, ended, in_progress, transcripts};
-use crate::core::Core;
+use super::{check_open, commit_ceremony, contribute, has_first_share};
+use crate::base::Base;
 use crate::seal::recipients;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use holdfast_access::TOKEN_LEN;
-use holdfast_barrier::{Ceremony, CeremonyKind, Contribution, Task, Txn};
+use holdfast_barrier::{Barrier, Ceremony, CeremonyKind, Contribution, Task, Txn};
 use holdfast_contract::{Fields, Refusal, Reply};
 use serde_json::{Value as Json, json};
 use std::net::IpAddr;
@@ -18,153 +19,151 @@ const KIND: CeremonyKind = CeremonyKind::GenerateRoot;
 const TTL_S_DEFAULT: u64 = 60 * 60;
 const TTL_S_MAX: u64 = 24 * 60 * 60;
 
-impl Core {
-    pub(super) fn root_status(&self) -> Result<Reply, Refusal> {
-        let open = Ceremony::find(&mut self.local()?, KIND)?;
-        Ok(Reply::doubled(self.shown_root(open.as_deref())))
-    }
+pub(super) fn root_status(base: &Base) -> Result<Reply, Refusal> {
+    let open = Ceremony::find(&mut base.begin_local()?, KIND)?;
+    Ok(Reply::doubled(shown_root(&base.barrier, open.as_deref())))
+}
 
-    fn shown_root(&self, open: Option<&Ceremony>) -> Json {
-        let fingerprint = match open.map(|open| &open.task) {
-            Some(Task::GenerateRoot { fingerprint, .. }) => fingerprint.as_str(),
-            _ => "",
-        };
-        let progress = open.and_then(|open| self.barrier().ceremony_progress(open));
-        let threshold = || Some(self.barrier().seal_status().ok()?.threshold);
-        let (progress, required) = progress.unwrap_or_else(|| (0, threshold().unwrap_or_default()));
-        json!({
-            "nonce": open.map(Ceremony::nonce).unwrap_or_default(),
-            "started": open.is_some(),
-            "progress": progress,
-            "required": required,
-            "complete": false,
-            "encoded_token": "",
-            "encoded_root_token": "",
-            "pgp_fingerprint": fingerprint,
-            "otp": "",
-            "otp_length": TOKEN_LEN,
-        })
-    }
+fn shown_root(barrier: &Barrier, open: Option<&Ceremony>) -> Json {
+    let fingerprint = match open.map(|open| &open.task) {
+        Some(Task::GenerateRoot { fingerprint, .. }) => fingerprint.as_str(),
+        _ => "",
+    };
+    let progress = open.and_then(|open| barrier.ceremony_progress(open));
+    let threshold = || Some(barrier.seal_status().ok()?.threshold);
+    let (progress, required) = progress.unwrap_or_else(|| (0, threshold().unwrap_or_default()));
+    json!({
+        "nonce": open.map(Ceremony::nonce).unwrap_or_default(),
+        "started": open.is_some(),
+        "progress": progress,
+        "required": required,
+        "complete": false,
+        "encoded_token": "",
+        "encoded_root_token": "",
+        "pgp_fingerprint": fingerprint,
+        "otp": "",
+        "otp_length": TOKEN_LEN,
+    })
+}
 
-    pub(super) async fn start_root(
-        &self,
-        fields: &Fields,
-        from: Option<IpAddr>,
-    ) -> Result<Reply, Refusal> {
-        let given = fields.text("otp").unwrap_or_default();
-        let recipient = fields.text("pgp_key").unwrap_or_default();
-        let parsed = recipients::parse("pgp_key", recipient)?;
-        let fingerprint = parsed.map(|parsed| parsed.fingerprint());
-        if fingerprint.is_some() && !given.is_empty() {
-            return Err(Refusal::field("otp", "is not used with pgp_key"));
+pub(super) async fn start_root(
+    base: &Base,
+    fields: &Fields,
+    from: Option<IpAddr>,
+) -> Result<Reply, Refusal> {
+    let given = fields.text("otp").unwrap_or_default();
+    let recipient = fields.text("pgp_key").unwrap_or_default();
+    let parsed = recipients::parse("pgp_key", recipient)?;
+    let fingerprint = parsed.map(|parsed| parsed.fingerprint());
+    if fingerprint.is_some() && !given.is_empty() {
+        return Err(Refusal::field("otp", "is not used with pgp_key"));
+    }
+    if !given.is_empty() && given.len() != TOKEN_LEN {
+        let what = format!("must have {TOKEN_LEN} characters");
+        return Err(Refusal::field("otp", &what));
+    }
+    let ttl_s = fields
+        .duration("ttl")
+        .map_or(TTL_S_DEFAULT, |ttl| ttl.as_secs());
+    if !(1..=TTL_S_MAX).contains(&ttl_s) {
+        return Err(Refusal::field("ttl", "must be at least 1s and at most 24h"));
+    }
+    let has_share = has_first_share(base, fields)?;
+    let mut made = Zeroizing::new(String::new());
+    commit_ceremony(base, |txn| {
+        if Ceremony::find(txn, KIND)?.is_some() {
+            return Err(in_progress());
         }
-        if !given.is_empty() && given.len() != TOKEN_LEN {
-            let what = format!("must have {TOKEN_LEN} characters");
-            return Err(Refusal::field("otp", &what));
+        if given.is_empty() && recipient.is_empty() {
+            *made = random_text(txn);
         }
-        let ttl_s = fields
-            .duration("ttl")
-            .map_or(TTL_S_DEFAULT, |ttl| ttl.as_secs());
-        if !(1..=TTL_S_MAX).contains(&ttl_s) {
-            return Err(Refusal::field("ttl", "must be at least 1s and at most 24h"));
-        }
-        let has_share = self.has_first_share(fields)?;
-        let mut made = Zeroizing::new(String::new());
-        self.commit_ceremony(|_, txn| {
-            if Ceremony::find(txn, KIND)?.is_some() {
-                return Err(in_progress());
-            }
-            if given.is_empty() && recipient.is_empty() {
-                *made = random_text(txn);
-            }
-            let otp = if given.is_empty() {
-                made.as_str()
-            } else {
-                given
-            };
-            let task = Task::GenerateRoot {
-                otp: otp.to_owned(),
-                recipient: recipient.to_owned(),
-                fingerprint: fingerprint.clone().unwrap_or_default(),
-                ttl_s,
-            };
-            Ok(Ceremony::new(txn, task).store(txn)?)
-        })
-        .await?;
-        tracing::warn!("generation of a root token started");
-        let mut shown = if has_share {
-            let contribution = self.contribute(KIND, fields, from).await?;
-            self.after_root_share(contribution).await?
+        let otp = if given.is_empty() {
+            made.as_str()
         } else {
-            let open = Ceremony::find(&mut self.local()?, KIND)?;
-            self.shown_root(open.as_deref())
+            given
         };
-        shown["otp"] = Json::from(made.as_str());
-        Ok(Reply::doubled(shown))
-    }
-
-    pub(super) async fn cancel_root(&self) -> Result<Reply, Refusal> {
-        self.commit_ceremony(|_, txn| {
-            if let Some(open) = Ceremony::find(txn, KIND)? {
-                open.end(txn)?;
-            }
-            Ok(())
-        })
-        .await?;
-        Ok(Reply::none())
-    }
-
-    pub(super) async fn update_root(
-        &self,
-        fields: &Fields,
-        from: Option<IpAddr>,
-    ) -> Result<Reply, Refusal> {
-        let contribution = self.contribute(KIND, fields, from).await?;
-        Ok(Reply::doubled(self.after_root_share(contribution).await?))
-    }
-
-    /// Creates the token if there are enough shares.
-    async fn after_root_share(&self, contribution: Contribution) -> Result<Json, Refusal> {
-        let ceremony = &*contribution.ceremony;
-        let mut shown = self.shown_root(Some(ceremony));
-        let Task::GenerateRoot {
-            otp,
-            recipient,
+        let task = Task::GenerateRoot {
+            otp: otp.to_owned(),
+            recipient: recipient.to_owned(),
+            fingerprint: fingerprint.clone().unwrap_or_default(),
             ttl_s,
-            ..
-        } = &ceremony.task
-        else {
-            return Err(Refusal::Internal("ceremony of another kind"));
         };
-        if !contribution.is_complete() {
-            self.check_open(ceremony).await?;
-            return Ok(shown);
+        Ok(Ceremony::new(txn, task).store(txn)?)
+    })
+    .await?;
+    tracing::warn!("generation of a root token started");
+    let mut shown = if has_share {
+        let contribution = contribute(base, KIND, fields, from).await?;
+        after_root_share(base, contribution).await?
+    } else {
+        let open = Ceremony::find(&mut base.begin_local()?, KIND)?;
+        shown_root(&base.barrier, open.as_deref())
+    };
+    shown["otp"] = Json::from(made.as_str());
+    Ok(Reply::doubled(shown))
+}
+
+pub(super) async fn cancel_root(base: &Base) -> Result<Reply, Refusal> {
+    commit_ceremony(base, |txn| {
+        if let Some(open) = Ceremony::find(txn, KIND)? {
+            open.end(txn)?;
         }
-        let recipient = recipients::parse("pgp_key", recipient)?;
-        let mut encoded = Zeroizing::new(String::new());
-        self.commit_ceremony(|_, txn| {
-            if !ceremony.end(txn)? {
-                return Err(ended());
-            }
-            let token = holdfast_access::create_expiring_root_token(txn, *ttl_s)?;
-            encoded = if let Some(recipient) = &recipient {
-                let encrypted = recipients::encrypt_token(recipient, &token);
-                encrypted.map_err(|why| cannot_encrypt("pgp_key", why))?
-            } else {
-                let padded = xor(token.as_bytes(), otp.as_bytes());
-                Zeroizing::new(BASE64_STANDARD_NO_PAD.encode(&*padded))
-            };
-            transcripts::record(txn, &contribution, &json!({}))?;
-            Ok(())
-        })
-        .await?;
-        tracing::warn!(ttl_s, "root token created by key holders");
-        shown["complete"] = Json::from(true);
-        shown["progress"] = Json::from(contribution.progress);
-        shown["encoded_token"] = Json::from(encoded.as_str());
-        shown["encoded_root_token"] = Json::from(encoded.as_str());
-        Ok(shown)
+        Ok(())
+    })
+    .await?;
+    Ok(Reply::none())
+}
+
+pub(super) async fn update_root(
+    base: &Base,
+    fields: &Fields,
+    from: Option<IpAddr>,
+) -> Result<Reply, Refusal> {
+    let contribution = contribute(base, KIND, fields, from).await?;
+    Ok(Reply::doubled(after_root_share(base, contribution).await?))
+}
+
+/// Creates the token if there are enough shares.
+async fn after_root_share(base: &Base, contribution: Contribution) -> Result<Json, Refusal> {
+    let ceremony = &*contribution.ceremony;
+    let mut shown = shown_root(&base.barrier, Some(ceremony));
+    let Task::GenerateRoot {
+        otp,
+        recipient,
+        ttl_s,
+        ..
+    } = &ceremony.task
+    else {
+        return Err(Refusal::Internal("ceremony of another kind"));
+    };
+    if !contribution.is_complete() {
+        check_open(base, ceremony).await?;
+        return Ok(shown);
     }
+    let recipient = recipients::parse("pgp_key", recipient)?;
+    let mut encoded = Zeroizing::new(String::new());
+    commit_ceremony(base, |txn| {
+        if !ceremony.end(txn)? {
+            return Err(ended());
+        }
+        let token = holdfast_access::create_expiring_root_token(txn, *ttl_s)?;
+        encoded = if let Some(recipient) = &recipient {
+            let encrypted = recipients::encrypt_token(recipient, &token);
+            encrypted.map_err(|why| cannot_encrypt("pgp_key", why))?
+        } else {
+            let padded = xor(token.as_bytes(), otp.as_bytes());
+            Zeroizing::new(BASE64_STANDARD_NO_PAD.encode(&*padded))
+        };
+        transcripts::record(txn, &contribution, &json!({}))?;
+        Ok(())
+    })
+    .await?;
+    tracing::warn!(ttl_s, "root token created by key holders");
+    shown["complete"] = Json::from(true);
+    shown["progress"] = Json::from(contribution.progress);
+    shown["encoded_token"] = Json::from(encoded.as_str());
+    shown["encoded_root_token"] = Json::from(encoded.as_str());
+    Ok(shown)
 }
 
 pub(crate) fn xor(text: &[u8], pad: &[u8]) -> Zeroizing<Vec<u8>> {

@@ -1,10 +1,11 @@
 //! `sys/rekey`: a quorum of key holders replaces the shares.
 
 use super::{cannot_encrypt, ended, in_progress, transcripts};
-use crate::core::Core;
+use super::{check_open, commit_ceremony, contribute, has_first_share, unseal};
+use crate::base::Base;
 use crate::seal::recipients::{self, ShownShares};
 use holdfast_barrier::{
-    Ceremony, CeremonyKind, Contribution, NewShares, RekeyError, ShareBackup, Shown, Task,
+    Barrier, Ceremony, CeremonyKind, Contribution, NewShares, RekeyError, ShareBackup, Shown, Task,
     Verification, create_next_shares, discard_next_shares, show_share,
 };
 use holdfast_contract::{Fields, Refusal, Reply};
@@ -14,203 +15,208 @@ use std::net::IpAddr;
 
 const KIND: CeremonyKind = CeremonyKind::Rekey;
 
-impl Core {
-    pub(super) fn rekey_status(&self) -> Result<Reply, Refusal> {
-        let mut txn = self.local()?;
-        let open = Ceremony::find(&mut txn, KIND)?;
-        let verification = Verification::find(&mut txn)?;
-        Ok(Reply::bare(
-            self.shown_rekey(open.as_deref(), verification.as_deref()),
-        ))
-    }
+pub(super) fn rekey_status(base: &Base) -> Result<Reply, Refusal> {
+    let mut txn = base.begin_local()?;
+    let open = Ceremony::find(&mut txn, KIND)?;
+    let verification = Verification::find(&mut txn)?;
+    Ok(Reply::bare(shown_rekey(
+        &base.barrier,
+        open.as_deref(),
+        verification.as_deref(),
+    )))
+}
 
-    fn shown_rekey(&self, open: Option<&Ceremony>, verification: Option<&Verification>) -> Json {
-        let status = self.barrier().seal_status().ok();
-        let required = status.map_or(0, |status| status.threshold);
-        // Like Vault, this shows a rekey whose new shares must be verified as started.
-        let verification = verification.filter(|verification| verification.required);
-        let mut shown = json!({
-            "nonce": "", "started": false, "t": 0, "n": 0, "progress": 0, "required": required,
-            "pgp_fingerprints": null, "backup": false, "verification_required": false,
-        });
-        if let Some((open, new)) = open.and_then(|open| Some((open, new_shares(open)?))) {
-            let progress = self.barrier().ceremony_progress(open);
-            let (progress, required) = progress.unwrap_or((0, required));
-            shown["nonce"] = Json::from(open.nonce());
-            shown["started"] = Json::from(true);
-            shown["t"] = Json::from(new.threshold);
-            shown["n"] = Json::from(new.count);
-            shown["progress"] = Json::from(progress);
-            shown["required"] = Json::from(required);
-            shown["backup"] = Json::from(new.backup);
-            shown["pgp_fingerprints"] = fingerprints(new);
-            shown["verification_required"] = Json::from(new.verify);
-        } else if let Some(verification) = verification {
-            shown["nonce"] = Json::from(verification.nonce());
-            shown["started"] = Json::from(true);
-            shown["t"] = Json::from(verification.threshold);
-            shown["n"] = Json::from(verification.count);
-            shown["verification_required"] = Json::from(true);
-            shown["verification_nonce"] = Json::from(verification.nonce());
+fn shown_rekey(
+    barrier: &Barrier,
+    open: Option<&Ceremony>,
+    verification: Option<&Verification>,
+) -> Json {
+    let status = barrier.seal_status().ok();
+    let required = status.map_or(0, |status| status.threshold);
+    // Like Vault, this shows a rekey whose new shares must be verified as started.
+    let verification = verification.filter(|verification| verification.required);
+    let mut shown = json!({
+        "nonce": "", "started": false, "t": 0, "n": 0, "progress": 0, "required": required,
+        "pgp_fingerprints": null, "backup": false, "verification_required": false,
+    });
+    if let Some((open, new)) = open.and_then(|open| Some((open, new_shares(open)?))) {
+        let progress = barrier.ceremony_progress(open);
+        let (progress, required) = progress.unwrap_or((0, required));
+        shown["nonce"] = Json::from(open.nonce());
+        shown["started"] = Json::from(true);
+        shown["t"] = Json::from(new.threshold);
+        shown["n"] = Json::from(new.count);
+        shown["progress"] = Json::from(progress);
+        shown["required"] = Json::from(required);
+        shown["backup"] = Json::from(new.backup);
+        shown["pgp_fingerprints"] = fingerprints(new);
+        shown["verification_required"] = Json::from(new.verify);
+    } else if let Some(verification) = verification {
+        shown["nonce"] = Json::from(verification.nonce());
+        shown["started"] = Json::from(true);
+        shown["t"] = Json::from(verification.threshold);
+        shown["n"] = Json::from(verification.count);
+        shown["verification_required"] = Json::from(true);
+        shown["verification_nonce"] = Json::from(verification.nonce());
+    }
+    shown
+}
+
+pub(super) async fn start_rekey(
+    base: &Base,
+    fields: &Fields,
+    from: Option<IpAddr>,
+) -> Result<Reply, Refusal> {
+    let new = requested(fields)?;
+    let has_share = has_first_share(base, fields)?;
+    commit_ceremony(base, |txn| {
+        if Ceremony::find(txn, KIND)?.is_some() {
+            return Err(in_progress());
         }
-        shown
-    }
-
-    pub(super) async fn start_rekey(
-        &self,
-        fields: &Fields,
-        from: Option<IpAddr>,
-    ) -> Result<Reply, Refusal> {
-        let new = requested(fields)?;
-        let has_share = self.has_first_share(fields)?;
-        self.commit_ceremony(|_, txn| {
-            if Ceremony::find(txn, KIND)?.is_some() {
-                return Err(in_progress());
-            }
-            if Verification::find(txn)?.is_some_and(|verification| verification.required) {
-                let text = "the new shares of the last rekey are not verified yet; verify them, or cancel it first";
-                return Err(Refusal::Invalid(text.to_owned()));
-            }
-            Ok(Ceremony::new(txn, Task::Rekey(new.clone())).store(txn)?)
-        })
-        .await?;
-        tracing::warn!("replacement of the key shares started");
-        if has_share {
-            return self.update_rekey(fields, from).await;
+        if Verification::find(txn)?.is_some_and(|verification| verification.required) {
+            let text = "the new shares of the last rekey are not verified yet; verify them, or cancel it first";
+            return Err(Refusal::Invalid(text.to_owned()));
         }
-        self.rekey_status()
+        Ok(Ceremony::new(txn, Task::Rekey(new.clone())).store(txn)?)
+    })
+    .await?;
+    tracing::warn!("replacement of the key shares started");
+    if has_share {
+        return update_rekey(base, fields, from).await;
     }
+    rekey_status(base)
+}
 
-    pub(super) async fn cancel_rekey(&self) -> Result<Reply, Refusal> {
-        self.commit_ceremony(|_, txn| {
-            if let Some(open) = Ceremony::find(txn, KIND)? {
-                open.end(txn)?;
-            } else if Verification::find(txn)?.is_some_and(|verification| verification.required) {
-                discard_next_shares(txn)?;
-            }
-            Ok(())
-        })
-        .await?;
-        Ok(Reply::none())
-    }
-
-    pub(super) async fn update_rekey(
-        &self,
-        fields: &Fields,
-        from: Option<IpAddr>,
-    ) -> Result<Reply, Refusal> {
-        let contribution = self.contribute(KIND, fields, from).await?;
-        let ceremony = &*contribution.ceremony;
-        if !contribution.is_complete() {
-            let shown = self.shown_rekey(Some(ceremony), None);
-            self.check_open(ceremony).await?;
-            return Ok(Reply::bare(shown));
+pub(super) async fn cancel_rekey(base: &Base) -> Result<Reply, Refusal> {
+    commit_ceremony(base, |txn| {
+        if let Some(open) = Ceremony::find(txn, KIND)? {
+            open.end(txn)?;
+        } else if Verification::find(txn)?.is_some_and(|verification| verification.required) {
+            discard_next_shares(txn)?;
         }
-        let new = new_shares(ceremony).ok_or(Refusal::Internal("ceremony of another kind"))?;
-        let (made, verification) = self.replace_shares(new, &contribution).await?;
-        tracing::warn!("new key shares created");
-        let mut shown = json!({
-            "nonce": ceremony.nonce(),
-            "complete": true,
-            "keys": made.hex,
-            "keys_base64": made.base64,
-            "pgp_fingerprints": fingerprints(new),
-            "backup": new.backup,
-            "verification_required": verification.required,
-        });
-        if verification.required {
-            shown["verification_nonce"] = Json::from(verification.nonce());
-        } else {
-            let text = "the former shares stay valid until the new ones have unsealed a node or were verified";
-            shown["warnings"] = json!([text]);
+        Ok(())
+    })
+    .await?;
+    Ok(Reply::none())
+}
+
+pub(super) async fn update_rekey(
+    base: &Base,
+    fields: &Fields,
+    from: Option<IpAddr>,
+) -> Result<Reply, Refusal> {
+    let contribution = contribute(base, KIND, fields, from).await?;
+    let ceremony = &*contribution.ceremony;
+    if !contribution.is_complete() {
+        let shown = shown_rekey(&base.barrier, Some(ceremony), None);
+        check_open(base, ceremony).await?;
+        return Ok(Reply::bare(shown));
+    }
+    let new = new_shares(ceremony).ok_or(Refusal::Internal("ceremony of another kind"))?;
+    let (made, verification) = replace_shares(base, new, &contribution).await?;
+    tracing::warn!("new key shares created");
+    let mut shown = json!({
+        "nonce": ceremony.nonce(),
+        "complete": true,
+        "keys": made.hex,
+        "keys_base64": made.base64,
+        "pgp_fingerprints": fingerprints(new),
+        "backup": new.backup,
+        "verification_required": verification.required,
+    });
+    if verification.required {
+        shown["verification_nonce"] = Json::from(verification.nonce());
+    } else {
+        let text =
+            "the former shares stay valid until the new ones have unsealed a node or were verified";
+        shown["warnings"] = json!([text]);
+    }
+    Ok(Reply::bare(shown))
+}
+
+async fn replace_shares(
+    base: &Base,
+    new: &NewShares,
+    contribution: &Contribution,
+) -> Result<(ShownShares, Verification), Refusal> {
+    let recipients = recipients::parse_all("pgp_keys", &new.recipients)?;
+    let mut result = None;
+    commit_ceremony(base, |txn| {
+        if !contribution.ceremony.end(txn)? {
+            return Err(ended());
         }
-        Ok(Reply::bare(shown))
-    }
-
-    async fn replace_shares(
-        &self,
-        new: &NewShares,
-        contribution: &Contribution,
-    ) -> Result<(ShownShares, Verification), Refusal> {
-        let recipients = recipients::parse_all("pgp_keys", &new.recipients)?;
-        let mut result = None;
-        self.commit_ceremony(|_, txn| {
-            if !contribution.ceremony.end(txn)? {
-                return Err(ended());
-            }
-            let (shares, verification) = create_next_shares(txn, new, contribution)?;
-            let made = ShownShares::new(&shares, &recipients)
-                .map_err(|why| cannot_encrypt("pgp_keys", why))?;
-            if new.backup {
-                let fingerprints = recipients.iter().map(Recipient::fingerprint);
-                let shares = made.hex.iter().cloned();
-                let backup = ShareBackup {
-                    nonce: contribution.ceremony.nonce(),
-                    shares: fingerprints.zip(shares).collect(),
-                };
-                txn.store(&ShareBackup::record(), &backup)?;
-            }
-            let numbers = transcripts::new_shares(&shares, &new.fingerprints);
-            transcripts::record(txn, contribution, &numbers)?;
-            result = Some((made, verification));
-            Ok(())
-        })
-        .await?;
-        result.ok_or(Refusal::Internal("no new shares"))
-    }
-
-    pub(super) fn verify_status(&self) -> Result<Reply, Refusal> {
-        let verification = Verification::find(&mut self.local()?)?;
-        let verification = verification.ok_or_else(no_verification)?;
-        Ok(Reply::bare(shown_verification(&verification)))
-    }
-
-    pub(super) async fn restart_verify(&self) -> Result<Reply, Refusal> {
-        let mut shown = Json::Null;
-        self.commit_ceremony(|_, txn| {
-            let verification = Verification::find(txn)?.ok_or_else(no_verification)?;
-            shown = shown_verification(&verification.restart(txn)?);
-            Ok(())
-        })
-        .await?;
-        Ok(Reply::bare(shown))
-    }
-
-    pub(super) async fn update_verify(&self, fields: &Fields) -> Result<Reply, Refusal> {
-        let share = fields.text("key").unwrap_or_default();
-        // Anyone can call this, so it must not cost a quorum round without a valid share.
-        self.barrier()
-            .check_share(share)
-            .map_err(|why| self.refused_share(why))?;
-        let nonce = fields.text("nonce").unwrap_or_default();
-        let mut shown = Json::Null;
-        self.commit_ceremony(|core, txn| {
-            let verification = Verification::find(txn)?.ok_or_else(no_verification)?;
-            if !nonce.is_empty() && nonce != verification.nonce() {
-                return Err(Refusal::field(
-                    "nonce",
-                    "does not match; the verification was started again",
-                ));
-            }
-            shown = match show_share(txn, share) {
-                Ok(Shown::Active) => {
-                    let text = "is one of the former shares; submit one of the new shares";
-                    return Err(Refusal::field("key", text));
-                }
-                Ok(Shown::Counted(verification)) => shown_verification(&verification),
-                Ok(Shown::Complete(verification)) => {
-                    transcripts::record_verification(txn, &verification)?;
-                    json!({ "nonce": verification.nonce(), "complete": true })
-                }
-                Err(RekeyError::Share(why)) => return Err(core.refused_share(why)),
-                Err(RekeyError::Txn(why)) => return Err(why.into()),
-                Err(RekeyError::NoVerification) => return Err(no_verification()),
+        let (shares, verification) = create_next_shares(txn, new, contribution)?;
+        let made = ShownShares::new(&shares, &recipients)
+            .map_err(|why| cannot_encrypt("pgp_keys", why))?;
+        if new.backup {
+            let fingerprints = recipients.iter().map(Recipient::fingerprint);
+            let shares = made.hex.iter().cloned();
+            let backup = ShareBackup {
+                nonce: contribution.ceremony.nonce(),
+                shares: fingerprints.zip(shares).collect(),
             };
-            Ok(())
-        })
-        .await?;
-        Ok(Reply::bare(shown))
-    }
+            txn.store(&ShareBackup::record(), &backup)?;
+        }
+        let numbers = transcripts::new_shares(&shares, &new.fingerprints);
+        transcripts::record(txn, contribution, &numbers)?;
+        result = Some((made, verification));
+        Ok(())
+    })
+    .await?;
+    result.ok_or(Refusal::Internal("no new shares"))
+}
+
+pub(super) fn verify_status(base: &Base) -> Result<Reply, Refusal> {
+    let verification = Verification::find(&mut base.begin_local()?)?;
+    let verification = verification.ok_or_else(no_verification)?;
+    Ok(Reply::bare(shown_verification(&verification)))
+}
+
+pub(super) async fn restart_verify(base: &Base) -> Result<Reply, Refusal> {
+    let mut shown = Json::Null;
+    commit_ceremony(base, |txn| {
+        let verification = Verification::find(txn)?.ok_or_else(no_verification)?;
+        shown = shown_verification(&verification.restart(txn)?);
+        Ok(())
+    })
+    .await?;
+    Ok(Reply::bare(shown))
+}
+
+pub(super) async fn update_verify(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+    let share = fields.text("key").unwrap_or_default();
+    // Anyone can call this, so it must not cost a quorum round without a valid share.
+    base.barrier
+        .check_share(share)
+        .map_err(|why| unseal::refused_share(base, why))?;
+    let nonce = fields.text("nonce").unwrap_or_default();
+    let mut shown = Json::Null;
+    commit_ceremony(base, |txn| {
+        let verification = Verification::find(txn)?.ok_or_else(no_verification)?;
+        if !nonce.is_empty() && nonce != verification.nonce() {
+            return Err(Refusal::field(
+                "nonce",
+                "does not match; the verification was started again",
+            ));
+        }
+        shown = match show_share(txn, share) {
+            Ok(Shown::Active) => {
+                let text = "is one of the former shares; submit one of the new shares";
+                return Err(Refusal::field("key", text));
+            }
+            Ok(Shown::Counted(verification)) => shown_verification(&verification),
+            Ok(Shown::Complete(verification)) => {
+                transcripts::record_verification(txn, &verification)?;
+                json!({ "nonce": verification.nonce(), "complete": true })
+            }
+            Err(RekeyError::Share(why)) => return Err(unseal::refused_share(base, why)),
+            Err(RekeyError::Txn(why)) => return Err(why.into()),
+            Err(RekeyError::NoVerification) => return Err(no_verification()),
+        };
+        Ok(())
+    })
+    .await?;
+    Ok(Reply::bare(shown))
 }
 
 const fn new_shares(ceremony: &Ceremony) -> Option<&NewShares> {
@@ -221,13 +227,13 @@ const fn new_shares(ceremony: &Ceremony) -> Option<&NewShares> {
 }
 
 fn requested(fields: &Fields) -> Result<NewShares, Refusal> {
-    let count = crate::pipeline::actions::count(fields, "secret_shares")?;
+    let count = crate::seal::count(fields, "secret_shares")?;
     let recipients = recipients::of_shares(fields, "pgp_keys", count)?;
     let backup = fields.boolean("backup") == Some(true);
     if backup && recipients.is_empty() {
         return Err(Refusal::field("backup", "is only possible with pgp_keys"));
     }
-    let threshold = crate::pipeline::actions::count(fields, "secret_threshold")?;
+    let threshold = crate::seal::count(fields, "secret_threshold")?;
     holdfast_barrier::check_share_counts(count, threshold)
         .map_err(|why| Refusal::Invalid(why.to_string()))?;
     Ok(NewShares {

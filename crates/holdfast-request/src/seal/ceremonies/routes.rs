@@ -126,7 +126,8 @@ pub(crate) static ROUTES: &[Route] = &[
         ],
         &[Method::query(decode_token)],
     )
-    .guard(Guard::Open),
+    .guard(Guard::Open)
+    .ignores_namespace(),
     Route::new(
         "rekey/init",
         "Shows the progress of replacing the shares.",

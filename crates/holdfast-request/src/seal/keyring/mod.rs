@@ -5,8 +5,8 @@
 
 pub(crate) mod routes;
 
-use crate::core::Core;
-use holdfast_barrier::{CommitError, Name, Reencrypted, Stored, Txn, TxnError};
+use crate::base::transactions::DEADLINE;
+use holdfast_barrier::{Barrier, CommitError, Name, Reencrypted, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -18,8 +18,6 @@ use tokio::time::Instant;
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before all records are checked again, because some could not be read.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// Deadline of a commit.
-const DEADLINE: Duration = Duration::from_secs(5);
 /// A step is followed by a pause of this many times its duration.
 const PAUSE_FACTOR: u32 = 4;
 /// The position is stored at least after this many records.
@@ -125,106 +123,103 @@ enum Then {
     TryLater,
 }
 
-impl Core {
-    /// Does the leader's work on the key ring while `leads` returns true. Never returns.
-    pub(crate) async fn run_keyring(&self, leads: &(impl Fn() -> bool + Sync)) {
-        let mut walk = Walk::default();
-        loop {
-            let began = Instant::now();
-            let mut then = Ok(Then::Rest);
-            if leads() && !self.barrier().is_sealed() {
-                then = self.keyring_step(&mut walk).await;
-            } else {
+/// Does the leader's work on the key ring while `leads` returns true. Never returns.
+pub(crate) async fn run_keyring(barrier: &Barrier, leads: &(impl Fn() -> bool + Sync)) {
+    let mut walk = Walk::default();
+    loop {
+        let began = Instant::now();
+        let mut then = Ok(Then::Rest);
+        if leads() && !barrier.is_sealed() {
+            then = keyring_step(barrier, &mut walk).await;
+        } else {
+            walk = Walk::default();
+        }
+        let wait = match then {
+            Ok(Then::Continue) => began.elapsed() * PAUSE_FACTOR,
+            Ok(Then::Rest) => IDLE_INTERVAL,
+            Ok(Then::TryLater) => RETRY_INTERVAL,
+            Err(error) => {
+                tracing::warn!(%error, "work on the key ring failed, will retry");
+                // The state may have been replaced meanwhile.
                 walk = Walk::default();
+                IDLE_INTERVAL * 10
             }
-            let wait = match then {
-                Ok(Then::Continue) => began.elapsed() * PAUSE_FACTOR,
-                Ok(Then::Rest) => IDLE_INTERVAL,
-                Ok(Then::TryLater) => RETRY_INTERVAL,
-                Err(error) => {
-                    tracing::warn!(%error, "work on the key ring failed, will retry");
-                    // The state may have been replaced meanwhile.
-                    walk = Walk::default();
-                    IDLE_INTERVAL * 10
-                }
-            };
-            tokio::time::sleep(wait).await;
-        }
+        };
+        tokio::time::sleep(wait).await;
     }
+}
 
-    /// Does all work on the key ring that is due, without pauses.
-    ///
-    /// # Errors
-    /// When a step could not be committed.
-    pub async fn keyring_round(&self) -> Result<(), Refusal> {
-        let mut walk = Walk::default();
-        while self.keyring_step(&mut walk).await? == Then::Continue {}
-        Ok(())
+/// Does all work on the key ring that is due, without pauses.
+///
+/// Fails when a step could not be committed.
+pub(crate) async fn keyring_round(barrier: &Barrier) -> Result<(), Refusal> {
+    let mut walk = Walk::default();
+    while keyring_step(barrier, &mut walk).await? == Then::Continue {}
+    Ok(())
+}
+
+async fn keyring_step(barrier: &Barrier, walk: &mut Walk) -> Result<Then, Refusal> {
+    let begun = barrier.begin_local();
+    let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
+    let terms = txn.key_terms();
+    let active = terms.last().ok_or(Refusal::Internal("key ring"))?;
+    if Schedule::load(&mut txn)?.is_due(active.created_ms, txn.now_ms()) {
+        let term = txn.rotate_keyring()?;
+        if committed(barrier, txn).await? {
+            tracing::info!(term, "key ring rotated as scheduled");
+        }
+        return Ok(Then::Continue);
     }
-
-    async fn keyring_step(&self, walk: &mut Walk) -> Result<Then, Refusal> {
-        let begun = self.barrier().begin_local();
-        let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
-        let terms = txn.key_terms();
-        let active = terms.last().ok_or(Refusal::Internal("key ring"))?;
-        if Schedule::load(&mut txn)?.is_due(active.created_ms, txn.now_ms()) {
-            let term = txn.rotate_keyring()?;
-            if self.committed(txn).await? {
-                tracing::info!(term, "key ring rotated as scheduled");
-            }
-            return Ok(Then::Continue);
+    if terms.iter().filter(|term| term.is_in_use()).count() == 1 {
+        txn.delete_next_root_keys()?;
+        if txn.has_writes() {
+            committed(barrier, txn).await?;
         }
-        if terms.iter().filter(|term| term.is_in_use()).count() == 1 {
-            txn.delete_next_root_keys()?;
-            if txn.has_writes() {
-                self.committed(txn).await?;
-            }
-            return Ok(Then::Rest);
-        }
-        if walk.progress.term != active.term {
-            let stored = Progress::load(&mut txn)?;
-            let stored = stored.filter(|stored| stored.term == active.term);
-            let started_ms = txn.now_ms();
-            drop(txn);
-            walk.progress = match stored {
-                Some(stored) => (*stored).clone(),
-                None => self.new_walk(active.term, started_ms).await?,
-            };
-            return Ok(Then::Continue);
-        }
-        let (next, then) = walk_on(&mut txn, walk)?;
-        if txn.has_writes() && !self.committed(txn).await? {
-            return Ok(Then::Continue);
-        }
-        *walk = next;
-        match then {
-            Then::Continue => {}
-            Then::Rest => {
-                let records = walk.progress.changed;
-                tracing::info!(records, "re-encryption complete, old keys erased");
-            }
-            Then::TryLater => tracing::warn!("some records with old keys cannot be decrypted"),
-        }
-        Ok(then)
+        return Ok(Then::Rest);
     }
-
-    async fn new_walk(&self, term: u32, started_ms: u64) -> Result<Progress, Refusal> {
-        let total = self.barrier().count_records().await;
-        Ok(Progress {
-            term,
-            total: total.map_err(TxnError::from)?,
-            started_ms,
-            ..Progress::default()
-        })
+    if walk.progress.term != active.term {
+        let stored = Progress::load(&mut txn)?;
+        let stored = stored.filter(|stored| stored.term == active.term);
+        let started_ms = txn.now_ms();
+        drop(txn);
+        walk.progress = match stored {
+            Some(stored) => (*stored).clone(),
+            None => new_walk(barrier, active.term, started_ms).await?,
+        };
+        return Ok(Then::Continue);
     }
-
-    /// Commits; false after a conflict.
-    async fn committed(&self, txn: Txn) -> Result<bool, Refusal> {
-        match self.barrier().commit(txn, DEADLINE).await {
-            Ok(_) => Ok(true),
-            Err(CommitError::Conflict) => Ok(false),
-            Err(other) => Err(other.into()),
+    let (next, then) = walk_on(&mut txn, walk)?;
+    if txn.has_writes() && !committed(barrier, txn).await? {
+        return Ok(Then::Continue);
+    }
+    *walk = next;
+    match then {
+        Then::Continue => {}
+        Then::Rest => {
+            let records = walk.progress.changed;
+            tracing::info!(records, "re-encryption complete, old keys erased");
         }
+        Then::TryLater => tracing::warn!("some records with old keys cannot be decrypted"),
+    }
+    Ok(then)
+}
+
+async fn new_walk(barrier: &Barrier, term: u32, started_ms: u64) -> Result<Progress, Refusal> {
+    let total = barrier.count_records().await;
+    Ok(Progress {
+        term,
+        total: total.map_err(TxnError::from)?,
+        started_ms,
+        ..Progress::default()
+    })
+}
+
+/// Commits; false after a conflict.
+async fn committed(barrier: &Barrier, txn: Txn) -> Result<bool, Refusal> {
+    match barrier.commit(txn, DEADLINE).await {
+        Ok(_) => Ok(true),
+        Err(CommitError::Conflict) => Ok(false),
+        Err(other) => Err(other.into()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Writes that clients can safely repeat (`Idempotency-Key`).
+//! Idempotent retries of writes (`Idempotency-Key`).
 //!
 //! A client that got no answer cannot know whether its write took effect. With this header it sends the same request again, to
 //! any node, and the write takes effect once. Nothing is stored for this: all evaluations of the request, on all nodes, derive
@@ -11,15 +11,13 @@
 //! - The response is derived from the log entry that took effect, whichever attempt made it.
 
 use crate::base::index;
-use crate::core::Core;
-use crate::pipeline::evaluate::{Evaluated, Next, Request};
+use crate::base::request::Request;
 use crate::seal::keyring;
-use holdfast_barrier::{CommitError, Txn};
-use holdfast_contract::{Class, Events, InlineAuth, MountEntry, Namespace, Refusal, Reply};
+use holdfast_barrier::{Barrier, CommitError, Txn};
+use holdfast_contract::{Class, Events, InlineAuth, Kind, Refusal, Reply};
 use holdfast_machine::Outcome;
 use holdfast_types::TxnId;
 use holdfast_types::limits::DEDUPE_ENTRIES;
-use std::sync::Arc;
 use zeroize::Zeroizing;
 
 const HEADER: &str = "idempotency-key";
@@ -29,12 +27,27 @@ const KEY_LENGTHS: std::ops::RangeInclusive<usize> = 16..=128;
 const EVALUATIONS_MAX: u32 = 64;
 
 /// The identity of a write that can be repeated.
-pub(crate) struct Once {
+pub(crate) struct Idempotent {
     /// Index that the client saw before its first attempt.
     seen: u64,
     /// Keyed hash of the request.
     request: [u8; 32],
     events: &'static Events,
+}
+
+/// What became of the earlier attempts of a write.
+enum Earlier {
+    AppliedAt(u64),
+    NotApplied { next: TxnId },
+}
+
+/// How an `Idempotency-Key` affects a request.
+pub(crate) enum Prepared {
+    No,
+    /// No earlier attempt took effect. The response is derived after the commit.
+    First(Idempotent),
+    /// The response to the earlier attempt that took effect.
+    Repeated(Box<Reply>),
 }
 
 fn invalid(what: &str) -> Refusal {
@@ -45,7 +58,7 @@ fn unknown(why: &str) -> Refusal {
     CommitError::Unknown(why.to_owned()).into()
 }
 
-impl Once {
+impl Idempotent {
     fn of(txn: &Txn, request: &Request, events: &'static Events) -> Result<Self, Refusal> {
         let value = request.client.headers.get(HEADER);
         let given = value.and_then(|value| value.to_str().ok()?.split_once('.'));
@@ -86,14 +99,13 @@ impl Once {
         TxnId::new(self.seen, random)
     }
 
-    /// The index at which an earlier attempt took effect, or the id for the next one.
-    fn look_back(&self, txn: &Txn) -> Result<Result<u64, TxnId>, Refusal> {
+    fn look_back(&self, txn: &Txn) -> Result<Earlier, Refusal> {
         for number in 0..EVALUATIONS_MAX {
             let id = self.id(txn, number);
             match txn.outcome_of(id)? {
-                Some(Outcome::Applied { index }) => return Ok(Ok(index)),
+                Some(Outcome::Applied { index }) => return Ok(Earlier::AppliedAt(index)),
                 Some(_) => {}
-                None => return Ok(Err(id)),
+                None => return Ok(Earlier::NotApplied { next: id }),
             }
         }
         let text =
@@ -102,10 +114,10 @@ impl Once {
     }
 
     /// The response to the write that took effect at an index.
-    pub(crate) fn response(&self, core: &Core, index: u64) -> Result<Reply, Refusal> {
+    pub(crate) fn response(&self, barrier: &Barrier, index: u64) -> Result<Reply, Refusal> {
         let rewritten = keyring::Progress::name();
         // Other errors would tell the client that nothing was written.
-        let Ok(Some((txn, changes))) = core.barrier().changes_at(index, &rewritten) else {
+        let Ok(Some((txn, changes))) = barrier.changes_at(index, &rewritten) else {
             return Err(unknown("its response can no longer be read"));
         };
         Ok(Reply {
@@ -115,61 +127,55 @@ impl Once {
     }
 }
 
-/// Prepares the transaction of a write that can be repeated. If an earlier attempt took effect, replaces the result by the
-/// response to that one. Otherwise returns what gives the response after the commit.
+/// Gives the transaction of an idempotent write its ID, or discards its writes if an earlier attempt
+/// took effect. `is_single` says that the request needs nothing but this commit.
 pub(crate) fn prepare(
-    core: &Core,
+    barrier: &Barrier,
     txn: &mut Txn,
     request: &Request,
-    mount: Option<&MountEntry>,
-    evaluated: &mut Result<Evaluated, Refusal>,
-) -> Result<Option<Once>, Refusal> {
-    let may_repeat = match evaluated {
+    kind: Option<&Kind>,
+    result: Result<&Reply, &Refusal>,
+    is_single: bool,
+) -> Result<Prepared, Refusal> {
+    let may_repeat = match result {
         // The request only waits for approval.
-        Ok(done) if done.reply.wrap.is_some() && request.client.wrap_ttl.is_none() => false,
+        Ok(reply) if reply.wrap.is_some() && request.client.wrap_ttl.is_none() => false,
         Ok(_) => txn.has_writes(),
         // After the first attempt, a check-and-set fails.
         Err(Refusal::Invalid(_) | Refusal::NotFound | Refusal::Gone(_)) => true,
         Err(_) => false,
     };
     if !may_repeat || !request.client.headers.contains_key(HEADER) {
-        return Ok(None);
+        return Ok(Prepared::No);
     }
-    let kind = mount.and_then(|mount| mount.kind(core.kinds()));
     // With inline authentication, each attempt has another token and would be another write.
     let has_own_token = request.client.inline_auth == InlineAuth::No;
     let engine = kind.filter(|kind| kind.class == Class::Secret);
     let events = engine.and_then(|kind| kind.events);
     let events = events.filter(|_| has_own_token && request.client.wrap_ttl.is_none());
     let Some(events) = events else {
-        return match evaluated {
+        return match result {
             Ok(_) => Err(invalid(
                 "is possible only for secrets of a KV engine, without response wrapping and inline authentication",
             )),
-            Err(_) => Ok(None),
+            Err(_) => Ok(Prepared::No),
         };
     };
-    let once = Once::of(txn, request, events)?;
-    let id = match once.look_back(txn)? {
-        Err(id) => id,
-        Ok(index) => {
+    let write = Idempotent::of(txn, request, events)?;
+    match (write.look_back(txn)?, result) {
+        (Earlier::AppliedAt(index), _) => {
             txn.discard_writes();
-            *evaluated = Ok(Evaluated {
-                reply: once.response(core, index)?,
-                kind: kind.map_or("", |kind| kind.name),
-                namespace: Arc::new(Namespace::root()),
-                accesses: Vec::new(),
-                next: Next::Nothing,
-            });
-            return Ok(None);
+            Ok(Prepared::Repeated(Box::new(
+                write.response(barrier, index)?,
+            )))
         }
-    };
-    let Ok(evaluated) = evaluated else {
-        return Ok(None);
-    };
-    if !matches!(evaluated.next, Next::Nothing) || evaluated.reply.again {
-        return Err(invalid("is not possible for this path"));
+        (_, Err(_)) => Ok(Prepared::No),
+        (_, Ok(reply)) if reply.again || !is_single => {
+            Err(invalid("is not possible for this path"))
+        }
+        (Earlier::NotApplied { next }, Ok(_)) => {
+            txn.identify(next);
+            Ok(Prepared::First(write))
+        }
     }
-    txn.identify(id);
-    Ok(Some(once))
 }

@@ -1,0 +1,113 @@
+//! A request, and the authentication of its token.
+
+use holdfast_barrier::{Freshness, Txn};
+use holdfast_contract::{
+    AUTHORIZATION, Caller, Client, Compatibility, Fields, Incoming, Matched, Operation, Place,
+    Refusal, decode, ignore_refused,
+};
+use holdfast_types::CanonPath;
+use serde_json::{Map, Value as Json};
+use std::borrow::Cow;
+use std::net::IpAddr;
+use zeroize::Zeroizing;
+
+/// The approvals with which a request is carried out.
+pub(crate) struct Approved {
+    /// The wrapping token.
+    pub(crate) token: Zeroizing<String>,
+    /// Ids of the entities that have approved, for audit records.
+    pub(crate) by: Vec<String>,
+}
+
+/// A request in the pipeline.
+pub(crate) struct Request {
+    pub(crate) operation: Operation,
+    pub(crate) path: CanonPath,
+    /// The value of the namespace header.
+    pub(crate) namespace: String,
+    pub(crate) token: Option<String>,
+    pub(crate) body: Map<String, Json>,
+    pub(crate) query: Vec<(String, String)>,
+    pub(crate) client: Client,
+    /// Requested freshness of reads.
+    pub(crate) freshness: Freshness,
+    /// The approvals for which the request waited.
+    pub(crate) approved: Option<Approved>,
+}
+
+impl From<Incoming> for Request {
+    fn from(incoming: Incoming) -> Self {
+        Self {
+            operation: incoming.operation,
+            path: incoming.path,
+            namespace: incoming.namespace,
+            token: incoming.token,
+            body: incoming.body,
+            query: incoming.query,
+            client: incoming.client,
+            freshness: incoming.freshness,
+            approved: None,
+        }
+    }
+}
+
+impl Request {
+    /// The path in the namespace header without slashes around it; empty for the root namespace.
+    pub(crate) fn given_namespace(&self) -> &str {
+        match self.namespace.trim_matches('/') {
+            "root" => "",
+            given => given,
+        }
+    }
+
+    /// Decodes the parameters.
+    pub(crate) fn decode(
+        &self,
+        matched: &Matched,
+        compatibility: Compatibility,
+    ) -> Result<(Fields, Vec<String>), Refusal> {
+        let mut query = Cow::from(&self.query);
+        let mut fields = matched.route.fields.iter();
+        if fields.any(|field| field.place == Place::Authorization)
+            && let Some(token) = &self.token
+        {
+            let pair = (AUTHORIZATION.to_owned(), format!("Bearer {token}"));
+            query.to_mut().push(pair);
+        }
+        let mut body = self.body.clone();
+        let mut ignored = Vec::new();
+        if compatibility.ignore_unsupported_fields {
+            ignored = ignore_refused(matched.route, query.to_mut(), &mut body);
+        }
+        let (fields, mut warnings) = decode(matched.route, &matched.params, &query, body)?;
+        warnings.append(&mut ignored);
+        Ok((fields, warnings))
+    }
+}
+
+pub(crate) fn authenticate(txn: &mut Txn, request: &Request) -> Result<Caller, Refusal> {
+    let token = request.token.as_deref().ok_or(Refusal::Denied)?;
+    authenticate_token(txn, token, request.client.ip())
+}
+
+pub(crate) fn authenticate_token(
+    txn: &mut Txn,
+    token: &str,
+    address: Option<IpAddr>,
+) -> Result<Caller, Refusal> {
+    let mut caller = holdfast_access::authenticate(txn, token, address)?;
+    if !caller.entity_id.is_empty() {
+        caller.identity = holdfast_identity::load(txn, caller.home.id, &caller.entity_id)?;
+        if let Some(identity) = &caller.identity {
+            add_policies(&mut caller.policies, &identity.policies);
+        }
+    }
+    Ok(caller)
+}
+
+/// Adds the policies of an identity to those of its token.
+pub(crate) fn add_policies(policies: &mut Vec<String>, more: &[String]) {
+    policies.extend_from_slice(more);
+    policies.sort_unstable();
+    policies.dedup();
+}

@@ -1,0 +1,234 @@
+//! Begins transactions, runs their lookups, and retries them after conflicts.
+
+use super::{Base, outbound};
+use holdfast_barrier::{BeginError, CommitError, Freshness, Txn};
+use holdfast_contract::{Context, Lookups, MountEntry, Refusal, Work, mounts, namespaces};
+use holdfast_machine::{Role, StorageFault, Unavailable};
+use holdfast_types::limits::TXN_ATTEMPTS_MAX;
+use holdfast_types::{MountId, NamespaceId};
+use std::net::IpAddr;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Timeout of reads and commits. After it, the client receives an error and should retry.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
+/// Maximum delay after a write conflict in milliseconds, multiplied by the number of attempts.
+const BACKOFF_MS_MAX: u64 = 4;
+/// Maximum number of lookups (calls to other systems, or slow computations) per request. One request
+/// can sign the CRLs of all issuers of a mount.
+const LOOKUPS_MAX: usize = 80;
+/// Maximum age in milliseconds of the state for any read. It also limits how long a revoked token
+/// can read from a node that is partitioned from the cluster.
+const STALE_MS_MAX: u64 = 60 * 60 * 1000;
+
+/// The state across the attempts of one transaction.
+pub(crate) struct Attempts {
+    pub(crate) lookups: Lookups,
+    /// Freshness of the next attempt.
+    pub(crate) fresh: Freshness,
+    pub(crate) conflicts: u32,
+    pub(crate) deadline: Instant,
+}
+
+impl Attempts {
+    pub(crate) fn new(fresh: Freshness) -> Self {
+        Self {
+            lookups: Lookups::default(),
+            fresh,
+            conflicts: 0,
+            deadline: Instant::now() + DEADLINE,
+        }
+    }
+
+    pub(crate) fn left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+}
+
+impl Base {
+    /// Begins a transaction with the given freshness.
+    pub(crate) async fn begin(
+        &self,
+        freshness: Freshness,
+        deadline: Duration,
+    ) -> Result<Txn, Refusal> {
+        let begun = match freshness {
+            Freshness::Stale => self.barrier.begin_local(),
+            other => self.barrier.begin(other, deadline).await,
+        };
+        let txn = begun.map_err(|why| self.not_begun(why, freshness))?;
+        let known_age_ms = txn.age_ms().unwrap_or(u64::MAX);
+        if known_age_ms.min(txn.clock_lag_ms()) > STALE_MS_MAX {
+            return Err(Refusal::Unavailable(
+                "the state of this node is more than an hour old; use another node".to_owned(),
+            ));
+        }
+        Ok(txn)
+    }
+
+    /// Begins a transaction on the local state, however old it is.
+    pub(crate) fn begin_local(&self) -> Result<Txn, Refusal> {
+        let begun = self.barrier.begin_local();
+        begun.map_err(|why| self.not_begun(why, Freshness::Stale))
+    }
+
+    pub(crate) fn not_begun(&self, why: BeginError, freshness: Freshness) -> Refusal {
+        match why {
+            BeginError::Uninitialized => {
+                let text = match self.barrier.is_restoring() {
+                    Ok(true) => "a snapshot is being restored",
+                    _ => "Vault is not initialized",
+                };
+                Refusal::Unavailable(text.to_owned())
+            }
+            BeginError::Sealed => Refusal::Sealed,
+            BeginError::Unavailable(Unavailable::Behind)
+                if matches!(freshness, Freshness::AtLeast(_)) =>
+            {
+                Refusal::Behind
+            }
+            BeginError::Unavailable(why) => Refusal::Unavailable(why.to_string()),
+            BeginError::Storage(fault) => self.fault(&fault),
+        }
+    }
+
+    /// The error when the state cannot be read: this node is out of service, or its storage failed.
+    pub(crate) fn fault(&self, fault: &StorageFault) -> Refusal {
+        let status = self.barrier.replica().status();
+        if matches!(status.role, Role::Quarantined | Role::Stopped) {
+            let why = status
+                .trouble
+                .unwrap_or_else(|| "this node is out of service".to_owned());
+            return Refusal::Unavailable(why);
+        }
+        tracing::error!(error = %fault, "storage failed");
+        Refusal::Internal("storage")
+    }
+
+    pub(crate) async fn back_off(&self, attempt: u32) {
+        let mut byte = [0];
+        self.barrier.environment().fill(&mut byte);
+        let ceiling = BACKOFF_MS_MAX * u64::from(attempt);
+        let wait = u64::from(byte[0]) * ceiling / u64::from(u8::MAX);
+        tokio::time::sleep(Duration::from_millis(wait)).await;
+    }
+
+    /// Runs the lookup that the last evaluation requested, without holding a transaction.
+    pub(crate) async fn look_up(
+        &self,
+        attempts: &mut Attempts,
+        namespace: NamespaceId,
+        mount: Option<&MountEntry>,
+        client: Option<IpAddr>,
+    ) -> Result<(), Refusal> {
+        let waiting = attempts.lookups.take_waiting();
+        let mut waiting = waiting.ok_or(Refusal::Internal(
+            "evaluation waits, but there is no lookup",
+        ))?;
+        let mount = mount.ok_or(Refusal::Internal("lookup without a mount"))?;
+        if attempts.lookups.count() >= LOOKUPS_MAX {
+            return Err(Refusal::Internal("too many lookups"));
+        }
+        // Work that has begun keeps its scope.
+        if waiting.work != Work::Cpu && waiting.begun.is_none() {
+            let asker = attempts.lookups.asker.unwrap_or(namespace);
+            let asker = self.asker(asker, attempts.lookups.purpose);
+            waiting.run = Box::pin(asker.scope(waiting.run));
+        }
+        let place = (namespace, mount.id);
+        let done = if waiting.work == Work::Change && attempts.lookups.pauses {
+            self.workers.change(place, waiting).await
+        } else {
+            Ok(self.workers.answer(place, client, waiting).await)
+        };
+        match done {
+            Ok(answered) => attempts.lookups.answer(answered),
+            Err(paused) => {
+                attempts.lookups.pause(paused);
+                attempts.fresh = Freshness::Linearizable;
+            }
+        }
+        attempts.deadline = Instant::now() + DEADLINE;
+        Ok(())
+    }
+
+    /// The context for lease functions and jobs.
+    pub(crate) fn context<'a>(
+        &'a self,
+        txn: &'a mut Txn,
+        lookups: &'a mut Lookups,
+        namespace: NamespaceId,
+        mount: &'a MountEntry,
+    ) -> Context<'a> {
+        lookups.changes = true;
+        Context {
+            txn,
+            mount,
+            namespace,
+            namespace_path: "",
+            caller: None,
+            client: &self.own_client,
+            kinds: &self.kinds,
+            modules: &self.modules,
+            settings: &self.settings,
+            lookups,
+            denies: &|_| false,
+        }
+    }
+
+    /// Runs a function in a transaction and commits it. Repeats this after lookups and conflicts.
+    /// The results of lookups are kept, so a conflict does not repeat a change in another system.
+    pub(crate) async fn until_committed(
+        &self,
+        namespace: NamespaceId,
+        mount: MountId,
+        mut work: impl FnMut(&mut Txn, &mut Lookups) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let mut attempts = Attempts::new(Freshness::Linearizable);
+        while attempts.conflicts < TXN_ATTEMPTS_MAX {
+            let mut txn = self.begin(attempts.fresh, attempts.left()).await?;
+            let done = work(&mut txn, &mut attempts.lookups);
+            if attempts.lookups.is_waiting() {
+                outbound::check(&mut txn, &attempts.lookups)?;
+                let mount = mounts::by_id(&mut txn, namespace, mount)?;
+                drop(txn);
+                let mount = mount.as_ref().map(|(mount, _)| &**mount);
+                self.look_up(&mut attempts, namespace, mount, None).await?;
+                continue;
+            }
+            done?;
+            match self.barrier.commit(txn, attempts.left()).await {
+                Err(CommitError::Conflict) => attempts.conflicts += 1,
+                done => return Ok(done.map(drop)?),
+            }
+            self.back_off(attempts.conflicts).await;
+        }
+        Err(CommitError::Conflict.into())
+    }
+
+    /// Runs one step of background work on the local state and commits it. A conflict is no error,
+    /// because the next step repeats the work. Returns what the step returned.
+    pub(crate) async fn commit_step(
+        &self,
+        step: impl FnOnce(&mut Txn) -> Result<bool, Refusal> + Send,
+    ) -> Result<bool, Refusal> {
+        let begun = self.barrier.begin(Freshness::Stale, DEADLINE).await;
+        let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
+        let progress = step(&mut txn)?;
+        if txn.has_writes() {
+            match self.barrier.commit(txn, DEADLINE).await {
+                Ok(_) | Err(CommitError::Conflict) => {}
+                Err(other) => return Err(other.into()),
+            }
+        }
+        Ok(progress)
+    }
+
+    /// All namespaces that exist now.
+    pub(crate) fn all_namespaces(&self) -> Result<Vec<NamespaceId>, Refusal> {
+        let mut txn = self.begin_local()?;
+        let mut all = namespaces::all_below(&mut txn, NamespaceId::ROOT)?;
+        all.push(NamespaceId::ROOT);
+        Ok(all)
+    }
+}

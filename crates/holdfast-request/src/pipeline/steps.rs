@@ -1,0 +1,275 @@
+//! The points at which the pipeline calls the features, in the order in which a request passes them.
+
+pub(super) use crate::features::anomalies::Access;
+pub(super) use crate::features::quotas::RateState;
+
+use super::evaluate::{Evaluated, Next, Seen};
+use crate::base::request::{Request, authenticate};
+use crate::base::{Base, outbound};
+use crate::core::Core;
+use crate::features::idempotency::{self, Idempotent, Prepared};
+use crate::features::{
+    approvals, capabilities, disk_full, events, leases, lockout, login, wrapping,
+};
+use holdfast_access::{Acl, ControlGroup};
+use holdfast_barrier::Txn;
+use holdfast_contract::{Call, Context, FollowUp, Matched, Refusal, Reply, Route, mounts};
+use holdfast_identity::Codes;
+use holdfast_types::{CanonPath, NamespaceId};
+
+/// Applies rate limit quotas, before the request costs a transaction.
+pub(super) fn before_routing(
+    core: &Core,
+    request: &Request,
+    rate: &mut Option<RateState>,
+) -> Result<(), Refusal> {
+    core.limiter.limit(&core.base, request, rate)
+}
+
+/// Holds back a request that needs approvals. The reply then contains its wrapping token.
+pub(super) fn after_authorization(
+    ctx: &mut Context<'_>,
+    seen: &Seen<'_>,
+    matched: &Matched,
+    call: &Call,
+    needed: ControlGroup,
+) -> Result<Option<Reply>, Refusal> {
+    approvals::hold(ctx, seen.request, matched, call, needed)
+}
+
+/// Completes a handler's reply in its transaction: filters listings, issues tokens and leases, and
+/// wraps the response.
+pub(super) fn after_handler(
+    ctx: &mut Context<'_>,
+    seen: &Seen<'_>,
+    acl: &Acl,
+    route: &Route,
+    call: &Call,
+    mut reply: Reply,
+) -> Result<Evaluated, Refusal> {
+    let request = seen.request;
+    if let Some(data) = &mut reply.data {
+        capabilities::filter_keys(acl, ctx.mount, call, data);
+    }
+    if let (Some(auth), Some(caller)) = (&mut reply.auth, ctx.caller)
+        && let Some(identity) = &caller.identity
+        && auth.entity_id == caller.entity_id
+    {
+        login::add_identity(auth, identity);
+    }
+    let next = follow_up(ctx, &request.path, call, &mut reply)?;
+    let is_pending = matches!(next, Next::CreateLease(_));
+    let issues_lease = is_pending || reply.lease.is_some();
+    outbound::note(ctx, route, call.operation, issues_lease)?;
+    let accesses = accesses(ctx, seen, call, &reply, issues_lease);
+    // The response with a pending lease is wrapped when its secret exists.
+    if let Some(ttl) = request.client.wrap_ttl.filter(|_| !is_pending) {
+        wrapping::wrap(
+            ctx.txn,
+            &seen.namespace,
+            ttl,
+            request.path.as_str(),
+            &mut reply,
+        )?;
+    }
+    Ok(Evaluated {
+        accesses,
+        next,
+        ..seen.result(reply)
+    })
+}
+
+/// Does what a handler's reply asks for, as far as it belongs to the same transaction.
+fn follow_up(
+    ctx: &mut Context<'_>,
+    path: &CanonPath,
+    call: &Call,
+    reply: &mut Reply,
+) -> Result<Next, Refusal> {
+    Ok(match reply.follow_up.take() {
+        None => Next::Nothing,
+        Some(FollowUp::Login(login)) => {
+            let codes = Codes::from_headers(ctx.client);
+            login::token(ctx, login, path, &codes, reply)?;
+            Next::Nothing
+        }
+        Some(FollowUp::Lease(lease)) => {
+            leases::issue::lease(ctx, lease, call, reply)?.map_or(Next::Nothing, Next::CreateLease)
+        }
+        Some(FollowUp::Revoke(leases)) => Next::RevokeLeases(leases),
+        Some(FollowUp::Subscribe(subscription)) => Next::Subscribe(subscription),
+        Some(FollowUp::CarryOut(token)) => {
+            let approved = approvals::resume(ctx, token)?;
+            // The approved request takes a use of the token itself.
+            ctx.txn.discard_writes();
+            Next::CarryOut(Box::new(approved))
+        }
+        Some(FollowUp::Identify { alias, then }) => {
+            login::identified(ctx, alias, then, reply)?;
+            Next::Nothing
+        }
+    })
+}
+
+/// The secrets that a reply gives to the caller, for anomaly detection.
+fn accesses(
+    ctx: &Context<'_>,
+    seen: &Seen<'_>,
+    call: &Call,
+    reply: &Reply,
+    issues_lease: bool,
+) -> Vec<Access> {
+    let Some(caller) = ctx.caller else {
+        return Vec::new();
+    };
+    let mount = seen
+        .mount
+        .as_ref()
+        .filter(|_| issues_lease || !reply.reads.is_empty());
+    let own = mount.filter(|mount| !mount.is_auth() && !mount.is_builtin());
+    let elsewhere = reply.reads.iter().filter_map(|read| {
+        let (mount, path) = read.place.as_ref()?;
+        Some((mount, path))
+    });
+    let places = own.map(|mount| (mount, &call.path)).into_iter();
+    let access = |(mount, path)| Access::new((ctx.namespace, mount, path), caller, ctx.client.ip());
+    places.chain(elsewhere).map(access).collect()
+}
+
+/// Uses up approvals, refuses a write while disks are full, and makes one with an `Idempotency-Key`
+/// take effect once. Each can replace the result. Returns what gives the response to such a write.
+pub(super) fn before_commit(
+    core: &Core,
+    txn: &mut Txn,
+    seen: &Seen<'_>,
+    result: &mut Result<Evaluated, Refusal>,
+) -> Option<Idempotent> {
+    if let Ok(done) = result {
+        let approved = seen.request.approved.as_ref().filter(|_| !done.reply.again);
+        let checked = approved
+            .map_or(Ok(()), |approved| approvals::end(txn, approved))
+            .and_then(|()| disk_full::check_room(core.barrier(), txn, seen.request, seen.kind));
+        if let Err(refusal) = checked {
+            *result = Err(refusal);
+        }
+    }
+    let is_single = result
+        .as_ref()
+        .is_ok_and(|done| matches!(done.next, Next::Nothing));
+    let reply = result.as_ref().map(|done| &done.reply);
+    match idempotency::prepare(
+        core.barrier(),
+        txn,
+        seen.request,
+        seen.kind,
+        reply,
+        is_single,
+    ) {
+        Ok(Prepared::No) => {}
+        Ok(Prepared::First(idempotent)) => return Some(idempotent),
+        Ok(Prepared::Repeated(reply)) => *result = Ok(seen.result(*reply)),
+        Err(refusal) => *result = Err(refusal),
+    }
+    None
+}
+
+/// Discards the writes of a refused request, except that it consumed a use of a token with limited
+/// uses, and counts a failed login.
+pub(super) fn after_refusal(
+    txn: &mut Txn,
+    seen: &Seen<'_>,
+    refusal: &mut Refusal,
+) -> Result<(), Refusal> {
+    if txn.has_writes() {
+        txn.discard_writes();
+        if authenticate(txn, seen.request).is_err() {
+            txn.discard_writes();
+        }
+    }
+    lockout::count_failed_login(txn, seen.namespace.id, seen.mount.as_deref(), refusal)
+}
+
+/// The results so far of a request that takes several transactions.
+#[derive(Default)]
+pub(super) struct Totals {
+    sum: usize,
+    failure: Option<Refusal>,
+}
+
+/// How a request goes on after a commit.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "it is matched at once, and a box would cost an allocation"
+)]
+pub(super) enum Then {
+    Respond(Reply),
+    /// The handler has more to do than fits one transaction.
+    NextPart,
+    CarryOut(Box<Request>),
+}
+
+/// Does what cannot be part of a transaction: node actions, creating and revoking secrets in other
+/// systems, subscribing to events, and recording reads.
+pub(super) async fn after_commit(
+    core: &Core,
+    request: &Request,
+    evaluated: Evaluated,
+    totals: &mut Totals,
+) -> Result<Then, Refusal> {
+    let (mut reply, namespace) = (evaluated.reply, evaluated.namespace);
+    match evaluated.next {
+        Next::RevokeLeases(revoked) if totals.failure.is_none() => {
+            totals.failure = leases::revoke_now(&core.base, namespace.id, revoked)
+                .await
+                .err();
+        }
+        // After a failure, the leader removes the secrets of the other parts.
+        Next::Nothing | Next::RevokeLeases(_) => {}
+        Next::Act(action, fields) => {
+            let acted = Box::pin(core.act(action, &fields, &request.client));
+            return acted.await.map(Then::Respond);
+        }
+        Next::CreateLease(id) => {
+            leases::create_lease(&core.base, &namespace, id, request, &mut reply).await?;
+        }
+        Next::CarryOut(approved) => return Ok(Then::CarryOut(approved)),
+        Next::Subscribe(wanted) => {
+            reply.notices = Some(events::subscribe(&core.feed, wanted, request, &namespace)?);
+        }
+    }
+    for read in std::mem::take(&mut reply.reads) {
+        core.read_times.add(read);
+    }
+    for access in evaluated.accesses {
+        core.accesses.add(access);
+    }
+    if let Some((name, part)) = reply.sum {
+        totals.sum += part;
+        let data = reply.data.get_or_insert_default();
+        data.insert(name.to_owned(), totals.sum.into());
+    }
+    if reply.again {
+        return Ok(Then::NextPart);
+    }
+    totals.failure.take().map_or(Ok(Then::Respond(reply)), Err)
+}
+
+/// Revokes the token and the lease of a response that is withheld, because it was not audited.
+pub(super) async fn after_withholding(
+    base: &Base,
+    namespace: NamespaceId,
+    token: Option<&str>,
+    lease: Option<&str>,
+) -> Result<(), Refusal> {
+    let mut done = Ok(());
+    if let Some(token) = token {
+        let revoked = base.until_committed(namespace, mounts::TOKEN, |txn, _| {
+            Ok(holdfast_access::revoke_token(txn, token)?)
+        });
+        done = revoked.await;
+    }
+    if let Some(lease) = lease {
+        done = done.and(leases::revoke_by_id(base, namespace, lease).await);
+    }
+    done
+}

@@ -1,0 +1,92 @@
+//! `sys/init`: creates the keys, the Shamir shares and the root token of a cluster.
+
+use super::automatic;
+use super::ceremonies::new_shares;
+use super::count;
+use super::recipients::{self, ShownShares};
+use crate::base::Base;
+use crate::base::bootstrap;
+use crate::cluster::status::CLUSTER_ACTION_TIME;
+use holdfast_barrier::{CommitError, Completed, InitError, InitOptions, Share, Txn, TxnError};
+use holdfast_contract::{Fields, Refusal, Reply};
+use holdfast_recipients::Recipient;
+use holdfast_types::NamespaceId;
+use serde_json::{Value as Json, json};
+use zeroize::Zeroizing;
+
+const UNUSABLE_KEY: &str = "has a key that nothing can be encrypted to";
+
+pub(crate) fn status(base: &Base) -> Result<Reply, Refusal> {
+    let config = base.barrier.config().map_err(|why| base.fault(&why))?;
+    Ok(Reply::bare(json!({ "initialized": config.is_some() })))
+}
+
+pub(crate) async fn initialize(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+    // Anyone can call this, and parsing keys is expensive.
+    let config = base.barrier.config();
+    if config.map_err(|why| base.fault(&why))?.is_some() {
+        return Err(Refusal::Invalid(InitError::Already.to_string()));
+    }
+    let names = automatic::share_names(&base.barrier, fields)?;
+    let options = InitOptions {
+        cluster_name: base.info.cluster_name.clone(),
+        shares: count(fields, names.shares)?,
+        threshold: count(fields, names.threshold)?,
+    };
+    let holders = recipients::of_shares(fields, names.pgp_keys, options.shares)?;
+    let token_holder = recipients::of_token(fields, "root_token_pgp_key")?;
+    let mut root_token = Zeroizing::new(String::new());
+    let mut keys = ShownShares::default();
+    base.barrier
+        .initialize_for(&options, CLUSTER_ACTION_TIME, |txn, shares| {
+            bootstrap::write(txn, NamespaceId::ROOT, &base.kinds)?;
+            root_token = holdfast_access::create_root_token(txn)?;
+            record_init(txn, &options, shares, &holders)?;
+            if let Some(holder) = token_holder {
+                root_token = recipients::encrypt_token(&holder, &root_token)
+                    .map_err(|_| InitError::Options("root_token_pgp_key", UNUSABLE_KEY))?;
+            }
+            keys = ShownShares::new(shares, &holders)
+                .map_err(|_| InitError::Options(names.pgp_keys, UNUSABLE_KEY))?;
+            Ok(())
+        })
+        .await
+        .map_err(|why| match why {
+            InitError::Options("secret_shares", what) => Refusal::field(names.shares, what),
+            InitError::Options("secret_threshold", what) => Refusal::field(names.threshold, what),
+            InitError::Already | InitError::Restoring | InitError::Options(..) => {
+                Refusal::Invalid(why.to_string())
+            }
+            InitError::Seal(_) => Refusal::Upstream(why.to_string()),
+            InitError::Unavailable(why) => Refusal::Unavailable(why.to_string()),
+            InitError::Unknown(_) => CommitError::Unknown(why.to_string()).into(),
+            InitError::Txn(why) => why.into(),
+        })?;
+    let mut made = json!({ "keys": [], "keys_base64": [] });
+    made[names.hex] = json!(keys.hex);
+    made[names.base64] = json!(keys.base64);
+    made["root_token"] = Json::from(root_token.as_str());
+    Ok(Reply::bare(made))
+}
+
+/// Writes the first transcript of the cluster.
+fn record_init(
+    txn: &mut Txn,
+    options: &InitOptions,
+    shares: &[Share],
+    holders: &[Recipient],
+) -> Result<(), TxnError> {
+    let recipients: Vec<String> = holders.iter().map(Recipient::fingerprint).collect();
+    let ceremony = json!({
+        "kind": "init",
+        "shares": options.shares,
+        "threshold": options.threshold,
+        "recipients": recipients,
+    });
+    txn.record_ceremony(Completed {
+        ceremony: ceremony.to_string(),
+        result: new_shares(shares, &recipients).to_string(),
+        required: 0,
+        participants: Vec::new(),
+    })
+}
