@@ -1,6 +1,7 @@
 //! Checks the repository's own rules in seconds: those that no compiler, linter or `cargo deny` checks.
 
 mod crates;
+mod imports;
 
 use std::fs;
 use std::path::Path;
@@ -107,7 +108,7 @@ fn check(path: &str, text: &str) -> Vec<String> {
 }
 
 fn check_rust_file(path: &str, text: &str) -> Vec<String> {
-    let mut errors = Vec::new();
+    let mut errors = imports::check(path, text);
     if !text.starts_with("//!") {
         errors.push("has no module comment (`//!`) at the start".to_owned());
     }
@@ -154,6 +155,9 @@ fn check_line(path: &str, line: &str, near: &[&str]) -> Option<&'static str> {
     let may_be_unsafe = UNSAFE_HOMES.iter().any(|home| path.starts_with(home));
     if has(&["unsafe_code"]) && !may_be_unsafe {
         return Some("`unsafe` is allowed only in holdfast-memory and the shim");
+    }
+    if line.starts_with("#[path") {
+        return Some("includes a file from elsewhere; move the module, or make it a crate");
     }
     let is_test = path.starts_with("tests/") || path.contains("/tests/");
     let is_limited =
