@@ -1,5 +1,5 @@
 # Example for Envoy with certificates from `holdfast agent`, whose configuration is in agent.hcl. It accepts only clients with the
-# SPIFFE ID spiffe://example.com/web and passes their connections on to port 8080.
+# SPIFFE ID spiffe://example.com/web and forwards their connections to port 8080.
 node: { id: app, cluster: app }
 static_resources:
   listeners:
@@ -21,7 +21,7 @@ static_resources:
                         transport_api_version: V3
                         grpc_services: [{ envoy_grpc: { cluster_name: agent } }]
                 combined_validation_context:
-                  # Without this, every certificate of the authorities is accepted.
+                  # Without this, every certificate from the trusted CAs is accepted.
                   default_validation_context:
                     match_typed_subject_alt_names: [{ san_type: URI, matcher: { exact: "spiffe://example.com/web" } }]
                   validation_context_sds_secret_config: { name: "spiffe://example.com", sds_config: *agent }

@@ -1,4 +1,4 @@
-# Keeps Kubernetes Secrets equal to secrets in Holdfast, and restarts workloads when they change.
+# Syncs secrets from Holdfast to Kubernetes Secrets, and restarts workloads when they change.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -159,7 +159,7 @@ metadata:
   name: holdfast-controller
   namespace: holdfast
 spec:
-  # One works, the other one takes over.
+  # One replica is active, and the other is a standby.
   replicas: 2
   selector:
     matchLabels:

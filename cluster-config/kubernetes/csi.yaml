@@ -4,7 +4,7 @@ kind: Namespace
 metadata:
   name: holdfast-csi
   labels:
-    # The provider and the driver share a directory of the machine.
+    # The provider and the driver share a host directory.
     pod-security.kubernetes.io/enforce: privileged
 ---
 apiVersion: v1

@@ -1,4 +1,4 @@
-# Three nodes of Holdfast. README.md in this directory has the commands for the first start.
+# A Holdfast cluster of three nodes. docs/guides/kubernetes.md has the commands for the first start.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -12,7 +12,7 @@ metadata:
   name: holdfast
   namespace: holdfast
 ---
-# The auth method `kubernetes` asks the API server whether tokens are valid.
+# The auth method `kubernetes` validates tokens with the TokenReview API.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
@@ -26,7 +26,7 @@ subjects:
     name: holdfast
     namespace: holdfast
 ---
-# For clients: the nodes that are unsealed.
+# The Service for clients. It routes to unsealed nodes only.
 apiVersion: v1
 kind: Service
 metadata:
@@ -39,7 +39,7 @@ spec:
     - name: https
       port: 8200
 ---
-# Gives each node a name that stays when its address changes. Sealed nodes need theirs too.
+# The headless Service gives each node a stable DNS name. Sealed nodes need theirs too.
 apiVersion: v1
 kind: Service
 metadata:
@@ -76,7 +76,7 @@ metadata:
 spec:
   serviceName: holdfast-nodes
   replicas: 3
-  # After a power failure, no node is ready before a majority runs.
+  # After a power failure, no node is ready until a quorum is running.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -93,7 +93,7 @@ spec:
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
-        # Otherwise Kubernetes makes the files with keys readable for the group, and the node refuses them.
+        # Otherwise Kubernetes makes the key files group-readable, and the node refuses them.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
@@ -149,7 +149,7 @@ spec:
               scheme: HTTPS
             periodSeconds: 5
             failureThreshold: 17280
-          # A sealed node is alive: it has all data and votes.
+          # A sealed node passes the liveness probe, because it still replicates and votes.
           livenessProbe:
             httpGet: *alive
             periodSeconds: 10

@@ -1,11 +1,11 @@
-# Adds `holdfast agent` to pods with the annotation `holdfast.dev/agent-inject` or `vault.hashicorp.com/agent-inject`.
+# Injects `holdfast agent` into pods with the annotation `holdfast.dev/agent-inject` or `vault.hashicorp.com/agent-inject`.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: holdfast-webhook
   namespace: holdfast
 ---
-# The webhook stores its certificate authority here.
+# The webhook stores its CA here.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -168,7 +168,7 @@ webhooks:
         operations: [CREATE]
         resources: [pods]
         scope: Namespaced
-    # The webhook adds the certificate authority to trust.
+    # The webhook fills in the CA bundle.
     clientConfig:
       service:
         name: holdfast-webhook

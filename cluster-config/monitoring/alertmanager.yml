@@ -1,24 +1,24 @@
 # Alertmanager for the alerts in rules.yml. Replace the addresses of the receivers.
 route:
   receiver: tickets
-  # One message for everything that is wrong with a cluster.
+  # Group the alerts of a cluster into one notification per severity.
   group_by: [cluster, severity]
   group_wait: 30s
   group_interval: 5m
   repeat_interval: 3d
   routes:
-    # These can be consequences of a planned rotation: no message while one takes place.
+    # A planned rotation can cause these alerts, so they are muted during its window.
     - matchers: [planned_rotation = "expected"]
       receiver: tickets
       mute_time_intervals: [planned-rotations]
-    # Somebody must act now.
+    # These need an immediate response.
     - matchers: [severity = "page"]
       receiver: on-call
       group_wait: 10s
       repeat_interval: 1h
 
 time_intervals:
-  # As in `rotation_schedule='0 3 * * SAT'`, and an hour for clients to follow. For other times:
+  # Matches `rotation_schedule='0 3 * * SAT'`, plus time for clients to pick up the change. At other times:
   #   amtool silence add planned_rotation=expected --duration 2h --comment 'rotation of database passwords'
   - name: planned-rotations
     time_intervals:
@@ -28,7 +28,7 @@ time_intervals:
             end_time: "04:30"
 
 inhibit_rules:
-  # If no node answers, nothing else is known.
+  # If no node can be scraped, the other alerts carry no information.
   - source_matchers: [alertname = "HoldfastUnreachable"]
     target_matchers: [alertname =~ "Holdfast.+", alertname != "HoldfastUnreachable"]
     equal: [cluster]

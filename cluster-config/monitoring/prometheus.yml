@@ -1,4 +1,4 @@
-# Prometheus for a Holdfast cluster. README.md says how to make the token.
+# Prometheus for a Holdfast cluster. docs/operations/monitoring.md says how to create the token.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -12,7 +12,7 @@ alerting:
         - targets: [127.0.0.1:9093]
 
 scrape_configs:
-  # The rules use the names `holdfast` and `cluster`.
+  # The rules depend on the job name `holdfast` and the label `cluster`.
   - job_name: holdfast
     metrics_path: /v1/sys/metrics
     scheme: https
@@ -21,7 +21,7 @@ scrape_configs:
     tls_config:
       ca_file: ca.pem
     static_configs:
-      # All nodes, each by its own address.
+      # List every node by its own address, not through a load balancer.
       - targets: [10.0.0.1:8200, 10.0.0.2:8200, 10.0.0.3:8200]
         labels:
           cluster: production

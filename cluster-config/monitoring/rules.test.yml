@@ -1,4 +1,4 @@
-# Each alert fires in its case, with no others than those that belong to it, and none fires while all is well.
+# Each alert fires in its own scenario, together with related alerts only, and no alert fires for a healthy cluster.
 #   promtool test rules rules.test.yml
 rule_files:
   - rules.yml
@@ -244,7 +244,7 @@ tests:
         eval_time: 85m
         exp_samples:
           - { labels: '{alertname="HoldfastClockOff"}', value: 1 }
-      # Only the node whose clock is off, not those that it compares with its own.
+      # The alert names only the node with the skewed clock, not the peers that it measures.
       - expr: group by (peer) (ALERTS{alertname="HoldfastClockOff", alertstate="firing"})
         eval_time: 85m
         exp_samples:

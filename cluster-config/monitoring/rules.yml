@@ -1,8 +1,8 @@
-# Recording rules and alerts for a Holdfast cluster. runbooks.md has a section for each alert.
+# Recording rules and alerts for a Holdfast cluster. docs/operations/runbooks.md has a runbook for each alert.
 #
-# The objective: in 30 days, 99.9 % of the requests for secrets, and of the logins, do not fail through a fault of the cluster
-# (its outcomes `unavailable`, `internal` and `sealed`), and 99 % of the reads take less than 250 ms.
-# Without a leader, most requests fail before it is known what they are for: these have the class `unknown`.
+# The SLOs: over 30 days, 99.9% of secret requests and logins do not fail through a fault of the cluster
+# (the outcomes `unavailable`, `internal` and `sealed`), and 99% of reads take less than 250 ms.
+# Without a leader, most requests fail before they are routed, so they have the class `unknown`.
 groups:
   - name: holdfast-records
     rules:
@@ -45,7 +45,7 @@ groups:
         expr: >-
           1 - sum by (cluster) (rate(holdfast_request_seconds_bucket{class="fetch", le="0.25"}[6h]))
           / sum by (cluster) (rate(holdfast_request_seconds_count{class="fetch"}[6h]))
-  # Somebody must act now.
+  # Pages: these need an immediate response.
   - name: holdfast-pages
     rules:
       - alert: HoldfastUnreachable
@@ -55,8 +55,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "No node of {{ $labels.cluster }} answers: all are down or sealed"
-          runbook: "runbooks.md#holdfastunreachable"
+          summary: "No node of {{ $labels.cluster }} can be scraped: all are down or sealed"
+          runbook: "docs/operations/runbooks.md#holdfastunreachable"
       - alert: HoldfastNoLeader
         expr: >-
           max by (cluster) (holdfast_raft_has_leader) == 0
@@ -64,8 +64,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.cluster }} has no leader, so nothing can be written"
-          runbook: "runbooks.md#holdfastnoleader"
+          summary: "{{ $labels.cluster }} has no leader, so writes fail"
+          runbook: "docs/operations/runbooks.md#holdfastnoleader"
       - alert: HoldfastNoSpareNode
         expr: >-
           count by (cluster) (holdfast_node_info{voter="true"}) <= floor(max by (cluster) (holdfast_raft_voters) / 2) + 1
@@ -74,8 +74,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.cluster }} stops if one more node fails"
-          runbook: "runbooks.md#holdfastnosparenode"
+          summary: "{{ $labels.cluster }} loses its quorum if one more voter fails"
+          runbook: "docs/operations/runbooks.md#holdfastnosparenode"
       - alert: HoldfastErrorBudgetBurn
         expr: >-
           (cluster:holdfast_errors:ratio_rate1h > 14.4 * 0.001 and cluster:holdfast_errors:ratio_rate5m > 14.4 * 0.001
@@ -85,8 +85,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.cluster }} fail"
-          runbook: "runbooks.md#holdfasterrorbudgetburn"
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.cluster }} fail: the error budget is burning fast"
+          runbook: "docs/operations/runbooks.md#holdfasterrorbudgetburn"
       - alert: HoldfastStoringRefused
         expr: >-
           max by (cluster) (holdfast_storing_refused) == 1
@@ -94,8 +94,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "The disks of {{ $labels.cluster }} are full: nothing new is stored"
-          runbook: "runbooks.md#holdfaststoringrefused"
+          summary: "The disks of {{ $labels.cluster }} are full: new secrets are refused"
+          runbook: "docs/operations/runbooks.md#holdfaststoringrefused"
       - alert: HoldfastAuditFailing
         expr: >-
           sum by (cluster, instance, device) (rate(holdfast_audit_failures_total[5m])) > 0
@@ -104,8 +104,8 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.instance }} cannot write audit records to {{ $labels.device }}"
-          runbook: "runbooks.md#holdfastauditfailing"
-  # Somebody must act within days.
+          runbook: "docs/operations/runbooks.md#holdfastauditfailing"
+  # Tickets: these need a response within days.
   - name: holdfast-tickets
     rules:
       - alert: HoldfastNodeDown
@@ -115,8 +115,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} is down, sealed or does not accept the token of Prometheus"
-          runbook: "runbooks.md#holdfastnodedown"
+          summary: "{{ $labels.instance }} is down, is sealed or rejects Prometheus's token"
+          runbook: "docs/operations/runbooks.md#holdfastnodedown"
       - alert: HoldfastNodeSealed
         expr: >-
           max by (cluster, peer) (holdfast_peer_sealed) == 1
@@ -125,7 +125,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Node {{ $labels.peer }} of {{ $labels.cluster }} is sealed"
-          runbook: "runbooks.md#holdfastnodesealed"
+          runbook: "docs/operations/runbooks.md#holdfastnodesealed"
       - alert: HoldfastNodeQuarantined
         expr: >-
           max by (cluster, peer) (holdfast_peer_quarantined) == 1
@@ -133,8 +133,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Node {{ $labels.peer }} of {{ $labels.cluster }} has lost data and must be replaced"
-          runbook: "runbooks.md#holdfastnodequarantined"
+          summary: "Node {{ $labels.peer }} of {{ $labels.cluster }} is quarantined and must be replaced"
+          runbook: "docs/operations/runbooks.md#holdfastnodequarantined"
       - alert: HoldfastNodeBehind
         expr: >-
           max by (cluster, peer) (holdfast_peer_lag_entries) > 10000
@@ -142,8 +142,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Node {{ $labels.peer }} of {{ $labels.cluster }} lacks {{ $value }} log entries"
-          runbook: "runbooks.md#holdfastnodebehind"
+          summary: "Node {{ $labels.peer }} of {{ $labels.cluster }} lags by {{ $value }} log entries"
+          runbook: "docs/operations/runbooks.md#holdfastnodebehind"
       - alert: HoldfastClockOff
         expr: >-
           min by (cluster, peer) (abs(holdfast_peer_clock_skew_seconds)) > 1
@@ -151,8 +151,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Clocks differ by {{ $value }} s: node {{ $labels.peer }} of {{ $labels.cluster }}"
-          runbook: "runbooks.md#holdfastclockoff"
+          summary: "Clock skew of {{ $value }} s on node {{ $labels.peer }} of {{ $labels.cluster }}"
+          runbook: "docs/operations/runbooks.md#holdfastclockoff"
       - alert: HoldfastWarning
         expr: >-
           max by (cluster, instance) (holdfast_warning) == 1
@@ -160,8 +160,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} reports a problem in sys/health"
-          runbook: "runbooks.md#holdfastwarning"
+          summary: "{{ $labels.instance }} reports a warning in sys/health"
+          runbook: "docs/operations/runbooks.md#holdfastwarning"
       - alert: HoldfastDiskFilling
         expr: >-
           holdfast_disk_free_bytes / holdfast_disk_total_bytes < 0.15
@@ -171,7 +171,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The disk of {{ $labels.instance }} is almost full, or will be within four days"
-          runbook: "runbooks.md#holdfastdiskfilling"
+          runbook: "docs/operations/runbooks.md#holdfastdiskfilling"
       - alert: HoldfastCertificateExpires
         expr: >-
           holdfast_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -179,8 +179,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          runbook: "runbooks.md#holdfastcertificateexpires"
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: "docs/operations/runbooks.md#holdfastcertificateexpires"
       - alert: HoldfastNoBackup
         expr: >-
           count by (cluster) (up{job="holdfast"} == 1)
@@ -189,8 +189,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.cluster }} makes no scheduled snapshots"
-          runbook: "runbooks.md#holdfastnobackup"
+          summary: "{{ $labels.cluster }} has no scheduled snapshots"
+          runbook: "docs/operations/runbooks.md#holdfastnobackup"
       - alert: HoldfastBackupOld
         expr: >-
           max by (cluster) (holdfast_scheduled_snapshot_age_seconds) > 26 * 3600
@@ -199,7 +199,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The last snapshot of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"
-          runbook: "runbooks.md#holdfastbackupold"
+          runbook: "docs/operations/runbooks.md#holdfastbackupold"
       - alert: HoldfastBackupFailing
         expr: >-
           max by (cluster) (holdfast_scheduled_snapshots_failing) > 0
@@ -207,8 +207,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Scheduled snapshots of {{ $labels.cluster }} fail"
-          runbook: "runbooks.md#holdfastbackupfailing"
+          summary: "Scheduled snapshots of {{ $labels.cluster }} are failing"
+          runbook: "docs/operations/runbooks.md#holdfastbackupfailing"
       - alert: HoldfastAuditWaiting
         expr: >-
           holdfast_audit_waiting_bytes > 50e6
@@ -217,7 +217,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.instance }} cannot send the audit records of {{ $labels.device }}"
-          runbook: "runbooks.md#holdfastauditwaiting"
+          runbook: "docs/operations/runbooks.md#holdfastauditwaiting"
       - alert: HoldfastExpiryOverdue
         expr: >-
           min by (cluster) (holdfast_expiry_overdue_seconds) > 120
@@ -225,16 +225,16 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Expired credentials of {{ $labels.cluster }} are not removed"
-          runbook: "runbooks.md#holdfastexpiryoverdue"
+          summary: "Expired tokens and leases of {{ $labels.cluster }} are not being revoked"
+          runbook: "docs/operations/runbooks.md#holdfastexpiryoverdue"
       - alert: HoldfastLeaseNotRevoked
         expr: >-
           sum by (cluster) (increase(holdfast_lease_revocations_total{outcome="given_up"}[1d])) > 0
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.cluster }} could not remove a credential from another system"
-          runbook: "runbooks.md#holdfastleasenotrevoked"
+          summary: "{{ $labels.cluster }} could not revoke a dynamic credential"
+          runbook: "docs/operations/runbooks.md#holdfastleasenotrevoked"
       - alert: HoldfastRotationFailing
         expr: >-
           sum by (cluster) (increase(holdfast_rotations_total{outcome="failed"}[1h])) > 2
@@ -243,16 +243,16 @@ groups:
           severity: ticket
           planned_rotation: expected
         annotations:
-          summary: "{{ $labels.cluster }} cannot replace a credential in another system"
-          runbook: "runbooks.md#holdfastrotationfailing"
+          summary: "{{ $labels.cluster }} cannot rotate a credential in an external system"
+          runbook: "docs/operations/runbooks.md#holdfastrotationfailing"
       - alert: HoldfastUnusualAccess
         expr: >-
           sum by (cluster) (increase(holdfast_unusual_access_total[1h])) > 0
         labels:
           severity: ticket
         annotations:
-          summary: "Secrets of {{ $labels.cluster }} were read in an unusual way"
-          runbook: "runbooks.md#holdfastunusualaccess"
+          summary: "Anomalous access to secrets of {{ $labels.cluster }}"
+          runbook: "docs/operations/runbooks.md#holdfastunusualaccess"
       - alert: HoldfastSecretsOverdue
         expr: >-
           max by (cluster, class) (holdfast_secrets_overdue) > 0
@@ -260,8 +260,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $value }} secrets of {{ $labels.cluster }} are older than allowed (class: {{ $labels.class }})"
-          runbook: "runbooks.md#holdfastsecretsoverdue"
+          summary: "{{ $value }} secrets of {{ $labels.cluster }} are overdue for rotation (class: {{ $labels.class }})"
+          runbook: "docs/operations/runbooks.md#holdfastsecretsoverdue"
       - alert: HoldfastLoginsRefused
         expr: >-
           sum by (cluster, method) (rate(holdfast_logins_total{outcome="refused"}[10m])) > 1
@@ -270,8 +270,8 @@ groups:
           severity: ticket
           planned_rotation: expected
         annotations:
-          summary: "Many {{ $labels.method }} logins to {{ $labels.cluster }} are refused"
-          runbook: "runbooks.md#holdfastloginsrefused"
+          summary: "Many {{ $labels.method }} logins to {{ $labels.cluster }} are failing"
+          runbook: "docs/operations/runbooks.md#holdfastloginsrefused"
       - alert: HoldfastProbeFailing
         expr: >-
           min by (cluster, node, step) (holdfast_probe_success) == 0
@@ -279,8 +279,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The test of {{ $labels.cluster }} fails on node {{ $labels.node }}: {{ $labels.step }}"
-          runbook: "runbooks.md#holdfastprobefailing"
+          summary: "The synthetic probe of {{ $labels.cluster }} fails on node {{ $labels.node }}: {{ $labels.step }}"
+          runbook: "docs/operations/runbooks.md#holdfastprobefailing"
       - alert: HoldfastTurnedAway
         expr: >-
           sum by (cluster, instance) (rate(holdfast_turned_away_total[5m])) > 0
@@ -288,8 +288,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} refuses requests because it has too many"
-          runbook: "runbooks.md#holdfastturnedaway"
+          summary: "{{ $labels.instance }} is overloaded and rejects requests"
+          runbook: "docs/operations/runbooks.md#holdfastturnedaway"
       - alert: HoldfastSlowFetches
         expr: >-
           cluster:holdfast_slow_fetches:ratio_rate6h > 6 * 0.01
@@ -299,7 +299,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $value | humanizePercentage }} of the reads from {{ $labels.cluster }} take more than 250 ms"
-          runbook: "runbooks.md#holdfastslowfetches"
+          runbook: "docs/operations/runbooks.md#holdfastslowfetches"
       - alert: HoldfastErrorBudgetLeak
         expr: >-
           cluster:holdfast_errors:ratio_rate3d > 0.001 and cluster:holdfast_errors:ratio_rate6h > 0.001
@@ -307,5 +307,5 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.cluster }} will miss its objective: {{ $value | humanizePercentage }} of the requests fail"
-          runbook: "runbooks.md#holdfasterrorbudgetleak"
+          summary: "{{ $labels.cluster }} will miss its SLO: {{ $value | humanizePercentage }} of the requests fail"
+          runbook: "docs/operations/runbooks.md#holdfasterrorbudgetleak"

@@ -1,4 +1,4 @@
-# Deploys with a password from Holdfast. The job logs in with the identity that GitHub gives it: no secret is stored at GitHub.
+# Deploys with a password from Holdfast. The job logs in with its GitHub OIDC token: no secret is stored at GitHub.
 # Copy it to .github/workflows/, and change the address and the role.
 name: deploy
 on:
@@ -6,7 +6,7 @@ on:
     branches: [main]
 permissions:
   contents: read
-  id-token: write # the job may ask GitHub for its identity
+  id-token: write # the job may request an OIDC token
 jobs:
   deploy:
     runs-on: ubuntu-latest
@@ -14,7 +14,7 @@ jobs:
     env:
       HOLDFAST_ADDR: https://holdfast.example.com:8200
       HOLDFAST_ROLE: deploy
-      # HOLDFAST_CACERT: ca.pem # the cluster's own authority, as a file in the repository; not for a public one
+      # HOLDFAST_CACERT: ca.pem # the cluster CA, as a file in the repository; not needed for a public CA
     steps:
       - uses: actions/checkout@v5
       - name: Deploy

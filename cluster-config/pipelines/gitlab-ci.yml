@@ -1,5 +1,5 @@
-# Deploys with a password from Holdfast. The job logs in with the identity that GitLab gives it: no secret is stored at GitLab.
-# Change the address and the role. `holdfast run` hides the password in the output.
+# Deploys with a password from Holdfast. The job logs in with its GitLab ID token: no secret is stored at GitLab.
+# Change the address and the role. `holdfast run` masks the password in the output.
 deploy:
   stage: deploy
   environment: production
@@ -12,7 +12,7 @@ deploy:
   variables:
     HOLDFAST_ADDR: https://holdfast.example.com:8200
     HOLDFAST_ROLE: deploy
-    # HOLDFAST_CACERT: ca.pem # the cluster's own authority, as a file in the repository; not for a public one
+    # HOLDFAST_CACERT: ca.pem # the cluster CA, as a file in the repository; not needed for a public CA
   rules:
     - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
   script:
