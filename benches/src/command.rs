@@ -20,19 +20,19 @@ struct Args {
     /// Duration of each load phase in seconds.
     #[arg(long, default_value_t = 3)]
     seconds: u64,
-    /// Number of leader kills, and of planned switchovers of each kind, to measure.
+    /// Number of leader kills, and of leadership transfers of each kind, to measure.
     #[arg(long, default_value_t = 10)]
     kills: usize,
     /// Skip etcd.
     #[arg(long)]
     without_etcd: bool,
-    /// Highest numbers in the part `growth`: secrets.
+    /// Maximum number of secrets in the parts `growth` and `scale`.
     #[arg(long, value_name = "COUNT", default_value_t = 1_000_000)]
     secrets: u64,
-    /// The same: live leases.
+    /// Maximum number of leases in the part `growth`.
     #[arg(long, value_name = "COUNT", default_value_t = 100_000)]
     leases: u64,
-    /// The same: mounts, and policies.
+    /// Maximum number of mounts, and of policies, in the part `growth`.
     #[arg(long, value_name = "COUNT", default_value_t = 10_000)]
     mounts: u64,
     /// Write the results as JSON to this file.
@@ -50,7 +50,7 @@ enum Part {
     Kv,
     /// Logins, policies, audit and secrets engines.
     Engines,
-    /// Lost leaders, planned switchovers, idle memory.
+    /// Failover, leadership transfer and idle memory.
     Failover,
     /// What many secrets, leases, mounts and policies cost. Takes long, so it runs only if it is named.
     Growth,
@@ -108,10 +108,9 @@ pub(crate) async fn run() -> anyhow::Result<()> {
         std::fs::write(path, serde_json::to_string_pretty(&figures)?)?;
     }
     if let Some(directory) = args.save {
-        std::fs::write(
-            directory.join("throughput.svg"),
-            chart::throughput(&figures),
-        )?;
+        std::fs::create_dir_all(&directory)?;
+        let chart = chart::throughput(&figures);
+        std::fs::write(directory.join("throughput.svg"), chart)?;
         std::fs::write(directory.join("RESULTS.md"), report::file(&text))?;
     }
     Ok(())

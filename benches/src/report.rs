@@ -84,15 +84,13 @@ pub(crate) fn print(text: &str) {
     let _closed = std::io::stdout().lock().write_all(text.as_bytes());
 }
 
-/// The file RESULTS.md.
+/// The report that `--save` writes.
 pub(crate) fn file(tables: &str) -> String {
     format!(
         "# Benchmarks\n\n\
-         Three nodes on one machine, beside etcd in the same run. Clients and nodes share its processors, so only ratios mean \
-         something. `cargo xtask bench -- --save benches` measures again, and `--only growth --only scale` adds the parts that \
-         take long.\n\n\
-         ![Requests per second by number of clients](throughput.svg)\n{tables}{}",
-        include_str!("../write.md")
+         Three nodes on one machine, with etcd in the same run. `docs/internals/benchmarks.md` \
+         describes the method.\n\n\
+         ![Requests per second by number of clients](throughput.svg)\n{tables}"
     )
 }
 
@@ -214,7 +212,7 @@ fn failover(out: &mut String, figures: &Figures, process: &Process) -> std::fmt:
     let (median, worst) = summary(figures.failover.clone());
     writeln!(
         out,
-        "\n## Lost and moved leaders\n\n\
+        "\n## Failover and leadership transfer\n\n\
          - leader killed, until the next write is acknowledged: median {median:.0} ms, worst {worst:.0} ms of {}",
         figures.failover.len()
     )?;
