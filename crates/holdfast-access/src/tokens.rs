@@ -13,7 +13,7 @@ use holdfast_types::{MountId, NamespaceId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Maximum number of tokens that a search examines, and their number in one page.
+/// Maximum number of tokens examined per token search or count; the result is then incomplete.
 const EXAMINED_MAX: usize = 100_000;
 const PAGE: usize = 1_000;
 

@@ -29,8 +29,9 @@ use zeroize::Zeroizing;
 const DIRECTORY: &str = ".holdfast-device";
 /// How often the age of the certificate is checked. The shortest validity is an hour.
 const CHECK_EVERY: Duration = Duration::from_mins(10);
-/// Shortest and longest pause between attempts to renew it.
+/// Initial backoff (before jitter) after a failed renewal of a device certificate.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Maximum backoff after a failed renewal of a device certificate.
 const PAUSE_MAX: Duration = Duration::from_mins(10);
 /// How long a token must still be valid to be used by another command, in seconds.
 const TOKEN_LEFT_S: u64 = 60;

@@ -25,11 +25,11 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tonic::{Request, Response, Status, Streaming};
 
-/// Most open streams. Envoy opens one for each secret that it uses.
+/// Maximum number of open Envoy SDS streams. Envoy opens one per secret.
 const STREAMS_MAX: u32 = 1000;
-/// Most names in a request.
+/// Maximum number of resource names per Envoy SDS request.
 const NAMES_MAX: usize = 100;
-/// Largest request, in bytes. The first one of a stream describes Envoy and its extensions.
+/// Maximum size of an Envoy SDS request in bytes. A stream's first one lists Envoy's extensions.
 const REQUEST_BYTES_MAX: usize = 1024 * 1024;
 const SECRET_TYPE: &str = "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret";
 

@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-/// Most connections of one listener.
+/// Maximum number of concurrent connections per agent listener. Further clients wait.
 const CONNECTIONS_MAX: usize = 1024;
 /// How long a client may take for a handshake.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(60);

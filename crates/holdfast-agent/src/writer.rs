@@ -15,7 +15,9 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use zeroize::Zeroizing;
 
+/// Initial backoff (before jitter) after a template fails to render.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Maximum backoff after a template fails to render.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 impl TemplateText {

@@ -31,7 +31,7 @@ use tokio_rustls::TlsAcceptor;
 /// Interval of the pings on an HTTP/2 connection, and how long the client may take to answer one.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
-/// Resets that an HTTP/2 client may have under way before its connection is closed (rapid reset).
+/// Maximum number of pending stream resets per HTTP/2 connection, against rapid reset attacks.
 const RESETS_MAX: usize = 20;
 /// How long an idle connection may take to close after the server asked for it.
 const CLOSE_TIME: Duration = Duration::from_secs(1);

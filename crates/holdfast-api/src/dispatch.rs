@@ -74,8 +74,8 @@ const UPLOADS: [&str; 3] = [
 ];
 /// Longest time of a request with such a body.
 const UPLOAD_TIME: Duration = Duration::from_hours(6);
-/// Furthest index beyond the last committed one that a read waits for. More than a busy cluster commits in the time
-/// that a read may wait.
+/// Maximum number of log entries by which the index that a read waits for may exceed the commit
+/// index. A busy cluster commits fewer in the time that a read may wait.
 const INDEXES_AHEAD_MAX: u64 = 100_000;
 
 /// Whether requests for this path have a pool of their own.

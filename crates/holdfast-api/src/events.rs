@@ -26,14 +26,15 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 
-/// Largest message of a client. It has nothing to say but pongs.
+/// Maximum size in bytes of a WebSocket message from an event subscriber, which only sends pongs.
 const RECEIVED_BYTES_MAX: usize = 4096;
-/// Most bytes that wait for a client that does not receive. Larger than the buffer that is filled before anything is sent.
+/// Maximum number of unsent bytes buffered per event subscriber. It must exceed the WebSocket write
+/// buffer, which fills before anything is sent.
 const UNSENT_BYTES_MAX: usize = 256 * 1024;
 /// How long a client may take to receive a message, and to complete the beginning and the end of a connection.
 pub(crate) const SEND_TIME: Duration = Duration::from_secs(30);
 const CLOSE_TIME: Duration = Duration::from_secs(2);
-/// A client that sends nothing for this long is gone. Pings make it answer.
+/// Maximum time that an event subscriber may ignore pings before it is disconnected.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
 
 /// The work that continues on a connection after its last request.

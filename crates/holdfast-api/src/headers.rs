@@ -20,6 +20,7 @@ const CREDENTIALS: [HeaderName; 4] = [
     PROXY_AUTHORIZATION,
     COOKIE,
 ];
+/// Maximum length of the `X-Vault-Namespace` header in bytes.
 const NAMESPACE_BYTES_MAX: usize = 1024;
 
 /// The client's token.

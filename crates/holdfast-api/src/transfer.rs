@@ -15,7 +15,7 @@ use tokio::time::timeout;
 const PARTS_WAITING: usize = 4;
 /// Longest silence while a body arrives.
 const SILENCE: Duration = Duration::from_secs(30);
-/// Most bytes read after a refusal, so that a client still sending reads the response.
+/// Maximum number of bytes drained from a rejected upload so that the client sees the response.
 const DISCARDED_MAX: usize = 256 * 1024 * 1024;
 
 /// Passes a request's body on while it arrives, no faster than the pipeline takes it. Reads nothing before the pipeline has

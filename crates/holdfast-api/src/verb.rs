@@ -6,7 +6,7 @@ use http::{Method, Uri};
 use percent_encoding::percent_decode_str;
 use url::form_urlencoded;
 
-/// Most query parameters.
+/// Maximum number of query parameters per request.
 const PARAMETERS_MAX: usize = 256;
 
 /// A parsed request line.

@@ -5,7 +5,7 @@ use crate::chain::Checkpoint;
 use holdfast_barrier::{Name, Txn, TxnError};
 use holdfast_types::{Class, NamespaceId};
 
-/// Maximum number of checkpoints to read.
+/// Maximum number of audit checkpoints (one per device and node) read from the cluster.
 const CHECKPOINTS_MAX: usize = 1_000;
 
 fn names() -> Name {

@@ -19,9 +19,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::sync::{mpsc, oneshot};
 
-/// Maximum size of the records that wait for a device.
+/// Maximum size in bytes of the records queued per audit device. The device rejects further ones.
 const QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Maximum size of the records that are written at once.
+/// Maximum size in bytes at which an audit device stops adding records to one write.
 const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Records between two checkpoints.
 const CHECKPOINT_RECORDS: u64 = 1_000;

@@ -18,7 +18,7 @@ type Active = Arc<[Arc<Device>]>;
 
 /// Longest time that a request waits for devices.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// Checkpoints that can wait to be stored in the cluster.
+/// Maximum number of audit checkpoints queued per node for storage; further ones are skipped.
 const CHECKPOINTS_MAX: usize = 64;
 
 /// File with the file devices, for the next start.

@@ -7,11 +7,13 @@ use sha2::Sha256;
 
 /// Separates this use of the audit key from others.
 const LABEL: &[u8] = b"holdfast/v1/audit-device/";
-/// A value with more strings and numbers, or with longer member names in total, is hashed as a whole. So a record stays
-/// much shorter than its request.
+/// Maximum number of values in a body that are hashed individually in an audit record. A larger
+/// body is hashed as a whole, which keeps the record much shorter than its request.
 const LEAVES_MAX: usize = 1_000;
+/// Maximum total bytes of field names in an audited body. A body with more is hashed as a whole.
 const NAMES_BYTES_MAX: usize = 64 * 1024;
-/// The same for requests without a valid token. Anybody can send those, and a hash is much longer than a number.
+/// Maximum number of individually hashed values in the audit record of an unauthenticated request.
+/// Anyone can send such requests, and a hash is much longer than a number.
 const STRANGERS_LEAVES_MAX: usize = 16;
 
 /// Hashes values under a device's key. Exists only while its request is processed, so sealing a node removes the key.

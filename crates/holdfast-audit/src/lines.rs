@@ -11,7 +11,7 @@ use time::format_description::well_known::Rfc3339;
 
 /// Size of the parts in which a file is read.
 const BLOCK_BYTES: u64 = 256 * 1024;
-/// Longer than any line.
+/// Maximum length in bytes of a line that an audit search reads. Every valid record is shorter.
 const LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const COMPRESSED: [&str; 4] = [".gz", ".xz", ".zst", ".bz2"];
 

@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How far from the end the last line can begin. Longer than any record.
+/// Maximum number of bytes read from the end of an audit file to find its last record.
 const TAIL_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// Longest time to wait until another writer closes the file.
 const LOCK_TIME: Duration = Duration::from_secs(1);

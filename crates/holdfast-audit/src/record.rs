@@ -13,7 +13,7 @@ use holdfast_types::CanonPath;
 use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json, json};
 
-/// Longest readable value in bytes; longer ones are hashed.
+/// Maximum size in bytes of a value that is audited in plaintext. Larger values are hashed.
 const PLAIN_BYTES_MAX: usize = 16 * 1024;
 
 /// What is known about a request.

@@ -12,9 +12,11 @@ use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-/// Maximum length of a path, description or option in bytes.
+/// Maximum length in bytes of an audit device's description, or of one option with its name.
 const TEXT_BYTES_MAX: usize = 16 * 1024;
+/// Maximum length in bytes of an audit device's path or of an audited header's name.
 const PATH_BYTES_MAX: usize = 128;
+/// Maximum number of options per audit device.
 const OPTIONS_MAX: usize = 32;
 /// Options that are never shown: credentials, and what the operator has not set.
 const HIDDEN_OPTIONS: [&str; 2] = ["authorization", IS_STREAM];

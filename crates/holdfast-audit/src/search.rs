@@ -15,15 +15,15 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// Most records of a result.
+/// Maximum number of records per audit search result.
 pub const FOUND_MAX: usize = 1_000;
-/// Largest result in bytes. It is sent to other nodes as one record.
+/// Maximum size in bytes of one node's audit search result; the oldest records are omitted.
 const FOUND_BYTES_MAX: usize = 512 * 1024;
-/// Most bytes that a search reads.
+/// Maximum number of bytes that an audit search reads per node before it returns a partial result.
 const READ_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Longest time of a search.
 const SEARCH_TIME: Duration = Duration::from_secs(3);
-/// Most searches at once on a node. Each uses one core.
+/// Maximum number of concurrent audit searches per node. Each uses one core.
 pub(crate) const AT_ONCE_MAX: usize = 2;
 /// Records are written in the order of their times, except for those of about the same time.
 const DISORDER_MS: u64 = 1_000;

@@ -20,6 +20,7 @@ use tokio_rustls::TlsConnector;
 const SEND_TIME: Duration = Duration::from_secs(10);
 /// First and longest pause after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Maximum backoff after a failure to send audit records to a remote system.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Socket of the local syslog daemon.
 const DEV_LOG: &str = "/dev/log";

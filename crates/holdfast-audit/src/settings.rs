@@ -7,12 +7,13 @@ use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Maximum number of devices. Every record is written to each.
+/// Maximum number of audit devices per cluster. Every record is written to each.
 pub(crate) const DEVICES_MAX: usize = 8;
-/// Maximum number of headers in records.
+/// Maximum number of audited request headers.
 pub(crate) const HEADERS_MAX: usize = 32;
 /// Default and maximum size in bytes of the records that wait to be sent to another system.
 const SPOOL_BYTES: u64 = 256 * 1024 * 1024;
+/// Maximum value of an audit device's `spool_bytes` option.
 const SPOOL_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
 /// An option that only the server sets: `file_path` is a stream, not the name of a file. A device

@@ -9,11 +9,12 @@ use std::time::Duration;
 
 /// Window of a new connection: what it carries in two or three round trips.
 const WINDOW_INITIAL: usize = 64 * 1024;
-/// A smaller window is no use, as a single entry may be this large.
+/// Minimum size in bytes to which timeouts shrink an AppendEntries request; one entry may fill it.
 const WINDOW_MIN: usize = 16 * 1024;
-/// The slowest link that is supported, in bytes per second: 256 kbit/s.
+/// Minimum supported bandwidth between nodes in bytes per second (256 kbit/s).
 const LINK_RATE_MIN: usize = 32 * 1024;
-/// Longest time for several entries beyond `fast`. A single entry cannot be split and gets all the time that it needs.
+/// Maximum transfer time added to the timeout of an AppendEntries request with several entries. A
+/// single entry cannot be split and gets all the time that it needs.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The window for one peer, and the deadline of each request.

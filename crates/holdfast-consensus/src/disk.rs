@@ -18,13 +18,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A log of this size is purged to about half of it. Followers that lack more get a snapshot.
+/// Maximum size of the Raft log in bytes before it is compacted to about half. Followers that are
+/// further behind receive a snapshot.
 pub(crate) const LOG_BYTES_MAX: u64 = 256 << 20;
-/// The same while the disk is filling up.
+/// Maximum size of the Raft log in bytes while disk space is low.
 const LOG_BYTES_MAX_LOW: u64 = 16 << 20;
 const SNAPSHOT_EVERY: Duration = Duration::from_secs(60 * 60);
 const SNAPSHOT_EVERY_LOW: Duration = Duration::from_secs(60);
-/// A voter that did not answer for this long is not counted on.
+/// Maximum time since a voter's last response for it to count in the disk space check.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// Returns the space of the disk with the data directory; `None` if it is not known.

@@ -18,7 +18,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Processes remembered of each peer. The running one reports all the time, so it is never dropped.
+/// Maximum number of processes per peer whose durability reports are kept. The running process
+/// reports continuously, so it is never evicted.
 const PROCESSES_MAX: usize = 8;
 
 /// This node's own report, and those of its peers.

@@ -7,7 +7,7 @@ use crate::records;
 use holdfast_machine::{SystemKey, View as _, cluster_format};
 use std::time::Duration;
 
-/// Older answers do not show which version a member has.
+/// Maximum age of a member's response that counts when the cluster upgrades its data format.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
 /// The first entries, up to this index, create the cluster and give it its format.
 pub(crate) const CREATED_AT: u64 = 1;

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Most answers kept whose index is not applied yet; the oldest is dropped first.
+/// Maximum number of unapplied leader indexes kept to bound staleness; the oldest is dropped.
 const PENDING_MAX: usize = 64;
 
 /// What is known about the age of the state.

@@ -25,7 +25,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_INTERVAL_SHORT: Duration = Duration::from_millis(100);
 /// Round trips are reported if they are too long for this time. On a busy machine they are for moments, as after a start.
 const FAR_TIME: Duration = Duration::from_secs(10);
-/// Older answers are not used for checks.
+/// Maximum age of a peer's ping response that health checks, such as for clock skew, use.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// Pings `peer` until aborted.

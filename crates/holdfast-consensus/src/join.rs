@@ -26,7 +26,7 @@ use std::time::Duration;
 
 /// Interval at which the peers' answers are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// Older answers do not count.
+/// Maximum age of a peer's response that a joining node takes into account.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(2);
 /// Longest wait for a leader's answer.
 const LEADER_WAIT: Duration = Duration::from_secs(2);

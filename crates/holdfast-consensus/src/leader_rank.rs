@@ -15,12 +15,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Entries a voter may lack to count as caught up; it gets them before it becomes the leader.
+/// Maximum number of log entries that a leadership transfer's target may lag; it catches up first.
 const LAG_MAX: u64 = 1_000;
 /// How long another voter must rank higher before this leader hands over. Several pings: when the whole cluster is
 /// sealed or unsealed, answers of different age must not move leadership.
 const OUTRANKED_FOR: Duration = Duration::from_secs(3);
-/// A peer that did not answer for this long gets the lowest rank.
+/// Maximum time since a peer's last response before it gets the lowest leadership priority.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(3);
 
 /// The region in which the leader should be, because most writes come from there. The same on all nodes.

@@ -42,11 +42,12 @@ pub enum MembersError {
     Refused(String),
 }
 
-/// Entries that a learner may lack when it gets its vote.
+/// Maximum number of log entries that a non-voter may lag when it is promoted.
 const LAG_MAX: u64 = 1_000;
-/// A voter counts as available if its last acknowledgement is not older. Heartbeats are far more frequent.
+/// Maximum age of a voter's last acknowledgment for it to count toward the quorum of a membership
+/// change. Heartbeats are far more frequent.
 const ACK_AGE_MAX: Duration = Duration::from_secs(3);
-/// Longest deadline accepted from a peer, because other changes have to wait.
+/// Maximum timeout in milliseconds of a forwarded membership change, which blocks other changes.
 const DEADLINE_MS_MAX: u64 = 60_000;
 /// Interval at which preconditions are checked again.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);

@@ -17,10 +17,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
-/// Total size of proposals in flight, in KiB.
+/// Maximum total size of a node's in-flight Raft proposals in KiB.
 pub(crate) const IN_FLIGHT_KIB_MAX: usize = 256 * 1024;
-/// First pause before another attempt; doubles up to [`RETRY_PAUSE_MAX`].
+/// Minimum backoff before a Raft proposal is retried. It doubles with each attempt.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(1);
+/// Maximum backoff before a Raft proposal is retried.
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// The result of one attempt.

@@ -10,9 +10,10 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
-/// Most reads that wait for a round.
+/// Maximum number of linearizable reads per node that are queued for a ReadIndex round.
 const WAITING_MAX: usize = 65_536;
-/// Most rounds in flight. More than one, so that on a slow link a read need not wait for the previous round.
+/// Maximum number of concurrent ReadIndex rounds per node. Several may overlap so that a read on a
+/// slow link need not wait for the previous round.
 const ROUNDS_MAX: usize = 4;
 
 /// Runs one round within the given time. Returns the index that a reader must have applied.

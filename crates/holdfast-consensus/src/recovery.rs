@@ -26,7 +26,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A member that has not answered for this long is lost.
+/// Maximum time since a member's last response before quorum recovery treats it as lost.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(3);
 /// Longest wait for a vote to be given.
 const VOTE_WAIT: Duration = Duration::from_secs(5);

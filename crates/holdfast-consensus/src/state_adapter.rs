@@ -19,7 +19,7 @@ use openraft::{OptionalSend, RaftSnapshotBuilder};
 use std::io;
 use std::sync::Arc;
 
-/// Most entries in one batch: enough to make the fixed cost of a batch small.
+/// Maximum number of log entries applied per batch, enough to amortize a batch's fixed cost.
 const BATCH_ENTRIES_MAX: usize = 512;
 
 type SnapshotOf = openraft::alias::SnapshotOf<TypeConfig, SnapshotHandle>;

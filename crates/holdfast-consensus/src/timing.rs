@@ -69,7 +69,7 @@ const DISK_MARGIN: Duration = Duration::from_millis(5);
 const SNAPSHOT_EVERY: u64 = 20_000;
 /// Log entries kept before the snapshot, so that a node that was away briefly can catch up without it.
 const KEEP_BEHIND_SNAPSHOT: u64 = 10_000;
-/// Most entries in one append request. Its size in bytes is limited separately.
+/// Maximum number of log entries per AppendEntries request. Its size is limited separately.
 const APPEND_ENTRIES_MAX: u64 = 4096;
 
 /// The text is not the name of a preset.

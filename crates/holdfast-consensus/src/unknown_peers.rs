@@ -18,7 +18,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long an unknown peer is kept at least: time enough to be elected and to send the new membership.
+/// Minimum time that a leaderless node accepts messages from a peer outside its known membership.
+/// It suffices for the peer to win an election and send the new membership.
 const KEEP_MIN: Duration = Duration::from_secs(2);
 
 /// Accepted unknown peers, by node id.

@@ -1,6 +1,6 @@
 //! The parser. Policies and configurations differ in three things, which [`read_config`] describes.
 
-/// Deepest nesting of a text.
+/// Maximum nesting depth of an HCL policy or configuration.
 const DEPTH_MAX: usize = 16;
 
 /// A literal.

@@ -15,8 +15,9 @@ const CALL_TIME: Duration = Duration::from_secs(15);
 const CONNECT_TIME: Duration = Duration::from_secs(5);
 /// How long one watch lasts. The API server ends it a little earlier.
 const WATCH_TIME: Duration = Duration::from_secs(300);
-/// Largest accepted answer, and largest event of a watch. Objects have at most 1.5 MiB.
+/// Maximum size of a Kubernetes API response in bytes. One object has at most 1.5 MiB.
 const ANSWER_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Maximum size of a Kubernetes watch event in bytes.
 const EVENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 const MERGE_PATCH: &str = "application/merge-patch+json";
 const JSON_PATCH: &str = "application/json-patch+json";

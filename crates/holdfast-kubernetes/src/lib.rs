@@ -20,7 +20,8 @@ pub use connection::Connection;
 /// base64. `holdfast import` sets it, and the controller decodes these values.
 pub const BASE64_KEYS: &str = "base64_keys";
 
-/// Longest text of an error, in characters. A part can come from a server that a user has chosen.
+/// Maximum length in characters of an error message of the Kubernetes integrations. Longer ones are
+/// truncated, because a part can come from a server that a user chose.
 const ERROR_CHARS_MAX: usize = 1000;
 
 /// An error and its causes in one line, without repeated text.

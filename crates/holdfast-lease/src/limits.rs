@@ -18,9 +18,10 @@ use holdfast_contract::{Issuer, Namespace, namespaces};
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of existing leases that a new limit counts.
+/// Maximum number of existing leases that a new lease count quota counts.
 const COUNTED_MAX: usize = 300_000;
-/// Maximum number of limits of a mount. Only so many are deleted with it at once; the rest follows with its other data.
+/// Maximum number of lease count quotas deleted in the transaction that disables their mount. The
+/// rest are deleted later with the mount's other data.
 const LIMITS_MAX: usize = 1_000;
 
 /// The leases that a limit counts, within a namespace.

@@ -21,6 +21,7 @@ pub enum Protection {
 
 /// Size of a run: a multiple of all page sizes in use (4, 16 and 64 KiB).
 pub(crate) const RUN_BYTES: usize = 64 * 1024;
+/// Minimum size in bytes of a memory page on supported systems.
 const PAGE_BYTES_MIN: usize = 4 * 1024;
 
 /// A run of zeroed, writable pages, [`RUN_BYTES`] long, valid for the life of the process.

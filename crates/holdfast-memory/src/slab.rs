@@ -10,9 +10,9 @@ use std::alloc::{Layout, handle_alloc_error};
 use std::ptr::NonNull;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Smallest slot: one 256-bit key.
+/// Minimum size in bytes of an allocation in locked memory: one 256-bit key.
 const SLOT_BYTES_MIN: usize = 32;
-/// Largest slot: the largest prepared cipher is about 1 KiB.
+/// Maximum size in bytes of an allocation in locked memory. The largest cipher needs about 1 KiB.
 pub(crate) const SLOT_BYTES_MAX: usize = 4096;
 /// 32, 64, … 4096.
 const SIZES: usize = (SLOT_BYTES_MAX / SLOT_BYTES_MIN).ilog2() as usize + 1;

@@ -8,6 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 /// Name of the file.
 pub const FILE_NAME: &str = ".holdfast-scan";
+/// Maximum size of the scanner's allowlist file in bytes.
 const BYTES_MAX: u64 = 1 << 20;
 /// Characters of a fingerprint.
 const FINGERPRINT_LEN: usize = 16;

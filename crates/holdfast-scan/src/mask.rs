@@ -8,9 +8,9 @@ use aho_corasick::AhoCorasick;
 use std::ops::Range;
 use zeroize::Zeroizing;
 
-/// Shorter values are not hidden: they occur by chance in any output.
+/// Minimum length in bytes of a value that is masked in output. Shorter ones occur by chance.
 const BYTES_MIN: usize = 4;
-/// The same for numbers, such as ports.
+/// Minimum number of digits of a numeric value that is masked in output, which exempts ports.
 const DIGITS_MIN: usize = 6;
 /// Settings that are often stored beside secrets. Without them, many logs cannot be understood.
 const SETTINGS: [&str; 17] = [

@@ -6,11 +6,11 @@ use crate::mask::{Masker, SHOWN};
 use crate::scanner::{SECRET_BYTES_MAX, Scanner};
 use crate::utf16::{Order, find_run};
 
-/// Longer lines are handled in parts.
+/// Maximum length in bytes of a line that is redacted at once. Longer lines are split.
 const LINE_BYTES_MAX: usize = 1 << 20;
 /// The end of the last lines is looked at again, for values that continue on the next one.
 const CONTEXT_BYTES: usize = 256;
-/// Lines of a private key. If its end is missing, the log goes on after them.
+/// Maximum number of lines redacted per private key. Output resumes then if its end is missing.
 const KEY_LINES_MAX: usize = 400;
 
 /// The encoding is known after this many bytes, or the first line.

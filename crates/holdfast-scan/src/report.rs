@@ -10,10 +10,11 @@ use std::io::{self, Read};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// Findings that are listed. More are only counted.
+/// Maximum number of findings listed per scan. Further findings are only counted.
 const FINDINGS_MAX: usize = 10_000;
+/// Maximum number of skipped inputs listed per scan.
 const SKIPPED_MAX: usize = 1_000;
-/// Characters of a value that are shown, and at most one in six.
+/// Maximum number of characters of a secret that a finding shows, and at most one in six.
 const SHOWN_CHARS_MAX: usize = 4;
 /// Shorter values are often passwords that people chose, for which each character and each bit would help to guess them.
 const SHORT_BYTES: usize = 16;

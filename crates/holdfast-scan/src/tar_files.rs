@@ -3,9 +3,10 @@
 use std::io::{self, Read};
 use tar::{Archive, Entry, EntryType, PaxExtensions};
 
-/// Headers with long names and other properties. Go, in which container engines are written, has the same limit.
+/// Maximum size in bytes of an extended header in a scanned tar archive. Go, in which container
+/// engines are written, has an equal limit.
 const PROPERTIES_BYTES_MAX: u64 = 1 << 20;
-/// Longer names are cut, because each finding has one.
+/// Maximum length in bytes of a file name in a scanned archive. Longer tar names are truncated.
 pub(crate) const NAME_BYTES_MAX: usize = 4 << 10;
 
 /// Calls `visit` with the name and content of each file, also in archives that were appended.

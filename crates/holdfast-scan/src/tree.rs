@@ -9,6 +9,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::mpsc::channel;
 
+/// Maximum size in bytes of a `.gitignore` file that the scanner reads.
 const IGNORE_BYTES_MAX: u64 = 1 << 20;
 const IGNORE_INVALID: &str = "its .gitignore must be a regular file of at most 1 MiB";
 

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// Largest file, in bytes. The server accepts no larger request.
+/// Maximum size in bytes of a text file given as input. The server accepts no larger request.
 pub const BYTES_MAX: u64 = 32 * 1024 * 1024;
 
 const PEM_BEGIN: &[u8] = b"-----BEGIN ";

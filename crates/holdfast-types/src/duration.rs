@@ -18,6 +18,7 @@ pub enum DurationError {
     TooLong,
 }
 
+/// Maximum duration, such as a TTL, in nanoseconds (100 years).
 const NANOS_MAX: u128 = 100 * 365 * 24 * 3600 * 1_000_000_000;
 
 /// Parses a number of seconds, or numbers with units. Fractions are allowed.

@@ -1,61 +1,61 @@
 //! All limits, with compile-time checks that they fit together.
 
-/// Longest path after `/v1/`, in bytes (`CanonPath`).
+/// Maximum length of a request path after `/v1/` in bytes.
 pub const PATH_BYTES_MAX: usize = 4096;
-/// Most segments of a path.
+/// Maximum number of segments per request path.
 pub const PATH_SEGMENTS_MAX: usize = 64;
-/// Largest HTTP request body, in bytes. Larger ones are answered with 413.
+/// Maximum size of an HTTP request body in bytes. Larger requests get status 413.
 pub const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Deepest nesting of a JSON body.
+/// Maximum nesting depth of a JSON body.
 pub const JSON_DEPTH_MAX: usize = 64;
-/// Most values (object members and array elements) in a JSON body.
+/// Maximum number of values (object members and array elements) per JSON body.
 pub const JSON_NODES_MAX: usize = 100_000;
-/// Largest token header, in bytes.
+/// Maximum size of a token header in bytes.
 pub const TOKEN_BYTES_MAX: usize = 8 * 1024;
-/// Largest plaintext of one record, in bytes.
+/// Maximum size in bytes of one storage entry, such as a secret, before encryption.
 pub const RECORD_PLAINTEXT_BYTES_MAX: usize = 1024 * 1024;
-/// Largest stored key, in bytes, with all segments encrypted and padded.
+/// Maximum size of a storage key in bytes, with all segments encrypted and padded.
 pub const KEY_BYTES_MAX: usize = 16 * 1024;
-/// Most asserts of one transaction.
+/// Maximum number of entries in the read set of a transaction.
 pub const TXN_ASSERTS_MAX: usize = 4096;
-/// Most writes of one transaction.
+/// Maximum number of writes per transaction.
 pub const TXN_WRITES_MAX: usize = 4096;
-/// Largest encoded transaction, in bytes.
+/// Maximum size of an encoded transaction in bytes.
 pub const TXN_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Number of transactions whose outcomes are kept. Also the most log entries between evaluating and applying a
 /// transaction.
 pub const DEDUPE_ENTRIES: u64 = 65_536;
-/// Most nodes in a cluster.
+/// Maximum number of nodes per cluster.
 pub const NODES_MAX: usize = 31;
-/// Longest time one request may take, in milliseconds.
+/// Maximum duration of a request in milliseconds.
 pub const REQUEST_TIME_MS_MAX: u64 = 90_000;
-/// Most attempts to commit a request while other transactions change the rows it reads.
+/// Maximum number of attempts to commit a request that conflicts with concurrent transactions.
 pub const TXN_ATTEMPTS_MAX: u32 = 16;
-/// Most keys in one page of LIST or SCAN.
+/// Maximum number of keys per page of a LIST or SCAN response.
 pub const LIST_KEYS_MAX: usize = 100_000;
-/// Largest frame between nodes, in bytes, including snapshot chunks.
+/// Maximum size in bytes of a frame between nodes, including snapshot chunks.
 pub const PEER_FRAME_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Most log bytes in one append request.
+/// Maximum size in bytes of a batch of log entries in one AppendEntries request.
 pub const APPEND_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Largest text of a policy, in bytes.
+/// Maximum size of an ACL policy in bytes.
 pub const POLICY_TEXT_BYTES_MAX: usize = 256 * 1024;
-/// Most path blocks of a policy.
+/// Maximum number of `path` blocks per ACL policy.
 pub const POLICY_PATHS_MAX: usize = 4096;
-/// Most policies per token.
+/// Maximum number of policies per token.
 pub const TOKEN_POLICIES_MAX: usize = 256;
-/// Most entries in a token's metadata.
+/// Maximum number of metadata entries per token.
 pub const TOKEN_META_MAX: usize = 64;
-/// Largest metadata of a token, in bytes, keys and values together.
+/// Maximum size of a token's metadata in bytes, keys and values together.
 pub const TOKEN_META_BYTES_MAX: usize = 16 * 1024;
-/// Most ancestors of a token. All are read whenever the token is used.
+/// Maximum number of ancestors per token. All are read whenever the token is used.
 pub const TOKEN_DEPTH_MAX: u16 = 64;
-/// Most tokens revoked by one transaction.
+/// Maximum number of tokens revoked per transaction. Larger token trees take several.
 pub const REVOKED_AT_ONCE_MAX: usize = 200;
-/// Most records of a token's own secrets deleted by one transaction.
+/// Maximum number of writes for cubbyholes and leases per token revocation transaction.
 pub const REVOKED_SECRETS_AT_ONCE_MAX: usize = 1000;
-/// Most paths in one request to `sys/capabilities`.
+/// Maximum number of paths per request to `sys/capabilities`.
 pub const CAPABILITY_PATHS_MAX: usize = 1000;
-/// Most shares of a key (GF(2⁸) has 255 non-zero elements).
+/// Maximum number of Shamir shares per key (GF(2⁸) has 255 non-zero elements).
 pub const SHARES_MAX: u8 = 255;
 
 const _: () = {

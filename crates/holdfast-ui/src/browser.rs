@@ -11,7 +11,7 @@ use serde_json::json;
 use std::time::{SystemTime, UNIX_EPOCH};
 use url::form_urlencoded;
 
-/// Most fields in a form or query.
+/// Maximum number of fields per form or query in the web UI. Further fields are ignored.
 const FIELDS_MAX: usize = 4096;
 /// The page for one-time links, below `/ui/`. It needs no session.
 pub(crate) const ONE_TIME_LINK: &str = "open";

@@ -10,7 +10,7 @@ use data_encoding::BASE64URL_NOPAD;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Largest cookie that browsers keep, with its name and attributes.
+/// Maximum size in bytes of a web UI cookie with its name and attributes, as browsers require.
 const COOKIE_BYTES_MAX: usize = 4000;
 /// Contexts for hashes. They must differ from one another.
 const FORMS: &str = "holdfast ui 2026 forms";

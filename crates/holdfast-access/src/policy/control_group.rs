@@ -20,7 +20,7 @@ use holdfast_hcl::{Member, Node};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Most factors of a rule.
+/// Maximum number of factors per control group.
 const FACTORS_MAX: usize = 32;
 
 /// A number of approvals by members of some groups.

@@ -6,9 +6,10 @@
 use super::Policy;
 use holdfast_contract::Refusal;
 
-/// Most bytes that a filter computes for one key, including intermediate values.
+/// Maximum number of bytes that a policy's list filter computes per key, including intermediate
+/// values. A key that needs more is omitted from the response.
 const COMPUTED_BYTES_MAX: usize = 32 * 1024;
-/// What a step costs at least, so that the number of steps is limited too.
+/// Minimum cost in bytes of one step of a list filter, which bounds the number of steps.
 const STEP_BYTES_MIN: usize = 64;
 
 /// The value of `list_scan_response_keys_filter_path`.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Longest name, in bytes.
+/// Maximum length of a policy name in bytes.
 const NAME_BYTES_MAX: usize = 128;
 
 /// A policy name: `[a-z0-9][a-z0-9._-]{0,127}`. Parsing converts names to lower case, so `root` and other reserved

@@ -9,19 +9,21 @@ use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-/// Largest text, in bytes.
+/// Maximum size of a password policy in bytes.
 const TEXT_BYTES_MAX: usize = 16 * 1024;
 /// Allowed lengths of a password.
 const LENGTHS: std::ops::RangeInclusive<usize> = 4..=1024;
-/// Most different characters: each is chosen by one random byte.
+/// Maximum number of distinct characters per password policy. One random byte selects each.
 const CHARSET_MAX: usize = 256;
-/// Most rules.
+/// Maximum number of rules per password policy.
 const RULES_MAX: usize = 64;
-/// Candidates before generation fails.
+/// Maximum number of candidates tried per generated password.
 const CANDIDATES_MAX: usize = 10_000;
-/// Most tests of a character against a rule for one password. Long passwords with many rules get fewer candidates.
+/// Maximum number of character checks per generated password. Policies with long passwords and many
+/// rules get fewer candidates.
 const TESTS_MAX: usize = 1 << 24;
-/// Candidates within which a new policy must produce a password. So an accepted policy practically never fails.
+/// Maximum number of candidates within which a new password policy must produce a password. An
+/// accepted policy therefore almost never fails.
 const TRIAL_CANDIDATES_MAX: usize = 100;
 
 /// The policy for passwords when none is configured: 20 characters, at least one of each kind.

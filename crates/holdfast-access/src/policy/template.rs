@@ -5,9 +5,9 @@
 use holdfast_contract::{Group, Identity};
 use std::cell::Cell;
 
-/// Most bytes that are inserted into all policies of a caller together.
+/// Maximum number of bytes that identity templates insert into all policies of one caller.
 const POLICY_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Most bytes that are inserted into one setting of an engine.
+/// Maximum number of bytes that identity templates insert into one secrets engine setting.
 const SETTING_BYTES_MAX: usize = 64 * 1024;
 
 /// The values of a caller, with a limit on the bytes that are inserted. A value beyond the limit counts as missing, so a

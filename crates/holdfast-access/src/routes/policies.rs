@@ -16,7 +16,7 @@ use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 
-/// Most groups of a policy that are looked up.
+/// Maximum number of approver groups per policy that are checked for existence on a write.
 const GROUPS_MAX: usize = 100;
 
 /// Routes below `sys/`.

@@ -15,9 +15,9 @@ use holdfast_types::limits::{TOKEN_META_BYTES_MAX, TOKEN_META_MAX};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// Maximum length of a display name.
+/// Maximum length of a token's display name in bytes.
 const DISPLAY_NAME_BYTES_MAX: usize = 256;
-/// Maximum length of the alias of an entity.
+/// Maximum length of a new token's `entity_alias` in bytes.
 const ALIAS_BYTES_MAX: usize = 512;
 
 pub(super) fn child(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

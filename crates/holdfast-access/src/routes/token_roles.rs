@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::sync::Arc;
 
-/// Maximum number of policies or patterns in a list.
+/// Maximum number of entries per list in a token role, such as `allowed_policies`.
 const LIST_MAX: usize = 256;
-/// Longest name of a role, in bytes.
+/// Maximum length of a token role's name or `path_suffix` in bytes.
 const NAME_BYTES_MAX: usize = 128;
 
 const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {

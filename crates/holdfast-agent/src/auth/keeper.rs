@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Shortest time between two requests about a token.
+/// Minimum interval between the agent's successful token renewals, and its default initial backoff.
 const WAIT_MIN: Duration = Duration::from_secs(1);
 /// Wait if the token never ends.
 const IDLE: Duration = Duration::from_hours(24);

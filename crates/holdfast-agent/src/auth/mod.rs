@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 pub(crate) use keeper::Keeper;
 
-/// Largest file with a credential, in bytes.
+/// Maximum size of an auto-auth credential file in bytes.
 const BYTES_MAX: u64 = 64 * 1024;
 
 /// The answer to a login.

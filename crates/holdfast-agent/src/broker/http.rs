@@ -30,7 +30,8 @@ use std::task::{Context, Poll, ready};
 use tokio::sync::watch;
 use zeroize::Zeroizing;
 
-/// Shorter texts are not hidden in responses: they can be part of any other text.
+/// Minimum length in bytes of a credential that the HTTP proxy masks in responses. Shorter values
+/// could match unrelated text.
 const HIDDEN_BYTES_MIN: usize = 8;
 
 /// What is added to requests.

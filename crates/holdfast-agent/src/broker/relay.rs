@@ -6,9 +6,11 @@ use std::io;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 
-/// Largest message that is changed, in bytes. Longer ones are reports of the application's own data.
+/// Maximum size in bytes of a database message that the proxy parses. After the login, larger
+/// messages contain the application's own data and are forwarded unchanged.
 pub(super) const TEXT_BYTES_MAX: usize = 64 * 1024;
-/// Longest name of an application that is shown, in bytes. Databases allow shorter ones.
+/// Maximum length in bytes of the client's user name that the database proxy shows in place of the
+/// real one. Longer names are truncated.
 pub(super) const GIVEN_BYTES_MAX: usize = 255;
 const READ_BYTES: usize = 16 * 1024;
 

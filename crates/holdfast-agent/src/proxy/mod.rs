@@ -40,9 +40,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use upstream::{Answer, Forward, Upstream};
 
-/// Largest body of a request, in bytes; the server accepts no larger one.
+/// Maximum size in bytes of a request body to the agent's API proxy, as on the server.
 const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Most WebSockets at a time.
+/// Maximum number of concurrent WebSocket connections through the agent's API proxy.
 const WEBSOCKETS_MAX: usize = 256;
 /// How long a client may take to send a body.
 const BODY_TIME: Duration = Duration::from_secs(60);

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 /// Longest time without an answer from a node.
 const ANSWER_TIME: Duration = Duration::from_secs(90);
-/// Largest answer that is read to its end, in bytes.
+/// Maximum size in bytes of a response body that the agent's API proxy buffers.
 const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Headers that concern one connection.
 const OF_CONNECTION: [HeaderName; 6] = [CONNECTION, TE, TRAILER, TRANSFER_ENCODING, UPGRADE, HOST];

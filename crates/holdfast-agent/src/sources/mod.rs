@@ -18,13 +18,14 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// Pauses after failed requests.
+/// Initial backoff (before jitter) after the agent fails to refresh a secret.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Maximum backoff after the agent fails to refresh a secret.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Shortest time between two reads of the same path.
+/// Minimum interval between two reads of one secret by the agent.
 const AGE_MIN: Duration = Duration::from_secs(1);
-/// The same for a refused secret with a lease. Applications can cause refusals, such as with a database that
-/// `pg_hba.conf` forbids, and each new lease is an account.
+/// Minimum age of rejected dynamic credentials before the proxy requests new ones. Each lease
+/// creates an account, and clients can cause rejections, for example through `pg_hba.conf`.
 const REFUSED_AGE_MIN: Duration = Duration::from_secs(10);
 /// Secrets that have changed are read within this time. It joins many changes, and not all agents read at once.
 const SOON: Duration = Duration::from_millis(500);

@@ -14,8 +14,8 @@ use x509_parser::prelude::FromDer as _;
 use x509_parser::public_key::PublicKey as Parsed;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-/// Older versions of a key are offered too, so that a rotation locks nobody out. By default, sshd refuses a client after six
-/// keys.
+/// Maximum number of versions per transit key that the SSH agent offers. Previous versions keep
+/// access working after a rotation; by default, sshd disconnects a client after six keys.
 const VERSIONS_MAX: usize = 3;
 /// Flags of a request for a signature with an RSA key. Without them, the client wants SHA-1.
 const RSA_SHA2_256: u32 = 2;

@@ -31,7 +31,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use zeroize::Zeroizing;
 
-/// Longest message in bytes, as in OpenSSH.
+/// Maximum size of an SSH agent message in bytes, as in OpenSSH.
 const MESSAGE_BYTES_MAX: u32 = 256 * 1024;
 /// Types of messages.
 const FAILURE: u8 = 5;

@@ -21,9 +21,9 @@ use tokio::runtime::Handle;
 
 type Done = Result<Value, TemplateError>;
 
-/// Largest file that a template can contain.
+/// Maximum size in bytes of a file that an agent template reads.
 const FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
-/// Longest result of `loop`.
+/// Maximum number of iterations of `loop` in an agent template.
 const LOOP_MAX: i64 = 1_000_000;
 
 /// Functions of Consul Template that need a Consul server.

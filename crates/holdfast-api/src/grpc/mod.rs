@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
 
-/// Largest message accepted: one full record and its envelope.
+/// Maximum size of a gRPC request in bytes: one full record and its envelope.
 const MESSAGE_BYTES_MAX: usize = 2 * RECORD_PLAINTEXT_BYTES_MAX;
 /// Services that show a node's state, as path prefixes.
 const RESERVED: [&str; 2] = ["/holdfast.v1.Health/", "/holdfast.v1.Seal/"];

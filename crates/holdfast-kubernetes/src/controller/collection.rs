@@ -12,6 +12,7 @@ use tokio::time::sleep;
 const PAGE: usize = 20;
 /// Pause after a failure, which doubles up to the maximum.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Maximum backoff after the controller fails to watch `HoldfastSecret` resources.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// What happened in Kubernetes or to a secret.

@@ -26,12 +26,14 @@ use tokio::time::{Instant, sleep_until};
 /// Syncs that run at the same time.
 const WORKERS: usize = 8;
 const EVENTS_WAITING: usize = 100;
-/// Most secrets whose changes are followed, each with a connection. The others are read after their refresh time.
+/// Maximum number of secrets for which the controller subscribes to events, with one connection
+/// each. Further secrets are polled at their refresh interval.
 const FOLLOWED_MAX: usize = 1000;
 /// Time until a secret that has changed is synced. It joins many changes.
 const SOON: Duration = Duration::from_millis(500);
 /// Pause after a failure, which doubles up to the maximum.
 const PAUSE: Duration = Duration::from_secs(2);
+/// Maximum backoff after the controller fails to sync a secret.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// Settings of the controller.

@@ -9,9 +9,11 @@ pub(super) const API_VERSION: &str = "holdfast.dev/v1";
 pub(super) const KIND: &str = "HoldfastSecret";
 /// Time between two reads of a secret: the default and the limits.
 const REFRESH_SECONDS: u64 = 300;
+/// Minimum refresh interval of a `HoldfastSecret` in seconds. Lower values are raised to it.
 const REFRESH_SECONDS_MIN: u64 = 10;
+/// Maximum refresh interval of a `HoldfastSecret` in seconds. Higher values are lowered to it.
 const REFRESH_SECONDS_MAX: u64 = 24 * 3600;
-/// Largest `spec` as JSON. The specs of all resources are in memory.
+/// Maximum size in bytes of a `HoldfastSecret`'s `spec` as JSON. All specs are held in memory.
 const SPEC_BYTES_MAX: usize = 16 * 1024;
 
 /// Namespace and name.

@@ -23,6 +23,7 @@ use time::format_description::well_known::Rfc3339;
 const SYNC_TIME: Duration = Duration::from_secs(60);
 /// Longest time that a login is kept, for tokens without an end.
 const LOGIN_TIME: Duration = Duration::from_hours(1);
+/// Maximum number of logins that the controller caches. A full cache is cleared.
 const LOGINS_MAX: usize = 1000;
 /// Annotation of the Kubernetes Secret with the time of its last change; none if it has not changed since it was created.
 const CHANGED: &str = "holdfast.dev/changed";

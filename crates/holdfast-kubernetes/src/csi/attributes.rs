@@ -10,12 +10,13 @@ use std::io::{self, ErrorKind};
 use std::path::{Component, Path};
 use zeroize::Zeroizing;
 
-/// Most files of one volume.
+/// Maximum number of files per CSI volume.
 const OBJECTS_MAX: usize = 500;
-/// Most values and bytes of `objects`, after YAML aliases are expanded.
+/// Maximum number of YAML nodes in a CSI volume's `objects`, after aliases are expanded.
 const YAML_VALUES_MAX: usize = 50_000;
+/// Maximum size in bytes of the values in a CSI volume's `objects`, after aliases are expanded.
 const YAML_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Most bytes that are read from a file with certificates.
+/// Maximum size in bytes of a CA certificate file for the CSI provider.
 const CA_BYTES_MAX: u64 = 1024 * 1024;
 const AUTH_MOUNT: &str = "kubernetes";
 

@@ -19,7 +19,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
-/// Most volumes whose logins are kept.
+/// Maximum number of volumes whose logins the CSI provider caches. Others log in at every fetch.
 const LOGINS_MAX: usize = 1000;
 /// Longest time that a login is kept, for tokens without an end.
 const LOGIN_TIME: Duration = Duration::from_hours(1);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// Prefixes of the annotations. The first one takes precedence.
 const PREFIXES: [&str; 2] = ["holdfast.dev/", "vault.hashicorp.com/"];
-/// Most secrets of a pod.
+/// Maximum number of injected secrets per pod.
 const FILES_MAX: usize = 100;
 const DIRECTORY: &str = "/vault/secrets";
 /// Settings that would change which secrets the pod gets, or where from. Ignoring them would mislead.

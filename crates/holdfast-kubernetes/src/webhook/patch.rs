@@ -8,7 +8,8 @@ use super::agent::{CA_FILE, CONFIGURATION, INIT_FILE, SIDECAR_FILE, TOKEN, confi
 use super::annotations::Injection;
 use serde_json::{Map, Value as Json, json};
 
-/// Kubernetes accepts 256 KiB for all annotations of a pod.
+/// Maximum size in bytes of the agent configuration that the injector adds to a pod. Kubernetes
+/// accepts 256 KiB for all annotations of a pod.
 const CONFIGURATION_BYTES_MAX: usize = 200 * 1024;
 const SECRETS: &str = "holdfast-secrets";
 const FILES: &str = "holdfast-agent-config";

@@ -22,11 +22,12 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-/// A review contains one pod, with at most 1.5 MiB.
+/// Maximum size of an admission review in bytes. It contains one pod of at most 1.5 MiB.
 const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Each connection has one request, so this also limits the memory for bodies.
+/// Maximum number of concurrent connections to the admission webhook. Each carries one request,
+/// which also bounds the memory for bodies.
 const CONNECTIONS_MAX: usize = 64;
-/// Most connections of one address, so that a pod cannot keep the API server out.
+/// Maximum number of webhook connections per address, so that no pod can lock out the API server.
 const CONNECTIONS_EACH_MAX: usize = 32;
 /// Longest time of a connection. The API server does not wait longer for an answer.
 const CONNECTION_TIME: Duration = Duration::from_secs(10);

@@ -12,8 +12,9 @@ use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
-/// Bytes of all layers together, decompressed.
+/// Maximum decompressed size in bytes of all layers of a scanned container image.
 const BYTES_MAX: u64 = 64 << 30;
+/// Maximum number of files per scanned container image.
 const ENTRIES_MAX: u32 = 4_000_000;
 const LAYER_CHARS: usize = 12;
 

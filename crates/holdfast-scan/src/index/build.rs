@@ -13,9 +13,9 @@ use base64::engine::general_purpose::STANDARD;
 use std::collections::{BTreeMap, BTreeSet};
 use zeroize::Zeroize as _;
 
-/// Values that need fewer guesses (as a power of two) are refused.
+/// Minimum estimated entropy in bits of a value that `holdfast scan learn` indexes.
 const BITS_MIN: f64 = 70.0;
-/// How many parts of a long value are considered.
+/// Maximum number of parts of a long value that `holdfast scan learn` considers for its index.
 const PARTS_MAX: usize = 8;
 /// Encrypted names have a multiple of this size, so that their length reveals little.
 const PADDING_BYTES: usize = 128;

@@ -14,12 +14,12 @@ use std::ops::Range;
 /// A line with this text is not reported.
 const ALLOW: &[u8] = b"holdfast-scan:allow";
 const BLOCK_BYTES: usize = 1 << 20;
-/// Longest secret with what belongs to its pattern. Blocks overlap by this much.
+/// Maximum length in bytes of a match of a scan rule. Scanned blocks overlap by that amount.
 pub(crate) const SECRET_BYTES_MAX: usize = 8 << 10;
-/// Behind longer matches, the search for the same rule goes on at their end. Otherwise text that repeats a keyword would
-/// take hours.
+/// Maximum length in bytes of a match inside which the scanner looks for further matches of the
+/// rule. It skips over longer ones; otherwise text that repeats a keyword would take hours.
 const MATCH_BYTES_MAX: usize = 1 << 10;
-/// How far around a secret the text that allows it can be, if the line is long.
+/// Maximum distance in bytes between a secret and the inline comment that allows it.
 const LINE_BYTES_MAX: usize = 4 << 10;
 
 /// Finds secrets by their format, and those of an index by their value.

@@ -14,16 +14,17 @@ use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 use std::cell::Cell;
 use std::io::{self, Read};
 
-/// Bytes of one file or entry that are scanned.
+/// Maximum number of bytes scanned per file or archive entry. The rest is reported as skipped.
 const FILE_BYTES_MAX: u64 = 1 << 30;
-/// Formats within each other. A `.tar.gz` has two.
+/// Maximum nesting depth of scanned archives and compression formats. A `.tar.gz` counts as two.
 const DEPTH_MAX: u8 = 16;
-/// Entries of all archives in one file.
+/// Maximum number of archive entries per scanned file, including nested archives.
 const ENTRIES_MAX: u32 = 1_000_000;
-/// One file decompresses to at most this many bytes, and beyond the minimum to at most this many
-/// times what was read of it.
+/// Minimum decompressed size in bytes at which the scanner limits a file's compression ratio.
 const EXPANDED_BYTES_MIN: u64 = 128 << 20;
+/// Maximum decompressed size of a scanned file in bytes.
 const EXPANDED_BYTES_MAX: u64 = 16 << 30;
+/// Maximum compression ratio of a large scanned file, against decompression bombs.
 const RATIO_MAX: u64 = 250;
 
 /// Scans a file and passes on its secrets. An entry's place is `archive!/name`.

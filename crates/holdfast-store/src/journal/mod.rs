@@ -35,7 +35,7 @@ const SLOT: usize = 8 + 16 + 8 + 8 + 8 + 4;
 const BATCH: &[u8; 8] = b"HFBATCH\x01";
 /// Magic number, store, the batch before, batch, end, length and checksum.
 const HEAD: usize = 8 + 16 + 8 + 8 + 8 + 4 + 4;
-/// A larger buffer is not kept.
+/// Maximum size in bytes of the journal's reused write buffer. A larger one is freed after use.
 const BUFFER_MAX: usize = 256 << 10;
 
 /// A batch, and what the log contains after it.

@@ -72,7 +72,7 @@ pub(crate) struct Queue {
     can_block: bool,
 }
 
-/// Most bytes in one batch. A single larger operation is written alone.
+/// Maximum size in bytes of a group commit to the Raft log. A larger operation is written alone.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 
 impl Queue {

@@ -3,12 +3,13 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Largest chunk, in bytes.
+/// Maximum size of a Raft snapshot chunk in bytes.
 pub const SNAPSHOT_CHUNK_BYTES_MAX: usize = 1024 * 1024;
-/// Most files in a snapshot: 6 TiB with tables of 64 MiB.
+/// Maximum number of files per Raft snapshot: 6 TiB with tables of 64 MiB.
 const FILES_MAX: usize = 100_000;
+/// Maximum length of a file name in a Raft snapshot in bytes.
 const NAME_BYTES_MAX: usize = 64;
-/// Most bytes of a log id or membership in a header.
+/// Maximum size in bytes of the log ID or the membership in a Raft snapshot header.
 const OPAQUE_BYTES_MAX: usize = 1 << 20;
 
 /// Describes a snapshot; sent before its chunks.

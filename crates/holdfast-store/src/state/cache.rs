@@ -13,15 +13,15 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Total size, with an estimate of what an entry takes beside key and row. About 100,000 secrets fit. An idle node uses
-/// little of it.
+/// Maximum size of a node's row cache in bytes, including estimated overhead. About 100,000 secrets
+/// fit; an idle node uses little of it.
 const BYTES_MAX: usize = 128 << 20;
 const OVERHEAD_BYTES: usize = 128;
 /// Each part has its own lock.
 const PARTS: usize = 16;
 /// Expected size of an entry with its key.
 const ENTRY_BYTES: usize = 512;
-/// Larger rows are read from the table.
+/// Maximum size of a cached row in bytes. Larger rows are read from RocksDB.
 const ROW_BYTES_MAX: usize = 16 << 10;
 
 /// A row, or `None` if there is none.

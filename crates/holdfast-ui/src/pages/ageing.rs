@@ -5,7 +5,7 @@ use crate::api::{Ask, Client};
 use crate::text::When;
 use serde_json::Value as Json;
 
-/// Secrets that are examined in each engine.
+/// Maximum number of secrets per KV mount that the web UI checks against their maximum age.
 const EXAMINED_MAX: usize = 1_000;
 
 /// The secrets that must be changed first, and whether there are more.

@@ -9,11 +9,11 @@ use askama::Template;
 use http::StatusCode;
 use serde_json::Value as Json;
 
-/// A node that has been silent for this long counts as lost.
+/// Maximum time in milliseconds without contact before the web UI shows a node as unreachable.
 const SILENCE_MS_MAX: u64 = 10_000;
-/// A clock that is wrong by more than this needs attention.
+/// Maximum clock skew in milliseconds before the web UI shows a warning.
 const SKEW_MS_MAX: u64 = 500;
-/// A certificate that expires earlier was not renewed in time.
+/// Minimum remaining validity of a node's certificate in seconds before the web UI warns.
 const CERTIFICATE_S_MIN: i64 = 7 * 24 * 60 * 60;
 
 /// A fact about a node, with its name.

@@ -10,9 +10,9 @@ use askama::Template;
 use futures::future::join_all;
 use serde_json::json;
 
-/// Most leases, and certificates of each authority, on the page. Each costs a request.
+/// Maximum number of leases, of secrets, and of certificates per CA on the web UI's expiry page.
 pub(super) const EACH_MAX: usize = 100;
-/// Most folders of leases that are listed.
+/// Maximum number of lease prefixes that the web UI's expiry page lists.
 const FOLDERS_MAX: usize = 50;
 /// Requests at once.
 pub(super) const AT_ONCE: usize = 8;

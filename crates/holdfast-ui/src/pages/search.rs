@@ -7,9 +7,9 @@ use crate::reply::Reply;
 use askama::Template;
 use futures::future::join_all;
 
-/// Most results on the page.
+/// Maximum number of search results that the web UI shows.
 const SHOWN_MAX: usize = 200;
-/// Most folders of an engine that are listed one by one, for users who may not scan it.
+/// Maximum number of folders per mount that the web UI searches for users who may not SCAN it.
 const FOLDERS_MAX: usize = 100;
 
 struct Found {

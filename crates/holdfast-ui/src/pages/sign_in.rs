@@ -11,9 +11,11 @@ use askama::Template;
 use http::StatusCode;
 use serde_json::{Map, Value as Json, json};
 
-/// Longest field that the page repeats. Anybody can ask for it, and a page is much longer than a request.
+/// Maximum length in bytes of a field that the sign-in page echoes; longer values are dropped. The
+/// page is unauthenticated and much longer than its request.
 const REPEATED_BYTES_MAX: usize = 1024;
-/// The same for the address to continue with. Other applications send users here with long ones. It must fit into a cookie.
+/// Maximum length in bytes of the URL to return to after sign-in; a longer one is dropped. Other
+/// applications send long ones, and it must fit into a cookie.
 const NEXT_BYTES_MAX: usize = 2048;
 
 /// A way to sign in.

@@ -26,10 +26,10 @@ use zeroize::Zeroizing;
 
 /// How long an application may take for its answers. Databases wait for ten seconds.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
-/// The same while no other application can connect.
+/// Minimum time that a client has for the MySQL proxy's handshake when all login slots are used.
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(250);
-/// Most connections to the database whose application has not logged in yet. If the proxy listens on a port, every user of this
-/// machine can open them, and databases usually allow only 151 connections.
+/// Maximum number of unauthenticated client connections for which the MySQL proxy connects to the
+/// database. Any local user can open them on a TCP port, and MySQL allows 151 by default.
 pub(super) const LOGINS_MAX: usize = 32;
 const NATIVE: &[u8] = b"mysql_native_password";
 const SHA2: &[u8] = b"caching_sha2_password";

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-/// Largest start message, as in PostgreSQL.
+/// Maximum size in bytes of a startup message to the PostgreSQL proxy, as in PostgreSQL.
 const START_BYTES_MAX: usize = 10_000;
 /// Codes in place of a version.
 const CANCEL: i32 = 80_877_102;

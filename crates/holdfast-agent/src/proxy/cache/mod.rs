@@ -18,15 +18,15 @@ use tokio::time::{Instant, sleep};
 
 /// How long after the cluster accepted a token its cached answers are given.
 const TOKEN_TIME: Duration = Duration::from_secs(60);
-/// Largest answer that is kept, in bytes.
+/// Maximum size in bytes of a response that the agent caches. Larger ones are only forwarded.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 /// Memory of an entry besides its body.
 const ENTRY_BYTES: u64 = 1024;
-/// Most tokens that are remembered.
+/// Maximum number of recently validated tokens that the agent's cache tracks.
 const TOKENS_MAX: usize = 10_000;
 /// How often leases are checked.
 const LEASE_CHECK: Duration = Duration::from_secs(5);
-/// Shorter leases are not kept.
+/// Minimum TTL of a lease that the agent caches.
 const LEASE_MIN: Duration = Duration::from_secs(30);
 
 type Key = [u8; 32];
