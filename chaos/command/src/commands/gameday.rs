@@ -12,11 +12,11 @@ use std::path::PathBuf;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Gameday {
-    /// Show what a rehearsal would do, and check whether it can begin. Changes nothing
+    /// Show what a game day would do and check its preconditions (dry run)
     Plan(PlanArgs),
-    /// Rehearse a plan. Without --confirm, the same as `plan`
+    /// Run a game day plan. Without --confirm, the same as `plan`
     Run(RunArgs),
-    /// End all rehearsals on the cluster, from any machine
+    /// Abort all game days on the cluster, from any machine
     Abort(ClusterArgs),
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct ClusterArgs {
     /// `holdfast login`
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     addr: Vec<String>,
-    /// Certificate authority of the nodes (PEM) [default: HOLDFAST_CACERT]
+    /// CA certificate of the nodes (PEM) [default: HOLDFAST_CACERT]
     #[arg(long, value_name = "FILE")]
     ca_cert: Option<PathBuf>,
     /// Command that runs the shell script on its standard input on a node's host. {host} and {id} are the node's
@@ -58,7 +58,7 @@ pub(crate) struct ClusterArgs {
         default_value = "ssh {host} sh"
     )]
     shell: String,
-    /// Shell command that prints the process id of the node's server there
+    /// Shell command that prints the server's PID on a node's host
     #[arg(
         long,
         value_name = "COMMAND",
@@ -172,8 +172,8 @@ fn abort(args: ClusterArgs) -> anyhow::Result<Exit> {
     }
     match (&plan, nodes.is_empty()) {
         (None, true) => println!("No rehearsal was active."),
-        (_, true) => println!("Ended. No node was affected."),
-        (_, false) => println!("Ended. Affected until now: node {}.", nodes.join(", ")),
+        (_, true) => println!("Aborted. No node was affected."),
+        (_, false) => println!("Aborted. Affected until now: node {}.", nodes.join(", ")),
     }
     Ok(Exit::Pass)
 }

@@ -148,7 +148,7 @@ pub(super) fn doctor(args: &Doctor) -> anyhow::Result<Exit> {
         [mark.to_owned(), one.name.to_owned(), one.why.clone()]
     });
     print!("{}", table(0, &rows.collect::<Vec<_>>()));
-    println!("\nEnding and pausing nodes and all network faults work everywhere.");
+    println!("\nKilling and pausing nodes and all network faults work everywhere.");
     if blocked.is_empty() {
         println!("All scenarios can run on this machine.");
     } else {

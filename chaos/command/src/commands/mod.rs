@@ -20,15 +20,15 @@ pub(crate) enum Command {
     Run(run::Run),
     /// Run many seeds of many scenarios within a time limit
     Sweep(sweep::Sweep),
-    /// Run the scenario, seed and schedule of a repro.json again
+    /// Reproduce a run from its repro.json: same scenario, seed and schedule
     Reproduce(run::Reproduce),
     /// Check a recorded history again
     Check(check::Check),
-    /// Write the report of a recorded run again
+    /// Regenerate the report of a recorded run
     Report(check::Report),
     /// Show which faults this machine supports, and why others do not work
     Doctor(list::Doctor),
-    /// Rehearse a failure on a running cluster
+    /// Run a game day: rehearse a failure on a live cluster
     #[command(subcommand)]
     Gameday(gameday::Gameday),
 }

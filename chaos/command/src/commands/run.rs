@@ -69,7 +69,7 @@ impl Options {
 pub(crate) struct Run {
     /// Name or file of a scenario
     scenario: String,
-    /// Seed, instead of the scenario's
+    /// Override the scenario's seed
     #[arg(long)]
     seed: Option<u64>,
     #[command(flatten)]

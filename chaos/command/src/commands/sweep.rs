@@ -28,7 +28,7 @@ const ENDLESS: Range<u64> = 1..1_000_000;
 pub(crate) struct Sweep {
     /// Names or files of scenarios [default: all]
     scenarios: Vec<String>,
-    /// One seed, or a range `A..B` without B [default: from 1 until the time limit]
+    /// One seed, or a range `A..B` that excludes B [default: from 1 until the time limit]
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     seeds: Option<Range<u64>>,
     /// Time limit: no run starts later. If --seeds is given, missing runs make the sweep inconclusive

@@ -19,10 +19,10 @@ pub(crate) struct RunPlan {
 /// Changes of scenarios.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub(crate) struct Changes {
-    /// How long faults are injected, instead of the scenario's duration
+    /// Override how long the scenario injects faults
     #[arg(long, value_name = "TIME")]
     pub(crate) duration: Option<HumanDuration>,
-    /// Number of nodes, instead of the scenario's
+    /// Override the scenario's number of nodes
     #[arg(long, value_name = "COUNT")]
     pub(crate) nodes: Option<u64>,
     /// Allow faults to break more nodes at once than the cluster tolerates; checks safety only
