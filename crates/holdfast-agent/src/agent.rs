@@ -98,7 +98,7 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
     if stop.send(Signal::TERM).await.is_ok() {
         drop(timeout(STOP_TIME, command).await);
     }
-    ended.unwrap_or_else(|_| Err(Error::invalid("a part of the agent failed")))
+    ended.unwrap_or_else(|_| Err(Error::invalid("an agent task failed")))
 }
 
 /// Completes the connection. Without a login in the configuration, and without a token, the agent logs in as this machine.
@@ -135,7 +135,7 @@ fn keeper(
                 Ok(Some(Keeper::of_token(client, login)))
             }
             None if needs_token => Err(Error::invalid(
-                "templates and certificates need auto_auth, a token in HOLDFAST_TOKEN, or an identity of this machine (`holdfast device enroll`)",
+                "templates and certificates need auto_auth, a token in HOLDFAST_TOKEN, or a device identity (`holdfast device enroll`)",
             )),
             None => Ok(None),
         };
@@ -199,7 +199,7 @@ pub(crate) async fn stopped(signals: &mut Signals) -> Result<u8, Error> {
     loop {
         let signal = signals.next().await;
         if [Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal) {
-            tracing::info!("stopped by a signal");
+            tracing::info!("received signal, shutting down");
             return Ok(0);
         }
         if signal != Signal::WINCH {

@@ -128,7 +128,7 @@ impl Child {
         match status {
             Ok(status) => exit_code(status),
             Err(error) => {
-                tracing::error!(%error, "cannot wait for the process");
+                tracing::error!(%error, "cannot wait for the child process");
                 u8::MAX
             }
         }
@@ -149,7 +149,7 @@ impl Child {
             kill_process(self.pid, signal)
         };
         if let Err(error) = sent {
-            tracing::debug!(%error, "the process cannot be signalled");
+            tracing::debug!(%error, "cannot signal the child process");
         }
     }
 
@@ -158,7 +158,7 @@ impl Child {
         if !self.has_ended
             && let Err(error) = kill_process(self.pid, signal)
         {
-            tracing::debug!(%error, "the process cannot be signalled");
+            tracing::debug!(%error, "cannot signal the child process");
         }
     }
 
@@ -177,7 +177,7 @@ impl Child {
         let code = if let Ok(code) = timeout(time, self.end()).await {
             code
         } else {
-            tracing::warn!("the process did not end in time and is killed");
+            tracing::warn!("child process did not exit in time, killing it");
             self.signal(Signal::KILL);
             self.end().await
         };

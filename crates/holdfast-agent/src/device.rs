@@ -148,7 +148,7 @@ impl Key {
 }
 
 fn cannot_make(_: rcgen::Error) -> Error {
-    Error::invalid("cannot make a key or sign with it")
+    Error::invalid("cannot generate a key or sign with it")
 }
 
 fn write(path: &Path, content: &[u8]) -> Result<(), Error> {
@@ -345,7 +345,7 @@ impl Device {
         let renewed = data(renewed.map_err(Error::call("renew the certificate of this device"))?);
         let certificate = renewed["certificate"].as_str().unwrap_or_default();
         if certificate.is_empty() {
-            return Err(Error::invalid("the answer has no certificate"));
+            return Err(Error::invalid("the response has no certificate"));
         }
         write(
             &self.directory.join("certificate.pem"),
@@ -387,7 +387,7 @@ impl Device {
         let response = client.call(request).await;
         let secret = response.and_then(holdfast_client::Response::secret);
         let auth = secret.map_err(attempted())?.and_then(|secret| secret.auth);
-        let auth = auth.ok_or(CallError::InvalidRequest("the answer has no token"));
+        let auth = auth.ok_or(CallError::InvalidRequest("the response has no token"));
         let auth = auth.map_err(attempted())?;
         let token = json!({
             "token": auth.client_token.expose(),
@@ -420,7 +420,7 @@ async fn server_authority(invitation: &Invitation) -> Result<Option<Vec<u8>>, Er
         .build()?;
     let request = Request::get(&format!("{}/server/{fingerprint}", invitation.mount));
     let shown = unverified.call(request).await;
-    let shown = data(shown.map_err(Error::call("find out how to recognise the cluster"))?);
+    let shown = data(shown.map_err(Error::call("find out how to recognize the cluster"))?);
     let shown = shown["certificates"].as_str().unwrap_or_default();
     let digest = Sha256::digest(shown.as_bytes());
     if URL_SAFE_NO_PAD.encode(&digest[..16]) != fingerprint {
@@ -443,7 +443,7 @@ pub(crate) async fn keep_renewed(device: Option<Device>) -> Result<u8, Error> {
                 sleep(CHECK_EVERY).await;
             }
             Err(error) => {
-                tracing::warn!(error = chain(&error), "cannot renew the certificate yet");
+                tracing::warn!(error = chain(&error), "device certificate renewal failed");
                 sleep(pause::after_failures(failures, PAUSE_MIN, PAUSE_MAX)).await;
                 failures = failures.saturating_add(1);
             }
@@ -468,7 +468,7 @@ async fn prove(client: &Client, invitation: &Invitation, key: &TpmKey) -> Result
     let made = data(made.map_err(Error::call("verify the TPM"))?);
     let credential = made["credential"].as_str().unwrap_or_default();
     let credential = STANDARD.decode(credential);
-    let credential = credential.map_err(|_| Error::invalid("the answer has no credential"))?;
+    let credential = credential.map_err(|_| Error::invalid("the response has no credential"))?;
     let secret = key.activate(&credential);
     Ok(hex::encode(
         secret.map_err(Error::io("prove that the key is in the TPM"))?,

@@ -57,7 +57,7 @@ pub(crate) async fn serve(config: Envoy, sources: Arc<Sources>) -> Result<u8, Er
             );
         async move {
             if let Err(error) = connection.await {
-                tracing::debug!(%error, "a connection of Envoy failed");
+                tracing::debug!(%error, "envoy connection failed");
             }
         }
     };
@@ -158,7 +158,7 @@ impl Subscription {
             return false;
         }
         if request.error_detail.is_some() {
-            tracing::warn!("Envoy rejected a certificate or its authorities; its log says why");
+            tracing::warn!("envoy rejected a certificate or trust bundle, see its log");
         }
         request.resource_names != self.names
     }
@@ -204,7 +204,7 @@ impl Secrets {
             // Envoy asks again.
             Err(error) => {
                 let text = chain(&error);
-                tracing::warn!(error = text, "Envoy does not get a certificate yet");
+                tracing::warn!(error = text, "cannot serve a certificate to envoy yet");
                 Err(Status::unavailable(text))
             }
         }

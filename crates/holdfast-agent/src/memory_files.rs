@@ -94,7 +94,7 @@ fn remove_abandoned(base: &Path) {
             && dir.try_lock().is_ok()
             && std::fs::remove_dir_all(entry.path()).is_ok()
         {
-            tracing::info!("removed secrets in memory of a process that was killed");
+            tracing::info!("removed secret files left by a killed process");
         }
     }
 }

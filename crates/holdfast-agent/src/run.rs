@@ -124,7 +124,7 @@ fn on_change(options: &RunOptions) -> Result<OnChange, Error> {
             let signal = signal.ok_or_else(|| Error::invalid(format!("{name} is not a signal")))?;
             if !options.files {
                 return Err(Error::invalid(
-                    "variables of a running command cannot change: use --files with a signal, or --watch to restart it",
+                    "the environment variables of a running command cannot change: use --files with a signal, or --watch to restart it",
                 ));
             }
             Ok(OnChange::Signal(signal))

@@ -61,7 +61,7 @@ impl Socket {
                 let tls = tls.map(Tls::load).transpose()?.map(Arc::new);
                 let failed = Error::io(format!("listen on {address}"));
                 let listener = TcpListener::bind(address).await.map_err(failed)?;
-                tracing::info!(%address, "{user} listens");
+                tracing::info!(%address, service = user, "service listens");
                 Accepts::Tcp(listener, tls)
             }
             Address::Unix { path, mode, owner } => {
@@ -92,7 +92,7 @@ impl Socket {
                 std::fs::set_permissions(&first, Permissions::from_mode(mode)).map_err(&failed)?;
                 std::os::unix::fs::chown(&first, owner.user, owner.group).map_err(&failed)?;
                 std::fs::rename(&first, &path).map_err(failed)?;
-                tracing::info!(path = shown, "{user} listens");
+                tracing::info!(path = shown, service = user, "service listens");
                 Accepts::Unix {
                     listener,
                     _file: SocketFile(path),
@@ -171,7 +171,7 @@ impl Tls {
             current.0 = time;
             match read(&self.files) {
                 Ok(config) => current.1 = config,
-                Err(error) => tracing::error!(%error, "the former certificate stays in use"),
+                Err(error) => tracing::error!(%error, "keeping the previous certificate"),
             }
         }
         Arc::clone(&current.1)

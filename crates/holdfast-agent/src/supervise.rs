@@ -65,7 +65,7 @@ impl Supervisor<'_> {
                         Ok(new) if new == variables => continue,
                         Ok(new) => new,
                         Err(error) => {
-                            tracing::warn!(error = chain(&error), "the command keeps the former secrets");
+                            tracing::warn!(error = chain(&error), "command keeps its previous secrets");
                             continue;
                         }
                     };
@@ -73,7 +73,7 @@ impl Supervisor<'_> {
                     match self.on_change {
                         OnChange::Nothing => {}
                         OnChange::Restart(signal) => {
-                            tracing::warn!("a secret has changed: the command is restarted");
+                            tracing::warn!("secret changed, restarting the command");
                             child.stop(signal, STOP_TIME).await;
                             child = self.start(&variables)?;
                         }
@@ -106,7 +106,7 @@ impl Supervisor<'_> {
             for (name, value) in variables {
                 if value.contains('\0') {
                     let text = format!(
-                        "the value for {name} cannot be a variable because it contains a null byte: use files"
+                        "the value for {name} cannot be an environment variable because it contains a null byte: use files"
                     );
                     return Err(Error::invalid(text));
                 }

@@ -123,11 +123,11 @@ async fn write(template: &FileTemplate, sources: &Arc<Sources>) -> Result<(), Re
         return Ok(());
     }
     let file = template.destination.display();
-    tracing::info!(%file, "written");
+    tracing::info!(%file, "template rendered");
     if let Some(command) = &template.command
         && let Err(error) = run_command(command, template.command_time).await
     {
-        tracing::error!(%file, error, "the command of a template failed");
+        tracing::error!(%file, error, "template command failed");
     }
     Ok(())
 }
@@ -142,7 +142,7 @@ pub(crate) async fn first_variables(
     loop {
         match variables(templates, sources).await {
             Ok(variables) => return Ok(variables),
-            Err(error) => tracing::error!(%error, "cannot render a variable yet"),
+            Err(error) => tracing::error!(%error, "cannot render an environment template"),
         }
         sleep(attempts.next_pause()?).await;
     }

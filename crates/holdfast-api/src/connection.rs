@@ -83,7 +83,7 @@ pub(crate) async fn serve(stream: TcpStream, client: Client, shared: Arc<Shared>
             tracing::debug!(%remote, %error, "connection failed");
         },
         () = client.slot.revoked() => {
-            tracing::debug!(%remote, "connection closed: idle while others need room, or too slow");
+            tracing::debug!(%remote, "connection evicted: too slow, or idle at the connection limit");
         }
     }
     let afterwards = client.afterwards.clone();

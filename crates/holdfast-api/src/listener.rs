@@ -160,7 +160,7 @@ impl Listener {
             };
             let Some(slot) = slots.take(Source::of(remote.ip())) else {
                 load.turn_away();
-                tracing::debug!(%remote, "connection refused: all others are in use");
+                tracing::debug!(%remote, "connection rejected: connection limit reached");
                 continue;
             };
             let client = Client {
@@ -180,7 +180,7 @@ impl Listener {
         if timeout(shared.limits.drain_time, finished).await.is_err() {
             tracing::warn!(
                 connections = connections.len(),
-                "connections closed before their requests finished"
+                "drain timed out, closing connections with active requests"
             );
         }
         connections.shutdown().await;

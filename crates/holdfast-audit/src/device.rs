@@ -169,7 +169,7 @@ impl Device {
         if self.load.bytes.load(Ordering::SeqCst) > 0
             && !self.load.stalled.swap(true, Ordering::SeqCst)
         {
-            tracing::error!(device = self.entry.path, "audit device does not respond");
+            tracing::error!(device = self.entry.path, "audit device is blocked");
         }
     }
 }
@@ -221,11 +221,11 @@ impl Writer {
             let written = self.write(&batch);
             load.bytes.fetch_sub(bytes, Ordering::SeqCst);
             if load.stalled.swap(false, Ordering::SeqCst) {
-                tracing::warn!("audit device responds again");
+                tracing::warn!("audit device is no longer blocked");
             }
             match &written {
                 Err(error) if !failing => tracing::error!(%error, "audit device failed"),
-                Ok(()) if failing => tracing::warn!("audit device works again"),
+                Ok(()) if failing => tracing::warn!("audit device recovered"),
                 _ => {}
             }
             failing = written.is_err();
@@ -248,7 +248,7 @@ impl Writer {
             // The last checkpoint covers everything.
             (self.since, self.stored_at) = (CHECKPOINT_RECORDS, None);
             if self.write(&[]).is_err() {
-                tracing::warn!("last audit checkpoint not written");
+                tracing::warn!("cannot write the final audit checkpoint");
             }
         }
         if let Some(spool) = &self.spool {
@@ -317,7 +317,7 @@ impl Writer {
         if self.stored_at.is_none_or(|at| at.elapsed() >= STORE_TIME) {
             self.stored_at = Some(Instant::now());
             if self.place.checkpoints.try_send(checkpoint).is_err() {
-                tracing::warn!("audit checkpoint not stored in the cluster");
+                tracing::warn!("cannot store an audit checkpoint in the cluster");
             }
         }
     }

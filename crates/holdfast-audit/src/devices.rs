@@ -137,11 +137,11 @@ impl Devices {
                 .and_then(|()| std::fs::write(&new, text))
                 .and_then(|()| std::fs::rename(&new, &path));
             if let Err(error) = stored {
-                tracing::warn!(%error, "audit devices not stored for the next start");
+                tracing::warn!(%error, "cannot save the audit configuration for the next start");
             }
         };
         if std::thread::Builder::new().spawn(write).is_err() {
-            tracing::warn!("audit devices not stored for the next start");
+            tracing::warn!("cannot save the audit configuration for the next start");
         }
     }
 
@@ -178,7 +178,7 @@ impl Devices {
             match self.start(entry, node, &known) {
                 Ok(device) => devices.push(Arc::new(device)),
                 Err(error) => {
-                    tracing::error!(device = entry.path, %error, "audit device not started");
+                    tracing::error!(device = entry.path, %error, "cannot start an audit device");
                     running.incomplete |= entry.required;
                 }
             }
@@ -223,7 +223,7 @@ impl Devices {
         record: String,
     ) -> Result<(), Unrecorded> {
         let device = self.start(entry, node, known).map_err(|error| {
-            tracing::error!(device = entry.path, %error, "audit device not started");
+            tracing::error!(device = entry.path, %error, "cannot start an audit device");
             Unrecorded
         })?;
         write(vec![(Arc::new(device), record)], true).await

@@ -21,7 +21,7 @@ const OPTIONS_MAX: usize = 32;
 /// Options that are never shown: credentials, and what the operator has not set.
 const HIDDEN_OPTIONS: [&str; 2] = ["authorization", IS_STREAM];
 
-const PATH: Field = Field::new("path", FieldKind::Text, "Path of the device.")
+const PATH: Field = Field::new("path", FieldKind::Text, "Path of the audit device.")
     .public()
     .in_path();
 
@@ -66,7 +66,7 @@ pub static ROUTES: &[Route] = &[
                 "`file`, `syslog`, `socket` or `http`.",
             )
             .public(),
-            Field::new("description", FieldKind::Text, "Description of the device.").public(),
+            Field::new("description", FieldKind::Text, "Description of the audit device.").public(),
             Field::new(
                 "options",
                 FieldKind::TextMap,
@@ -79,31 +79,31 @@ pub static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "audit-hash/{path*}",
-        "Hashes a value like the records of a device, to search for it.",
+        "Computes an audit device's HMAC of a value, to search the log for it.",
         &[
             PATH,
-            Field::new("input", FieldKind::Text, "The value.").required(),
+            Field::new("input", FieldKind::Text, "The value to hash.").required(),
         ],
         &[Method::query(hash)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "audit-checkpoints",
-        "Shows the last checkpoint of each audit device and node, to verify files with.",
+        "Shows the latest checkpoint of each audit device and node, for verifying audit logs.",
         &[],
         &[Method::read(list_checkpoints)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "config/auditing/request-headers",
-        "Lists the request headers that audit records contain.",
+        "Lists the audited request headers.",
         &[],
         &[Method::read(list_headers)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "config/auditing/request-headers/{header}",
-        "Adds, shows and removes a request header in audit records.",
+        "Reads, enables and disables auditing of a request header.",
         &[
             Field::new("header", FieldKind::Name, "Name of the header.")
                 .public()
@@ -111,7 +111,7 @@ pub static ROUTES: &[Route] = &[
             Field::new(
                 "hmac",
                 FieldKind::Boolean,
-                "Hash the values; false by default.",
+                "Log the HMAC of the header's values; false by default.",
             )
             .public(),
         ],

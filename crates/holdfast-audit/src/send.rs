@@ -56,14 +56,14 @@ pub(crate) fn start(spool: Arc<Spool>, to: Remote, directory: PathBuf) -> Result
                 Ok(None) => break,
                 Ok(Some(bytes)) => {
                     if pause > PAUSE {
-                        tracing::warn!("audit records are sent again");
+                        tracing::warn!("audit record delivery resumed");
                     }
                     pause = PAUSE;
                     spool.sent(bytes);
                 }
                 Err(error) => {
                     if pause == PAUSE {
-                        tracing::error!(%error, "audit records cannot be sent, will try again");
+                        tracing::error!(%error, "cannot deliver audit records, will retry");
                     }
                     link = None;
                     if !spool.pause(pause) {

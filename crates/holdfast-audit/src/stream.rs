@@ -83,7 +83,7 @@ impl Stream {
         if let Some(file) = &self.position
             && let Err(error) = file.write_all_at(position.as_bytes(), 0)
         {
-            tracing::warn!(%error, "position of an audit stream not stored");
+            tracing::warn!(%error, "cannot save the position of an audit stream");
         }
         Ok(())
     }

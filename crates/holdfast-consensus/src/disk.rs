@@ -180,6 +180,6 @@ async fn compact(inner: &Inner, raft: &Raft, last: &mut LastSnapshot) {
         Ok(())
     };
     if let Err(error) = done {
-        tracing::debug!(%error, "Raft is stopping");
+        tracing::debug!(%error, "raft is stopping");
     }
 }

@@ -108,7 +108,7 @@ async fn lead(inner: &Inner, raft: &Raft, last: &mut LastDone) {
 async fn hand_over(inner: &Inner, raft: &Raft, to: Option<u64>) {
     let until = Instant::now() + inner.timing.failover();
     if let Err(error) = step_down::hand_over(inner, raft, to, until).await {
-        tracing::warn!(%error, "cannot hand over to a better leader");
+        tracing::warn!(%error, "cannot transfer leadership to a preferred node");
     }
 }
 
@@ -120,7 +120,7 @@ async fn finish_change(inner: &Inner, raft: &Raft) {
     };
     match tokio::time::timeout(PROPOSE_WAIT, members::finish(raft)).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "membership change is still in joint state"),
-        Err(_) => tracing::debug!("membership change is still in joint state: no quorum in time"),
+        Ok(Err(error)) => tracing::debug!(%error, "membership change is still in joint consensus"),
+        Err(_) => tracing::debug!("still in joint consensus: no quorum in time"),
     }
 }

@@ -42,7 +42,7 @@ pub(crate) async fn run(inner: Arc<Inner>, interval: Duration) {
             continue;
         };
         if let Err(error) = round(&inner, &raft, applied).await {
-            tracing::warn!(%error, "deleted keys not erased, will retry");
+            tracing::warn!(%error, "cannot erase deleted keys, will retry");
         }
     }
 }

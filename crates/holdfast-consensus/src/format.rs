@@ -59,10 +59,7 @@ pub(crate) async fn raise(inner: &Inner) {
         return;
     };
     if next > now {
-        tracing::info!(
-            format = next,
-            "all nodes support a newer format of the data"
-        );
+        tracing::info!(format = next, "all nodes support a newer data format");
         let replaces = row.map_or(0, |row| row.written_at);
         let value = next.to_be_bytes().to_vec();
         records::put_row(inner, SystemKey::Format, replaces, value).await;

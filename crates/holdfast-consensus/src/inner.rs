@@ -136,22 +136,22 @@ impl Warning {
             Self::Store => "peer changed its data directory",
             Self::Disk => "disk is filling up",
             Self::FullDisks => "disks are full, new secrets are refused",
-            Self::CopiedKey => "certificate of a node is used twice",
+            Self::CopiedKey => "node certificate is used by two nodes",
             Self::Removed => "this node was removed from the cluster",
         }
     }
 
     const fn resolved_message(self) -> &'static str {
         match self {
-            Self::RoundTrip => "round trip short enough again",
+            Self::RoundTrip => "round-trip time is back within the limit",
             Self::Clock => "clock skew resolved",
             Self::Digest => "state digest difference resolved",
             Self::Rows => "rows match the state digest again",
             Self::Store => "peer is back on its data directory",
-            Self::Disk => "disk has enough room again",
-            Self::FullDisks => "disks have room, new secrets are stored again",
+            Self::Disk => "disk space recovered",
+            Self::FullDisks => "disk space recovered, new secrets are accepted again",
             Self::CopiedKey => "node with a copied certificate was removed",
-            Self::Removed => "other nodes accept this one again",
+            Self::Removed => "peers accept this node again",
         }
     }
 }

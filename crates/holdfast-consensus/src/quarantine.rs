@@ -52,7 +52,7 @@ pub(crate) fn enter(inner: &Arc<Inner>, reason: &str) {
             let _ = step_down::hand_over(&inner, &raft, None, until).await;
         }
         if raft.shutdown().await.is_err() {
-            tracing::warn!("Raft did not stop cleanly");
+            tracing::warn!("raft did not stop cleanly");
         }
     });
 }

@@ -171,7 +171,7 @@ pub(crate) async fn change_log(
         return Err("this node is stopping".to_owned());
     }
     if raft.shutdown().await.is_err() {
-        tracing::warn!("Raft did not stop cleanly");
+        tracing::warn!("raft did not stop cleanly");
     }
     let written = write(inner, &remains).await;
     written.inspect_err(|why| inner.fail(why))
@@ -255,8 +255,8 @@ pub(crate) async fn give_votes(inner: &Inner, raft: &Raft) {
     if let Some(id) = get_vote.into_iter().find(answers) {
         let promote = MemberChange::Promote(NodeId(id));
         match members::on_leader(inner, raft, promote, VOTE_WAIT).await {
-            Ok(()) => tracing::info!(node = id, "member votes again after the recovery"),
-            Err(error) => tracing::debug!(node = id, %error, "member cannot vote yet"),
+            Ok(()) => tracing::info!(node = id, "member promoted to voter after recovery"),
+            Err(error) => tracing::debug!(node = id, %error, "cannot promote member to voter yet"),
         }
     }
 }

@@ -236,7 +236,7 @@ impl Consensus {
             if let Ok(raft) = raft
                 && raft.shutdown().await.is_err()
             {
-                tracing::warn!("Raft did not stop cleanly");
+                tracing::warn!("raft did not stop cleanly");
             }
             let log = Arc::clone(&inner.log);
             if host::blocking(move || log.close()).await.is_err() {
@@ -383,7 +383,7 @@ pub(crate) async fn start_raft(inner: &Arc<Inner>) -> Option<Raft> {
         // The node was stopped meanwhile.
         Ok(raft) => {
             if raft.shutdown().await.is_err() {
-                tracing::warn!("Raft did not stop cleanly");
+                tracing::warn!("raft did not stop cleanly");
             }
             None
         }

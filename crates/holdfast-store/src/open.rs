@@ -172,7 +172,7 @@ pub(crate) fn open_on(
         write_identity(&**disk, dir, store_id)?;
     }
     if let Some(why) = &quarantine {
-        tracing::error!(%why, "quarantined");
+        tracing::error!(%why, "data directory quarantined");
         faults.refuse(why);
     }
     Ok(Stores {

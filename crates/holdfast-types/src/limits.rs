@@ -1,4 +1,5 @@
-//! All limits, with compile-time checks that they fit together.
+//! Limits that several crates share, with compile-time checks that they fit together.
+//! `docs/reference/limits.md` lists all limits.
 
 /// Maximum length of a request path after `/v1/` in bytes.
 pub const PATH_BYTES_MAX: usize = 4096;

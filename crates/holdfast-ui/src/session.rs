@@ -1,7 +1,7 @@
 //! Cookies, and the proof that a form comes from a page of this origin.
 //!
-//! There are two cookies. That of the visitor contains random bytes and exists before anyone signs in. That of the session
-//! contains the token. Scripts can read neither, and browsers send both only with requests from this site.
+//! The visitor cookie contains random bytes and exists before sign-in; the session cookie contains
+//! the token. Scripts can read neither, and browsers send both only with same-site requests.
 //!
 //! A form contains a hash of the session's token, or of the visitor's random bytes if nobody is signed in. Other sites know
 //! neither, so they can neither send forms for the user nor sign the user in as somebody else.

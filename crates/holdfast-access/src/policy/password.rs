@@ -110,7 +110,7 @@ impl PasswordPolicy {
         })
     }
 
-    /// Generates a password. `None` if no candidate meets the rules.
+    /// Generates a password from a password policy. `None` if no candidate meets the rules.
     fn generate(&self, txn: &Txn, candidates: usize) -> Option<Zeroizing<String>> {
         (0..candidates.min(TESTS_MAX / (self.length * self.rules.len())))
             .map(|_| self.candidate(txn))

@@ -23,13 +23,13 @@ const GROUPS_MAX: usize = 100;
 pub static POLICY_ROUTES: &[Route] = &[
     Route::new(
         "policies/acl",
-        "Lists the policies.",
+        "Lists the ACL policies.",
         LIST,
         &[Method::read(list), Method::list(list)],
     ),
     Route::new(
         "policies/acl/{name}",
-        "Reads, writes and deletes a policy.",
+        "Reads, writes and deletes an ACL policy.",
         POLICY,
         &[
             Method::read(read),
@@ -40,7 +40,7 @@ pub static POLICY_ROUTES: &[Route] = &[
     ),
     Route::new(
         "policies/detailed/acl",
-        "Lists the policies with their versions and texts.",
+        "Lists the ACL policies with their versions and contents.",
         LIST,
         &[Method::read(list_detailed), Method::list(list_detailed)],
     ),
@@ -52,7 +52,7 @@ pub static POLICY_ROUTES: &[Route] = &[
     ),
     Route::new(
         "policies/password/{name}",
-        "Reads, writes and deletes a password policy: how to generate passwords for other systems.",
+        "Reads, writes and deletes a password policy.",
         PASSWORD_POLICY,
         &[
             Method::read(passwords::read),
@@ -62,19 +62,19 @@ pub static POLICY_ROUTES: &[Route] = &[
     ),
     Route::new(
         "policies/password/{name}/generate",
-        "Generates a password.",
+        "Generates a password from a password policy.",
         &[PASSWORD_NAME],
         &[Method::read(passwords::generate)],
     ),
     Route::new(
         "policy",
-        "Lists the policies. For older clients; use \"policies/acl\" instead.",
+        "Lists the ACL policies. For older clients; use \"policies/acl\" instead.",
         LIST,
         &[Method::read(list_old), Method::list(list_old)],
     ),
     Route::new(
         "policy/{name}",
-        "Reads, writes and deletes a policy. For older clients; use \"policies/acl/{name}\" instead.",
+        "Reads, writes and deletes an ACL policy. For older clients; use \"policies/acl/{name}\" instead.",
         OLD_POLICY,
         &[
             Method::read(read_old),
@@ -96,7 +96,7 @@ const TEXT: Field = Field::new(
 const CAS: Field = Field::new(
     "cas",
     FieldKind::Integer,
-    "Write only if the policy has this version; 0 or -1 if it must not exist.",
+    "Check-and-set: the policy's current version; 0 or -1 if it must not exist.",
 )
 .public();
 const CAS_REQUIRED: Field = Field::new(
@@ -108,13 +108,13 @@ const CAS_REQUIRED: Field = Field::new(
 const TTL: Field = Field::new(
     "ttl",
     FieldKind::Duration,
-    "Time after which the policy is deleted.",
+    "TTL, after which the policy is deleted.",
 )
 .public();
 const EXPIRATION: Field = Field::new(
     "expiration",
     FieldKind::Text,
-    "Time at which the policy is deleted, in RFC 3339.",
+    "Expiration time in RFC 3339, at which the policy is deleted.",
 )
 .public();
 const PASSWORD_NAME: Field = Field::new("name", FieldKind::Text, "The password policy's name.")

@@ -29,12 +29,12 @@ const OWN: [Field; 9] = [
     public(
         "allowed_policies",
         FieldKind::NameList,
-        "Policies that tokens can have. Without any of the allowed lists: the caller's policies.",
+        "Policies that tokens can have; the caller's policies if no allowed list is set.",
     ),
     public(
         "allowed_policies_glob",
         FieldKind::NameList,
-        "Like `allowed_policies`, with `*` for any text.",
+        "Like `allowed_policies`, with `*` as a wildcard.",
     ),
     public(
         "disallowed_policies",
@@ -44,13 +44,9 @@ const OWN: [Field; 9] = [
     public(
         "disallowed_policies_glob",
         FieldKind::NameList,
-        "Like `disallowed_policies`, with `*` for any text.",
+        "Like `disallowed_policies`, with `*` as a wildcard.",
     ),
-    public(
-        "orphan",
-        FieldKind::Boolean,
-        "Create tokens without a parent.",
-    ),
+    public("orphan", FieldKind::Boolean, "Create orphan tokens."),
     public(
         "renewable",
         FieldKind::Boolean,
@@ -64,7 +60,7 @@ const OWN: [Field; 9] = [
     public(
         "allowed_entity_aliases",
         FieldKind::NameList,
-        "Entity aliases that tokens can have, with `*` for any text.",
+        "Entity aliases that tokens can have, with `*` as a wildcard.",
     ),
 ];
 const SETTINGS: [Field; TOKEN_FIELDS.len()] = {
@@ -90,7 +86,7 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "roles/{role}",
-        "A token role: presets for new tokens.",
+        "Reads, writes and deletes a token role.",
         &FIELDS,
         &[
             Method::read(read),

@@ -30,20 +30,20 @@ static TOKEN_ROUTES: &[Route] = &[
     ),
     Route::new(
         "create-orphan",
-        "Creates a token without a parent.",
+        "Creates an orphan token.",
         CREATE,
         &[Method::write(token_create::orphan)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "lookup",
-        "Shows a token.",
+        "Looks up a token.",
         LOOKUP,
         &[Method::query(token_lookup::by_token)],
     ),
     Route::new(
         "lookup-self",
-        "Shows the calling token.",
+        "Looks up the calling token.",
         &[OWN_TOKEN],
         &[
             Method::read(token_lookup::calling_token),
@@ -52,7 +52,7 @@ static TOKEN_ROUTES: &[Route] = &[
     ),
     Route::new(
         "lookup-accessor",
-        "Shows the token with the given accessor.",
+        "Looks up the token with the given accessor.",
         ACCESSOR_ONLY,
         &[Method::query(token_lookup::by_accessor)],
     ),
@@ -131,7 +131,7 @@ const ACCESSOR_ONLY: &[Field] = &[ACCESSOR];
 const INCREMENT: Field = Field::new(
     "increment",
     FieldKind::Duration,
-    "New time to live; by default the one that the token was created with.",
+    "Requested TTL; the token's creation TTL by default.",
 )
 .public();
 const LOOKUP: &[Field] = &[Field::new(
@@ -164,7 +164,7 @@ const CREATE_FIELDS: [Field; 13] = [
     Field::new(
         "no_parent",
         FieldKind::Boolean,
-        "Create a token without a parent. Requires sudo.",
+        "Create an orphan token. Requires sudo.",
     )
     .public(),
     Field::new(
@@ -179,14 +179,14 @@ const CREATE_FIELDS: [Field; 13] = [
         "Whether the token can be renewed; true by default.",
     )
     .public(),
-    Field::new("ttl", FieldKind::Duration, "Time to live.")
+    Field::new("ttl", FieldKind::Duration, "Initial TTL.")
         .formerly(&["lease"])
         .public(),
     Field::new("type", FieldKind::Text, "Token type: `service` or `batch`.").public(),
     Field::new(
         "explicit_max_ttl",
         FieldKind::Duration,
-        "Maximum time to live, including renewals.",
+        "Explicit maximum TTL, including renewals.",
     )
     .public(),
     Field::new("display_name", FieldKind::Text, "Display name.").public(),
@@ -199,7 +199,7 @@ const CREATE_FIELDS: [Field; 13] = [
     Field::new(
         "period",
         FieldKind::Duration,
-        "Make the token periodic: each renewal sets its time to live to this value. Requires sudo.",
+        "Make the token periodic: each renewal resets its TTL to this value. Requires sudo.",
     )
     .public(),
     Field::new(

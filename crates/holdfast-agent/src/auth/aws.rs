@@ -29,7 +29,7 @@ pub(super) fn login(
     };
     let format = format_description!("[year][month][day]T[hour][minute][second]Z");
     let time = OffsetDateTime::now_utc().format(format);
-    let time = time.map_err(|_| Error::invalid("the system's clock cannot be used"))?;
+    let time = time.map_err(|_| Error::invalid("the system time is invalid"))?;
     let mut headers = vec![
         (
             "content-type",

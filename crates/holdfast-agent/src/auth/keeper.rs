@@ -52,11 +52,7 @@ impl Keeper {
                 Err(error) => {
                     let wait = pause::after_failures(failures, self.pause_min, self.pause_max);
                     let seconds = wait.as_secs();
-                    tracing::warn!(
-                        error = chain(&error),
-                        seconds,
-                        "login failed and is repeated"
-                    );
+                    tracing::warn!(error = chain(&error), seconds, "login failed, will retry");
                     sleep(wait).await;
                     failures = failures.saturating_add(1);
                 }
@@ -71,7 +67,7 @@ impl Keeper {
                 for sink in &self.sinks {
                     write(sink, info.to_string().as_bytes())?;
                 }
-                tracing::info!("logged in; the wrapped token is in the sinks");
+                tracing::info!("logged in, wrapped token written to sinks");
                 return Ok(None);
             }
         };
@@ -103,7 +99,7 @@ impl Keeper {
             .body
             .and_then(|mut body| body.get_mut("wrap_info").map(Json::take));
         info.ok_or_else(|| {
-            Error::invalid("cannot wrap the token: the answer has no wrapping token")
+            Error::invalid("cannot wrap the token: the response has no wrapping token")
         })
     }
 
@@ -152,7 +148,7 @@ impl Keeper {
                 }
                 Err(error) if error.status().is_some_and(|status| status < 500) => return,
                 Err(error) => {
-                    tracing::warn!(error = chain(&error), "cannot renew the token yet");
+                    tracing::warn!(error = chain(&error), "cannot renew the token, will retry");
                     if granted.elapsed() >= ttl {
                         return;
                     }

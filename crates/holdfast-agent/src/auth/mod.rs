@@ -212,7 +212,7 @@ fn logged_in(response: Response) -> Result<LoggedIn, Error> {
     }
     let secret = response.secret().map_err(Error::call("log in"))?;
     let auth = secret.and_then(|secret| secret.auth).map(LoggedIn::Token);
-    auth.ok_or_else(|| Error::invalid("cannot log in: the answer has no token"))
+    auth.ok_or_else(|| Error::invalid("cannot log in: the response has no token"))
 }
 
 /// What a token that exists is good for.
@@ -264,7 +264,7 @@ fn remembered(
 fn remove(path: &Path) {
     if let Err(error) = std::fs::remove_file(path) {
         let path = path.display();
-        tracing::warn!(%path, %error, "cannot remove the file with a credential");
+        tracing::warn!(%path, %error, "cannot remove the credential file");
     }
 }
 

@@ -64,10 +64,7 @@ impl Gateway {
     /// The account for a new connection.
     pub(super) async fn account(&self) -> Result<Arc<Account>, Refusal> {
         self.accounts.current().await.map_err(|error| {
-            tracing::warn!(
-                error = chain(&error),
-                "there is no account for the database"
-            );
+            tracing::warn!(error = chain(&error), "cannot get database credentials");
             let text = "there is no account for the database: see the log of the proxy";
             Refusal::Failed(text.to_owned())
         })
@@ -183,7 +180,7 @@ impl Accounts {
         // A task of its own, so that a new lease is known even if the login takes too long and is given up.
         let renewed = tokio::spawn(async move { sources.renew_refused(&query, &body).await });
         if let Ok(Err(error)) = renewed.await {
-            tracing::warn!(error = chain(&error), "the refused account stays in use");
+            tracing::warn!(error = chain(&error), "cannot replace rejected credentials");
         }
     }
 
@@ -220,7 +217,7 @@ impl Accounts {
             if let Err(error) = self.current().await {
                 tracing::warn!(
                     error = chain(&error),
-                    "there is no account for new connections"
+                    "cannot get database credentials for new connections"
                 );
             }
         }
@@ -247,7 +244,7 @@ impl Accounts {
             while state.former.join_next().await.is_some() {}
         };
         if timeout(REVOKE_TIME, revoked).await.is_err() {
-            tracing::warn!("former leases were not revoked and end by themselves");
+            tracing::warn!("revocation timed out, previous leases will expire");
         }
         self.sources.end_leases().await;
     }

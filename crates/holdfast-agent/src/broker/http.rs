@@ -182,7 +182,7 @@ impl Api {
             }
         };
         if let Err(error) = done {
-            tracing::debug!(%error, "a connection failed");
+            tracing::debug!(%error, "connection failed");
         }
     }
 
@@ -209,7 +209,7 @@ impl Api {
         let secret = match self.secret().await {
             Ok(secret) => secret,
             Err(error) => {
-                tracing::warn!(error = chain(&error), "a request was refused");
+                tracing::warn!(error = chain(&error), "cannot get the API credential");
                 let text = "there is no credential: see the log of the proxy";
                 return refusal(StatusCode::BAD_GATEWAY, text);
             }
@@ -229,7 +229,7 @@ impl Api {
                 tracing::warn!(
                     error = chain(&error.without_url()),
                     address = %self.base,
-                    "the API cannot be reached"
+                    "upstream API is unreachable"
                 );
                 let text = format!("the API cannot be reached at {}", self.base);
                 refusal(StatusCode::BAD_GATEWAY, &text)

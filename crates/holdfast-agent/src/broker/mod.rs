@@ -136,7 +136,7 @@ async fn serve_database(stream: Stream, gateway: Arc<Gateway>, is_postgres: bool
         mysql::serve(stream, &gateway).await
     };
     if let Err(error) = served {
-        tracing::debug!(%error, "a connection failed");
+        tracing::debug!(%error, "connection failed");
     }
 }
 

@@ -131,7 +131,7 @@ impl Proxy {
         });
         tokio::select! {
             _ = join_all(sockets) => {}
-            () = shared.quit.notified() => tracing::info!("stopped by a client"),
+            () = shared.quit.notified() => tracing::info!("shutdown requested by a client"),
         }
         Ok(())
     }
@@ -150,7 +150,7 @@ async fn requests(stream: Stream, shared: Arc<Shared>, rules: Rules) {
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
     if let Err(error) = connection.await {
-        tracing::debug!(%error, "a connection failed");
+        tracing::debug!(%error, "connection failed");
     }
 }
 
@@ -227,7 +227,7 @@ impl Shared {
             return;
         }
         if is_of_page {
-            tracing::info!("a request that may come from a web page did not get the agent's token");
+            tracing::info!("auto-auth token withheld from a possible browser request");
             return;
         }
         let client = self.login.client_now();

@@ -226,7 +226,7 @@ impl Sources {
                     let every = self.interval.unwrap_or(IDLE);
                     tracing::info!(
                         ?every,
-                        "secrets are checked regularly; to see changes at once, the policy needs {RULES}"
+                        "polling for changes; to subscribe to events, the policy needs {RULES}"
                     );
                 }
                 Err(_) => {}
@@ -321,7 +321,7 @@ impl Sources {
                 tracing::warn!(
                     path,
                     error = crate::error::chain(&error),
-                    "the former value stays in use"
+                    "cannot refresh a secret, keeping the previous value"
                 );
                 if matches!(&error, FetchError::Call { source, .. } if source.status() == Some(403))
                 {
@@ -410,7 +410,7 @@ impl Sources {
             }
         };
         if timeout(END_TIME, end).await.is_err() {
-            tracing::warn!("leases were not revoked and end by themselves");
+            tracing::warn!("revocation timed out, leases will expire");
         }
     }
 
@@ -423,7 +423,7 @@ impl Sources {
         match client.write("sys/leases/revoke", body).await {
             // It has ended before.
             Err(error) if error.status() != Some(400) => {
-                tracing::warn!(%error, "a lease was not revoked and ends by itself");
+                tracing::warn!(%error, "cannot revoke a lease, it will expire");
             }
             _ => {}
         }

@@ -205,7 +205,7 @@ fn numbers(fixed: &[u8]) -> Result<Vec<u8>, ssh_key::encoding::Error> {
 
 /// For `map_err`.
 fn broken<E>(_: E) -> Error {
-    Error::invalid("the cluster answered with a malformed key or signature")
+    Error::invalid("the cluster returned a malformed key or signature")
 }
 
 #[cfg(test)]

@@ -185,7 +185,7 @@ async fn answer_all(mut stream: Stream, keys: &SshKeys, login: &Login) {
         }
         let answer = answer(&message, keys, login, &mut listed).await;
         let answer = answer.unwrap_or_else(|error| {
-            tracing::warn!(error = chain(&error), "refused");
+            tracing::warn!(error = chain(&error), "ssh agent request refused");
             vec![FAILURE]
         });
         let mut framed = Vec::with_capacity(answer.len() + 4);
@@ -202,7 +202,7 @@ async fn answer(
     login: &Login,
     listed: &mut Vec<Identity>,
 ) -> Result<Vec<u8>, Error> {
-    let broken = |_| Error::invalid("malformed message of an SSH client");
+    let broken = |_| Error::invalid("malformed message from an SSH client");
     match message.split_first() {
         Some((&LIST, _)) => {
             *listed = keys.identities(&login.client().await).await?;

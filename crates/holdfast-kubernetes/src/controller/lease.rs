@@ -43,12 +43,12 @@ impl Lease {
                 Ok(true) => return,
                 Ok(false) if !is_waiting => {
                     is_waiting = true;
-                    tracing::info!("another replica is active; waiting");
+                    tracing::info!("another replica is the leader, waiting");
                 }
                 Ok(false) => {}
                 Err(error) => {
                     let error = error.text();
-                    tracing::warn!(%error, "cannot acquire the lease, will retry");
+                    tracing::warn!(%error, "cannot acquire the leader election lease, will retry");
                 }
             }
             sleep(INTERVAL).await;

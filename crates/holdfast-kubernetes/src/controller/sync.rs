@@ -71,7 +71,7 @@ impl Syncer {
         match &synced {
             Ok(text) if *text != UNCHANGED => tracing::info!(%namespace, %name, "{text}"),
             Ok(_) => {}
-            Err(Problem(_, error)) => tracing::warn!(%namespace, %name, %error, "not synced"),
+            Err(Problem(_, error)) => tracing::warn!(%namespace, %name, %error, "sync failed"),
         }
         let reported = self.report(resource, &synced).await;
         // The resource may have been deleted.

@@ -36,7 +36,7 @@ pub(super) async fn restart(
     }
     let patch = json!({ "spec": { "template": { "metadata": { "annotations": { annotation: changed } } } } });
     api.merge(&path, &patch).await?;
-    tracing::info!(%namespace, %collection, name = %workload.name, "restarting after a change of a secret");
+    tracing::info!(%namespace, %collection, name = %workload.name, "secret changed, restarting workload");
     Ok(())
 }
 

@@ -54,7 +54,7 @@ pub async fn serve(
     let mut serving = JoinSet::new();
     for socket in sockets {
         let listener = listen(socket)?;
-        tracing::info!(socket = %socket.display(), "waiting for the Secrets Store CSI driver");
+        tracing::info!(socket = %socket.display(), "csi provider listening");
         let mut stopped = stopped.clone();
         let serve = axum::serve(listener, services.clone())
             .with_graceful_shutdown(async move { drop(stopped.changed().await) });
@@ -115,7 +115,7 @@ impl CsiDriverProvider for Provider {
                 Ok(Response::new(answer(files)))
             }
             Err(error) => {
-                tracing::warn!(%namespace, %pod, %error, "secrets not delivered");
+                tracing::warn!(%namespace, %pod, %error, "cannot deliver secrets");
                 Err(Status::unavailable(error))
             }
         }

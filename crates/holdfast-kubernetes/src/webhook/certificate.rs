@@ -233,7 +233,7 @@ async fn authority(api: &ApiServer, namespace: &str, name: &str) -> Result<Pair,
             // Another replica was faster.
             Err(error) if error.status() == Some(409) => {}
             Err(error) => return Err(failed(error)),
-            Ok(_) => tracing::info!("created a certificate authority for the webhook"),
+            Ok(_) => tracing::info!("created the webhook CA"),
         }
     }
     Err(CertificateError::Invalid(format!(

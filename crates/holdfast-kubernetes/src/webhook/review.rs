@@ -18,7 +18,7 @@ pub(super) fn answer(body: &[u8], defaults: &Defaults) -> Option<Json> {
         Ok(Wish::Nothing) => {}
         Ok(Wish::Agent(injection)) => match patch::operations(pod, &injection, defaults) {
             Ok(operations) => {
-                tracing::info!(%namespace, pod = shown(pod), "adding the agent to a pod");
+                tracing::info!(%namespace, pod = shown(pod), "injecting the agent into a pod");
                 response["patchType"] = json!("JSONPatch");
                 response["patch"] = json!(STANDARD.encode(operations.to_string()));
                 if !injection.ignored.is_empty() {
@@ -29,7 +29,7 @@ pub(super) fn answer(body: &[u8], defaults: &Defaults) -> Option<Json> {
             Err(why) => refuse(&mut response, &why),
         },
         Err(why) => {
-            tracing::warn!(%namespace, pod = shown(pod), error = %why, "refusing a pod");
+            tracing::warn!(%namespace, pod = shown(pod), error = %why, "pod denied");
             refuse(&mut response, &why);
         }
     }

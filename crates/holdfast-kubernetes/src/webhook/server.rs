@@ -43,7 +43,7 @@ pub(super) async fn serve(
 ) -> Result<(), WebhookError> {
     let listener = TcpListener::bind(address).await;
     let listener = listener.map_err(|source| WebhookError::Listen { address, source })?;
-    tracing::info!(%address, "waiting for the Kubernetes API server");
+    tracing::info!(%address, "admission webhook listening");
     let router = Router::new()
         .route("/healthz", get(|| async { "ok" }))
         .route("/mutate", post(move |body: Bytes| answer(body, defaults)))

@@ -63,7 +63,7 @@ pub enum IndexError {
     Malformed,
     /// It has another version.
     #[error(
-        "it has version {0}, which this program does not know; make a new one with `holdfast scan learn`"
+        "it has version {0}, which this program does not know; create a new one with `holdfast scan learn`"
     )]
     Version(u32),
     /// The system gives no random numbers, or a value cannot be encrypted.

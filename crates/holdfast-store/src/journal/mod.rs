@@ -261,7 +261,7 @@ pub(crate) fn kept(read: Read<'_>, len: usize, store_id: StoreId) -> Option<(Kep
         at += batch.as_ref().map_or(PAGE, |batch| {
             (HEAD + batch.edits.len()).next_multiple_of(PAGE)
         });
-        // Earlier ones are remains.
+        // Batches up to the newest mark are left over from before the journal restarted.
         if let Some(batch) = batch.filter(|batch| batch.mark.batch > newest.mark.batch) {
             found.entry(batch.mark.batch).or_insert(batch);
         }

@@ -145,7 +145,7 @@ impl LogTable for RocksLog {
         });
         match spawned {
             Ok(spawned) => *thread = Some(spawned),
-            Err(error) => tracing::warn!(%error, "log compaction not started"),
+            Err(error) => tracing::warn!(%error, "cannot start log compaction"),
         }
     }
 }

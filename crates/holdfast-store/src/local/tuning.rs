@@ -1,4 +1,4 @@
-//! RocksDB settings of both databases. `DESIGN.md` has the measurements.
+//! RocksDB settings of both databases. `DESIGN.md` gives the reasons.
 
 use crate::options::Options;
 use rocksdb::{

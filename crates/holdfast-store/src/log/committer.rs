@@ -116,7 +116,7 @@ impl Committer {
         });
         if let Err(fault) = finished {
             // Nothing is lost: the journal has it.
-            tracing::warn!(%fault, "the log was not completed");
+            tracing::warn!(%fault, "cannot flush the log at shutdown, the journal has its entries");
         }
     }
 

@@ -46,7 +46,7 @@ struct Ready {
 impl Drop for Ready {
     fn drop(&mut self) {
         if let Err(error) = files::remove_tree(&*self.disk, &self.dir) {
-            tracing::warn!(%error, "snapshot not removed, will retry at next start");
+            tracing::warn!(%error, "cannot remove a snapshot, will retry at next start");
         }
     }
 }

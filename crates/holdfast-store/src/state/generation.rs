@@ -35,7 +35,7 @@ impl Drop for Place {
         if self.obsolete.load(Ordering::Acquire)
             && let Err(error) = files::remove_tree(&*self.disk, &self.dir)
         {
-            tracing::warn!(%error, "old state not removed, will retry at next start");
+            tracing::warn!(%error, "cannot remove the previous state, will retry at next start");
         }
     }
 }

@@ -20,7 +20,7 @@ struct Place {
     mount: String,
     /// Whether the engine keeps versions.
     versioned: bool,
-    /// Path in the engine. That of a folder ends with a slash, or is empty.
+    /// Path in the engine. A folder's path ends with a slash, or is empty.
     path: String,
 }
 

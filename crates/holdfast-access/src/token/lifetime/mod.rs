@@ -9,7 +9,7 @@ use std::time::Duration;
 pub(crate) struct LifetimeRequest {
     /// Time to live.
     pub ttl: Duration,
-    /// Maximum time to live, including renewals.
+    /// Explicit maximum TTL, including renewals.
     pub explicit_max_ttl: Duration,
     /// Time to live after each renewal.
     pub period: Duration,

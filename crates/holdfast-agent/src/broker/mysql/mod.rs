@@ -136,7 +136,7 @@ fn report(refusal: Refusal, state: &str) -> Vec<u8> {
     match refusal {
         Refusal::Database(message) => message,
         Refusal::Failed(text) => {
-            tracing::warn!(error = text, "a connection was refused");
+            tracing::warn!(error = text, "connection rejected");
             error_body(NOT_CONNECTED, state, &text)
         }
     }

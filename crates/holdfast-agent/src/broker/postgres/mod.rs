@@ -57,7 +57,7 @@ pub(super) async fn serve(mut client: Stream, gateway: &Gateway) -> io::Result<(
         Ok(opened) => opened,
         Err(Refusal::Database(message)) => return client.write_all(&message).await,
         Err(Refusal::Failed(text)) => {
-            tracing::warn!(error = text, "a connection was refused");
+            tracing::warn!(error = text, "connection rejected");
             return client.write_all(&error("08001", &text)).await;
         }
     };
