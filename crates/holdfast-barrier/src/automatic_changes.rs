@@ -91,7 +91,7 @@ pub(crate) struct Prepared {
 
 impl Prepared {
     /// The entry of the configuration.
-    pub(crate) fn seal(
+    pub(crate) fn entry(
         &self,
         config: &SealConfig,
         root_key: &SecretKey,
@@ -166,7 +166,7 @@ impl Barrier {
         let now_ms = self.environment().wall_ms();
         self.change_seals(deadline, |config, root_key| {
             let entropy = &mut Entropy(self.environment());
-            let seal = prepared.seal(config, root_key, now_ms, entropy);
+            let seal = prepared.entry(config, root_key, now_ms, entropy);
             config.automatic.retain(|old| old.name != name);
             if config.automatic.len() >= SEALS_MAX {
                 return Err(AutomaticSealError::TooMany);

@@ -183,7 +183,7 @@ impl Barrier {
     ) -> Result<Committed, CommitError> {
         let index = txn.index();
         let tallies = std::mem::take(&mut txn.tallies);
-        let Some(transaction) = txn.seal(Vec::new())? else {
+        let Some(transaction) = txn.encrypt(Vec::new())? else {
             self.tallies.add(&tallies);
             return Ok(Committed { index });
         };

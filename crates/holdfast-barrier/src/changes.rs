@@ -6,7 +6,7 @@
 //! - if any transaction after the requested index may be missing, the answer is `None`.
 
 use crate::barrier::{Barrier, BeginError};
-use crate::keys::{open_segment, segment_at, segments_start};
+use crate::keys::{decrypt_segment, segment_at, segments_start};
 use crate::name::Name;
 use crate::restored::Restored;
 use crate::rotate_records::place_of;
@@ -105,7 +105,7 @@ impl Barrier {
         if Restored::of(&*txn.view)?.is_some_and(|(_, restored_at)| restored_at > after) {
             return Ok(None);
         }
-        let rewritten = txn.seal_name(rewritten)?.key;
+        let rewritten = txn.encrypt_name(rewritten)?.key;
         let mut changes = Changes {
             transactions: Vec::new(),
             upto: log.upto,
@@ -121,7 +121,7 @@ impl Barrier {
                 Some((at, Outcome::Applied { .. })) if at == index => {
                     changes
                         .transactions
-                        .push(txn.open_changes(index, transaction)?);
+                        .push(txn.decrypt_changes(index, transaction)?);
                 }
                 Some(_) => {}
             }
@@ -136,14 +136,14 @@ fn is_of_engine(write: &Write) -> bool {
 }
 
 impl Txn {
-    fn open_changes(
+    fn decrypt_changes(
         &mut self,
         index: u64,
         transaction: Transaction,
     ) -> Result<CommittedChanges, TxnError> {
         let mut records = Vec::new();
         for write in transaction.writes.into_iter().filter(is_of_engine) {
-            let name = match self.open_name(write.key()) {
+            let name = match self.decrypt_name(write.key()) {
                 Ok(name) => name,
                 // It was deleted since.
                 Err(TxnError::NoNamespace) => continue,
@@ -177,14 +177,14 @@ impl Txn {
         })
     }
 
-    fn open_name(&mut self, key: &[u8]) -> Result<Name, TxnError> {
+    fn decrypt_name(&mut self, key: &[u8]) -> Result<Name, TxnError> {
         let mut name = place_of(key).ok_or(TxnError::Corrupt("key"))?;
         let keys = self.namespace_keys(name.namespace)?;
         let mut iv = keys.names.root(name.namespace, name.class);
         let mut at = segments_start(name.class);
         while at < key.len() {
-            let (sealed, end) = segment_at(key, at)?;
-            let (segment, next) = open_segment(&keys.names, &iv, sealed)?;
+            let (ciphertext, end) = segment_at(key, at)?;
+            let (segment, next) = decrypt_segment(&keys.names, &iv, ciphertext)?;
             name.segments.push(segment);
             (at, iv) = (end, next);
         }
@@ -196,7 +196,7 @@ impl Txn {
     pub fn changed_value<T: Stored>(&self, changed: &ChangedRecord) -> Option<T> {
         let name = &changed.name;
         let row = changed.row.as_ref()?;
-        let plain = self.open(name.namespace, name.class, &changed.key, row);
+        let plain = self.decrypt(name.namespace, name.class, &changed.key, row);
         stored::decode(&plain.ok()?)
     }
 

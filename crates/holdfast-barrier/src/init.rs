@@ -190,7 +190,7 @@ impl Barrier {
         config.active.wrapped_root = wraps.root;
         config.active.wrapped_recipient = wraps.recipient;
         config.automatic = (seals.iter())
-            .map(|seal| seal.seal(&config, &root_key, wall_ms, entropy))
+            .map(|seal| seal.entry(&config, &root_key, wall_ms, entropy))
             .collect();
         let wrapped_keyring = holdfast_crypto::wrap_bytes(
             &root_key,
@@ -215,7 +215,7 @@ impl Barrier {
             put(keyring_key, wrapped_keyring),
         ];
         first(&mut txn, &shares)?;
-        let transaction = txn.seal(Vec::new())?.expect("it has writes");
+        let transaction = txn.encrypt(Vec::new())?.expect("it has writes");
         Ok((transaction, Initialized { cluster, shares }))
     }
 

@@ -45,7 +45,7 @@ pub(crate) const fn segments_start(class: Class) -> usize {
 }
 
 /// Encrypts a name.
-pub(crate) fn seal_name(cipher: &NameCipher, name: &Name) -> Result<KeyPath, TxnError> {
+pub(crate) fn encrypt_name(cipher: &NameCipher, name: &Name) -> Result<KeyPath, TxnError> {
     let mut path = KeyPath {
         key: class_prefix(name.namespace, name.class),
         iv: cipher.root(name.namespace, name.class),
@@ -54,10 +54,10 @@ pub(crate) fn seal_name(cipher: &NameCipher, name: &Name) -> Result<KeyPath, Txn
         path.key.extend_from_slice(&name.order.to_be_bytes());
     }
     for segment in &name.segments {
-        let (sealed, iv) = cipher.seal_segment(&path.iv, segment.as_bytes());
-        let length = u16::try_from(sealed.len()).map_err(|_| TxnError::TooLarge("name"))?;
+        let (ciphertext, iv) = cipher.encrypt_segment(&path.iv, segment.as_bytes());
+        let length = u16::try_from(ciphertext.len()).map_err(|_| TxnError::TooLarge("name"))?;
         path.key.extend_from_slice(&length.to_be_bytes());
-        path.key.extend_from_slice(&sealed);
+        path.key.extend_from_slice(&ciphertext);
         path.iv = iv;
     }
     if path.key.len() > KEY_BYTES_MAX {
@@ -71,18 +71,18 @@ pub(crate) fn segment_at(key: &[u8], start: usize) -> Result<(&[u8], usize), Txn
     let body = start.checked_add(2).ok_or(TxnError::Corrupt("key"))?;
     let length = key.get(start..body).ok_or(TxnError::Corrupt("key"))?;
     let end = body + usize::from(u16::from_be_bytes([length[0], length[1]]));
-    let sealed = key.get(body..end).ok_or(TxnError::Corrupt("key"))?;
-    Ok((sealed, end))
+    let ciphertext = key.get(body..end).ok_or(TxnError::Corrupt("key"))?;
+    Ok((ciphertext, end))
 }
 
 /// Decrypts a segment.
-pub(crate) fn open_segment(
+pub(crate) fn decrypt_segment(
     cipher: &NameCipher,
     parent: &ParentIv,
-    sealed: &[u8],
+    ciphertext: &[u8],
 ) -> Result<(String, ParentIv), TxnError> {
     let (plain, iv) = cipher
-        .open_segment(parent, sealed)
+        .decrypt_segment(parent, ciphertext)
         .map_err(|_| TxnError::Corrupt("key"))?;
     let text = std::str::from_utf8(&plain).map_err(|_| TxnError::Corrupt("key"))?;
     Ok((text.to_owned(), iv))

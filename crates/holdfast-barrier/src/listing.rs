@@ -3,7 +3,9 @@
 //! Encrypted names are not in plaintext order, so a whole directory is decrypted and sorted. The commit does not verify
 //! listings. To detect concurrent additions, both transactions must write a common record.
 
-use crate::keys::{KeyPath, after_prefix, class_prefix, open_segment, segment_at, segments_start};
+use crate::keys::{
+    KeyPath, after_prefix, class_prefix, decrypt_segment, segment_at, segments_start,
+};
 use crate::name::{Child, Name};
 use crate::stored::{self, Stored};
 use crate::txn::{Txn, TxnError};
@@ -29,7 +31,7 @@ impl Txn {
     /// # Errors
     /// When the disk fails, a key cannot be decrypted, or there are more than [`LIST_KEYS_MAX`] entries.
     pub fn list(&mut self, name: &Name) -> Result<Vec<Child>, TxnError> {
-        let path = self.seal_name(name)?;
+        let path = self.encrypt_name(name)?;
         let mut children = self.children(name, &path)?;
         children.sort_unstable();
         Ok(children)
@@ -48,11 +50,11 @@ impl Txn {
                 if *key == path.key {
                     continue;
                 }
-                let (sealed, end) = segment_at(key, path.key.len())?;
+                let (ciphertext, end) = segment_at(key, path.key.len())?;
                 let leaf = end == key.len();
                 last_below = !leaf;
                 if key.get(..end) != Some(current.as_slice()) {
-                    let (segment, _) = open_segment(&keys.names, &path.iv, sealed)?;
+                    let (segment, _) = decrypt_segment(&keys.names, &path.iv, ciphertext)?;
                     current = key.get(..end).unwrap_or_default().to_vec();
                     children.push(Child {
                         segment,
@@ -87,7 +89,7 @@ impl Txn {
     /// As [`Txn::list`], and when there are more than `limit` records.
     pub fn walk(&mut self, name: &Name, limit: usize) -> Result<Vec<String>, TxnError> {
         let keys = self.namespace_keys(name.namespace)?;
-        let path = self.seal_name(name)?;
+        let path = self.encrypt_name(name)?;
         let mut found = Vec::new();
         let mut from = path.key.clone();
         loop {
@@ -97,8 +99,8 @@ impl Txn {
                 let mut iv = path.iv;
                 let mut text = String::new();
                 while at < key.len() {
-                    let (sealed, end) = segment_at(key, at)?;
-                    let (segment, next) = open_segment(&keys.names, &iv, sealed)?;
+                    let (ciphertext, end) = segment_at(key, at)?;
+                    let (segment, next) = decrypt_segment(&keys.names, &iv, ciphertext)?;
                     if !text.is_empty() {
                         text.push('/');
                     }
@@ -152,7 +154,7 @@ impl Txn {
         limit: usize,
     ) -> Result<Vec<(Vec<String>, T)>, TxnError> {
         let keys = self.namespace_keys(name.namespace)?;
-        let path = self.seal_name(name)?;
+        let path = self.encrypt_name(name)?;
         let mut found = Vec::new();
         while found.len() < limit {
             let from = after(cursor, &path.key);
@@ -163,12 +165,12 @@ impl Txn {
                 let (mut at, mut iv) = (path.key.len(), path.iv);
                 let mut segments = Vec::new();
                 while at < key.len() {
-                    let (sealed, end) = segment_at(&key, at)?;
-                    let (segment, next) = open_segment(&keys.names, &iv, sealed)?;
+                    let (ciphertext, end) = segment_at(&key, at)?;
+                    let (segment, next) = decrypt_segment(&keys.names, &iv, ciphertext)?;
                     segments.push(segment);
                     (at, iv) = (end, next);
                 }
-                let plain = self.open(name.namespace, name.class, &key, &row)?;
+                let plain = self.decrypt(name.namespace, name.class, &key, &row)?;
                 let value = stored::decode(&plain).ok_or(TxnError::Corrupt("value"))?;
                 found.push((segments, value));
                 *cursor = key;
@@ -200,15 +202,15 @@ impl Txn {
         limit: usize,
     ) -> Result<Vec<Vec<String>>, TxnError> {
         let keys = self.namespace_keys(name.namespace)?;
-        let path = self.seal_name(name)?;
+        let path = self.encrypt_name(name)?;
         let from = after(cursor, &path.key);
         let mut found = Vec::new();
         for key in self.view.scan_keys(&path.key, &from, limit)? {
             let (mut at, mut iv) = (path.key.len(), path.iv);
             let mut segments = Vec::new();
             while at < key.len() {
-                let (sealed, end) = segment_at(&key, at)?;
-                let (segment, next) = open_segment(&keys.names, &iv, sealed)?;
+                let (ciphertext, end) = segment_at(&key, at)?;
+                let (segment, next) = decrypt_segment(&keys.names, &iv, ciphertext)?;
                 segments.push(segment);
                 (at, iv) = (end, next);
             }
@@ -261,8 +263,8 @@ impl Txn {
             let mut iv = keys.names.root(namespace, class);
             let mut at = start;
             while at < key.len() {
-                let (sealed, end) = segment_at(&key, at)?;
-                let (segment, next) = open_segment(&keys.names, &iv, sealed)?;
+                let (ciphertext, end) = segment_at(&key, at)?;
+                let (segment, next) = decrypt_segment(&keys.names, &iv, ciphertext)?;
                 segments.push(segment);
                 (at, iv) = (end, next);
             }
@@ -281,7 +283,7 @@ impl Txn {
         let prefix = if name.segments.is_empty() && !name.class.is_ordered() {
             class_prefix(name.namespace, name.class)
         } else {
-            self.seal_name(name)?.key
+            self.encrypt_name(name)?.key
         };
         Ok(self.view.scan_keys(&prefix, &prefix, limit)?.len())
     }
@@ -293,12 +295,12 @@ impl Txn {
     /// When the disk fails or a key cannot be decrypted.
     pub fn some_below(&mut self, name: &Name, limit: usize) -> Result<Vec<String>, TxnError> {
         let keys = self.namespace_keys(name.namespace)?;
-        let path = self.seal_name(name)?;
+        let path = self.encrypt_name(name)?;
         let mut found: Vec<String> = Vec::new();
         for key in self.view.scan_keys(&path.key, &path.key, limit)? {
             if key.len() > path.key.len() {
-                let (sealed, _) = segment_at(&key, path.key.len())?;
-                let (segment, _) = open_segment(&keys.names, &path.iv, sealed)?;
+                let (ciphertext, _) = segment_at(&key, path.key.len())?;
+                let (segment, _) = decrypt_segment(&keys.names, &path.iv, ciphertext)?;
                 if found.last() != Some(&segment) {
                     found.push(segment);
                 }

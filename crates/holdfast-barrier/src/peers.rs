@@ -18,7 +18,7 @@ use crate::seal::{NodeProgress, NodeSeal, SealConfig, last_seal};
 use crate::shares::{self, ValidShare};
 use crate::unseal::{CATCH_UP, Given, UnsealError};
 use futures::future::join_all;
-use holdfast_crypto::{NodeKey, NodeMessage, seal_to_node};
+use holdfast_crypto::{NodeKey, NodeMessage, encrypt_to_node};
 use holdfast_machine::{BoxFuture, PeerHandler};
 use holdfast_memory::SecretKey;
 use holdfast_types::{ClusterId, NodeId};
@@ -185,7 +185,7 @@ impl Barrier {
             sealed_at: given.sealed_at,
             ceremony: given.ceremony,
             reply_to: self.peers.key.public(),
-            shares: self.seal_to(
+            shares: self.encrypt_to(
                 &config,
                 node,
                 SHARES,
@@ -204,7 +204,7 @@ impl Barrier {
             return Err(UNEXPECTED.to_owned());
         };
         if !missing.is_empty() {
-            let missing = self.open_from(&config, node, SHARES, &missing)?;
+            let missing = self.decrypt_from(&config, node, SHARES, &missing)?;
             let missing = shares::decode(&config, &missing);
             match given.ceremony {
                 Some(id) => drop(self.collect_for(id, missing, self.origin(node, None))),
@@ -226,7 +226,7 @@ impl Barrier {
         let waited = self.replica().wait_applied(message.applied, CATCH_UP);
         let _applied = waited.await;
         let config = self.initialized()?;
-        let shares = self.open_from(&config, from, SHARES, &message.shares)?;
+        let shares = self.decrypt_from(&config, from, SHARES, &message.shares)?;
         let shares = shares::decode(&config, &shares);
         // A member learns the shares that this node has only if a key holder gave it one.
         if shares.is_empty() {
@@ -257,7 +257,7 @@ impl Barrier {
             Vec::new()
         } else {
             let held = shares::encode(&held);
-            self.seal_to(&config, from, SHARES, &message.reply_to, &held)?
+            self.encrypt_to(&config, from, SHARES, &message.reply_to, &held)?
         };
         let status = self.seal_status().map_err(text)?;
         Ok(Answer::Shares {
@@ -287,9 +287,9 @@ impl Barrier {
         let keys = self.open_keys().ok_or("this node is sealed")?;
         let config = self.initialized()?;
         let root_key = keys.root_key.expose();
-        let sealed = self.seal_to(&config, to, ROOT_KEY, reply_to, root_key)?;
+        let ciphertext = self.encrypt_to(&config, to, ROOT_KEY, reply_to, root_key)?;
         tracing::warn!(node = to.0, "root key given to a sealed node");
-        Ok(Answer::RootKey(sealed))
+        Ok(Answer::RootKey(ciphertext))
     }
 
     /// Whenever this node is sealed, unseals it with the root key of an unsealed member: after a start, and if it was away
@@ -327,11 +327,11 @@ impl Barrier {
 
     async fn open_with_key_of(&self, node: NodeId, sealed_at: u64) -> Result<(), String> {
         let ask = Ask::RootKey(self.peers.key.public());
-        let Answer::RootKey(sealed) = self.ask(node, &ask, SHARES_WAIT).await? else {
+        let Answer::RootKey(ciphertext) = self.ask(node, &ask, SHARES_WAIT).await? else {
             return Err(UNEXPECTED.to_owned());
         };
         let config = self.initialized()?;
-        let opened = self.open_from(&config, node, ROOT_KEY, &sealed)?;
+        let opened = self.decrypt_from(&config, node, ROOT_KEY, &ciphertext)?;
         let root_key: &[u8; 32] = opened.as_slice().try_into().map_err(|_| UNEXPECTED)?;
         let root_key = SecretKey::fill_with(|key| key.copy_from_slice(root_key));
         self.open_after_restart(root_key, sealed_at).map_err(text)
@@ -395,21 +395,22 @@ impl Barrier {
     ) -> Result<Zeroizing<Vec<u8>>, String> {
         let own = self.replica().status().node;
         let txn = self.begin_local().map_err(text)?;
-        let sealed = txn.seal_for_node(own, node, question).map_err(text)?;
+        let ciphertext = txn.encrypt_for_node(own, node, question).map_err(text)?;
         drop(txn);
-        let Answer::Pipeline(sealed) = self.ask(node, &Ask::Pipeline(sealed), deadline).await?
+        let Answer::Pipeline(ciphertext) =
+            self.ask(node, &Ask::Pipeline(ciphertext), deadline).await?
         else {
             return Err(UNEXPECTED.to_owned());
         };
         let txn = self.begin_local().map_err(text)?;
-        let answer = txn.open_from_node(node, own, &sealed);
+        let answer = txn.decrypt_from_node(node, own, &ciphertext);
         answer.ok_or_else(|| UNEXPECTED.to_owned())
     }
 
-    async fn pass_on(&self, from: NodeId, sealed: &[u8]) -> Result<Answer, String> {
+    async fn pass_on(&self, from: NodeId, ciphertext: &[u8]) -> Result<Answer, String> {
         let own = self.replica().status().node;
         let txn = self.begin_local().map_err(text)?;
-        let question = txn.open_from_node(from, own, sealed);
+        let question = txn.decrypt_from_node(from, own, ciphertext);
         drop(txn);
         let question = question.ok_or("this node cannot decrypt the question")?;
         let stopping = "this node is starting or stopping";
@@ -418,8 +419,8 @@ impl Barrier {
         let answer = runtime.spawn(async move { pipeline.handle(from, question.to_vec()).await });
         let answer = answer.await.map_err(|_| stopping)?;
         let txn = self.begin_local().map_err(text)?;
-        let sealed = txn.seal_for_node(own, from, &answer).map_err(text)?;
-        Ok(Answer::Pipeline(sealed))
+        let ciphertext = txn.encrypt_for_node(own, from, &answer).map_err(text)?;
+        Ok(Answer::Pipeline(ciphertext))
     }
 
     fn initialized(&self) -> Result<SealConfig, String> {
@@ -427,7 +428,7 @@ impl Barrier {
         config.ok_or_else(|| UnsealError::Uninitialized.to_string())
     }
 
-    fn seal_to(
+    fn encrypt_to(
         &self,
         config: &SealConfig,
         to: NodeId,
@@ -437,19 +438,19 @@ impl Barrier {
     ) -> Result<Vec<u8>, String> {
         let message = message(config.cluster, self.replica().status().node, to, purpose);
         let entropy = &mut Entropy(self.environment());
-        seal_to_node(key, &message, payload, entropy).map_err(text)
+        encrypt_to_node(key, &message, payload, entropy).map_err(text)
     }
 
-    fn open_from(
+    fn decrypt_from(
         &self,
         config: &SealConfig,
         from: NodeId,
         purpose: &'static str,
-        sealed: &[u8],
+        ciphertext: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, String> {
         let message = message(config.cluster, from, self.replica().status().node, purpose);
         // It fails if this node restarted after it had sent its key.
-        self.peers.key.open(&message, sealed).map_err(text)
+        self.peers.key.decrypt(&message, ciphertext).map_err(text)
     }
 }
 

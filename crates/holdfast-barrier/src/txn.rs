@@ -2,7 +2,7 @@
 
 use crate::cache::Cached;
 use crate::environment::Entropy;
-use crate::keys::{KeyPath, namespace_prefix, seal_name};
+use crate::keys::{KeyPath, encrypt_name, namespace_prefix};
 use crate::listing::PAGE;
 use crate::name::Name;
 use crate::namespace::NamespaceKeys;
@@ -278,12 +278,12 @@ impl Txn {
     /// # Errors
     /// When the disk fails or the record does not open.
     pub fn get(&mut self, name: &Name) -> Result<Option<Zeroizing<Vec<u8>>>, TxnError> {
-        let path = self.seal_name(name)?;
+        let path = self.encrypt_name(name)?;
         if let Some(pending) = self.writes.get(&path.key) {
             return Ok(pending.plaintext.clone());
         }
         let row = self.read_row(&path.key)?;
-        row.map(|row| self.open(name.namespace, name.class, &path.key, &row))
+        row.map(|row| self.decrypt(name.namespace, name.class, &path.key, &row))
             .transpose()
     }
 
@@ -292,7 +292,7 @@ impl Txn {
     /// # Errors
     /// When the disk fails, or the record does not open or decode.
     pub fn load<T: Stored>(&mut self, name: &Name) -> Result<Option<Arc<T>>, TxnError> {
-        let path = self.seal_name(name)?;
+        let path = self.encrypt_name(name)?;
         if let Some(pending) = self.writes.get(&path.key) {
             let decoded = pending
                 .plaintext
@@ -312,7 +312,7 @@ impl Txn {
         let Some(row) = self.view.get(&path.key)? else {
             return Ok(None);
         };
-        let plain = self.open(name.namespace, name.class, &path.key, &row)?;
+        let plain = self.decrypt(name.namespace, name.class, &path.key, &row)?;
         let value = Arc::new(stored::decode::<T>(&plain).ok_or(TxnError::Corrupt("value"))?);
         let cached = Cached::new(row.written_at, plain.len(), Arc::clone(&value));
         self.keys.cache.put(path.key, cached);
@@ -357,7 +357,7 @@ impl Txn {
     /// # Errors
     /// When the disk fails.
     pub fn contains(&mut self, name: &Name) -> Result<bool, TxnError> {
-        let path = self.seal_name(name)?;
+        let path = self.encrypt_name(name)?;
         if let Some(pending) = self.writes.get(&path.key) {
             return Ok(pending.plaintext.is_some());
         }
@@ -369,7 +369,7 @@ impl Txn {
     /// # Errors
     /// When the disk fails.
     pub fn delete_below(&mut self, name: &Name, limit: usize) -> Result<usize, TxnError> {
-        let path = self.seal_name(name)?;
+        let path = self.encrypt_name(name)?;
         let mut count = 0;
         let mut from = path.key.clone();
         // By pages: rows come with their values, which may be large.
@@ -411,7 +411,7 @@ impl Txn {
 
     /// Encrypts a row again. Its content does not change.
     pub(crate) fn rewrite_row(&mut self, name: &Name, key: Key, row: &Row) -> Result<(), TxnError> {
-        let plaintext = self.open(name.namespace, name.class, &key, row)?;
+        let plaintext = self.decrypt(name.namespace, name.class, &key, row)?;
         self.asserts.remove(&key);
         let pending = self.pending(name, row.written_at, Some(plaintext));
         self.writes.insert(key, pending);
@@ -450,8 +450,8 @@ impl Txn {
         Ok(())
     }
 
-    pub(crate) fn seal_name(&mut self, name: &Name) -> Result<KeyPath, TxnError> {
-        seal_name(&self.namespace_keys(name.namespace)?.names, name)
+    pub(crate) fn encrypt_name(&mut self, name: &Name) -> Result<KeyPath, TxnError> {
+        encrypt_name(&self.namespace_keys(name.namespace)?.names, name)
     }
 
     /// The key for records of a namespace that this transaction uses.
@@ -491,7 +491,7 @@ impl Txn {
         Ok(())
     }
 
-    pub(crate) fn open(
+    pub(crate) fn decrypt(
         &self,
         namespace: NamespaceId,
         class: Class,
@@ -506,7 +506,7 @@ impl Txn {
             class,
             key,
         };
-        holdfast_crypto::open_record(&record_key, &context, &row.value)
+        holdfast_crypto::decrypt_record(&record_key, &context, &row.value)
             .map_err(|_| TxnError::Corrupt("record"))
     }
 
@@ -515,7 +515,7 @@ impl Txn {
         name: &Name,
         plaintext: Option<Zeroizing<Vec<u8>>>,
     ) -> Result<(), TxnError> {
-        let path = self.seal_name(name)?;
+        let path = self.encrypt_name(name)?;
         if let Some(pending) = self.writes.get_mut(&path.key) {
             pending.plaintext = plaintext;
             return Ok(());
@@ -549,7 +549,7 @@ impl Txn {
 
     /// Encrypts all writes into a transaction that can be proposed. `system` are writes of system rows to add to it.
     /// Returns `None` if there is nothing to write.
-    pub(crate) fn seal(&self, mut system: Vec<Write>) -> Result<Option<Transaction>, TxnError> {
+    pub(crate) fn encrypt(&self, mut system: Vec<Write>) -> Result<Option<Transaction>, TxnError> {
         system.extend(self.system.iter().cloned());
         if self.writes.is_empty() && system.is_empty() {
             return Ok(None);
@@ -564,7 +564,7 @@ impl Txn {
         if !system.iter().any(|write| write.key() == epoch) {
             asserts.push((epoch, self.keys.epoch_written_at));
         }
-        let writes = self.writes.iter().filter_map(unsealed_write);
+        let writes = self.writes.iter().filter_map(write_without_value);
         let mut random = [0; 8];
         self.fill_random(&mut random);
         let mut transaction = Transaction {
@@ -580,7 +580,7 @@ impl Txn {
             bytes += write.key().len();
             if let Write::Put(put) = write {
                 if let Some(pending) = self.writes.get(&put.key) {
-                    put.value = self.seal_value(&put.key, pending, hash)?;
+                    put.value = self.encrypt_value(&put.key, pending, hash)?;
                 }
                 bytes += put.value.len();
             }
@@ -591,7 +591,7 @@ impl Txn {
         Ok(Some(transaction))
     }
 
-    fn seal_value(
+    fn encrypt_value(
         &self,
         key: &[u8],
         pending: &Pending,
@@ -608,13 +608,13 @@ impl Txn {
             key,
         };
         let mut entropy = Entropy(&*self.keys.environment);
-        holdfast_crypto::seal_record(&record_key, &context, term, hash, plaintext, &mut entropy)
+        holdfast_crypto::encrypt_record(&record_key, &context, term, hash, plaintext, &mut entropy)
             .map_err(|_| TxnError::TooLarge("value"))
     }
 }
 
 /// A write whose value is still missing. `None` for a record that was created and deleted in this transaction.
-fn unsealed_write((key, pending): (&Key, &Pending)) -> Option<Write> {
+fn write_without_value((key, pending): (&Key, &Pending)) -> Option<Write> {
     let (key, replaces) = (key.clone(), pending.replaces);
     match &pending.plaintext {
         Some(_) => Some(Write::Put(Put {

@@ -79,11 +79,11 @@ impl Secrets for Repository {
         }
         let answer = self.call(Method::GET, "public-key", None).await?;
         let Key { key_id, key } = answer.successful()?.json()?;
-        let sealed = seal(&key, value.as_bytes());
-        let sealed = sealed.ok_or(Error::Value(
+        let ciphertext = encrypt(&key, value.as_bytes());
+        let ciphertext = ciphertext.ok_or(Error::Value(
             "GitHub has sent a public key that is not valid",
         ))?;
-        let mut body = json!({ "encrypted_value": sealed, "key_id": key_id });
+        let mut body = json!({ "encrypted_value": ciphertext, "key_id": key_id });
         if !self.visibility.is_empty() {
             body["visibility"] = json!(self.visibility);
         }
@@ -103,11 +103,11 @@ impl Secrets for Repository {
     }
 }
 
-/// Encrypts to a public key. Both texts are in base64.
-fn seal(key: &str, value: &[u8]) -> Option<String> {
+/// Encrypts to a public key with libsodium's sealed box. Both texts are in base64.
+fn encrypt(key: &str, value: &[u8]) -> Option<String> {
     let key: [u8; 32] = STANDARD.decode(key).ok()?.try_into().ok()?;
-    let sealed = PublicKey::from(key).seal(&mut OsRng, value).ok()?;
-    Some(STANDARD.encode(sealed))
+    let ciphertext = PublicKey::from(key).seal(&mut OsRng, value).ok()?;
+    Some(STANDARD.encode(ciphertext))
 }
 
 #[cfg(test)]
@@ -116,11 +116,11 @@ mod tests {
     use crypto_box::SecretKey;
 
     #[test]
-    fn owner_of_the_key_opens_a_sealed_value() {
+    fn owner_of_the_key_decrypts_the_value() {
         let owner = SecretKey::generate(&mut OsRng);
         let key = STANDARD.encode(owner.public_key().as_bytes());
-        let sealed = STANDARD.decode(seal(&key, b"canary").unwrap()).unwrap();
-        assert_eq!(owner.unseal(&sealed).unwrap(), b"canary");
-        assert!(seal("AAAA", b"canary").is_none());
+        let ciphertext = STANDARD.decode(encrypt(&key, b"canary").unwrap()).unwrap();
+        assert_eq!(owner.unseal(&ciphertext).unwrap(), b"canary");
+        assert!(encrypt("AAAA", b"canary").is_none());
     }
 }

@@ -32,9 +32,9 @@ mod wrap;
 
 pub use keyring::{Keyring, RecordKeyError, RetireError, RotateError};
 pub use name::{NameCipher, NameError, ParentIv};
-pub use node_key::{NodeKey, NodeKeyError, NodeMessage, seal_to_node};
+pub use node_key::{NodeKey, NodeKeyError, NodeMessage, encrypt_to_node};
 pub use recipient::Recipient;
-pub use record::{OpenError, RecordContext, SealError, open_record, seal_record};
+pub use record::{DecryptError, EncryptError, RecordContext, decrypt_record, encrypt_record};
 pub use ring_key::{KEYRING_BYTES_MAX, KeyringDecodeError, TermInfo, TermState};
 pub use shamir::{CombineError, SplitError, combine, split};
 pub use share::{Share, ShareTextError, without_label};

@@ -75,38 +75,42 @@ impl NameCipher {
 
     /// Encrypts a segment. Also returns the parent for the segments below it.
     #[must_use]
-    pub fn seal_segment(&self, parent: &ParentIv, segment: &[u8]) -> (Vec<u8>, ParentIv) {
+    pub fn encrypt_segment(&self, parent: &ParentIv, segment: &[u8]) -> (Vec<u8>, ParentIv) {
         let padded = (segment.len() / IV_LEN + 1) * IV_LEN;
-        let mut sealed = Vec::with_capacity(IV_LEN + padded);
-        sealed.resize(IV_LEN, 0);
-        sealed.extend_from_slice(segment);
-        sealed.push(0x80);
-        sealed.resize(IV_LEN + padded, 0);
+        let mut ciphertext = Vec::with_capacity(IV_LEN + padded);
+        ciphertext.resize(IV_LEN, 0);
+        ciphertext.extend_from_slice(segment);
+        ciphertext.push(0x80);
+        ciphertext.resize(IV_LEN + padded, 0);
         let iv = self
             .siv
             .expose()
-            .seal(parent.as_bytes(), &mut sealed[IV_LEN..]);
-        sealed[..IV_LEN].copy_from_slice(&iv);
-        (sealed, ParentIv(Parent::Segment(iv)))
+            .encrypt(parent.as_bytes(), &mut ciphertext[IV_LEN..]);
+        ciphertext[..IV_LEN].copy_from_slice(&iv);
+        (ciphertext, ParentIv(Parent::Segment(iv)))
     }
 
     /// Decrypts a segment. Also returns the parent for the segments below it.
     ///
     /// # Errors
     /// If it was not encrypted with this key under this parent.
-    pub fn open_segment(
+    pub fn decrypt_segment(
         &self,
         parent: &ParentIv,
-        sealed: &[u8],
+        ciphertext: &[u8],
     ) -> Result<(Zeroizing<Vec<u8>>, ParentIv), NameError> {
-        let (iv, body) = sealed
+        let (iv, body) = ciphertext
             .split_first_chunk::<IV_LEN>()
             .ok_or(NameError::Malformed)?;
         if body.is_empty() || body.len() % IV_LEN != 0 {
             return Err(NameError::Malformed);
         }
         let mut segment = Zeroizing::new(body.to_vec());
-        if !self.siv.expose().open(parent.as_bytes(), iv, &mut segment) {
+        if !self
+            .siv
+            .expose()
+            .decrypt(parent.as_bytes(), iv, &mut segment)
+        {
             return Err(NameError::NotAuthentic);
         }
         // The segment is authentic here, so the time of this search reveals nothing to an attacker.
@@ -123,19 +127,19 @@ impl NameCipher {
 
     /// Encrypts all segments of a path.
     #[must_use]
-    pub fn seal_path(
+    pub fn encrypt_path(
         &self,
         namespace: NamespaceId,
         class: Class,
         segments: &[&str],
     ) -> Vec<Vec<u8>> {
         let mut parent = self.root(namespace, class);
-        let seal = |segment: &&str| {
-            let (sealed, child) = self.seal_segment(&parent, segment.as_bytes());
+        let encrypt = |segment: &&str| {
+            let (ciphertext, child) = self.encrypt_segment(&parent, segment.as_bytes());
             parent = child;
-            sealed
+            ciphertext
         };
-        segments.iter().map(seal).collect()
+        segments.iter().map(encrypt).collect()
     }
 }
 
@@ -164,11 +168,11 @@ mod tests {
     #[test]
     fn equal_names_differ_under_different_parents() {
         let cipher = cipher(1);
-        let (a, under_a) = cipher.seal_segment(&root(&cipher), b"a");
-        let (b, under_b) = cipher.seal_segment(&root(&cipher), b"b");
+        let (a, under_a) = cipher.encrypt_segment(&root(&cipher), b"a");
+        let (b, under_b) = cipher.encrypt_segment(&root(&cipher), b"b");
         assert_ne!(a, b);
-        assert_eq!(cipher.seal_segment(&root(&cipher), b"a").0, a);
-        let below = |parent: &ParentIv| cipher.seal_segment(parent, b"db").0;
+        assert_eq!(cipher.encrypt_segment(&root(&cipher), b"a").0, a);
+        let below = |parent: &ParentIv| cipher.encrypt_segment(parent, b"db").0;
         assert_ne!(below(&under_a), below(&under_b));
         assert_ne!(below(&under_a), below(&root(&cipher)));
         let elsewhere = [
@@ -176,9 +180,9 @@ mod tests {
             cipher.root(NamespaceId::ROOT, Class::Auth),
         ];
         for other in elsewhere {
-            assert_ne!(cipher.seal_segment(&other, b"a").0, a);
+            assert_ne!(cipher.encrypt_segment(&other, b"a").0, a);
             assert_eq!(
-                cipher.open_segment(&other, &a).err(),
+                cipher.decrypt_segment(&other, &a).err(),
                 Some(NameError::NotAuthentic)
             );
         }
@@ -187,16 +191,18 @@ mod tests {
     #[test]
     fn length_is_padded_to_multiple_of_16() {
         let cipher = cipher(1);
-        for (length, sealed) in [(0, 32), (1, 32), (15, 32), (16, 48), (31, 48), (32, 64)] {
-            let (bytes, _) = cipher.seal_segment(&root(&cipher), &vec![b'x'; length]);
-            assert_eq!(bytes.len(), sealed, "length {length}");
+        for (length, expected) in [(0, 32), (1, 32), (15, 32), (16, 48), (31, 48), (32, 64)] {
+            let (bytes, _) = cipher.encrypt_segment(&root(&cipher), &vec![b'x'; length]);
+            assert_eq!(bytes.len(), expected, "length {length}");
         }
     }
 
     #[test]
     fn wrong_key_does_not_decrypt_name() {
-        let (sealed, _) = cipher(1).seal_segment(&root(&cipher(1)), b"name");
-        let refused = cipher(2).open_segment(&root(&cipher(2)), &sealed).err();
+        let (ciphertext, _) = cipher(1).encrypt_segment(&root(&cipher(1)), b"name");
+        let refused = cipher(2)
+            .decrypt_segment(&root(&cipher(2)), &ciphertext)
+            .err();
         assert_eq!(refused, Some(NameError::NotAuthentic));
     }
 
@@ -204,7 +210,9 @@ mod tests {
     fn invalid_lengths_are_refused() {
         let cipher = cipher(1);
         for length in [0, 15, 16, 17, 33, 47] {
-            let refused = cipher.open_segment(&root(&cipher), &vec![0; length]).err();
+            let refused = cipher
+                .decrypt_segment(&root(&cipher), &vec![0; length])
+                .err();
             assert_eq!(refused, Some(NameError::Malformed), "length {length}");
         }
     }
@@ -212,11 +220,11 @@ mod tests {
     #[test]
     fn path_decrypts_segment_by_segment() {
         let cipher = cipher(3);
-        let path = cipher.seal_path(NamespaceId::ROOT, Class::Engine, &["team", "prod", "db"]);
+        let path = cipher.encrypt_path(NamespaceId::ROOT, Class::Engine, &["team", "prod", "db"]);
         let mut parent = root(&cipher);
         let mut names = Vec::new();
-        for sealed in &path {
-            let (name, child) = cipher.open_segment(&parent, sealed).unwrap();
+        for ciphertext in &path {
+            let (name, child) = cipher.decrypt_segment(&parent, ciphertext).unwrap();
             names.push(String::from_utf8(name.to_vec()).unwrap());
             parent = child;
         }
@@ -227,9 +235,9 @@ mod tests {
         #[test]
         fn segment_round_trips(segment in prop::collection::vec(any::<u8>(), 0..100)) {
             let cipher = cipher(4);
-            let (sealed, child) = cipher.seal_segment(&root(&cipher), &segment);
-            let (opened, again) = cipher.open_segment(&root(&cipher), &sealed).unwrap();
-            prop_assert_eq!(opened.as_slice(), segment.as_slice());
+            let (ciphertext, child) = cipher.encrypt_segment(&root(&cipher), &segment);
+            let (decrypted, again) = cipher.decrypt_segment(&root(&cipher), &ciphertext).unwrap();
+            prop_assert_eq!(decrypted.as_slice(), segment.as_slice());
             prop_assert_eq!(child, again);
         }
 
@@ -240,10 +248,10 @@ mod tests {
             bit in 0..8u8,
         ) {
             let cipher = cipher(4);
-            let (mut sealed, _) = cipher.seal_segment(&root(&cipher), &segment);
-            let at = at.index(sealed.len());
-            sealed[at] ^= 1 << bit;
-            let refused = cipher.open_segment(&root(&cipher), &sealed).err();
+            let (mut ciphertext, _) = cipher.encrypt_segment(&root(&cipher), &segment);
+            let at = at.index(ciphertext.len());
+            ciphertext[at] ^= 1 << bit;
+            let refused = cipher.decrypt_segment(&root(&cipher), &ciphertext).err();
             prop_assert_eq!(refused, Some(NameError::NotAuthentic));
         }
     }

@@ -71,29 +71,29 @@ impl NodeKey {
         self.public
     }
 
-    /// Decrypts what [`seal_to_node`] made.
+    /// Decrypts what [`encrypt_to_node`] made.
     ///
     /// # Errors
     /// If it was encrypted to another key or for another use, or was modified.
-    pub fn open(
+    pub fn decrypt(
         &self,
         message: &NodeMessage,
-        sealed: &[u8],
+        ciphertext: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, NodeKeyError> {
-        let (key, sealed) = sealed
+        let (key, ciphertext) = ciphertext
             .split_first_chunk::<PUBLIC_LEN>()
             .ok_or(NodeKeyError)?;
         let key =
             <X25519HkdfSha256 as Kem>::EncappedKey::from_bytes(key).map_err(|_| NodeKeyError)?;
-        let opened = hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
+        let decrypted = hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
             &OpModeR::Base,
             self.private.expose(),
             &key,
             &message.info(),
-            sealed,
+            ciphertext,
             b"",
         );
-        opened.map(Zeroizing::new).map_err(|_| NodeKeyError)
+        decrypted.map(Zeroizing::new).map_err(|_| NodeKeyError)
     }
 }
 
@@ -101,7 +101,7 @@ impl NodeKey {
 ///
 /// # Errors
 /// If the key is not a valid point.
-pub fn seal_to_node<R: CryptoRng>(
+pub fn encrypt_to_node<R: CryptoRng>(
     public: &[u8; PUBLIC_LEN],
     message: &NodeMessage,
     payload: &[u8],
@@ -109,7 +109,7 @@ pub fn seal_to_node<R: CryptoRng>(
 ) -> Result<Vec<u8>, NodeKeyError> {
     let public =
         <X25519HkdfSha256 as Kem>::PublicKey::from_bytes(public).map_err(|_| NodeKeyError)?;
-    let sealed = hpke::single_shot_seal_with_rng::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
+    let result = hpke::single_shot_seal_with_rng::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
         &OpModeS::Base,
         &public,
         &message.info(),
@@ -117,8 +117,8 @@ pub fn seal_to_node<R: CryptoRng>(
         b"",
         rng,
     );
-    let (key, sealed) = sealed.map_err(|_| NodeKeyError)?;
-    Ok([&key.to_bytes()[..], &sealed].concat())
+    let (key, ciphertext) = result.map_err(|_| NodeKeyError)?;
+    Ok([&key.to_bytes()[..], &ciphertext].concat())
 }
 
 #[cfg(test)]
@@ -137,10 +137,11 @@ mod tests {
     fn message_opens_only_for_its_key_and_use() {
         let rng = &mut TestRng::new(1);
         let (key, other) = (NodeKey::generate(rng), NodeKey::generate(rng));
-        let sealed = seal_to_node(&key.public(), &MESSAGE, b"secret", rng).expect("a valid key");
-        let opened = key.open(&MESSAGE, &sealed).expect("the right key");
-        assert_eq!(&opened[..], b"secret");
-        assert!(other.open(&MESSAGE, &sealed).is_err());
+        let ciphertext =
+            encrypt_to_node(&key.public(), &MESSAGE, b"secret", rng).expect("a valid key");
+        let decrypted = key.decrypt(&MESSAGE, &ciphertext).expect("the right key");
+        assert_eq!(&decrypted[..], b"secret");
+        assert!(other.decrypt(&MESSAGE, &ciphertext).is_err());
         let changes: [fn(&mut NodeMessage); 4] = [
             |message| message.cluster.0[0] ^= 1,
             |message| message.from = NodeId(3),
@@ -150,19 +151,19 @@ mod tests {
         for change in changes {
             let mut changed = MESSAGE;
             change(&mut changed);
-            assert!(key.open(&changed, &sealed).is_err());
+            assert!(key.decrypt(&changed, &ciphertext).is_err());
         }
-        for at in 0..sealed.len() {
-            let mut damaged = sealed.clone();
+        for at in 0..ciphertext.len() {
+            let mut damaged = ciphertext.clone();
             damaged[at] ^= 1;
-            assert!(key.open(&MESSAGE, &damaged).is_err(), "byte {at}");
+            assert!(key.decrypt(&MESSAGE, &damaged).is_err(), "byte {at}");
         }
-        assert!(key.open(&MESSAGE, &sealed[..20]).is_err());
+        assert!(key.decrypt(&MESSAGE, &ciphertext[..20]).is_err());
     }
 
     #[test]
     fn key_that_is_no_point_is_refused() {
         let rng = &mut TestRng::new(2);
-        assert!(seal_to_node(&[0; 32], &MESSAGE, b"secret", rng).is_err());
+        assert!(encrypt_to_node(&[0; 32], &MESSAGE, b"secret", rng).is_err());
     }
 }

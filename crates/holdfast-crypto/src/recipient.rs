@@ -92,7 +92,7 @@ impl Recipient {
         rng: &mut R,
     ) -> Result<Vec<u8>, UnwrapError> {
         let public = PublicKey::from_bytes(&self.public).map_err(|_| UnwrapError::Corrupt)?;
-        let sealed =
+        let result =
             hpke::single_shot_seal_with_rng::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
                 &OpModeS::Psk(pre_shared(&self.secret)),
                 &public,
@@ -101,33 +101,33 @@ impl Recipient {
                 b"",
                 rng,
             );
-        let (key, sealed) = sealed.map_err(|_| UnwrapError::Corrupt)?;
-        Ok([&[FORMAT][..], &key.to_bytes()[..], &sealed[..]].concat())
+        let (key, ciphertext) = result.map_err(|_| UnwrapError::Corrupt)?;
+        Ok([&[FORMAT][..], &key.to_bytes()[..], &ciphertext[..]].concat())
     }
 }
 
 /// Decrypts what [`Recipient::wrap`] made, without its first byte.
-pub(crate) fn open(
+pub(crate) fn decrypt(
     key: &SecretKey,
     context: &WrapContext,
     wrapped: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>, UnwrapError> {
-    let (encapsulated, sealed) = wrapped
+    let (encapsulated, ciphertext) = wrapped
         .split_first_chunk::<KEY_LEN>()
         .ok_or(UnwrapError::Corrupt)?;
     let encapsulated = <X25519HkdfSha256 as Kem>::EncappedKey::from_bytes(encapsulated)
         .map_err(|_| UnwrapError::Corrupt)?;
     let (secret, private, _) = derive(key);
-    let opened = hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
+    let decrypted = hpke::single_shot_open::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
         &OpModeR::Psk(pre_shared(&secret)),
         &private,
         &encapsulated,
         &associated_data(context),
-        sealed,
+        ciphertext,
         b"",
     );
     // A wrong key and modified data cannot be told apart.
-    opened
+    decrypted
         .map(Zeroizing::new)
         .map_err(|_| UnwrapError::WrongKey)
 }
@@ -156,8 +156,8 @@ mod tests {
         for stored in [&stored[..], &[1; 32]] {
             let recipient = Recipient::from_bytes(stored).unwrap();
             let wrapped = recipient.wrap(&CONTEXT, b"secret", rng).unwrap();
-            let opened = unwrap_bytes(&key(1), &CONTEXT, &wrapped).unwrap();
-            assert_eq!(&opened[..], b"secret");
+            let decrypted = unwrap_bytes(&key(1), &CONTEXT, &wrapped).unwrap();
+            assert_eq!(&decrypted[..], b"secret");
             assert!(unwrap_bytes(&key(2), &CONTEXT, &wrapped).is_err());
             let other = WrapContext {
                 epoch: 2,

@@ -121,7 +121,7 @@ pub fn unwrap_bytes(
     let (format, rest) = wrapped.split_first().ok_or(UnwrapError::Format)?;
     match *format {
         FORMAT => {}
-        recipient::FORMAT => return recipient::open(key, context, rest),
+        recipient::FORMAT => return recipient::decrypt(key, context, rest),
         _ => return Err(UnwrapError::Format),
     }
     let (nonce, rest) = rest
@@ -130,14 +130,14 @@ pub fn unwrap_bytes(
     let (commitment, rest) = rest
         .split_first_chunk::<COMMITMENT_LEN>()
         .ok_or(UnwrapError::Corrupt)?;
-    let (sealed, tag) = rest
+    let (ciphertext, tag) = rest
         .split_last_chunk::<TAG_LEN>()
         .ok_or(UnwrapError::Corrupt)?;
     let keys = derive(key, nonce);
     if !bool::from(keys.commitment.ct_eq(commitment)) {
         return Err(UnwrapError::WrongKey);
     }
-    let mut payload = Zeroizing::new(sealed.to_vec());
+    let mut payload = Zeroizing::new(ciphertext.to_vec());
     XChaCha20Poly1305::new(keys.encryption.expose().into())
         .decrypt_inout_detached(
             &(*nonce).into(),
@@ -202,8 +202,8 @@ mod tests {
     #[test]
     fn wrapped_key_needs_the_right_key() {
         let wrapped = wrap_key(&key(1), &context(), &key(7), &mut TestRng::new(1));
-        let opened = unwrap_key(&key(1), &context(), &wrapped).expect("the right key");
-        assert!(bool::from(opened.ct_eq(&key(7))));
+        let decrypted = unwrap_key(&key(1), &context(), &wrapped).expect("the right key");
+        assert!(bool::from(decrypted.ct_eq(&key(7))));
         assert_eq!(
             unwrap_key(&key(2), &context(), &wrapped).err(),
             Some(UnwrapError::WrongKey)

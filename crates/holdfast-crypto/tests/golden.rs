@@ -4,7 +4,7 @@
 
 use holdfast_crypto::{
     Keyring, NameCipher, RecordContext, Share, ShareCheck, ShareSet, WrapContext, combine,
-    open_record, seal_record, split, unwrap_bytes, wrap_bytes,
+    decrypt_record, encrypt_record, split, unwrap_bytes, wrap_bytes,
 };
 use holdfast_memory::SecretKey;
 use holdfast_types::{Class, ClusterId, NamespaceId, TxnHash};
@@ -69,7 +69,7 @@ fn golden_record() {
         class: Class::Engine,
         key: b"stored key",
     };
-    let made = seal_record(
+    let made = encrypt_record(
         &key(1),
         &context,
         3,
@@ -79,8 +79,8 @@ fn golden_record() {
     )
     .unwrap();
     let bytes = golden("record.hex", &made);
-    let opened = open_record(&key(1), &context, &bytes).unwrap();
-    assert_eq!(opened.as_slice(), b"correct horse");
+    let decrypted = decrypt_record(&key(1), &context, &bytes).unwrap();
+    assert_eq!(decrypted.as_slice(), b"correct horse");
 }
 
 #[test]
@@ -121,16 +121,16 @@ fn golden_wrap() {
 fn golden_name() {
     let cipher = NameCipher::new(&key(4));
     let segments = ["secret", "data", "a-segment-longer-than-sixteen-bytes"];
-    let made = cipher.seal_path(NamespaceId([7; 16]), Class::Engine, &segments);
+    let made = cipher.encrypt_path(NamespaceId([7; 16]), Class::Engine, &segments);
     let bytes = golden("name.hex", &made.concat());
     let mut parent = cipher.root(NamespaceId([7; 16]), Class::Engine);
     let mut at = 0;
-    for (segment, sealed) in segments.iter().zip(&made) {
-        let (opened, child) = cipher
-            .open_segment(&parent, &bytes[at..at + sealed.len()])
+    for (segment, ciphertext) in segments.iter().zip(&made) {
+        let (decrypted, child) = cipher
+            .decrypt_segment(&parent, &bytes[at..at + ciphertext.len()])
             .unwrap();
-        assert_eq!(opened.as_slice(), segment.as_bytes());
-        at += sealed.len();
+        assert_eq!(decrypted.as_slice(), segment.as_bytes());
+        at += ciphertext.len();
         parent = child;
     }
 }

@@ -138,7 +138,7 @@ impl Keys {
         while !rest.is_empty() {
             let (length, tail) = rest.split_first_chunk()?;
             let (segment, tail) = tail.split_at_checked(u16::from_be_bytes(*length).into())?;
-            let (plain, iv) = self.names.open_segment(&parent, segment).ok()?;
+            let (plain, iv) = self.names.decrypt_segment(&parent, segment).ok()?;
             name.segments
                 .push(std::str::from_utf8(&plain).ok()?.to_owned());
             (parent, rest) = (iv, tail);
@@ -155,7 +155,7 @@ impl Keys {
         }
         let mut parent = self.names.root(ROOT, name.class);
         for segment in &name.segments {
-            let (encrypted, iv) = self.names.seal_segment(&parent, segment.as_bytes());
+            let (encrypted, iv) = self.names.encrypt_segment(&parent, segment.as_bytes());
             let length = u16::try_from(encrypted.len()).expect("keys are shorter than 64 KiB");
             key.extend(length.to_be_bytes());
             key.extend(encrypted);
@@ -217,7 +217,8 @@ impl Keys {
             key,
         };
         let mut nonces = Nonces(|nonce| SystemEnvironment.fill(nonce));
-        holdfast_crypto::seal_record(&record_key, &context, term, txn, plaintext, &mut nonces).ok()
+        holdfast_crypto::encrypt_record(&record_key, &context, term, txn, plaintext, &mut nonces)
+            .ok()
     }
 }
 

@@ -62,7 +62,7 @@ impl PublicKey {
             EncryptError,
             |secret| Ok(wrap_key(secret, share.as_ref(), &self.0)),
         )?;
-        let wrapped = seal(&wrap_key, WRAP_NONCE, &*file_key)?;
+        let wrapped = encrypt(&wrap_key, WRAP_NONCE, &*file_key)?;
         let mut file = format!(
             "{VERSION_LINE}\n{STANZA}{}\n{}\n{MAC_MARK}",
             STANDARD_NO_PAD.encode(share.as_ref()),
@@ -72,7 +72,7 @@ impl PublicKey {
         let mac = header_mac(&*file_key, &file).finalize().into_bytes();
         file.extend_from_slice(format!(" {}\n", STANDARD_NO_PAD.encode(mac)).as_bytes());
         file.extend_from_slice(&nonce);
-        file.extend(seal(
+        file.extend(encrypt(
             &derive(&*file_key, &nonce, b"payload"),
             ONLY_CHUNK_NONCE,
             plaintext,
@@ -197,7 +197,7 @@ impl HolderKey {
             return Err(OpenError::Malformed);
         }
         let payload_key = derive(&file_key, nonce, b"payload");
-        unseal(&payload_key, ONLY_CHUNK_NONCE, chunk).ok_or(OpenError::Modified)
+        decrypt(&payload_key, ONLY_CHUNK_NONCE, chunk).ok_or(OpenError::Modified)
     }
 
     /// Tries each stanza for an X25519 key. The line after it has the encrypted file key.
@@ -216,7 +216,7 @@ impl HolderKey {
             let key = agree(&private, peer, (), |secret| {
                 Ok(wrap_key(secret, &share, &public.0))
             });
-            let opened = key.ok().and_then(|key| unseal(&key, WRAP_NONCE, &wrapped));
+            let opened = key.ok().and_then(|key| decrypt(&key, WRAP_NONCE, &wrapped));
             if let Some(file_key) = opened.filter(|key| key.len() == FILE_KEY_LEN) {
                 return Some(file_key);
             }
@@ -251,7 +251,7 @@ fn cipher(key: &Key) -> Option<LessSafeKey> {
     Some(LessSafeKey::new(key))
 }
 
-fn seal(key: &Key, nonce: [u8; 12], plaintext: &[u8]) -> Result<Vec<u8>, EncryptError> {
+fn encrypt(key: &Key, nonce: [u8; 12], plaintext: &[u8]) -> Result<Vec<u8>, EncryptError> {
     // Allocated at full size, so that encrypting in place leaves no copy.
     let mut data = Vec::with_capacity(plaintext.len() + TAG_LEN);
     data.extend_from_slice(plaintext);
@@ -263,8 +263,8 @@ fn seal(key: &Key, nonce: [u8; 12], plaintext: &[u8]) -> Result<Vec<u8>, Encrypt
     Ok(data)
 }
 
-fn unseal(key: &Key, nonce: [u8; 12], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let mut data = Zeroizing::new(sealed.to_vec());
+fn decrypt(key: &Key, nonce: [u8; 12], ciphertext: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    let mut data = Zeroizing::new(ciphertext.to_vec());
     let nonce = Nonce::assume_unique_for_key(nonce);
     let length = cipher(key)?
         .open_in_place(nonce, Aad::empty(), &mut data)

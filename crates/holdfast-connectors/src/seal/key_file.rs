@@ -34,12 +34,12 @@ impl KeyFile {
     }
 
     pub(super) fn encrypt(&self, cluster: &str, key: &[u8; 32]) -> Result<Vec<u8>, Error> {
-        let mut sealed = key.to_vec();
+        let mut ciphertext = key.to_vec();
         let nonce = self
             .cipher()?
-            .seal_in_place_append_tag(Aad::from(cluster.as_bytes()), &mut sealed)
+            .seal_in_place_append_tag(Aad::from(cluster.as_bytes()), &mut ciphertext)
             .map_err(|_| Error::refused("encryption failed"))?;
-        Ok([nonce.as_ref().as_slice(), &sealed].concat())
+        Ok([nonce.as_ref().as_slice(), &ciphertext].concat())
     }
 
     pub(super) fn decrypt(
@@ -53,10 +53,10 @@ impl KeyFile {
                 "it is not the key of this seal".to_owned(),
             )
         };
-        let (nonce, sealed) = encrypted
+        let (nonce, ciphertext) = encrypted
             .split_first_chunk::<NONCE_LEN>()
             .ok_or_else(wrong)?;
-        let mut text = Zeroizing::new(sealed.to_vec());
+        let mut text = Zeroizing::new(ciphertext.to_vec());
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let opened = self
             .cipher()?
@@ -84,12 +84,12 @@ mod tests {
             path: dir.clone(),
         };
         write(format!("{}\n", "aB".repeat(32)), 0o600);
-        let sealed = seal.encrypt("one", &[7; 32]).unwrap();
-        assert_eq!(*seal.decrypt("one", &sealed).unwrap(), [7; 32]);
-        assert!(seal.decrypt("two", &sealed).is_err());
-        assert!(seal.decrypt("one", &sealed[..11]).is_err());
+        let ciphertext = seal.encrypt("one", &[7; 32]).unwrap();
+        assert_eq!(*seal.decrypt("one", &ciphertext).unwrap(), [7; 32]);
+        assert!(seal.decrypt("two", &ciphertext).is_err());
+        assert!(seal.decrypt("one", &ciphertext[..11]).is_err());
         write("ac".repeat(32), 0o600);
-        assert!(seal.decrypt("one", &sealed).is_err());
+        assert!(seal.decrypt("one", &ciphertext).is_err());
         for (text, mode, expected) in [
             ("ab".repeat(31), 0o600, "32 bytes"),
             ("canary".to_owned(), 0o600, "32 bytes"),

@@ -40,7 +40,7 @@ pub struct RecordContext<'a> {
 
 /// Why a record cannot be encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SealError {
+pub enum EncryptError {
     /// The plaintext is longer than [`RECORD_PLAINTEXT_BYTES_MAX`].
     #[error("the plaintext is too long for a record")]
     PlaintextTooLong,
@@ -51,7 +51,7 @@ pub enum SealError {
 
 /// Why a record cannot be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum OpenError {
+pub enum DecryptError {
     /// The header is invalid.
     #[error(transparent)]
     Header(#[from] RecordHeaderError),
@@ -69,19 +69,19 @@ pub enum OpenError {
 ///
 /// # Errors
 /// If the plaintext or the stored key is too long.
-pub fn seal_record<R: CryptoRng>(
+pub fn encrypt_record<R: CryptoRng>(
     key: &SecretKey,
     context: &RecordContext<'_>,
     term: u32,
     txn: TxnHash,
     plaintext: &[u8],
     rng: &mut R,
-) -> Result<Vec<u8>, SealError> {
+) -> Result<Vec<u8>, EncryptError> {
     if plaintext.len() > RECORD_PLAINTEXT_BYTES_MAX {
-        return Err(SealError::PlaintextTooLong);
+        return Err(EncryptError::PlaintextTooLong);
     }
     if context.key.len() > KEY_BYTES_MAX {
-        return Err(SealError::KeyTooLong);
+        return Err(EncryptError::KeyTooLong);
     }
     let mut nonce = [0; 24];
     rng.fill_bytes(&mut nonce);
@@ -93,7 +93,7 @@ pub fn seal_record<R: CryptoRng>(
         nonce,
     }
     .to_bytes();
-    let length = u32::try_from(plaintext.len()).map_err(|_| SealError::PlaintextTooLong)?;
+    let length = u32::try_from(plaintext.len()).map_err(|_| EncryptError::PlaintextTooLong)?;
 
     // Allocated at full size: the plaintext is encrypted in place, and no reallocation leaves a copy.
     let inner = padded_len(LENGTH_LEN + plaintext.len());
@@ -104,14 +104,14 @@ pub fn seal_record<R: CryptoRng>(
     record.resize(RECORD_HEADER_LEN + inner, 0);
     let aad = associated_data(&header, context);
     let cipher = XChaCha20Poly1305::new(key.expose().into());
-    let sealed = cipher.encrypt_inout_detached(
+    let tag = cipher.encrypt_inout_detached(
         &nonce.into(),
         &aad,
         (&mut record[RECORD_HEADER_LEN..]).into(),
     );
-    let Ok(tag) = sealed else {
+    let Ok(tag) = tag else {
         record.zeroize();
-        return Err(SealError::PlaintextTooLong);
+        return Err(EncryptError::PlaintextTooLong);
     };
     record.extend_from_slice(&tag);
     Ok(record)
@@ -121,19 +121,19 @@ pub fn seal_record<R: CryptoRng>(
 ///
 /// # Errors
 /// If it is not a record, or was not encrypted with this key for this location.
-pub fn open_record(
+pub fn decrypt_record(
     key: &SecretKey,
     context: &RecordContext<'_>,
     record: &[u8],
-) -> Result<Zeroizing<Vec<u8>>, OpenError> {
+) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
     let header = RecordHeader::parse(record)?;
     let body = record
         .get(RECORD_HEADER_LEN..)
-        .ok_or(OpenError::Malformed)?;
-    let (sealed, tag) = body
+        .ok_or(DecryptError::Malformed)?;
+    let (ciphertext, tag) = body
         .split_last_chunk::<TAG_LEN>()
-        .ok_or(OpenError::Malformed)?;
-    let mut plaintext = Zeroizing::new(sealed.to_vec());
+        .ok_or(DecryptError::Malformed)?;
+    let mut plaintext = Zeroizing::new(ciphertext.to_vec());
     let aad = associated_data(&header.to_bytes(), context);
     XChaCha20Poly1305::new(key.expose().into())
         .decrypt_inout_detached(
@@ -142,19 +142,20 @@ pub fn open_record(
             plaintext.as_mut_slice().into(),
             &Tag::from(*tag),
         )
-        .map_err(|_| OpenError::NotAuthentic)?;
+        .map_err(|_| DecryptError::NotAuthentic)?;
     strip_padding(&mut plaintext)?;
     Ok(plaintext)
 }
 
 /// Removes the length prefix and the padding.
-fn strip_padding(plaintext: &mut Zeroizing<Vec<u8>>) -> Result<(), OpenError> {
+fn strip_padding(plaintext: &mut Zeroizing<Vec<u8>>) -> Result<(), DecryptError> {
     let (length, _) = plaintext
         .split_first_chunk::<LENGTH_LEN>()
-        .ok_or(OpenError::Malformed)?;
-    let length = usize::try_from(u32::from_be_bytes(*length)).map_err(|_| OpenError::Malformed)?;
+        .ok_or(DecryptError::Malformed)?;
+    let length =
+        usize::try_from(u32::from_be_bytes(*length)).map_err(|_| DecryptError::Malformed)?;
     if length > RECORD_PLAINTEXT_BYTES_MAX || padded_len(LENGTH_LEN + length) != plaintext.len() {
-        return Err(OpenError::Malformed);
+        return Err(DecryptError::Malformed);
     }
     plaintext.copy_within(LENGTH_LEN..LENGTH_LEN + length, 0);
     plaintext.truncate(length);

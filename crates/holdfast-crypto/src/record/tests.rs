@@ -18,8 +18,8 @@ fn context(key: &[u8]) -> RecordContext<'_> {
     }
 }
 
-fn sealed(plaintext: &[u8]) -> Vec<u8> {
-    seal_record(
+fn encrypted(plaintext: &[u8]) -> Vec<u8> {
+    encrypt_record(
         &key(9),
         &context(b"key"),
         3,
@@ -32,11 +32,11 @@ fn sealed(plaintext: &[u8]) -> Vec<u8> {
 
 #[test]
 fn record_round_trips() {
-    let record = sealed(b"hunter2");
+    let record = encrypted(b"hunter2");
     let header = RecordHeader::parse(&record).unwrap();
     assert_eq!((header.term, header.txn), (3, TxnHash([7; 16])));
     assert_eq!(
-        open_record(&key(9), &context(b"key"), &record)
+        decrypt_record(&key(9), &context(b"key"), &record)
             .unwrap()
             .as_slice(),
         b"hunter2"
@@ -45,7 +45,7 @@ fn record_round_trips() {
 
 #[test]
 fn record_is_bound_to_its_location() {
-    let record = sealed(b"hunter2");
+    let record = encrypted(b"hunter2");
     for other in [
         RecordContext {
             cluster: ClusterId([0; 16]),
@@ -63,47 +63,47 @@ fn record_is_bound_to_its_location() {
         context(b"key\0"),
         context(b""),
     ] {
-        let refused = open_record(&key(9), &other, &record).err();
-        assert_eq!(refused, Some(OpenError::NotAuthentic));
+        let refused = decrypt_record(&key(9), &other, &record).err();
+        assert_eq!(refused, Some(DecryptError::NotAuthentic));
     }
-    let refused = open_record(&key(8), &context(b"key"), &record).err();
-    assert_eq!(refused, Some(OpenError::NotAuthentic));
+    let refused = decrypt_record(&key(8), &context(b"key"), &record).err();
+    assert_eq!(refused, Some(DecryptError::NotAuthentic));
 }
 
 #[test]
 fn modified_or_truncated_record_is_detected() {
-    let record = sealed(b"a secret of some length");
-    let open = |record: &[u8]| open_record(&key(9), &context(b"key"), record);
-    assert!(open(&record).is_ok());
+    let record = encrypted(b"a secret of some length");
+    let decrypt = |record: &[u8]| decrypt_record(&key(9), &context(b"key"), record);
+    assert!(decrypt(&record).is_ok());
     for at in 0..record.len() {
         for bit in 0..8 {
             let mut changed = record.clone();
             changed[at] ^= 1 << bit;
-            assert!(open(&changed).is_err(), "byte {at}, bit {bit}");
+            assert!(decrypt(&changed).is_err(), "byte {at}, bit {bit}");
         }
-        assert!(open(&record[..at]).is_err(), "cut at {at}");
+        assert!(decrypt(&record[..at]).is_err(), "cut at {at}");
     }
     assert!(
-        open(&[record.as_slice(), &[0]].concat()).is_err(),
+        decrypt(&[record.as_slice(), &[0]].concat()).is_err(),
         "with an extra byte"
     );
 }
 
 #[test]
 fn short_records_have_equal_length() {
-    let length = sealed(b"").len();
+    let length = encrypted(b"").len();
     for secret in [&b"x"[..], b"hunter2", &[7; 60]] {
-        assert_eq!(sealed(secret).len(), length);
+        assert_eq!(encrypted(secret).len(), length);
     }
-    assert!(sealed(&[7; 61]).len() > length);
+    assert!(encrypted(&[7; 61]).len() > length);
 }
 
 #[test]
 fn record_limits_are_enforced() {
-    let seal = |key_len: usize, plain: usize| {
+    let encrypt = |key_len: usize, plain: usize| {
         let stored = vec![1; key_len];
         let plain = vec![0; plain];
-        seal_record(
+        encrypt_record(
             &key(1),
             &context(&stored),
             1,
@@ -113,20 +113,23 @@ fn record_limits_are_enforced() {
         )
         .err()
     };
-    assert_eq!(seal(1, RECORD_PLAINTEXT_BYTES_MAX), None);
+    assert_eq!(encrypt(1, RECORD_PLAINTEXT_BYTES_MAX), None);
     assert_eq!(
-        seal(1, RECORD_PLAINTEXT_BYTES_MAX + 1),
-        Some(SealError::PlaintextTooLong)
+        encrypt(1, RECORD_PLAINTEXT_BYTES_MAX + 1),
+        Some(EncryptError::PlaintextTooLong)
     );
-    assert_eq!(seal(KEY_BYTES_MAX, 0), None);
-    assert_eq!(seal(KEY_BYTES_MAX + 1, 0), Some(SealError::KeyTooLong));
+    assert_eq!(encrypt(KEY_BYTES_MAX, 0), None);
+    assert_eq!(
+        encrypt(KEY_BYTES_MAX + 1, 0),
+        Some(EncryptError::KeyTooLong)
+    );
 }
 
 /// A holder of the key could encrypt a wrong length, so it is checked.
 #[test]
 fn wrong_inner_length_is_refused() {
-    let mut record = sealed(b"x")[..RECORD_HEADER_LEN].to_vec();
-    let head = RecordHeader::parse(&sealed(b"x")).unwrap();
+    let mut record = encrypted(b"x")[..RECORD_HEADER_LEN].to_vec();
+    let head = RecordHeader::parse(&encrypted(b"x")).unwrap();
     let aad = associated_data(&head.to_bytes(), &context(b"key"));
     for length in [61u32, 65, u32::MAX] {
         let mut inner = vec![0; 64];
@@ -139,8 +142,8 @@ fn wrong_inner_length_is_refused() {
             XChaCha20Poly1305::new(key(9).expose().into()).encrypt(&head.nonce.into(), payload);
         record.truncate(RECORD_HEADER_LEN);
         record.extend_from_slice(&body.unwrap());
-        let refused = open_record(&key(9), &context(b"key"), &record).err();
-        assert_eq!(refused, Some(OpenError::Malformed), "length {length}");
+        let refused = decrypt_record(&key(9), &context(b"key"), &record).err();
+        assert_eq!(refused, Some(DecryptError::Malformed), "length {length}");
     }
 }
 
@@ -158,9 +161,9 @@ fn cipher_matches_published_vector() {
         msg: plaintext,
         aad: &aad,
     };
-    let sealed = cipher.encrypt(&nonce.into(), payload).unwrap();
+    let ciphertext = cipher.encrypt(&nonce.into(), payload).unwrap();
     assert_eq!(
-        hex::encode(&sealed),
+        hex::encode(&ciphertext),
         "bd6d179d3e83d43b9576579493c0e939572a1700252bfaccbed2902c21396cbb\
          731c7f1b0b4aa6440bf3a82f4eda7e39ae64c6708c54c216cb96b72e1213b452\
          2f8c9ba40db5d945b11b69b982c1bb9e3f3fac2bc369488f76b2383565d3fff9\
@@ -225,8 +228,8 @@ proptest! {
     ) {
         let rng = &mut TestRng::new(seed);
         let record =
-            seal_record(&key(5), &context(&stored), term, TxnHash(txn), &plaintext, rng).unwrap();
-        let opened = open_record(&key(5), &context(&stored), &record).unwrap();
-        prop_assert_eq!(opened.as_slice(), plaintext.as_slice());
+            encrypt_record(&key(5), &context(&stored), term, TxnHash(txn), &plaintext, rng).unwrap();
+        let decrypted = decrypt_record(&key(5), &context(&stored), &record).unwrap();
+        prop_assert_eq!(decrypted.as_slice(), plaintext.as_slice());
     }
 }

@@ -68,7 +68,7 @@ impl<C: BlockCipherEncrypt + BlockSizeUser<BlockSize = U16> + KeyInit> Siv<C> {
     }
 
     /// Encrypts in place and returns the synthetic IV.
-    pub(crate) fn seal(&self, associated: &[u8], buffer: &mut [u8]) -> Block {
+    pub(crate) fn encrypt(&self, associated: &[u8], buffer: &mut [u8]) -> Block {
         let iv = self.s2v(associated, buffer);
         self.apply_keystream(iv, buffer);
         iv
@@ -76,7 +76,7 @@ impl<C: BlockCipherEncrypt + BlockSizeUser<BlockSize = U16> + KeyInit> Siv<C> {
 
     /// Decrypts in place. Returns false and wipes the buffer if it is not authentic.
     #[must_use]
-    pub(crate) fn open(&self, associated: &[u8], iv: &Block, buffer: &mut [u8]) -> bool {
+    pub(crate) fn decrypt(&self, associated: &[u8], iv: &Block, buffer: &mut [u8]) -> bool {
         self.apply_keystream(*iv, buffer);
         let authentic = bool::from(self.s2v(associated, buffer).ct_eq(iv));
         if !authentic {

@@ -38,10 +38,10 @@ fn siv_matches_rfc_5297() {
     let plaintext = bytes("112233445566778899aabbccddee");
     let siv = Siv::<Aes128Enc>::prepare(&key);
     let mut buffer = plaintext.clone();
-    let iv = siv.seal(&associated, &mut buffer);
+    let iv = siv.encrypt(&associated, &mut buffer);
     assert_eq!(hex::encode(iv), "85632d07c6e8f37f950acd320a2ecc93");
     assert_eq!(hex::encode(&buffer), "40c02b9690c4dc04daef7f6afe5c");
-    assert!(siv.open(&associated, &iv, &mut buffer));
+    assert!(siv.decrypt(&associated, &iv, &mut buffer));
     assert_eq!(buffer, plaintext);
 }
 
@@ -49,8 +49,8 @@ fn siv_matches_rfc_5297() {
 fn unauthentic_buffer_is_wiped() {
     let siv = Siv::new(&[3; KEY_LEN]);
     let mut buffer = b"a name that is longer than one block".to_vec();
-    let iv = siv.seal(b"parent", &mut buffer);
-    assert!(!siv.open(b"other", &iv, &mut buffer));
+    let iv = siv.encrypt(b"parent", &mut buffer);
+    assert!(!siv.decrypt(b"other", &iv, &mut buffer));
     assert!(buffer.iter().all(|byte| *byte == 0));
 }
 
@@ -76,9 +76,9 @@ proptest! {
         let oracle = Aes256Siv::new(&key.into()).encrypt([&associated], &plaintext).unwrap();
         let siv = Siv::new(&key);
         let mut buffer = plaintext.clone();
-        let iv = siv.seal(&associated, &mut buffer);
+        let iv = siv.encrypt(&associated, &mut buffer);
         prop_assert_eq!([iv.as_slice(), &buffer].concat(), oracle);
-        prop_assert!(siv.open(&associated, &iv, &mut buffer));
+        prop_assert!(siv.decrypt(&associated, &iv, &mut buffer));
         prop_assert_eq!(buffer, plaintext);
     }
 }

@@ -366,9 +366,9 @@ impl Token {
         if !encrypt {
             return Ok(self.session.decrypt(&mechanism, key, data)?);
         }
-        let sealed = self.session.encrypt(&mechanism, key, data)?;
+        let ciphertext = self.session.encrypt(&mechanism, key, data)?;
         // Some modules choose the nonce themselves and write it into the parameters.
-        Ok([&nonce[..], &sealed].concat())
+        Ok([&nonce[..], &ciphertext].concat())
     }
 }
 

@@ -33,50 +33,51 @@ impl Txn {
     /// # Errors
     /// When the data is too large.
     pub fn encrypt_for_client(&self, plaintext: &[u8]) -> Result<Vec<u8>, TxnError> {
-        let sealed = self.seal_text(BATCH_TOKEN, plaintext);
-        sealed.ok_or(TxnError::TooLarge("token"))
+        let ciphertext = self.encrypt_text(BATCH_TOKEN, plaintext);
+        ciphertext.ok_or(TxnError::TooLarge("token"))
     }
 
     /// Encrypts a message to another node. It can decrypt it only while it is unsealed.
-    pub(crate) fn seal_for_node(
+    pub(crate) fn encrypt_for_node(
         &self,
         from: NodeId,
         to: NodeId,
         plaintext: &[u8],
     ) -> Result<Vec<u8>, TxnError> {
-        let sealed = self.seal_text(&message(from, to), plaintext);
-        sealed.ok_or(TxnError::TooLarge("message"))
+        let ciphertext = self.encrypt_text(&message(from, to), plaintext);
+        ciphertext.ok_or(TxnError::TooLarge("message"))
     }
 
-    fn seal_text(&self, purpose: &str, plaintext: &[u8]) -> Option<Vec<u8>> {
+    fn encrypt_text(&self, purpose: &str, plaintext: &[u8]) -> Option<Vec<u8>> {
         let (version, key) = self.keys.keyring.batch_key();
         let mut entropy = Entropy(&*self.keys.environment);
         let no_txn = TxnHash([0; 16]);
         let purpose = self.salted(purpose);
         let context = self.batch_context(&purpose);
-        holdfast_crypto::seal_record(key, &context, version, no_txn, plaintext, &mut entropy).ok()
+        holdfast_crypto::encrypt_record(key, &context, version, no_txn, plaintext, &mut entropy)
+            .ok()
     }
 
     /// Decrypts data from a client; `None` if it is not from this cluster.
     #[must_use]
-    pub fn decrypt_from_client(&self, sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-        self.open_text(BATCH_TOKEN, sealed)
+    pub fn decrypt_from_client(&self, ciphertext: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+        self.decrypt_text(BATCH_TOKEN, ciphertext)
     }
 
     /// Decrypts a message of another node.
-    pub(crate) fn open_from_node(
+    pub(crate) fn decrypt_from_node(
         &self,
         from: NodeId,
         to: NodeId,
-        sealed: &[u8],
+        ciphertext: &[u8],
     ) -> Option<Zeroizing<Vec<u8>>> {
-        self.open_text(&message(from, to), sealed)
+        self.decrypt_text(&message(from, to), ciphertext)
     }
 
-    fn open_text(&self, purpose: &str, sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-        let version = RecordHeader::parse(sealed).ok()?.term;
+    fn decrypt_text(&self, purpose: &str, ciphertext: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+        let version = RecordHeader::parse(ciphertext).ok()?.term;
         let key = self.keys.keyring.batch_key_of(version)?;
         let purpose = self.salted(purpose);
-        holdfast_crypto::open_record(key, &self.batch_context(&purpose), sealed).ok()
+        holdfast_crypto::decrypt_record(key, &self.batch_context(&purpose), ciphertext).ok()
     }
 }
