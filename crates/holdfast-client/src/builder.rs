@@ -71,7 +71,7 @@ pub struct ClientBuilder {
     skip_verify: bool,
     timeout: Duration,
     attempts: u32,
-    patience: Option<Duration>,
+    deadline: Option<Duration>,
     region: String,
     consistency: Consistency,
 }
@@ -90,7 +90,7 @@ impl Default for ClientBuilder {
             skip_verify: false,
             timeout: Duration::from_secs(60),
             attempts: 3,
-            patience: None,
+            deadline: None,
             region: String::new(),
             consistency: Consistency::default(),
         }
@@ -196,8 +196,8 @@ impl ClientBuilder {
     /// not notice the loss of a leader. A node has a third of the time to answer a call that can be repeated, so choose more
     /// for reads that take long.
     #[must_use]
-    pub const fn patience(mut self, patience: Duration) -> Self {
-        self.patience = Some(patience);
+    pub const fn patience(mut self, deadline: Duration) -> Self {
+        self.deadline = Some(deadline);
         self
     }
 
@@ -244,7 +244,7 @@ impl ClientBuilder {
             client_pem: self.client_pem.map(Zeroizing::new),
             skip_verify: self.skip_verify,
             timeout: self.timeout,
-            connect_timeout: self.patience.map_or(CONNECT_TIME_MAX, |time| {
+            connect_timeout: self.deadline.map_or(CONNECT_TIME_MAX, |time| {
                 (time / 3).clamp(ATTEMPT_TIME_MIN, CONNECT_TIME_MAX)
             }),
         };
@@ -256,7 +256,7 @@ impl ClientBuilder {
                 addresses: RwLock::new(addresses.into()),
                 preferred: AtomicUsize::new(0),
                 attempts: self.attempts.max(1),
-                patience: self.patience,
+                deadline: self.deadline,
                 region: self.region,
                 last_index: LastIndex::default(),
             }),

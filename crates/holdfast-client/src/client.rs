@@ -29,7 +29,7 @@ pub(crate) struct Shared {
     pub(crate) preferred: AtomicUsize,
     pub(crate) attempts: u32,
     /// How long a call is repeated; `None` for a fixed number of attempts.
-    pub(crate) patience: Option<Duration>,
+    pub(crate) deadline: Option<Duration>,
     /// Region of the nodes to prefer; empty for none.
     pub(crate) region: String,
     pub(crate) last_index: LastIndex,

@@ -68,7 +68,7 @@ fn expects_tls(error: &reqwest::Error) -> bool {
 }
 
 pub(crate) async fn send(client: &Client, request: &Request) -> Result<Response, CallError> {
-    let until = client.shared.patience.map(|time| Instant::now() + time);
+    let until = client.shared.deadline.map(|time| Instant::now() + time);
     let path = request.encoded_path()?;
     let mut headers = headers(client, request)?;
     let mut repeatable = request.repeatable;
@@ -133,7 +133,7 @@ pub(crate) async fn send(client: &Client, request: &Request) -> Result<Response,
 /// Time for one attempt of a call that ends at `until`: a node that does not answer leaves time for another one.
 fn attempt_time(client: &Client, until: Instant) -> Duration {
     let left = until.saturating_duration_since(Instant::now());
-    let part = client.shared.patience.unwrap_or_default() / 3;
+    let part = client.shared.deadline.unwrap_or_default() / 3;
     left.min(part).max(ATTEMPT_TIME_MIN)
 }
 

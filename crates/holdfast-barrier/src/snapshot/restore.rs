@@ -152,7 +152,7 @@ pub(crate) fn is_running(view: &dyn View) -> Result<bool, StorageFault> {
 
 /// Longest time for one proposal, and for a transaction until the restore gives up.
 const PROPOSAL_TIME: Duration = Duration::from_secs(10);
-const PATIENCE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Transactions proposed at once.
 const IN_FLIGHT: usize = 4;
@@ -498,7 +498,7 @@ impl Barrier {
             asserts,
             writes,
         });
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + DEADLINE;
         loop {
             let proposed = self.replica().propose(command.clone(), PROPOSAL_TIME);
             match proposed.await {
@@ -562,14 +562,14 @@ mod tests {
             shares: 1,
             threshold: 1,
         };
-        let made = barrier.initialize(&options, PATIENCE, |_| Ok(())).await;
+        let made = barrier.initialize(&options, DEADLINE, |_| Ok(())).await;
         let share = made.unwrap().shares[0].to_hex();
         barrier.submit_share(&share, None).await.unwrap();
         let parts = barrier.snapshot().unwrap();
         let file: Vec<u8> = parts.flat_map(Result::unwrap).collect();
         let mut txn = barrier.begin_local().unwrap();
         txn.rotate_root_key().unwrap();
-        barrier.commit(txn, PATIENCE).await.unwrap();
+        barrier.commit(txn, DEADLINE).await.unwrap();
 
         let snapshot = Snapshot::check(&*file).unwrap();
         let keep: Keep = Box::new(|old| {
@@ -582,7 +582,7 @@ mod tests {
         barrier.submit_share(&share, None).await.unwrap();
         let mut txn = barrier.begin_local().unwrap();
         txn.rotate_keyring().unwrap();
-        barrier.commit(txn, PATIENCE).await.unwrap();
+        barrier.commit(txn, DEADLINE).await.unwrap();
         assert!(barrier.begin_local().is_ok());
     }
 }
