@@ -1,83 +1,31 @@
 //! The part of DER that RSA keys and ECDSA signatures use: a sequence of non-negative integers.
 
 use crate::{KeyError, KeyType};
+use der::asn1::UintRef;
+use der::{Decode, Encode};
 use zeroize::Zeroizing;
 
-const INTEGER: u8 = 2;
-const SEQUENCE: u8 = 0x30;
-
-/// Encodes a sequence of big-endian numbers.
+/// Encodes a sequence of big-endian numbers. An empty number is zero.
+///
+/// # Panics
+/// If the numbers exceed the maximum length of DER, which is far above that of a request.
 #[must_use]
 pub fn write_integers(numbers: &[&[u8]]) -> Zeroizing<Vec<u8>> {
-    // Large enough from the start, so that no copy of a key stays behind.
-    let size = numbers.iter().map(|number| number.len() + 8).sum();
-    let mut content = Zeroizing::new(Vec::with_capacity(size));
-    for number in numbers {
-        let number = significant(number);
-        let sign = number.first().is_none_or(|first| *first >= 0x80);
-        write_header(&mut content, INTEGER, number.len() + usize::from(sign));
-        if sign {
-            content.push(0);
-        }
-        content.extend_from_slice(number);
-    }
-    let mut der = Zeroizing::new(Vec::with_capacity(content.len() + 8));
-    write_header(&mut der, SEQUENCE, content.len());
-    der.extend_from_slice(&content);
-    der
-}
-
-fn write_header(der: &mut Vec<u8>, tag: u8, length: usize) {
-    der.push(tag);
-    let bytes = length.to_be_bytes();
-    let bytes = significant(&bytes);
-    match bytes {
-        [] => der.push(0),
-        [one] if *one < 0x80 => der.push(*one),
-        _ => {
-            der.push(0x80 | u8::try_from(bytes.len()).unwrap_or(8));
-            der.extend_from_slice(bytes);
-        }
-    }
-}
-
-fn significant(number: &[u8]) -> &[u8] {
-    let start = number.iter().position(|byte| *byte != 0);
-    &number[start.unwrap_or(number.len())..]
+    let integers: der::Result<Vec<_>> = numbers
+        .iter()
+        .map(|number| UintRef::new(if number.is_empty() { &[0] } else { number }))
+        .collect();
+    // `to_der` allocates once, so no copy of a key stays behind.
+    let der = integers.and_then(|integers| integers.to_der());
+    Zeroizing::new(der.expect("the numbers are no larger than a request"))
 }
 
 /// Decodes a sequence of numbers, without leading zeros. `None` if it contains anything else or is followed by more.
 #[must_use]
 pub fn read_integers(der: &[u8]) -> Option<Vec<&[u8]>> {
-    let (mut content, after) = read(der, SEQUENCE)?;
-    let mut numbers = Vec::new();
-    while !content.is_empty() {
-        let (number, rest) = read(content, INTEGER)?;
-        if number.first().is_none_or(|first| *first >= 0x80) {
-            return None;
-        }
-        numbers.push(significant(number));
-        content = rest;
-    }
-    after.is_empty().then_some(numbers)
-}
-
-/// The content of an element with this tag, and what follows it.
-fn read(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
-    let (found, rest) = der.split_first()?;
-    let (first, mut rest) = rest.split_first()?;
-    let mut length = usize::from(*first);
-    if length >= 0x80 {
-        let (bytes, after) = rest.split_at_checked(length & 0x7f)?;
-        if bytes.len() > 3 {
-            return None;
-        }
-        length = bytes
-            .iter()
-            .fold(0, |sum, byte| sum << 8 | usize::from(*byte));
-        rest = after;
-    }
-    (*found == tag).then(|| rest.split_at_checked(length))?
+    let integers = Vec::<UintRef<'_>>::from_der(der).ok()?;
+    let numbers = integers.iter().map(UintRef::as_bytes);
+    Some(numbers.map(|n| n.strip_prefix(&[0]).unwrap_or(n)).collect())
 }
 
 /// Converts an ECDSA signature from ASN.1 to the format of JWS: two numbers of the curve's length.

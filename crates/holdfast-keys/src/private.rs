@@ -15,6 +15,7 @@ use aws_lc_rs::signature::{
     EcdsaKeyPair, EcdsaSignatureFormat, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaKeyPair,
     RsaPssSaltLength, RsaSignatureEncoding, RsaSignaturePadding,
 };
+use der::{AnyRef, Decode};
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
@@ -197,14 +198,9 @@ impl PrivateKey {
                 der.as_ref().to_vec()
             }
             KeyType::Rsa2048 | KeyType::Rsa3072 | KeyType::Rsa4096 => {
-                // PKCS#8 contains the PKCS#1 key as its last member, after the algorithm with its NULL parameter.
-                const BEFORE: &[u8] = &[0x05, 0x00, 0x04, 0x82];
-                let at = self
-                    .der
-                    .windows(BEFORE.len())
-                    .position(|part| part == BEFORE);
-                let start = at.ok_or(KeyError::Library)? + BEFORE.len() + 2;
-                self.der.get(start..).ok_or(KeyError::Library)?.to_vec()
+                // PKCS#8 contains the PKCS#1 key after the version and the algorithm.
+                let members = Vec::<AnyRef<'_>>::from_der(&self.der).unwrap_or_default();
+                members.get(2).ok_or(KeyError::Library)?.value().to_vec()
             }
         };
         Ok(Zeroizing::new(der))
