@@ -2,6 +2,10 @@
 //!
 //! Invariant: the reader returns every block of a text, or an error that names the block. Libraries
 //! skip what they do not recognise, which silently drops a CA or a key from a bundle.
+//!
+//! `pem-rfc7468` writes blocks but does not read them. Its parser takes one block in the strict
+//! grammar, and refuses indentation, lines of unequal length and text after the block. Once those
+//! are handled, only base64 remains.
 
 use crate::KeyError;
 use base64ct::{Base64, Encoding};
@@ -98,26 +102,14 @@ pub enum PemError {
 }
 
 /// Encodes DER with a label such as `PRIVATE KEY`.
+///
+/// # Panics
+/// If the label is not valid according to RFC 7468.
 #[must_use]
 pub fn pem(label: &str, der: &[u8]) -> Zeroizing<String> {
-    let text = Zeroizing::new(Base64::encode_string(der));
-    let size = text.len() + text.len() / LINE + 2 * label.len() + 40;
-    // Large enough from the start, so that no copy of a key stays behind.
-    let mut pem = Zeroizing::new(String::with_capacity(size));
-    pem.push_str("-----BEGIN ");
-    pem.push_str(label);
-    pem.push_str("-----\n");
-    let mut rest = text.as_str();
-    while !rest.is_empty() {
-        let (line, after) = rest.split_at(LINE.min(rest.len()));
-        pem.push_str(line);
-        pem.push('\n');
-        rest = after;
-    }
-    pem.push_str("-----END ");
-    pem.push_str(label);
-    pem.push_str("-----\n");
-    pem
+    // It allocates once, so no copy of a key stays behind.
+    let text = pem_rfc7468::encode_string(label, pem_rfc7468::LineEnding::LF, der);
+    Zeroizing::new(text.expect("labels are valid constants"))
 }
 
 /// Decodes all blocks of a text. Blocks need no line break between them. Line ends of any system,
