@@ -2,13 +2,12 @@
 //!
 //! The file of a key can be used only by the TPM that made it. It has the form that OpenSSL's TPM provider reads, so other programs
 //! can use the key as well.
-//!
-//! ```text
-//! SEQUENCE { OBJECT loadable key, [0] { BOOLEAN no password }, INTEGER parent, OCTET STRING public, OCTET STRING private }
-//! ```
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use der::asn1::{ObjectIdentifier, OctetStringRef};
+use der::{Decode, Encode, Sequence};
+use pem_rfc7468::LineEnding;
 use rustls::sign::{Signer, SigningKey};
 use rustls::{SignatureAlgorithm, SignatureScheme};
 use std::fmt;
@@ -18,14 +17,11 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use tempfile::TempDir;
 
+const LABEL: &str = "TSS2 PRIVATE KEY";
 const BEGIN: &str = "-----BEGIN TSS2 PRIVATE KEY-----";
 const END: &str = "-----END TSS2 PRIVATE KEY-----";
-/// 2.23.133.10.1.3, no password, and the owner hierarchy as the parent.
-const HEADER: [u8; 19] = [
-    0x06, 0x06, 0x67, 0x81, 0x05, 0x0a, 0x01, 0x03, 0xa0, 0x03, 0x01, 0x01, 0xff, 0x02, 0x04, 0x40,
-    0x00, 0x00, 0x01,
-];
-const OCTETS: u8 = 0x04;
+const LOADABLE_KEY: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.23.133.10.1.3");
+const OWNER_HIERARCHY: u32 = 0x4000_0001;
 /// The key below which the file's key is encrypted. Every TPM derives it again.
 const PARENT: [&str; 8] = [
     "-C",
@@ -41,6 +37,35 @@ const PARENT: [&str; 8] = [
 const ATTRIBUTES: &str = "fixedtpm|fixedparent|sensitivedataorigin|userwithauth|noda|sign";
 /// Where TPMs store the certificate of their RSA endorsement key.
 const ENDORSEMENT_CERTIFICATE: &str = "0x01c00002";
+
+/// The content of a key's file.
+#[derive(Sequence)]
+struct KeyFile<'a> {
+    kind: ObjectIdentifier,
+    #[asn1(context_specific = "0")]
+    empty_password: bool,
+    parent: u32,
+    public: &'a OctetStringRef,
+    private: &'a OctetStringRef,
+}
+
+fn encode(public: &[u8], private: &[u8]) -> der::Result<Vec<u8>> {
+    let file = KeyFile {
+        kind: LOADABLE_KEY,
+        empty_password: true,
+        parent: OWNER_HIERARCHY,
+        public: OctetStringRef::new(public)?,
+        private: OctetStringRef::new(private)?,
+    };
+    file.to_der()
+}
+
+/// The public and the private part of a key like those that [`encode`] writes.
+fn decode(der: &[u8]) -> Option<(&[u8], &[u8])> {
+    let file = KeyFile::from_der(der).ok()?;
+    (file.kind == LOADABLE_KEY && file.empty_password && file.parent == OWNER_HIERARCHY)
+        .then(|| (file.public.as_bytes(), file.private.as_bytes()))
+}
 
 /// An ECDSA key on P-256 that never leaves the TPM.
 pub struct TpmKey {
@@ -77,20 +102,11 @@ impl TpmKey {
         run(dir.path(), "tpm2_create", &[&key[..], &files].concat(), &[])?;
         let public = std::fs::read(dir.path().join("public"))?;
         let private = std::fs::read(dir.path().join("private"))?;
-        let content = [
-            HEADER.to_vec(),
-            element(OCTETS, &public)?,
-            element(OCTETS, &private)?,
-        ];
-        let der = STANDARD.encode(element(0x30, &content.concat())?);
-        let lines: Vec<_> = der
-            .as_bytes()
-            .chunks(64)
-            .map(String::from_utf8_lossy)
-            .collect();
+        let der = encode(&public, &private).map_err(Error::other)?;
+        let pem = pem_rfc7468::encode_string(LABEL, LineEnding::LF, &der);
         Ok(Self {
             public,
-            pem: format!("{BEGIN}\n{}\n{END}\n", lines.join("\n")),
+            pem: pem.map_err(Error::other)?,
             dir: Mutex::new(dir),
         })
     }
@@ -110,13 +126,7 @@ impl TpmKey {
         let damaged = || Error::other("the file of the TPM's key is damaged");
         let der = STANDARD.decode(body.split_whitespace().collect::<String>());
         let der = der.map_err(|_| damaged())?;
-        let parts = || {
-            let (content, _) = read_element(0x30, &der)?;
-            let (public, rest) = read_element(OCTETS, content.strip_prefix(&HEADER)?)?;
-            let (private, _) = read_element(OCTETS, rest)?;
-            Some((public, private))
-        };
-        let (public, private) = parts().ok_or_else(damaged)?;
+        let (public, private) = decode(&der).ok_or_else(damaged)?;
         let dir = tempfile::tempdir()?;
         std::fs::write(dir.path().join("public"), public)?;
         std::fs::write(dir.path().join("private"), private)?;
@@ -229,30 +239,6 @@ impl TpmKey {
     }
 }
 
-/// An element in DER.
-fn element(tag: u8, content: &[u8]) -> Result<Vec<u8>> {
-    let length = u16::try_from(content.len()).map_err(Error::other)?;
-    let [high, low] = length.to_be_bytes();
-    let head = match length {
-        0..=0x7f => vec![tag, low],
-        0x80..=0xff => vec![tag, 0x81, low],
-        _ => vec![tag, 0x82, high, low],
-    };
-    Ok([&head, content].concat())
-}
-
-/// The content of an element with this tag, and what follows it.
-fn read_element(tag: u8, der: &[u8]) -> Option<(&[u8], &[u8])> {
-    let rest = der.strip_prefix(&[tag])?;
-    let (length, rest) = match rest {
-        [0x81, low, rest @ ..] => (usize::from(*low), rest),
-        [0x82, high, low, rest @ ..] => (usize::from(u16::from_be_bytes([*high, *low])), rest),
-        [length @ 0..=0x7f, rest @ ..] => (usize::from(*length), rest),
-        _ => return None,
-    };
-    rest.split_at_checked(length)
-}
-
 /// Runs a program in a directory. An error contains what it says about the reason.
 fn run(dir: &Path, program: &str, args: &[&str], input: &[u8]) -> Result<()> {
     if program != "tpm2_flushcontext" {
@@ -314,16 +300,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn elements_have_the_shortest_length() {
-        for length in [0, 0x7f, 0x80, 0xff, 0x100, 0xffff] {
-            let content = vec![7; length];
-            let mut der = element(OCTETS, &content).unwrap();
-            der.push(9);
-            assert_eq!(read_element(OCTETS, &der), Some((&content[..], &[9][..])));
-            assert!(read_element(0x30, &der).is_none());
-        }
-        assert!(element(OCTETS, &vec![0; 0x1_0000]).is_err());
-        assert!(read_element(OCTETS, &[OCTETS, 2, 0]).is_none());
+    fn key_file_keeps_its_bytes() {
+        let head = b"\x30\x82\x01\x1a\x06\x06\x67\x81\x05\x0a\x01\x03\xa0\x03\x01\x01\xff";
+        let rest = b"\x02\x04\x40\0\0\x01\x04\x01\x07\x04\x82\x01\0";
+        let mut der = [&head[..], rest, &[9; 256]].concat();
+        assert_eq!(encode(&[7], &[9; 256]).unwrap(), der);
+        assert_eq!(decode(&der), Some((&[7][..], &[9; 256][..])));
+        assert_eq!(decode(&der[..der.len() - 1]), None);
+        der[head.len() - 1] = 0;
+        assert_eq!(decode(&der), None, "the key has a password");
     }
 
     #[test]
