@@ -1,31 +1,45 @@
-//! Reads texts from AWS's answers: XML without attributes on these elements, and without comments.
+//! Reads texts from the XML of AWS's responses.
+//!
+//! Only character references and XML's five predefined entities are resolved. Entities that a
+//! document defines are never expanded. An error page need not be well-formed, so names of end
+//! tags are not checked.
 
-/// The texts of all elements with this name, in order.
+use quick_xml::Reader;
+use quick_xml::escape::unescape;
+use quick_xml::events::Event;
+
+/// The texts of all complete elements with this name, in order.
 pub(super) fn all(xml: &str, name: &str) -> Vec<String> {
-    let (start, end) = (format!("<{name}>"), format!("</{name}>"));
-    let parts = xml.split(&start).skip(1);
-    let texts = parts.filter_map(|part| part.split_once(&end));
-    texts.map(|(text, _)| plain(text.trim())).collect()
+    let mut reader = Reader::from_str(xml);
+    let config = reader.config_mut();
+    config.check_end_names = false;
+    config.allow_dangling_amp = true;
+    let mut texts = Vec::new();
+    let mut current: Option<String> = None;
+    loop {
+        match (reader.read_event(), &mut current) {
+            (Ok(Event::Eof) | Err(_), _) => return texts,
+            (Ok(Event::Start(tag)), _) if tag.local_name().as_ref() == name => {
+                current = Some(String::new());
+            }
+            (Ok(Event::End(tag)), Some(text)) if tag.local_name().as_ref() == name => {
+                texts.push(text.trim().to_owned());
+                current = None;
+            }
+            (Ok(Event::Text(part)), Some(text)) => text.push_str(&part),
+            (Ok(Event::CData(part)), Some(text)) => text.push_str(&part),
+            (Ok(Event::GeneralRef(entity)), Some(text)) => {
+                let reference = format!("&{};", &*entity);
+                text.push_str(unescape(&reference).as_deref().unwrap_or(&reference));
+            }
+            _ => {}
+        }
+    }
 }
 
 /// The text of the first element with this name.
 pub(super) fn first(xml: &str, name: &str) -> Option<String> {
     all(xml, name).into_iter().next()
-}
-
-/// Replaces the escapes of XML. `&amp;` is last, so that its result is not replaced again.
-fn plain(text: &str) -> String {
-    let escapes = [
-        ("&lt;", "<"),
-        ("&gt;", ">"),
-        ("&quot;", "\""),
-        ("&#34;", "\""),
-        ("&apos;", "'"),
-        ("&#39;", "'"),
-        ("&amp;", "&"),
-    ];
-    let replace = |text: String, (escape, plain)| text.replace(escape, plain);
-    escapes.into_iter().fold(text.to_owned(), replace)
 }
 
 #[cfg(test)]
@@ -37,5 +51,18 @@ mod tests {
         let xml = "<R xmlns=\"x\"><Names>\n<member> a&amp;lt;b </member>\n<member/><member>&quot;c&quot;</member></Names></R>";
         assert_eq!(all(xml, "member"), ["a&lt;b", "\"c\""]);
         assert_eq!(first(xml, "Name"), None);
+    }
+
+    #[test]
+    fn markup_is_parsed_and_defined_entities_are_not_expanded() {
+        for (xml, expected) in [
+            ("<K>&#x26;lt;&#233;&#x1F511;</K>", "&lt;é\u{1f511}"),
+            ("<K>a<![CDATA[</K>&amp;]]>b</K>", "a</K>&amp;b"),
+            ("<!-- <K>no</K> --><s:K id='>'>a</s:K>", "a"),
+            ("<!DOCTYPE K [<!ENTITY e 'x'>]><K>&e;</K>", "&e;"),
+            ("<p><br></p><K>a & b</K><K>cut", "a & b"),
+        ] {
+            assert_eq!(all(xml, "K"), [expected], "{xml}");
+        }
     }
 }
