@@ -6,7 +6,7 @@
 //! - if any transaction after the requested index may be missing, the answer is `None`.
 
 use crate::barrier::{Barrier, BeginError};
-use crate::keys::{decrypt_segment, segment_at, segments_start};
+use crate::keys::{decrypt_segments, segments_start};
 use crate::name::Name;
 use crate::restored::Restored;
 use crate::rotate_records::place_of;
@@ -180,14 +180,8 @@ impl Txn {
     fn decrypt_name(&mut self, key: &[u8]) -> Result<Name, TxnError> {
         let mut name = place_of(key).ok_or(TxnError::Corrupt("key"))?;
         let keys = self.namespace_keys(name.namespace)?;
-        let mut iv = keys.names.root(name.namespace, name.class);
-        let mut at = segments_start(name.class);
-        while at < key.len() {
-            let (ciphertext, end) = segment_at(key, at)?;
-            let (segment, next) = decrypt_segment(&keys.names, &iv, ciphertext)?;
-            name.segments.push(segment);
-            (at, iv) = (end, next);
-        }
+        let root = keys.names.root(name.namespace, name.class);
+        name.segments = decrypt_segments(&keys.names, root, key, segments_start(name.class))?;
         Ok(name)
     }
 

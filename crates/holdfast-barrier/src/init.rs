@@ -256,3 +256,22 @@ pub const fn check_share_counts(shares: u8, threshold: u8) -> Result<(), InitErr
     }
     Ok(())
 }
+
+#[cfg(test)]
+impl Barrier {
+    /// An unsealed barrier in memory, and its only share.
+    pub(crate) async fn unsealed_for_test() -> (Self, zeroize::Zeroizing<String>) {
+        use std::sync::Arc;
+        let replica = Arc::new(holdfast_machine::testing::MemoryReplica::new());
+        let barrier = Self::new(replica, Arc::new(crate::SystemEnvironment));
+        let options = InitOptions {
+            cluster_name: String::new(),
+            shares: 1,
+            threshold: 1,
+        };
+        let made = barrier.initialize(&options, Duration::from_secs(5), |_| Ok(()));
+        let share = made.await.unwrap().shares[0].to_hex();
+        barrier.submit_share(&share, None).await.unwrap();
+        (barrier, share)
+    }
+}

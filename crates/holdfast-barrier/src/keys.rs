@@ -88,6 +88,23 @@ pub(crate) fn decrypt_segment(
     Ok((text.to_owned(), iv))
 }
 
+/// Decrypts all segments of a key from offset `at`, below `parent`.
+pub(crate) fn decrypt_segments(
+    cipher: &NameCipher,
+    mut parent: ParentIv,
+    key: &[u8],
+    mut at: usize,
+) -> Result<Vec<String>, TxnError> {
+    let mut segments = Vec::new();
+    while at < key.len() {
+        let (ciphertext, end) = segment_at(key, at)?;
+        let (segment, next) = decrypt_segment(cipher, &parent, ciphertext)?;
+        segments.push(segment);
+        (at, parent) = (end, next);
+    }
+    Ok(segments)
+}
+
 /// The first key after all keys that begin with `prefix`.
 pub(crate) fn after_prefix(prefix: &[u8]) -> Key {
     let mut key = prefix.to_vec();

@@ -4,7 +4,8 @@
 //! listings. To detect concurrent additions, both transactions must write a common record.
 
 use crate::keys::{
-    KeyPath, after_prefix, class_prefix, decrypt_segment, segment_at, segments_start,
+    KeyPath, after_prefix, class_prefix, decrypt_segment, decrypt_segments, segment_at,
+    segments_start,
 };
 use crate::name::{Child, Name};
 use crate::stored::{self, Stored};
@@ -95,21 +96,9 @@ impl Txn {
         loop {
             let rows = self.view.scan_keys(&path.key, &from, PAGE)?;
             for key in &rows {
-                let mut at = path.key.len();
-                let mut iv = path.iv;
-                let mut text = String::new();
-                while at < key.len() {
-                    let (ciphertext, end) = segment_at(key, at)?;
-                    let (segment, next) = decrypt_segment(&keys.names, &iv, ciphertext)?;
-                    if !text.is_empty() {
-                        text.push('/');
-                    }
-                    text.push_str(&segment);
-                    (at, iv) = (end, next);
-                }
-                if !text.is_empty() {
-                    found.push(text);
-                }
+                let segments = decrypt_segments(&keys.names, path.iv, key, path.key.len())?;
+                let first = segments.iter().position(|segment| !segment.is_empty());
+                found.extend(first.map(|first| segments[first..].join("/")));
             }
             if found.len() > limit.min(LIST_KEYS_MAX) {
                 return Err(TxnError::TooLarge("directory"));
@@ -162,14 +151,7 @@ impl Txn {
             let rows = self.view.scan(&path.key, &from, page)?;
             let full = rows.len() == page;
             for (key, row) in rows {
-                let (mut at, mut iv) = (path.key.len(), path.iv);
-                let mut segments = Vec::new();
-                while at < key.len() {
-                    let (ciphertext, end) = segment_at(&key, at)?;
-                    let (segment, next) = decrypt_segment(&keys.names, &iv, ciphertext)?;
-                    segments.push(segment);
-                    (at, iv) = (end, next);
-                }
+                let segments = decrypt_segments(&keys.names, path.iv, &key, path.key.len())?;
                 let plain = self.decrypt(name.namespace, name.class, &key, &row)?;
                 let value = stored::decode(&plain).ok_or(TxnError::Corrupt("value"))?;
                 found.push((segments, value));
@@ -206,14 +188,7 @@ impl Txn {
         let from = after(cursor, &path.key);
         let mut found = Vec::new();
         for key in self.view.scan_keys(&path.key, &from, limit)? {
-            let (mut at, mut iv) = (path.key.len(), path.iv);
-            let mut segments = Vec::new();
-            while at < key.len() {
-                let (ciphertext, end) = segment_at(&key, at)?;
-                let (segment, next) = decrypt_segment(&keys.names, &iv, ciphertext)?;
-                segments.push(segment);
-                (at, iv) = (end, next);
-            }
+            let segments = decrypt_segments(&keys.names, path.iv, &key, path.key.len())?;
             found.push(segments);
             *cursor = key;
         }
@@ -259,16 +234,8 @@ impl Txn {
             if order > up_to {
                 break;
             }
-            let mut segments = Vec::new();
-            let mut iv = keys.names.root(namespace, class);
-            let mut at = start;
-            while at < key.len() {
-                let (ciphertext, end) = segment_at(&key, at)?;
-                let (segment, next) = decrypt_segment(&keys.names, &iv, ciphertext)?;
-                segments.push(segment);
-                (at, iv) = (end, next);
-            }
-            found.push((order, segments));
+            let root = keys.names.root(namespace, class);
+            found.push((order, decrypt_segments(&keys.names, root, &key, start)?));
             *cursor = key;
         }
         Ok(found)

@@ -117,10 +117,7 @@ impl Barrier {
 mod tests {
     use super::*;
     use crate::ceremony::{Ceremony, Contribution, NewShares, Task};
-    use crate::environment::SystemEnvironment;
-    use crate::init::InitOptions;
     use crate::rekey::create_next_shares;
-    use holdfast_machine::testing::MemoryReplica;
     use std::sync::Arc;
     use std::time::Duration;
 
@@ -128,16 +125,7 @@ mod tests {
     #[tokio::test]
     async fn new_shares_approve_before_they_are_active() {
         let soon = Duration::from_secs(5);
-        let replica = Arc::new(MemoryReplica::new());
-        let barrier = Barrier::new(replica, Arc::new(SystemEnvironment));
-        let options = InitOptions {
-            cluster_name: String::new(),
-            shares: 1,
-            threshold: 1,
-        };
-        let made = barrier.initialize(&options, soon, |_| Ok(())).await;
-        let share = made.unwrap().shares[0].to_hex();
-        barrier.submit_share(&share, None).await.unwrap();
+        let (barrier, _) = Barrier::unsealed_for_test().await;
         let mut txn = barrier.begin_local().unwrap();
         let new = NewShares {
             count: 3,

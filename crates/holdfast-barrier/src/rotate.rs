@@ -255,23 +255,12 @@ fn renew(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::environment::SystemEnvironment;
-    use crate::init::InitOptions;
-    use holdfast_machine::testing::MemoryReplica;
     use std::time::Duration;
 
     #[tokio::test]
     async fn former_root_key_does_not_open_the_new_one() {
         let soon = Duration::from_secs(5);
-        let barrier = Barrier::new(Arc::new(MemoryReplica::new()), Arc::new(SystemEnvironment));
-        let options = InitOptions {
-            cluster_name: String::new(),
-            shares: 1,
-            threshold: 1,
-        };
-        let made = barrier.initialize(&options, soon, |_| Ok(())).await;
-        let share = made.unwrap().shares[0].to_hex();
-        barrier.submit_share(&share, None).await.unwrap();
+        let (barrier, share) = Barrier::unsealed_for_test().await;
         let mut txn = barrier.begin_local().unwrap();
         let (old_root, old) = (
             txn.keys.root_key.duplicate(),

@@ -548,23 +548,10 @@ const fn remove(key: Key, replaces: u64) -> Write {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::environment::SystemEnvironment;
-    use crate::init::InitOptions;
-    use holdfast_machine::testing::MemoryReplica;
-    use std::sync::Arc;
 
     #[tokio::test]
     async fn keys_rotate_after_old_root_key_was_restored() {
-        let replica = Arc::new(MemoryReplica::new());
-        let barrier = Barrier::new(replica, Arc::new(SystemEnvironment));
-        let options = InitOptions {
-            cluster_name: String::new(),
-            shares: 1,
-            threshold: 1,
-        };
-        let made = barrier.initialize(&options, DEADLINE, |_| Ok(())).await;
-        let share = made.unwrap().shares[0].to_hex();
-        barrier.submit_share(&share, None).await.unwrap();
+        let (barrier, share) = Barrier::unsealed_for_test().await;
         let parts = barrier.snapshot().unwrap();
         let file: Vec<u8> = parts.flat_map(Result::unwrap).collect();
         let mut txn = barrier.begin_local().unwrap();
