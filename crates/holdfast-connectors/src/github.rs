@@ -1,7 +1,7 @@
 //! Secrets of GitHub Actions. GitHub never shows their values, only when they were changed.
 
 use crate::http::{self, Request, Response};
-use crate::secret_store::{Content, Error, Secrets};
+use crate::secret_store::{Content, Error, Secrets, confirm_deletion};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crypto_box::PublicKey;
@@ -39,10 +39,7 @@ impl Repository {
                 HeaderName::from_static("x-github-api-version"),
                 "2022-11-28",
             );
-        match body {
-            Some(body) => request.json(body).send().await,
-            None => request.send().await,
-        }
+        request.optional_json(body).send().await
     }
 }
 
@@ -94,12 +91,7 @@ impl Secrets for Repository {
 
     async fn delete(&self, name: &str) -> Result<(), Error> {
         let answer = self.call(Method::DELETE, name, None).await?;
-        if answer.status != 404 {
-            answer.successful()?;
-        } else if self.read(name).await? != Content::Absent {
-            return Err(Error::NoAccess);
-        }
-        Ok(())
+        confirm_deletion(self, name, answer).await
     }
 }
 

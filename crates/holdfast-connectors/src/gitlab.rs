@@ -2,7 +2,7 @@
 
 use crate::http::{self, Request, Response};
 use crate::not_found;
-use crate::secret_store::{Content, Error, Secrets};
+use crate::secret_store::{Content, Error, Secrets, confirm_deletion};
 use reqwest::Method;
 use reqwest::header::HeaderName;
 use serde_json::{Value as Json, json};
@@ -43,10 +43,7 @@ impl Variables {
         let token = HeaderName::from_static("private-token");
         let request = Request::new(method, url).trust(&self.ca_pem);
         let request = request.header(token, self.token.as_str());
-        match body {
-            Some(body) => request.json(body).send().await,
-            None => request.send().await,
-        }
+        request.optional_json(body).send().await
     }
 }
 
@@ -100,11 +97,6 @@ impl Secrets for Variables {
 
     async fn delete(&self, name: &str) -> Result<(), Error> {
         let answer = self.call(Method::DELETE, name, None).await?;
-        if answer.status != 404 {
-            answer.successful()?;
-        } else if self.read(name).await? != Content::Absent {
-            return Err(Error::NoAccess);
-        }
-        Ok(())
+        confirm_deletion(self, name, answer).await
     }
 }

@@ -133,6 +133,20 @@ pub(crate) trait Secrets: Sync {
     fn delete(&self, name: &str) -> impl Future<Output = Result<(), Error>> + Send;
 }
 
+/// Checks the response to a deletion, for systems that also answer 404 when the token has no access.
+pub(crate) async fn confirm_deletion(
+    secrets: &impl Secrets,
+    name: &str,
+    response: http::Response,
+) -> Result<(), Error> {
+    if response.status != 404 {
+        response.successful()?;
+    } else if secrets.read(name).await? != Content::Absent {
+        return Err(Error::NoAccess);
+    }
+    Ok(())
+}
+
 /// A result for each action: what the system has now.
 type Results = Vec<Result<Content, Error>>;
 

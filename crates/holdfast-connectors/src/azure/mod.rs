@@ -184,10 +184,7 @@ impl Client<'_> {
     ) -> Result<Response, Error> {
         let request = Request::new(method, format!("{}{path}", self.base));
         let request = request.trust(&self.tenant.ca_pem).bearer(&self.token);
-        match body {
-            Some(body) => request.json(body).send().await,
-            None => request.send().await,
-        }
+        request.optional_json(body).send().await
     }
 
     /// Repeats a request while Microsoft refuses it with one of these statuses, because some server does not know a new

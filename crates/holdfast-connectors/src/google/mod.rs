@@ -279,10 +279,7 @@ impl Client<'_> {
     ) -> Result<Response, Error> {
         let request = Request::new(method, url).trust(&self.account.ca_pem);
         let request = request.bearer(&self.token);
-        match body {
-            Some(body) => request.json(body).send().await,
-            None => request.send().await,
-        }
+        request.optional_json(body).send().await
     }
 }
 

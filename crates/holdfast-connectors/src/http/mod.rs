@@ -188,6 +188,11 @@ impl Request {
         self.header(CONTENT_TYPE, "application/json")
     }
 
+    /// Sends JSON if there is a body.
+    pub(crate) fn optional_json(self, body: Option<&Json>) -> Self {
+        body.into_iter().fold(self, Self::json)
+    }
+
     /// Signs the body with HMAC-SHA-256, so that the receiver can verify who sent it.
     #[must_use]
     pub fn signed(self, key: &str) -> Self {
