@@ -1,8 +1,9 @@
 //! Reads the page with which a web server answers an ACME challenge (RFC 8555, section 8.3).
 //!
-//! A stranger chooses the server. So that it cannot send this node to other systems, redirects lead only to the same host, at
-//! the addresses found first, and to the ports 80 and 443: from HTTP to HTTPS, for example. Link-local addresses are never used:
-//! there, clouds give credentials to their machines.
+//! The client chooses the server, so the request is guarded against SSRF. Redirects are followed
+//! only to the same host, at the addresses that were resolved first, and to ports 80 and 443 (from
+//! HTTP to HTTPS, for example). Link-local addresses are refused, because cloud metadata services
+//! hand out credentials there.
 //!
 //! Certificates are not verified, because the server may not have a valid one yet.
 

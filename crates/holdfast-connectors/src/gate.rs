@@ -1,9 +1,10 @@
 //! Stops work just before it changes another system.
 //!
-//! Connecting and logging in can take many seconds, in which a client's token may be revoked. So a connector gets its
-//! connection from `outbound::connect` only after [`pass`], and so does every HTTP request with an unsafe method. Who runs the
-//! work can then check again whether the change is still wanted: see [`until_change`]. A connector that waits for long between
-//! connecting and a change passes the gate again.
+//! Connecting and logging in can take many seconds, during which the client's token may be revoked.
+//! So `outbound::connect` returns a connection only after [`pass`], and every HTTP request with an
+//! unsafe method calls it too. The task that runs the work can then authorize the change again: see
+//! [`until_change`]. A connector that waits a long time between connecting and making a change
+//! passes the gate again.
 
 use std::cell::Cell;
 use std::future::poll_fn;
