@@ -17,9 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use subtle::ConstantTimeEq;
 
-/// Maximum number of automatic seals of a cluster.
+/// Maximum number of auto-unseal seals per cluster.
 const SEALS_MAX: usize = 32;
-/// Maximum length of a key that a system has encrypted.
+/// Maximum size in bytes of the encrypted key that an auto-unseal provider returns.
 const ENCRYPTED_BYTES_MAX: usize = 8 * 1024;
 /// Tries to change the configuration while others change it too.
 const ATTEMPTS: usize = 8;

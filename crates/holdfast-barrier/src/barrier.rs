@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tracing::Instrument as _;
 
-/// Most views that are taken to begin one transaction, while the keys change.
+/// Maximum number of attempts to begin a transaction while the keyring is being rotated.
 const VIEWS_MAX: usize = 8;
 
 /// Why a transaction could not begin.

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Expected number of values. Most are small, such as tokens, policies and mounts.
 const VALUES_ESTIMATE: usize = 8_192;
-/// Maximum total size in bytes, measured by the plaintext. Some values are large, such as policies.
+/// Maximum size in bytes of a node's cache of decrypted records. Beyond it, records are evicted.
 const BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Estimated overhead of an entry.
 const OVERHEAD_BYTES: u64 = 512;

@@ -64,7 +64,8 @@ pub enum InitError {
     Txn(#[from] TxnError),
 }
 
-/// Maximum number of proposals while the outcome is unknown. Each may take the caller's whole deadline.
+/// Maximum number of attempts to commit the initialization while its outcome is unknown. Each may
+/// take the caller's whole deadline.
 const PROPOSALS_MAX: usize = 6;
 const PROPOSAL_PAUSE: Duration = Duration::from_millis(100);
 

@@ -25,7 +25,8 @@ use holdfast_types::TxnId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Former share sets that are remembered. Shares of older ones are reported as foreign.
+/// Maximum number of previous sets of Shamir shares that are remembered. Shares of older sets are
+/// reported as foreign.
 const RETIRED_MAX: usize = 16;
 
 /// Which holders of the next set have shown their shares.

@@ -25,7 +25,8 @@ use zeroize::Zeroizing;
 
 /// How long unsealed nodes can follow a new root key, milliseconds.
 const NEXT_ROOT_KEYS_MS: u64 = 60 * 60 * 1000;
-/// Most root keys that a node can follow at once.
+/// Maximum number of root key rotations that a lagging node can follow without being unsealed
+/// again.
 const NEXT_ROOT_KEYS_MAX: usize = 16;
 
 impl Txn {

@@ -10,9 +10,9 @@ use holdfast_machine::{Key, Row, Space, StorageFault};
 use holdfast_types::{Class, NamespaceId, RecordHeader};
 use std::time::Duration;
 
-/// Most records that one step reads.
+/// Maximum number of records per step of the re-encryption after a keyring rotation.
 const ROWS_MAX: usize = 128;
-/// A step ends when it has read this much.
+/// Maximum number of bytes after which a step of the re-encryption reads no further record.
 const BYTES_MAX: usize = 1024 * 1024;
 /// Number of keys that are counted at once.
 const COUNT_PAGE: usize = 4096;

@@ -202,5 +202,5 @@ pub(crate) fn decode(config: &SealConfig, mut encoded: &[u8]) -> Vec<ValidShare>
     shares
 }
 
-/// Two full sets.
+/// Maximum number of Shamir shares per message between nodes, which is two full sets.
 const SHARES_MAX: usize = 2 * 255;

@@ -18,9 +18,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Maximum number of transcripts that are kept.
+/// Maximum number of ceremony transcripts that are kept. The oldest is deleted first.
 const KEPT_MAX: usize = 100;
-/// Maximum length of their texts together. One with 255 recipients has about 40 KiB.
+/// Maximum total size of the ceremony transcripts in bytes. The oldest is deleted first. One with
+/// 255 recipients has about 40 KiB.
 const KEPT_BYTES_MAX: usize = 256 * 1024;
 /// Nodes that the same shares unseal within this time, in milliseconds, were unsealed together.
 const TOGETHER_MS: u64 = 60_000;

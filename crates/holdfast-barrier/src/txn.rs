@@ -117,9 +117,10 @@ pub struct Txn {
     id: Option<TxnId>,
 }
 
+/// Maximum number of bytes that a write may add without counting as growth of the stored data.
 /// Marking a version as deleted, for example, makes its record slightly larger.
 const GROWTH_BYTES_MAX: i64 = 1024;
-/// Default of [`Txn::stamp_ahead_ms_max`].
+/// Maximum time in milliseconds by which a stored timestamp may be ahead of the cluster's clock.
 const STAMP_AHEAD_MS_MAX: u64 = 2_000;
 
 impl Txn {

@@ -21,9 +21,9 @@ use std::time::Duration;
 use url::Url;
 use zeroize::Zeroizing;
 
-/// Most addresses of one client.
+/// Maximum number of node addresses per client.
 pub(crate) const ADDRESSES_MAX: usize = 64;
-/// Longest time to connect to a node.
+/// Maximum time that a client waits for a connection to a node.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Why a client cannot be built.

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-/// Most secrets in a cache. When it is full, it starts anew.
+/// Maximum number of secrets in a client's cache. A full cache is cleared.
 const SECRETS_MAX: usize = 10_000;
-/// Longest use of a secret whose changes are not reported.
+/// Maximum time that a client caches a secret without a change notification.
 const AGE_MAX: Duration = Duration::from_secs(60);
 
 /// Secrets that were read before. While the connection that reports changes is lost, it reads from the cluster.

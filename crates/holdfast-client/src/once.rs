@@ -6,8 +6,8 @@ use reqwest::header::HeaderValue;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long an index can be used for new keys. The cluster recognises a write for the next 32,768 log entries, which can be
-/// a few seconds.
+/// Maximum age of the log index from which a client derives idempotency keys. The cluster
+/// recognizes a retried write for the next 32,768 log entries, which can be a few seconds.
 const INDEX_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// A log index that the cluster has given out.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// Shortest pause between two renewals.
+/// Minimum interval between two renewals by a client.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// A renewal extends the time by at least this part of the first one; if not, the end is near.
 const USEFUL_PART: u64 = 10;

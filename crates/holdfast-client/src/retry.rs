@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-/// Longest pause between two attempts, whatever the server asks for.
+/// Maximum backoff between two attempts of a client, even if `Retry-After` asks for more.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 const PAUSE_STEP: Duration = Duration::from_millis(100);
 

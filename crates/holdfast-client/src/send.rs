@@ -13,9 +13,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use url::Url;
 
-/// Largest accepted answer, in bytes.
+/// Maximum size in bytes of a response that a client accepts.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Shortest time for one attempt.
+/// Minimum time that a client with a retry deadline allows for one attempt.
 pub(crate) const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(500);
 
 /// An answer of any status, read to its end.

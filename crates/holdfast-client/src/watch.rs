@@ -22,9 +22,10 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 const EVENT_TYPE: &str = "kv*";
 /// Longest time to open a connection.
 const CONNECT_TIME: Duration = Duration::from_secs(10);
-/// Longest silence of a server, which sends something every 15 seconds.
+/// Maximum time that a client waits for a message on an event stream before it reconnects. The
+/// server sends a heartbeat every 15 seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(45);
-/// Largest accepted message, in bytes.
+/// Maximum size in bytes of an event message that a client accepts.
 const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 /// Time until [`Watch::changed`] tries to subscribe again.
 const RETRY_TIME: Duration = Duration::from_mins(1);

@@ -17,7 +17,9 @@ use tokio::time::timeout;
 use url::Host;
 
 const PORTS: [u16; 2] = [80, 443];
+/// Maximum number of redirects per ACME `http-01` validation.
 const REDIRECTS_MAX: usize = 10;
+/// Maximum size of the response to an ACME `http-01` validation in bytes.
 const PAGE_BYTES_MAX: usize = 4096;
 
 /// The page at a URL; `None` if there is none within the time. Finds hosts with the DNS server `resolver`, or as the

@@ -27,7 +27,7 @@ static TXT: Type<String> = Type {
     number: 16,
     parse: text,
 };
-/// Maximum number of servers of the operating system that are asked.
+/// Maximum number of the operating system's DNS servers that are queried. Others are ignored.
 const SERVERS_MAX: usize = 3;
 /// Longest time to wait for an answer over UDP, which may be lost.
 const UDP_TIME: Duration = Duration::from_secs(2);

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 /// Age after which a document is fetched again.
 const FRESH: Duration = Duration::from_secs(600);
-/// Age after which a copy is not used any more.
+/// Maximum age of a cached JWKS or OIDC discovery document that is used while its server fails.
 const STALE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Time between two requests for a document that lacks something.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -24,7 +24,8 @@ const PAUSE: Duration = Duration::from_secs(10);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(60);
 /// Time limit of a request: logins wait for it.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of cached documents.
+/// Maximum number of cached JWKS and OIDC discovery documents per node. The least recently used one
+/// is evicted.
 const DOCUMENTS_MAX: usize = 256;
 
 /// The cache; the last document was used most recently.

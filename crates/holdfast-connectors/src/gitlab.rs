@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use url::form_urlencoded::byte_serialize;
 use zeroize::Zeroizing;
 
-/// Shortest value that GitLab masks.
+/// Minimum length in bytes of a secret that is synced to GitLab, which masks no shorter value.
 const MASKED_MIN: usize = 8;
 
 /// The variables of a project or group. Has no `Debug`, because it contains a token.

@@ -15,9 +15,9 @@ use x509_parser::pem::Pem;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-/// Longest accepted token, in bytes.
+/// Maximum size of a JWT in bytes.
 pub const TOKEN_BYTES_MAX: usize = 16 * 1024;
-/// Maximum number of keys that are tried for a token. Tokens without a key id may need several.
+/// Maximum number of public keys that are tried per JWT. A JWT without a key ID may need several.
 const KEYS_TRIED_MAX: usize = 32;
 
 /// The claims of a token.

@@ -3,7 +3,7 @@
 //! Padmé rounds a length so that it reveals only O(log log n) bits, for at most 12 % more bytes. It hardly pads short
 //! values, so the minimum is 64 bytes.
 
-/// All values up to this length, such as passwords and tokens, are padded to it.
+/// Minimum size of a padded record in bytes, which hides the length of passwords and tokens.
 const PADDED_BYTES_MIN: usize = 64;
 
 /// The padded length of `length` bytes.

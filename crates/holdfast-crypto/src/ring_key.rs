@@ -16,7 +16,7 @@ use holdfast_types::{NamespaceId, Suite};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// Largest encoded key ring, in bytes.
+/// Maximum size of the encoded keyring in bytes.
 pub const KEYRING_BYTES_MAX: usize = 1024 * 1024;
 const VERSION: u8 = 1;
 const TERM_BYTES: usize = 4 + 1 + 1 + 8 + 32;

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 const POINT_LEN: usize = 33;
 /// Size of a whole key.
 const WHOLE_LEN: usize = 32;
-/// The longest text form has 66 hexadecimal digits.
+/// Maximum length of a Shamir share in characters, which is that of its hexadecimal form.
 const TEXT_LEN_MAX: usize = 2 * POINT_LEN;
 
 /// A share, in locked memory.

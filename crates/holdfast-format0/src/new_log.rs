@@ -35,6 +35,7 @@ use std::path::Path;
 
 /// Index of the last entry that is equal on all nodes.
 pub(crate) const SHARED_UP_TO: u64 = 1;
+/// Maximum number of records per log entry that the migration from format 0 writes.
 const ENTRY_RECORDS_MAX: usize = 1024;
 /// An entry ends with the record that reaches this size.
 const ENTRY_BYTES: usize = 512 << 10;

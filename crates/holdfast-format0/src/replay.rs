@@ -16,9 +16,11 @@ use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-// The limits of a transaction in format 0.
+/// Maximum number of rows in the read set of a transaction in storage format 0.
 const ASSERTS_MAX: usize = 4096;
+/// Maximum number of writes per transaction in storage format 0.
 const WRITES_MAX: usize = 4096;
+/// Maximum size of a transaction in storage format 0 in bytes.
 const BYTES_MAX: usize = 8 << 20;
 
 const PAGE_ROWS: usize = 1024;

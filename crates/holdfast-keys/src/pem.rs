@@ -18,6 +18,7 @@ const BEGIN: &str = "-----BEGIN ";
 const OPENSSH: &str = "OPENSSH PRIVATE KEY";
 /// `openssl ecparam -genkey` writes this block before the key, which names its curve too.
 const EC_PARAMETERS: &str = "EC PARAMETERS";
+/// Maximum length of the label of a PEM block in bytes.
 const LABEL_BYTES_MAX: usize = 40;
 
 /// What a block contains.

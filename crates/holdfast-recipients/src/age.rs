@@ -33,7 +33,7 @@ const TAG_LEN: usize = 16;
 const WRAP_NONCE: [u8; 12] = [0; 12];
 /// Number of the chunk (11 bytes) and whether it is the last one.
 const ONLY_CHUNK_NONCE: [u8; 12] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
-/// Longest header that is read. One recipient takes about 100 bytes.
+/// Maximum size of the header of an age file in bytes. One recipient takes about 100 bytes.
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 
 /// An age recipient: an X25519 public key.

@@ -19,9 +19,9 @@ mod recipient;
 pub use age::{HolderKey, HolderKeyError, OpenError};
 pub use recipient::{EncryptError, Recipient, RecipientError};
 
-/// Most recipients of one request.
+/// Maximum number of PGP keys or age recipients per request.
 pub const RECIPIENTS_MAX: usize = 32;
-/// Longest text of a recipient, in bytes.
+/// Maximum size of a PGP key or age recipient in bytes.
 pub const RECIPIENT_BYTES_MAX: usize = 64 * 1024;
-/// Longest plaintext, in bytes.
+/// Maximum size in bytes of a share or token that is encrypted to a PGP key or age recipient.
 pub const PLAINTEXT_BYTES_MAX: usize = 4 * 1024;

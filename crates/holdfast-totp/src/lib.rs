@@ -9,7 +9,7 @@ pub use key::{Key, Redeemed};
 
 /// Minimum and maximum length of a key in bytes. Many services use 80-bit keys.
 pub const KEY_BYTES: std::ops::RangeInclusive<usize> = 10..=128;
-/// Maximum time step in seconds.
+/// Maximum period of a TOTP key in seconds.
 pub const PERIOD_S_MAX: u64 = 24 * 60 * 60;
-/// Maximum width of a QR code in pixels.
+/// Maximum width of the QR code of a TOTP key in pixels.
 pub const QR_SIZE_MAX: usize = 1024;

@@ -35,6 +35,7 @@ use zeroize::Zeroizing;
 const ANSWER_TIME: Duration = Duration::from_secs(10);
 /// Time between two looks at the state, and the first wait after all systems have failed. The wait doubles each time.
 const ROUND: Duration = Duration::from_secs(1);
+/// Maximum backoff between two attempts to auto-unseal a node.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(60);
 /// How often an unsealed node checks that the systems would unseal it.
 const CHECK_PERIOD: Duration = Duration::from_secs(300);

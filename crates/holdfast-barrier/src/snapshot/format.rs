@@ -35,7 +35,7 @@ pub(super) const END: u8 = 3;
 pub(super) const PART_ROWS: usize = 4000;
 /// A part ends with the row that reaches this size.
 pub(super) const PART_BYTES: usize = 512 * 1024;
-/// Largest body of a part: rows just below the limit, and the largest row.
+/// Maximum size of one part of a snapshot in bytes: an almost full part plus the largest row.
 pub(super) const BODY_BYTES_MAX: usize =
     PART_BYTES + KEY_BYTES_MAX + VALUE_BYTES_MAX + PART_ROWS * 16;
 pub(super) const END_BYTES: usize = 8 + 32 + 32;

@@ -3,7 +3,7 @@
 use super::{Account, Error, Key, Parameters, Service, add_tags, parameters, xml};
 use zeroize::Zeroizing;
 
-/// Maximum number of a user's access keys, set by AWS.
+/// Maximum number of access keys per IAM user, set by AWS. Rotation deletes a key to make room.
 const KEYS_MAX: usize = 2;
 /// Name of a user's own policy.
 const OWN_POLICY: &str = "holdfast";

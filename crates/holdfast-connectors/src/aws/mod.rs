@@ -22,9 +22,9 @@ use zeroize::Zeroizing;
 
 /// Wait before the first repetition of a request. It doubles each time.
 const RETRY_WAIT: Duration = Duration::from_millis(200);
-/// Maximum length of AWS's explanation in an error.
+/// Maximum length of an AWS error message in characters. Longer ones are truncated.
 const MESSAGE_MAX: usize = 300;
-/// Maximum length of the name of an error.
+/// Maximum length of an AWS error code in bytes that is shown to every caller.
 const CODE_MAX: usize = 60;
 
 /// An access key. Has no `Debug`, because it contains a secret.

@@ -22,7 +22,7 @@ const PART_TIME: Duration = Duration::from_secs(120);
 /// Attempts for each request, with growing waits.
 const ATTEMPTS: u32 = 4;
 const RETRY_WAIT: Duration = Duration::from_millis(500);
-/// Most pages of a listing, each with up to 1000 names.
+/// Maximum number of pages of 1,000 objects per S3 listing. Further objects are not listed.
 const PAGES_MAX: usize = 20;
 
 /// A bucket, or a part of it. Has no `Debug`, because it contains a secret.

@@ -7,7 +7,8 @@ use data_encoding::HEXLOWER;
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
-/// Most pages of a list, with 100 secrets each. An account has at most 500,000.
+/// Maximum number of pages of 100 secrets per listing of AWS Secrets Manager. An account has at
+/// most 500,000 secrets.
 const PAGES_MAX: usize = 5000;
 
 /// The secrets of an account in one region. Has no `Debug`, because it contains a secret.

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 const VERSION: &str = "api-version=7.4";
 
-/// Most pages of a list, with 25 secrets each.
+/// Maximum number of pages of 25 secrets per listing of Azure Key Vault.
 const PAGES_MAX: usize = 4000;
 
 impl Tenant {

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
-/// Most bytes that a database may send on one connection, which serves one task.
+/// Maximum number of bytes that a database may send per connection, which serves one operation.
 pub(super) const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}

@@ -25,7 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-/// Time limit of a task, including the wait for a free connection.
+/// Maximum duration of a database operation, including the wait for a free connection.
 const TIME_MAX: Duration = Duration::from_secs(20);
 /// Time limit for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

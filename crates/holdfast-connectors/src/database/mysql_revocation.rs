@@ -17,8 +17,10 @@ const LIMIT: &str = "SET SESSION lock_wait_timeout = 3";
 const NEEDS_PROCESS: &str = "SELECT 1 FROM information_schema.INNODB_TRX LIMIT 1";
 /// Errors of `DROP USER` and `REVOKE` that mean that the account or its rights do not exist.
 const GONE: [u16; 3] = [1141, 1269, 1396];
-/// MySQL's own limits of connections and of a host name.
+/// Maximum number of sessions or hosts that are read when a MySQL user is revoked. It equals
+/// MySQL's own limit of connections.
 const ROWS_MAX: usize = 100_000;
+/// Maximum length of the host of a MySQL account in bytes, set by MySQL.
 const HOST_BYTES_MAX: usize = 255;
 const NO_SUCH_SESSION: u16 = 1094;
 const NO_RIGHT: u16 = 1227;

@@ -3,7 +3,7 @@
 use super::Error;
 use zeroize::Zeroizing;
 
-/// Longest statement with its values, in bytes.
+/// Maximum size of a database statement in bytes, after its placeholders are replaced.
 const RENDERED_BYTES_MAX: usize = 1024 * 1024;
 
 /// A statement language.

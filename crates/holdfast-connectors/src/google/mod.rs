@@ -34,7 +34,8 @@ pub const ALL_APIS: &str = "https://www.googleapis.com/auth/cloud-platform";
 const ASSERTION_S: u64 = 10 * 60;
 /// How long to wait for a new key. Less than the time limit of a lookup.
 const ACCEPTED_WITHIN: Duration = Duration::from_secs(20);
-/// Maximum number of keys that are compared. Google allows ten for each account.
+/// Maximum number of keys of a Google service account that are searched for an uploaded key. Google
+/// allows ten per account.
 const KEYS_MAX: usize = 100;
 
 /// The service account with which this process authenticates. Has no `Debug`.

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 /// How long Google may take to know a new account. Less than the time limit of a lookup.
 const KNOWN_WITHIN: Duration = Duration::from_secs(20);
-/// How often a change is repeated when someone else changes the policy at the same time.
+/// Maximum number of attempts to update a Google IAM policy that is being changed concurrently.
 const ATTEMPTS_MAX: u32 = 5;
-/// Longest name of a resource.
+/// Maximum length of a Google Cloud resource name in bytes.
 const NAME_MAX: usize = 512;
 
 /// A resource whose IAM policy can be changed.

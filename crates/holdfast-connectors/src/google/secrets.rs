@@ -10,7 +10,7 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
-/// Most pages of a list, with 250 secrets each.
+/// Maximum number of pages of 250 secrets per listing of Google Secret Manager.
 const PAGES_MAX: usize = 4000;
 
 /// The secrets of a project. Has no `Debug`.

@@ -35,13 +35,15 @@ use zeroize::Zeroizing;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for a connection, so that a dead address leaves time for the next one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Default size limit of an answer.
+/// Maximum size in bytes of the response to an outbound HTTP request, unless the integration sets
+/// its own limit.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
-/// Maximum length of a reason in an error.
+/// Maximum length of a cloud API's error message in characters. Longer ones are truncated.
 const REASON_MAX: usize = 300;
-/// Maximum number of redirects.
+/// Maximum number of redirects per outbound HTTP request, for integrations that follow them.
 const REDIRECTS_MAX: usize = 5;
-/// Maximum number of TLS settings whose connections are kept.
+/// Maximum number of outbound HTTP connection pools per node, one for each combination of TLS
+/// settings and outbound rules. The least recently used one is closed.
 const CLIENTS_MAX: usize = 64;
 
 /// Clients with their settings; the last one was used most recently.

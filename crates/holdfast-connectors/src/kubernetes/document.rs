@@ -6,8 +6,11 @@ use serde_json::Value as Json;
 pub const DOCUMENT_LIMITS: &str =
     "at most 64 KiB of text, and 10,000 values or 256 KiB after YAML aliases are expanded";
 
+/// Maximum size in bytes of Kubernetes rules or selectors that are given as JSON or YAML text.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
+/// Maximum number of values in Kubernetes rules or selectors in YAML.
 const VALUES_MAX: usize = 10_000;
+/// Maximum size in bytes of Kubernetes rules or selectors after YAML aliases are expanded.
 const EXPANDED_BYTES_MAX: usize = 256 * 1024;
 
 /// A Kubernetes document, which is given as JSON, or as text in JSON or YAML. Null if the text is empty; `None` if it is

@@ -1,9 +1,9 @@
 //! Limits of search filters. The LDAP library parses a filter recursively, so deep nesting would overflow the stack and
 //! abort the process.
 
-/// Longest filter, in bytes, after its placeholders are replaced.
+/// Maximum size of an LDAP filter in bytes, after its placeholders are replaced.
 pub const FILTER_BYTES_MAX: usize = 256 * 1024;
-/// Deepest nesting of parentheses.
+/// Maximum nesting depth of the parentheses in an LDAP filter.
 const DEPTH_MAX: usize = 64;
 
 /// Whether a filter is nested at most 64 levels deep. Parentheses in values are escaped, so all others count.

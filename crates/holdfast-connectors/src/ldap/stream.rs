@@ -17,10 +17,11 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use url::Url;
 
-/// Deepest nesting of a response. Those of the protocol have five levels.
+/// Maximum nesting depth of an LDAP response. Those of the protocol have five levels.
 const DEPTH_MAX: usize = 32;
-/// Most bytes and BER elements of all responses on one connection, which serves one request.
+/// Maximum number of bytes that an LDAP server may send per connection, which serves one request.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Maximum number of BER elements that an LDAP server may send per connection.
 const ELEMENTS_MAX: usize = 250_000;
 /// The StartTLS request of RFC 4511, with message ID 1.
 const START_TLS: &[u8] = b"\x30\x1d\x02\x01\x01\x77\x18\x80\x161.3.6.1.4.1.1466.20037";

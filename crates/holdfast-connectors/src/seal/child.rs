@@ -6,9 +6,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 use zeroize::Zeroizing;
 
-/// Maximum length of what a program may print.
+/// Maximum size in bytes of the output of a program that a TPM seal runs.
 const OUTPUT_BYTES_MAX: u64 = 64 * 1024;
-/// Maximum length of a program's explanation in an error.
+/// Maximum length in characters of the error message of a TPM seal's program. Longer ones are
+/// truncated.
 const REASON_MAX: usize = 200;
 
 /// Passes `input` to a program and returns what it prints. The program is killed if the caller stops waiting. An error

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Maximum length of a seal's name.
+/// Maximum length of the name of an auto-unseal seal in bytes.
 const NAME_MAX: usize = 64;
 
 /// An automatic seal, as a node's configuration describes it.

@@ -17,7 +17,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 use zeroize::Zeroizing;
 
 const RECORD_LABEL: &[u8] = b"holdfast/v1/ns-rec";
-/// Most terms, including retired ones. Daily rotations reach it after eleven years; then retired terms are removed.
+/// Maximum number of terms in the keyring, including retired ones. Daily rotations reach it after
+/// eleven years; then retired terms are removed.
 const TERMS_MAX: usize = 4096;
 
 /// The key ring of a cluster.

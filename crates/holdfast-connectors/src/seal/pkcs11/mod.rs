@@ -30,13 +30,13 @@ use zeroize::Zeroizing;
 
 /// The program's argument for the process with the library.
 const WORKER: &str = "pkcs11-worker";
-/// Maximum length of what the library and the process print for a question.
+/// Maximum size in bytes of the output of a PKCS #11 helper process per operation.
 const ANSWER_BYTES_MAX: u64 = 64 * 1024;
 /// Time limit for an answer, including those before it. After it, the process is ended.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
 /// Time limit for the generation of a key pair. Modules take up to this long for RSA.
 const GENERATE_TIME: Duration = Duration::from_secs(25);
-/// Maximum number of questions at once that need no token.
+/// Maximum number of concurrent HSM operations per PKCS #11 library for unauthenticated requests.
 const OPEN_MAX: usize = 4;
 
 /// A token of a hardware security module.
