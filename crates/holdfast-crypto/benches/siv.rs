@@ -1,4 +1,4 @@
-//! Compares the encryption of a path segment with the `aes-siv` crate: `cargo bench -p holdfast-crypto`.
+//! Time to encrypt a path segment, and what a cipher that is keyed once would save.
 //!
 //! The candidates take turns in short rounds and the fastest round counts, so other load on the
 //! machine does not change the ratio.
@@ -25,21 +25,15 @@ fn nanoseconds<T>(mut call: impl FnMut() -> T) -> f64 {
 fn main() {
     let names = NameCipher::new(&SecretKey::from_bytes(&mut [1; 32]));
     let (_, parent) = names.encrypt_segment(&names.root(NamespaceId::ROOT, Class::Engine), b"a");
-    let new = || CmacSiv::<Aes256Enc>::new(black_box(&[1; 64].into()));
-    let mut exclusive = new();
-    println!("bytes  ours ns  crate, keyed once  crate, keyed per call");
+    let mut keyed = CmacSiv::<Aes256Enc>::new(&[1; 64].into());
+    println!("bytes  NameCipher ns  keyed once ns");
     for length in [8, 24, 40, 64] {
         let (segment, padded) = (vec![7; length], vec![7; (length / 16 + 1) * 16]);
-        let mut best = [f64::MAX; 3];
+        let (mut ours, mut once) = (f64::MAX, f64::MAX);
         for _ in 0..ROUNDS {
-            let round = [
-                nanoseconds(|| names.encrypt_segment(&parent, black_box(&segment))),
-                nanoseconds(|| exclusive.encrypt([[2; 16]], black_box(&padded))),
-                nanoseconds(|| new().encrypt([[2; 16]], black_box(&padded))),
-            ];
-            best = std::array::from_fn(|at| best[at].min(round[at]));
+            ours = ours.min(nanoseconds(|| names.encrypt_segment(&parent, &segment)));
+            once = once.min(nanoseconds(|| keyed.encrypt([[2; 16]], &padded)));
         }
-        let [ours, once, per_call] = best;
-        println!("{length:5} {ours:8.0} {once:18.0} {per_call:22.0}");
+        println!("{length:5} {ours:14.0} {once:14.0}");
     }
 }

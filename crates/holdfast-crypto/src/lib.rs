@@ -25,7 +25,6 @@ mod ring_key;
 mod shamir;
 mod share;
 mod share_set;
-mod siv;
 #[cfg(test)]
 mod test_rng;
 mod wrap;

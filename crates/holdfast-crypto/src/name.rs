@@ -9,21 +9,29 @@
 //! associated data = parent's synthetic IV (16), or for a first segment
 //!                   "holdfast/name/v1" ‖ namespace (16) ‖ class (2)
 //! ```
+//!
+//! The `aes-siv` cipher needs `&mut`, so each call expands the key again instead of taking a lock.
+//! `benches/siv.rs` measures what that costs.
 
-use crate::siv::{IV_LEN, KEY_LEN, Siv};
+use aes_siv::KeyInit;
 use hkdf::Hkdf;
-use holdfast_memory::{SecretBox, SecretBytes, SecretKey};
+use holdfast_memory::{SecretBytes, SecretKey};
 use holdfast_types::{Class, NamespaceId};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
+type Siv = aes_siv::siv::CmacSiv<aes::Aes256Enc>;
+
+const IV_LEN: usize = aes_siv::siv::IV_SIZE;
+/// One half for S2V, one for CTR.
+const KEY_LEN: usize = 64;
 const DOMAIN: [u8; 16] = *b"holdfast/name/v1";
 const KEY_LABEL: &[u8] = b"holdfast/v1/name-siv";
 const ROOT_LEN: usize = DOMAIN.len() + 16 + 2;
 
 /// Encrypts and decrypts the names of one namespace.
 pub struct NameCipher {
-    siv: SecretBox<Siv>,
+    key: SecretBytes<KEY_LEN>,
 }
 
 /// The position of a segment in the tree. Not secret: it is part of stored keys.
@@ -58,9 +66,11 @@ impl NameCipher {
                 .expand(KEY_LABEL, key)
                 .expect("64 bytes are within HKDF's limit");
         });
-        Self {
-            siv: SecretBox::new(Siv::new(key.expose())),
-        }
+        Self { key }
+    }
+
+    fn siv(&self) -> Siv {
+        Siv::new(self.key.expose().into())
     }
 
     /// The parent of the first segments of a class in a namespace.
@@ -82,10 +92,12 @@ impl NameCipher {
         ciphertext.extend_from_slice(segment);
         ciphertext.push(0x80);
         ciphertext.resize(IV_LEN + padded, 0);
-        let iv = self
-            .siv
-            .expose()
-            .encrypt(parent.as_bytes(), &mut ciphertext[IV_LEN..]);
+        let body = &mut ciphertext[IV_LEN..];
+        let iv: [u8; IV_LEN] = self
+            .siv()
+            .encrypt_inout_detached([parent.as_bytes()], body.into())
+            .expect("one string of associated data is within the limit")
+            .into();
         ciphertext[..IV_LEN].copy_from_slice(&iv);
         (ciphertext, ParentIv(Parent::Segment(iv)))
     }
@@ -105,14 +117,8 @@ impl NameCipher {
         if body.is_empty() || body.len() % IV_LEN != 0 {
             return Err(NameError::Malformed);
         }
-        let mut segment = Zeroizing::new(body.to_vec());
-        if !self
-            .siv
-            .expose()
-            .decrypt(parent.as_bytes(), iv, &mut segment)
-        {
-            return Err(NameError::NotAuthentic);
-        }
+        let padded = self.siv().decrypt([parent.as_bytes()], ciphertext);
+        let mut segment = Zeroizing::new(padded.map_err(|_| NameError::NotAuthentic)?);
         // The segment is authentic here, so the time of this search reveals nothing to an attacker.
         let mark = segment
             .iter()
