@@ -269,7 +269,7 @@ pub(crate) fn activate_used_set(txn: &mut Txn, used: SetId) -> Result<(), TxnErr
     let verification = Verification::find(txn)?;
     if verification.is_some_and(|next| !next.required && next.set == used) {
         activate(txn)?;
-        tracing::info!("retiring the former key shares");
+        tracing::info!("retiring the previous key shares");
     }
     Ok(())
 }

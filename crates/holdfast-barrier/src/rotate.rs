@@ -215,7 +215,7 @@ impl Barrier {
                 self.renew_keys(renewed);
                 return Ok(());
             }
-            tracing::error!("the key ring has changed, and this node cannot open it");
+            tracing::error!("cannot decrypt the rotated keyring");
         }
         self.forget_keys_from_before(written_at);
         Ok(())

@@ -320,7 +320,7 @@ impl Barrier {
             asserts.extend(txn.into_asserts());
         } else {
             tracing::warn!(
-                "the snapshot is old, so the cluster forgets what it knows of its members"
+                "snapshot has no key for carried data; member records are not carried over"
             );
         }
         Ok(())
