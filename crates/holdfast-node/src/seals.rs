@@ -16,7 +16,7 @@ pub(crate) fn providers(seals: &[Seal]) -> Vec<Arc<dyn SealProvider>> {
         if matches!(seal, Seal::KeyFile(_)) {
             tracing::warn!(
                 seal = seal.name(),
-                "whoever has the key file and a copy of this node's data can read every secret"
+                "an attacker with the key file and a copy of this node's data can read every secret"
             );
         }
         Arc::new(Provider(seal.clone())) as Arc<dyn SealProvider>

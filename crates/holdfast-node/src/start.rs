@@ -137,7 +137,7 @@ impl RaftThreads {
         if let Some(runtime) = self.0.take() {
             let stop = move || runtime.shutdown_timeout(RAFT_THREADS_WAIT);
             if tokio::task::spawn_blocking(stop).await.is_err() {
-                tracing::error!("the threads for consensus did not end cleanly");
+                tracing::error!("consensus threads did not stop cleanly");
             }
         }
     }
@@ -277,7 +277,7 @@ async fn shut_down(
     }
     let _already_ended = stop.send(());
     if serving.await.is_err() {
-        tracing::error!("the API listener did not end cleanly");
+        tracing::error!("API listener did not stop cleanly");
     }
     node.stop().await;
 }

@@ -77,7 +77,7 @@ pub fn start_telemetry(config: &Config) {
         .with(traces);
     let _already_set = subscriber.try_init();
     if let Some(error) = failure {
-        tracing::error!(%error, "no traces: the exporter cannot be started");
+        tracing::error!(%error, "trace exporter failed to start");
     }
 }
 

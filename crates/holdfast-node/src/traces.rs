@@ -25,7 +25,7 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::registry::LookupSpan;
 
-/// Longer values of the header `traceparent` are ignored.
+/// Maximum size of a `traceparent` header in bytes. A longer header is ignored.
 const PARENT_BYTES_MAX: usize = 100;
 /// Where the flags begin in a `traceparent`.
 const FLAGS_AT: usize = 53;
@@ -54,8 +54,8 @@ impl Client {
     fn report(&self, failure: Option<String>) {
         let was_failing = self.failing.swap(failure.is_some(), Ordering::Relaxed);
         match failure {
-            Some(error) if !was_failing => tracing::warn!(error, "traces cannot be sent"),
-            None if was_failing => tracing::info!("traces are sent again"),
+            Some(error) if !was_failing => tracing::warn!(error, "trace export failed"),
+            None if was_failing => tracing::info!("trace export recovered"),
             _ => {}
         }
     }

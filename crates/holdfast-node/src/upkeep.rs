@@ -68,7 +68,7 @@ impl Upkeep {
             results.push(self.save_members(&mut members));
             let failed: BTreeSet<String> = results.into_iter().filter_map(Result::err).collect();
             for failure in failed.difference(&failures) {
-                tracing::warn!(error = %failure, "upkeep failed, will retry");
+                tracing::warn!(error = %failure, "node maintenance failed, will retry");
             }
             failures = failed;
             refused_rounds = if self.is_refused() {
@@ -231,9 +231,7 @@ impl Upkeep {
         let stored = self.core.store_authority(&authority).await;
         stored.map_err(|error| format!("cannot store the certificate authority: {error}"))?;
         erase(file).map_err(|error| format!("cannot erase {}: {error}", file.display()))?;
-        tracing::info!(
-            "the key of the certificate authority is now in the cluster's encrypted state"
-        );
+        tracing::info!("cluster CA key moved into the encrypted state");
         Ok(())
     }
 

@@ -10,7 +10,9 @@ use zeroize::Zeroizing;
 
 /// Where a pod finds the token of its service account.
 const POD_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+/// Default minimum backoff between failed logins (`min_backoff`).
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Default maximum backoff between failed logins (`max_backoff`).
 const PAUSE_MAX: Duration = Duration::from_mins(5);
 /// Mode of a token file.
 const SINK_MODE: u32 = 0o640;

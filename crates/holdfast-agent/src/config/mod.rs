@@ -19,7 +19,7 @@ pub(crate) use envoy::{Certificate, Envoy};
 pub(crate) use listener::{Address, Cache, Listener, TlsFiles};
 pub(crate) use template::{EnvTemplate, Exec, FileTemplate, TemplateText};
 
-/// Largest configuration, in bytes.
+/// Maximum size of the agent's configuration file in bytes.
 const BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// How often secrets without a lease are read again.
 const INTERVAL: Duration = Duration::from_mins(5);

@@ -125,10 +125,7 @@ impl Config {
             && self.cluster.members_file.is_none()
             && voters().all(|member| member.region != *home)
         {
-            (
-                "cluster.home_region",
-                "must be the region of a node with a vote",
-            )
+            ("cluster.home_region", "must be the region of a voter")
         } else {
             return Ok(());
         };

@@ -1,4 +1,6 @@
 //! The configuration file of a node. Unknown keys are errors, and every error names the key.
+//!
+//! The doc comments of the sections and keys become `docs/reference/configuration.md`.
 
 mod check;
 
@@ -16,39 +18,40 @@ use std::time::Duration;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// This node.
+    /// The identity and storage of this node.
     pub node: NodeSection,
-    /// The cluster. Must be the same on all nodes.
+    /// The name, members and Raft timing of the cluster. Must be the same on all nodes.
     pub cluster: ClusterSection,
-    /// Connections to the other nodes.
+    /// Connections between nodes.
     pub peer: PeerSection,
-    /// The API for clients.
+    /// The API listener.
     pub api: ApiSection,
     /// Logging.
     #[serde(default)]
     pub log: LogSection,
-    /// Audit devices.
+    /// Where audit devices write.
     #[serde(default)]
     pub audit: AuditSection,
     /// File of a node that is joining a cluster and not a member yet.
     #[serde(skip)]
     pub joining: Option<PathBuf>,
-    /// Snapshots of the whole state.
+    /// Where snapshots are stored.
     #[serde(default)]
     pub snapshots: SnapshotSection,
-    /// Traces and the built-in probe.
+    /// Tracing and the synthetic probe.
     #[serde(default)]
     pub telemetry: TelemetrySection,
-    /// Where mounts may connect. Should be the same on all nodes, like the next two sections.
+    /// The addresses that mounts may connect to. Use the same settings on all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub outbound: Rules,
-    /// Limits of namespaces.
+    /// Limits of namespaces. Use the same settings on all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub namespaces: NamespaceLimits,
-    /// Unsafe behaviour of earlier releases.
+    /// Opt-ins to unsafe behavior of earlier releases. Use the same settings on all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compatibility: Compatibility,
-    /// Other systems that can unseal this node.
+    /// Auto-unseal providers and HSMs. Each has a unique `name`, and a `type` that selects its
+    /// keys.
     #[serde(default, rename = "seal", skip_serializing_if = "Vec::is_empty")]
     pub seals: Vec<Seal>,
 }
@@ -58,42 +61,43 @@ fn is_default<T: Default + PartialEq>(section: &T) -> bool {
     *section == T::default()
 }
 
-/// This node.
+/// The identity and storage of this node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeSection {
-    /// The node's id in `cluster.members`. Ids must never be reused.
+    /// ID of this node in `cluster.members`. Never reuse the ID of a removed node.
     pub id: u64,
-    /// Directory for the node's data, with mode 0700.
+    /// Directory for the Raft log and the state, with mode 0700.
     pub data_dir: PathBuf,
-    /// Id of the invitation with which the node joined. The node writes it.
+    /// ID of the invitation with which the node joined. The node sets this key itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub invitation: Option<String>,
 }
 
-/// The cluster.
+/// Settings that all nodes share.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterSection {
-    /// Name of the cluster. It is part of every node's certificate.
+    /// Name of the cluster: 1 to 63 characters from `a-z`, `0-9` and `-`. It is part of every
+    /// node's certificate.
     pub name: String,
-    /// Heartbeat and election timeouts: `lan` (round trips below 10 ms) or `wan`.
+    /// Raft heartbeat and election timeouts. Use `lan` for round trips below 10 ms.
     #[serde(default)]
     pub timing: TimingPreset,
-    /// Region in which the leader should be: the one that most writes come from. After a failure, leadership returns
-    /// there once a voter has been ready for 30 seconds.
+    /// Preferred region of the leader, usually where most writes originate. After a failover,
+    /// leadership returns once a voter in that region has been ready for 30 seconds.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub home_region: String,
-    /// Whether a sealed node gets the root key from unsealed members, so that it needs no key holders. Both nodes
-    /// must have this setting. Without it, stealing a node's disk gives an attacker only encrypted data. With it, whoever
-    /// has the disk (with the node's private key) and reaches the other nodes can get the root key until the node is
-    /// removed from the cluster. After a manual seal, or when all nodes were down, key holders must unseal one node first.
+    /// Whether a sealed node gets the root key from an unsealed peer, without key holders. Both
+    /// nodes need this setting. An attacker who steals a disk with the node's private key and can
+    /// reach the other nodes then gets the root key, until the node is removed from the cluster.
+    /// After a manual seal, or after all nodes were down, key holders must unseal one node first.
     #[serde(default)]
     pub unseal_from_peers: bool,
-    /// All nodes of the cluster.
+    /// All nodes of the cluster. Required unless `members_file` is set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<Member>,
-    /// File with the members, instead of `members`. The node keeps it up to date.
+    /// TOML file whose `[[members]]` replace `members`. The node keeps it up to date.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub members_file: Option<PathBuf>,
 }
@@ -120,20 +124,20 @@ pub enum TimingPreset {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
-    /// The node's id.
+    /// ID of the node: unique, and at least 1.
     pub id: u64,
-    /// Address for connections from other nodes: `HOST:PORT`.
+    /// Address that other nodes connect to, as `HOST:PORT` (UDP).
     pub peer_addr: String,
-    /// URL for clients.
+    /// URL of the node's API, as advertised to clients.
     pub api_addr: String,
     /// Region of the node.
     #[serde(default)]
     pub region: String,
-    /// Zone of the node within the region.
+    /// Availability zone of the node within its region.
     #[serde(default)]
     pub zone: String,
-    /// Whether it votes when the cluster is created. A node without a vote has all data, serves reads and forwards
-    /// writes; no write waits for it.
+    /// Whether the node is a voter when the cluster is created. A non-voter replicates all data,
+    /// serves reads and forwards writes, but does not count toward the quorum.
     #[serde(default = "votes")]
     pub voter: bool,
 }
@@ -142,37 +146,38 @@ const fn votes() -> bool {
     true
 }
 
-/// Connections to the other nodes. They always use mutual TLS.
+/// Connections between nodes. They always use QUIC with mutual TLS.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PeerSection {
-    /// Address to listen on (UDP). Default: the member's `peer_addr`.
+    /// UDP address to listen on. Defaults to this node's `peer_addr`, unless that is a host name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listen: Option<SocketAddr>,
-    /// Certificate of the cluster's certificate authority, PEM.
+    /// Certificate of the cluster CA, in PEM.
     pub ca_file: PathBuf,
-    /// Private key of the authority, PEM. When this node is unsealed, the key is moved to the cluster's encrypted state and
-    /// the file is erased. From then on, unsealed nodes can issue certificates.
+    /// Private key of the cluster CA, in PEM. Once unsealed, the node moves the key into the
+    /// encrypted state and erases the file. From then on, unsealed nodes can issue certificates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_key_file: Option<PathBuf>,
-    /// Certificate of this node, PEM. See `holdfast cluster certs`.
+    /// Certificate of this node, in PEM. `holdfast cluster certs` creates it.
     pub cert_file: PathBuf,
-    /// Private key of this node, PEM, with mode 0600.
+    /// Private key of this node, in PEM, with mode 0600.
     pub key_file: PathBuf,
-    /// Lifetime of this node's certificates, such as `800d`. The node renews them after a third of it, and writes
-    /// certificate and key to `cert_file`, which must be `key_file` too. By default it renews nothing. In any case it uses
-    /// new contents of these files, and of those for the API, without a restart.
+    /// Enables automatic renewal of this node's certificates with this lifetime, such as `800d`.
+    /// The node renews after a third of it, and writes certificate and key to `cert_file`, which
+    /// must equal `key_file`. With or without renewal, changed peer and API certificate files are
+    /// reloaded without a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_lifetime: Option<String>,
 }
 
-/// The API for clients.
+/// The listener for the HTTP API, gRPC and the web UI.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApiSection {
-    /// Address to listen on (TCP).
+    /// TCP address to listen on.
     pub listen: SocketAddr,
-    /// Certificate and private key, or `"off"` for plain HTTP on a loopback address.
+    /// The TLS certificate and key, or `"off"` for plain HTTP on a loopback address.
     pub tls: TlsChoice,
 }
 
@@ -194,13 +199,13 @@ pub enum TlsWord {
     Off,
 }
 
-/// Certificate and private key, PEM.
+/// The TLS certificate of the API listener.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsFiles {
-    /// Certificate chain.
+    /// Certificate chain, in PEM.
     pub cert_file: PathBuf,
-    /// Private key.
+    /// Private key, in PEM.
     pub key_file: PathBuf,
 }
 
@@ -208,44 +213,43 @@ pub struct TlsFiles {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LogSection {
-    /// `error`, `warn`, `info`, `debug` or `trace`. Default: `info`.
+    /// Lowest severity that is logged. SIGHUP applies a change without a restart.
     #[serde(default)]
     pub level: Level,
-    /// `text` or `json`. Default: `text`.
+    /// Plain text, or one JSON object per line.
     #[serde(default)]
     pub format: LogFormat,
 }
 
-/// Audit devices. They are enabled through the API; this is what callers of the API cannot choose.
+/// Audit devices are enabled through the API, but only the operator chooses their directory.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AuditSection {
-    /// Directory for the files of all audit devices. Default: `audit` in the data directory.
+    /// Directory for the files of all audit devices. Defaults to `audit` in `node.data_dir`.
     pub directory: Option<PathBuf>,
 }
 
-/// Snapshots of the whole state. They are scheduled through the API; this is what callers of the API cannot choose.
+/// Snapshots are scheduled through the API, but only the operator chooses their directory.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SnapshotSection {
-    /// Directory for scheduled snapshots, and for the old state when a snapshot is restored. Use another disk than that of
-    /// the data directory. Default: `backups` in the data directory.
+    /// Directory for scheduled snapshots, and for the previous state after a restore. Put it on a
+    /// separate disk. Defaults to `backups` in `node.data_dir`.
     pub directory: Option<PathBuf>,
 }
 
-/// What a node finds out about itself, apart from its log and its metrics.
+/// Tracing and the synthetic probe. Metrics need no configuration.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TelemetrySection {
-    /// Address of an OpenTelemetry collector that receives traces of requests (OTLP over HTTP), such as
-    /// `http://127.0.0.1:4318`. By default there are no traces.
+    /// Enables tracing: the URL of an OpenTelemetry collector (OTLP over HTTP).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub otlp_endpoint: Option<String>,
-    /// Share of the requests that are traced, 0 to 1. With the header `traceparent`, clients can choose fewer of theirs, but not
-    /// more. Default: 1.
+    /// Sampling ratio of traces, from 0 to 1. A client's `traceparent` header can lower it for that
+    /// client's requests, but not raise it.
     pub trace_share: f64,
-    /// Whether this node tests every minute, while it leads, that a change reaches all nodes. Its metrics show the result.
-    /// Default: true.
+    /// Whether the leader checks every minute that a write reaches all nodes. The metrics
+    /// `holdfast_probe_*` report the result.
     pub probe: bool,
 }
 
