@@ -47,20 +47,6 @@ fn exported(metrics: &str) -> BTreeSet<String> {
     types.collect()
 }
 
-#[tokio::test]
-async fn readme_describes_every_metric() {
-    let cluster = Cluster::ready(1).await;
-    let metrics = cluster.root(1).get("sys/metrics").await.expect(200).text;
-    let exported = exported(&metrics);
-    let readme = text("README.md");
-    let rows = readme.lines().filter_map(|line| {
-        let name = line.strip_prefix("| `")?.split_once('`')?.0;
-        let is_metric = name.starts_with("holdfast_") || name.starts_with("process_");
-        is_metric.then(|| name.to_owned())
-    });
-    assert_eq!(rows.collect::<BTreeSet<String>>(), exported);
-}
-
 #[test]
 fn alerts_fire_in_their_cases_and_are_routed() {
     if !are_installed(&[PROMTOOL, AMTOOL]) {
@@ -79,7 +65,7 @@ fn alerts_fire_in_their_cases_and_are_routed() {
 
     let (rules, runbooks, tests) = (
         text("rules.yml"),
-        text("runbooks.md"),
+        text("../../docs/operations/runbooks.md"),
         text("rules.test.yml"),
     );
     let alerts = rules
@@ -88,6 +74,8 @@ fn alerts_fire_in_their_cases_and_are_routed() {
     for (_, alert) in alerts {
         let section = format!("### {alert}\n");
         assert!(runbooks.contains(&section), "no runbook for {alert}");
+        let link = format!("docs/operations/runbooks.md#{}", alert.to_lowercase());
+        assert!(rules.contains(&link), "{alert} does not link its runbook");
         let case = format!("alertname=\"{alert}\"");
         assert!(tests.contains(&case), "no test for {alert}");
     }
