@@ -1,7 +1,7 @@
 //! The command line: global flags, exit codes, and support for Vault's single-dash flags.
 
 use crate::cmd::Command;
-use clap::{Args, Parser, ValueEnum};
+use clap::{Args, FromArgMatches, Parser, ValueEnum};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,17 +16,14 @@ pub(crate) const EXIT_FOUND: u8 = 3;
 /// Exit code of commands that left something out, such as `scan` if it found no secrets but could not read everything.
 pub(crate) const EXIT_INCOMPLETE: u8 = 4;
 
-const AFTER_HELP: &str = "\
-Exit codes: 0 success, 1 local error (usage, files, connection), 2 refused by the server (`status`: sealed),
-3 found something (`scan`, `operator check`, `sync`), 4 left something out (`scan`, `redact`, `apply`, `diff`, `policy`, `import`).
-
-Environment: HOLDFAST_ADDR (comma-separated), HOLDFAST_TOKEN, HOLDFAST_CACERT, HOLDFAST_NAMESPACE and
-HOLDFAST_SKIP_VERIFY, or the same names with VAULT_. If no token is set, ~/.holdfast-token or ~/.vault-token is used,
-or else the identity that `holdfast device enroll` gave this machine.";
-
 /// Secrets manager for fleets of services: server, operator and client in one.
 #[derive(Parser)]
-#[command(name = "holdfast", version, after_help = AFTER_HELP, arg_required_else_help = true, max_term_width = 110)]
+#[command(
+    name = "holdfast",
+    version,
+    arg_required_else_help = true,
+    max_term_width = 110
+)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -36,10 +33,10 @@ pub(crate) struct Cli {
 
 /// Flags of every command.
 #[derive(Args)]
-#[command(next_help_heading = "Connection")]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Address of a node, such as https://10.0.0.1:8200, or unix:///PATH for the socket of an agent. Several addresses of nodes,
-    /// separated by commas, are tried in turn.
+    /// Node URL, such as https://10.0.0.1:8200, or unix:///PATH for the socket of an agent.
+    /// Several comma-separated addresses are tried in turn.
     #[arg(
         long,
         alias = "address",
@@ -48,31 +45,31 @@ pub(crate) struct Global {
         value_delimiter = ','
     )]
     pub(crate) addr: Vec<String>,
-    /// Token. Other users of this machine can see arguments: prefer HOLDFAST_TOKEN or `holdfast login`.
+    /// Token. Other local users can see arguments, so prefer HOLDFAST_TOKEN or `holdfast login`.
     #[arg(long, global = true, value_name = "TOKEN", hide_env_values = true)]
     pub(crate) token: Option<String>,
-    /// Namespace.
+    /// Namespace to use.
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) namespace: Option<String>,
-    /// Wrap the response for this time, such as 5m. `holdfast unwrap` shows it once.
+    /// Wrap the response in a single-use token with this TTL, such as 5m; see `holdfast unwrap`.
     #[arg(long, global = true, value_name = "DURATION")]
     pub(crate) wrap_ttl: Option<String>,
-    /// Code of an authenticator app, for paths whose policy demands one. Can be repeated.
+    /// MFA passcode, for logins and paths that require one. Can be repeated.
     #[arg(long, global = true, value_name = "METHOD:CODE")]
     pub(crate) mfa: Vec<String>,
-    /// Certificate authority to trust (PEM file).
+    /// CA certificate (PEM) with which to verify the server.
     #[arg(long, alias = "ca_cert", global = true, value_name = "FILE")]
     pub(crate) ca_cert: Option<PathBuf>,
-    /// Certificate to present to the server (PEM file), for the auth method cert.
+    /// Client certificate (PEM) for mutual TLS and the cert auth method.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) client_cert: Option<PathBuf>,
-    /// Key of the client certificate (PEM file), unless the file of --client-cert contains it.
+    /// Private key (PEM) of the client certificate, unless the --client-cert file contains it.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) client_key: Option<PathBuf>,
-    /// Do not verify the server's certificate. An attacker on the network can then read and change everything.
+    /// Skip TLS verification. An attacker on the network can then read and modify all traffic.
     #[arg(long, alias = "tls-skip-verify", global = true)]
     pub(crate) skip_verify: bool,
-    /// Print the server's response as JSON.
+    /// Print the output as JSON.
     #[arg(long, global = true)]
     pub(crate) json: bool,
     /// Output format; `json` is the same as --json.
@@ -88,6 +85,24 @@ pub(crate) enum Format {
 }
 
 impl Global {
+    /// Takes the flags that were not given from environment variables.
+    pub(crate) fn with_environment(mut self, env: &dyn Fn(&str) -> Option<String>) -> Self {
+        let variable = |name: &str| crate::session::variable(env, name);
+        let file = |name: &str| variable(name).map(PathBuf::from);
+        if let Some(list) = variable("ADDR").filter(|_| self.addr.is_empty()) {
+            self.addr = list.split(',').map(|one| one.trim().to_owned()).collect();
+        }
+        self.token = self.token.or_else(|| variable("TOKEN"));
+        self.namespace = self.namespace.or_else(|| variable("NAMESPACE"));
+        self.wrap_ttl = self.wrap_ttl.or_else(|| variable("WRAP_TTL"));
+        self.ca_cert = self.ca_cert.or_else(|| file("CACERT"));
+        self.client_cert = self.client_cert.or_else(|| file("CLIENT_CERT"));
+        self.client_key = self.client_key.or_else(|| file("CLIENT_KEY"));
+        let skip_verify = variable("SKIP_VERIFY").unwrap_or_default();
+        self.skip_verify |= matches!(&*skip_verify.to_ascii_lowercase(), "1" | "t" | "true");
+        self
+    }
+
     /// Whether output is JSON.
     pub(crate) fn wants_json(&self) -> bool {
         self.json || self.format == Some(Format::Json)
@@ -96,7 +111,9 @@ impl Global {
 
 /// Parses the command line. Prints help, the version or a usage error itself, and then returns the exit code.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> {
-    Cli::try_parse_from(with_double_dashes(args)).map_err(|message| {
+    let matches = crate::help::command().try_get_matches_from(with_double_dashes(args));
+    let cli = matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches));
+    cli.map_err(|message| {
         // The exit code is the same if printing fails.
         drop(message.print());
         if message.use_stderr() {
@@ -128,11 +145,10 @@ fn with_double_dashes(args: impl IntoIterator<Item = OsString>) -> Vec<OsString>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn clap_definition_is_valid() {
-        Cli::command().debug_assert();
+        crate::help::command().debug_assert();
     }
 
     #[test]
@@ -178,16 +194,7 @@ mod tests {
             "holdfast version",
             "holdfast kv metadata put -max-versions=3 -custom-metadata=a=b secret/foo",
         ] {
-            let parsed =
-                Cli::try_parse_from(with_double_dashes(line.split(' ').map(OsString::from)));
-            assert!(
-                parsed.is_ok(),
-                "{line}: {}",
-                parsed
-                    .err()
-                    .map(|message| message.to_string())
-                    .unwrap_or_default()
-            );
+            assert!(parse(line.split(' ').map(OsString::from)).is_ok(), "{line}");
         }
     }
 }

@@ -5,6 +5,7 @@ use holdfast_client::{BuildError, CallError, ServerRefusal};
 use serde_json::Value as Json;
 use std::error::Error;
 use std::fmt::Write as _;
+use std::path::Path;
 
 /// An error of a command. No `Debug`: the server's body may hold secrets.
 pub(crate) struct Failure {
@@ -18,8 +19,12 @@ pub(crate) struct Failure {
 impl Failure {
     /// An error that did not come from the server.
     pub(crate) fn local(text: impl Into<String>) -> Self {
+        Self::new(EXIT_LOCAL, text)
+    }
+
+    pub(crate) fn new(code: u8, text: impl Into<String>) -> Self {
         Self {
-            code: EXIT_LOCAL,
+            code,
             text: text.into(),
             body: None,
         }
@@ -36,6 +41,16 @@ impl Failure {
         }
         self
     }
+
+    /// The message without hints.
+    pub(crate) fn first_line(&self) -> String {
+        self.text.lines().next().unwrap_or_default().to_owned()
+    }
+}
+
+/// For `map_err`: reports the failure of an operation on a file as "cannot VERB PATH: causes".
+pub(crate) fn cannot<E: Error>(verb: &str, path: &Path) -> impl Fn(E) -> Failure + Copy {
+    move |error| Failure::caused_by(&format!("cannot {verb} {}", path.display()), &error)
 }
 
 /// An error and its causes, without repeated text.
@@ -74,7 +89,7 @@ impl From<CallError> for Failure {
     }
 }
 
-/// For refusals that end by themselves.
+/// For transient errors.
 pub(crate) const TEMPORARY: &str =
     "This may be temporary: try again, or use another node. `holdfast status` shows the leader.";
 
@@ -96,8 +111,13 @@ fn refused(refusal: ServerRefusal) -> Failure {
         // `explain` asks the cluster for the cause.
         503 if lacks_leader(&text) => "",
         503 if text.contains("sealed") => "Key holders unseal it with `holdfast operator unseal`.",
-        // The text says how to replace a node in quarantine.
-        503 if text.contains("empty its data directory") => "",
+        // The text says what to do about a quarantined node, or after a restore.
+        503 if text.contains("empty its data directory") || text.contains("operator resume") => "",
+        503 if text.contains("namespace is locked")
+            || text.contains("namespace has been locked") =>
+        {
+            "An administrator unlocks it with `holdfast namespace unlock`."
+        }
         503 if text.contains("disks are full") => "`holdfast operator members` shows the disks.",
         501 => "Initialize the cluster with `holdfast operator init`.",
         503 if text.contains("not initialized") => {
@@ -117,13 +137,19 @@ fn refused(refusal: ServerRefusal) -> Failure {
 
 fn connection_hint(text: &str) -> &'static str {
     if text.contains("certificate") || text.contains("UnknownIssuer") {
-        "The server's certificate is not trusted: pass its certificate authority with --ca-cert FILE or HOLDFAST_CACERT."
+        "The server's certificate is not trusted: pass its CA certificate with --ca-cert FILE or HOLDFAST_CACERT."
     } else if text.contains("https://")
         && (text.contains("InvalidContentType") || text.contains("corrupt message"))
     {
         "The server uses plain HTTP: set HOLDFAST_ADDR to the same address with http://."
     } else {
         "Is the server running? Set HOLDFAST_ADDR (or --addr) to a node's address, such as https://10.0.0.1:8200."
+    }
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self::local(format!("{error:#}"))
     }
 }
 
@@ -158,6 +184,8 @@ mod tests {
             (503, "Vault is sealed", "operator unseal"),
             (503, "Vault is not initialized", "operator init"),
             (503, "too many requests", "try again"),
+            (503, "the namespace is locked, so", "namespace unlock"),
+            (503, "this namespace has been locked by", "namespace unlock"),
             (
                 503,
                 "the outcome of the write is unknown: no quorum responded in time",
@@ -181,6 +209,7 @@ mod tests {
             ),
             (403, "permission denied"),
             (503, "no leader is known"),
+            (503, "work is paused; run `holdfast operator resume`"),
         ] {
             assert!(!Failure::from(refusal(status, error)).text.contains('\n'));
         }

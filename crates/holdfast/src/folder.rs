@@ -41,7 +41,7 @@ const USUAL_FILES: [&str; 8] = [
 
 #[derive(Args, Default)]
 pub(crate) struct Exclude {
-    /// Treat these files and subdirectories as absent. Patterns are as in .gitignore. Can be repeated.
+    /// Ignore files and directories that match this .gitignore-style pattern. Can be repeated.
     #[arg(long = "exclude", value_name = "PATTERN")]
     patterns: Vec<String>,
 }
@@ -180,7 +180,7 @@ impl Unread {
             return true;
         }
         print_stderr(&printable(&format!(
-            "not deleted, because a file that is left out or empty may be meant to describe it: {object}"
+            "not deleted, because a file that is left out or empty may declare it: {object}"
         )));
         self.has_withheld = true;
         false
@@ -199,10 +199,7 @@ impl Unread {
         }
         let text =
             "some files are left out or empty: rename or remove them, or pass --exclude PATTERN";
-        Err(Failure {
-            code: EXIT_INCOMPLETE,
-            ..Failure::local(text)
-        })
+        Err(Failure::new(EXIT_INCOMPLETE, text))
     }
 }
 

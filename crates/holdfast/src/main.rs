@@ -6,13 +6,13 @@ mod document;
 mod explain;
 mod failure;
 mod folder;
-#[cfg(test)]
-mod help_tests;
+mod help;
 mod input;
 mod majority;
 mod new_file;
 mod output;
 mod recipient;
+mod response;
 mod session;
 mod signals;
 mod token_file;

@@ -1,6 +1,6 @@
 //! People to whom shares and tokens are encrypted, from arguments.
 
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_recipients::{RECIPIENT_BYTES_MAX, Recipient};
@@ -39,7 +39,7 @@ fn read_file(path: &Path) -> Result<String, Failure> {
             let limit = RECIPIENT_BYTES_MAX as u64 + 1;
             file.take(limit).read_to_end(&mut bytes)
         })
-        .map_err(|error| Failure::caused_by(&format!("cannot read {}", path.display()), &error))?;
+        .map_err(cannot("read", path))?;
     // Exported PGP keys are binary. Recipients of age can have comments.
     Ok(match holdfast_text::decode(&bytes, LineEnds::Lf) {
         Ok(text) => {

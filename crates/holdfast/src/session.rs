@@ -9,6 +9,7 @@ use crate::token_file;
 use holdfast_agent::Device;
 use holdfast_client::{Client, Request, Response, Token};
 use holdfast_kubernetes::Connection;
+use serde_json::Value as Json;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
@@ -65,7 +66,10 @@ impl Session {
 
     fn open_with(global: Global, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Failure> {
         let out = Output::new(global.wants_json());
-        let settings = Settings::resolve(global, env)?;
+        Self::new(Settings::resolve(global, env)?, out)
+    }
+
+    fn new(settings: Settings, out: Output) -> Result<Self, Failure> {
         let client = settings.client(&settings.addresses)?;
         Ok(Self {
             client,
@@ -80,11 +84,7 @@ impl Session {
             namespace: String::new(),
             ..self.settings.clone()
         };
-        Ok(Self {
-            client: settings.client(&settings.addresses)?,
-            out: self.out,
-            settings,
-        })
+        Self::new(settings, self.out)
     }
 
     /// The same user at each address alone.
@@ -94,11 +94,7 @@ impl Session {
                 addresses: vec![address.clone()],
                 ..self.settings.clone()
             };
-            Ok(Self {
-                client: settings.client(&settings.addresses)?,
-                out: self.out,
-                settings,
-            })
+            Self::new(settings, self.out)
         };
         self.settings.addresses.iter().map(at).collect()
     }
@@ -183,7 +179,7 @@ impl Session {
                 device.forget_token();
                 match self.new_device_token(device).await {
                     Ok(_) => {
-                        "The login of this device had ended. It has logged in again: repeat the command."
+                        "This device's token had expired or was revoked. It has logged in again: repeat the command."
                     }
                     Err(failure) => return failure.text,
                 }
@@ -237,6 +233,12 @@ impl Session {
         self.accept(response)
     }
 
+    /// Reads a path, and returns the whole body of the response.
+    pub(crate) async fn get(&self, path: &str) -> Result<Json, Failure> {
+        let response = self.call(Request::get(path)).await?;
+        Ok(response.body.unwrap_or_default())
+    }
+
     /// Refuses the response to a request that waits for approval.
     pub(crate) fn accept(&self, response: Response) -> Result<Response, Failure> {
         if response.is_wrapped() && self.settings.wrap_ttl.is_empty() {
@@ -251,7 +253,7 @@ fn waiting(response: Response) -> Failure {
     let body = response.body.unwrap_or_default();
     let info = |name: &str| plain_text(&body["wrap_info"][name]);
     let text = format!(
-        "nothing was done yet, because others must approve the request\nAn approver runs:  holdfast approve {}\nThen you run:      holdfast unwrap {}",
+        "the request needs approval and has not been executed yet\nAn approver runs:  holdfast approve {}\nThen you run:      holdfast unwrap {}",
         info("accessor"),
         info("token")
     );
@@ -270,11 +272,6 @@ pub(crate) fn variable(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Opti
         .filter(|value| !value.is_empty())
 }
 
-/// Whether the value of a variable means yes.
-pub(crate) fn is_true(value: &str) -> bool {
-    matches!(value.to_ascii_lowercase().as_str(), "1" | "t" | "true")
-}
-
 /// A certificate with its key, unless the same file contains it.
 fn client_pem(certificate: PathBuf, key: Option<PathBuf>) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let mut pem = input::pem(&certificate)?;
@@ -287,25 +284,12 @@ fn client_pem(certificate: PathBuf, key: Option<PathBuf>) -> Result<Zeroizing<Ve
 
 impl Settings {
     fn resolve(global: Global, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Failure> {
-        let variable = |name: &str| variable(env, name);
-        let mut addresses = global.addr;
-        if let Some(list) = variable("ADDR").filter(|_| addresses.is_empty()) {
-            let list = list.split(',').map(|address| address.trim().to_owned());
-            addresses = list.collect();
-        }
-        let file =
-            |given: Option<PathBuf>, name| given.or_else(|| variable(name).map(PathBuf::from));
-        let ca_file = file(global.ca_cert, "CACERT");
+        let global = global.with_environment(env);
+        let (mut addresses, ca_file) = (global.addr, global.ca_cert);
         let stored = || token_file::read(&PathBuf::from(env("HOME")?));
-        let token = global
-            .token
-            .or_else(|| variable("TOKEN"))
-            .map(Token::new)
-            .or_else(stored);
-        let mut certificate = file(global.client_cert, "CLIENT_CERT");
-        let mut key = file(global.client_key, "CLIENT_KEY");
-        let skip_verify =
-            global.skip_verify || variable("SKIP_VERIFY").is_some_and(|value| is_true(&value));
+        let token = global.token.map(Token::new).or_else(stored);
+        let (mut certificate, mut key) = (global.client_cert, global.client_key);
+        let skip_verify = global.skip_verify;
         let uses_device = certificate.is_none() && token.is_none();
         let by_own_authority = uses_device && ca_file.is_none() && !skip_verify;
         let device_directory = Device::directory(env);
@@ -330,15 +314,8 @@ impl Settings {
         Ok(Self {
             addresses,
             token,
-            namespace: global
-                .namespace
-                .or_else(|| variable("NAMESPACE"))
-                .or(own.namespace)
-                .unwrap_or_default(),
-            wrap_ttl: global
-                .wrap_ttl
-                .or_else(|| variable("WRAP_TTL"))
-                .unwrap_or_default(),
+            namespace: global.namespace.or(own.namespace).unwrap_or_default(),
+            wrap_ttl: global.wrap_ttl.unwrap_or_default(),
             mfa: global.mfa,
             ca_pem,
             client_pem,

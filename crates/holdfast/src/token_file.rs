@@ -1,9 +1,10 @@
 //! The token stored between commands: `~/.holdfast-token`, mode 0600. Vault's `~/.vault-token` is read but never written.
 
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
+use crate::new_file::replace;
 use crate::output::print_stderr;
 use holdfast_client::Token;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 const HOLDFAST_FILE: &str = ".holdfast-token";
@@ -37,16 +38,7 @@ fn token_in(path: &Path) -> Option<Token> {
 /// Stores a token. Replaces the file atomically; only its owner can read it, whatever mode the old file had.
 pub(crate) fn write(home: &Path, token: &Token) -> Result<PathBuf, Failure> {
     let path = home.join(HOLDFAST_FILE);
-    let write = || -> std::io::Result<()> {
-        // Temporary files have mode 0600.
-        let mut file = tempfile::NamedTempFile::new_in(home)?;
-        file.write_all(token.expose().as_bytes())?;
-        file.as_file().sync_all()?;
-        file.persist(&path)?;
-        Ok(())
-    };
-    write()
-        .map_err(|error| Failure::caused_by(&format!("cannot write {}", path.display()), &error))?;
+    replace(&path, token.expose()).map_err(cannot("write", &path))?;
     Ok(path)
 }
 

@@ -2,30 +2,78 @@
 
 use std::process::{Command, Output};
 
-/// Runs the program against an address where nothing listens.
-fn run(args: &[&str]) -> Output {
+/// The program, with secrets in its environment and an address where nothing listens.
+fn holdfast(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
-    let output = command
-        .env_clear()
-        .env("HOLDFAST_ADDR", "http://127.0.0.1:1")
-        .args(args)
-        .output();
-    output.expect("the program starts")
+    command.env_clear().args(args);
+    command.env("HOLDFAST_ADDR", "http://127.0.0.1:1");
+    let names = "HOLDFAST_TOKEN VAULT_DEV_ROOT_TOKEN_ID VAULT_DEV_LISTEN_ADDRESS";
+    command.envs(names.split(' ').map(|name| (name, "s3cret")));
+    command
+}
+
+fn run(line: &str) -> Output {
+    let args: Vec<_> = line.split(' ').collect();
+    holdfast(&args).output().expect("the program starts")
 }
 
 #[test]
 fn errors_go_to_stderr_with_exit_code_one() {
-    for args in [&["kv", "gett"][..], &["status"], &["kv", "get", "secret/a"]] {
-        let output = run(args);
-        assert_eq!(output.status.code(), Some(1), "{args:?}");
-        assert!(output.stdout.is_empty() && !output.stderr.is_empty());
+    for (line, error) in [
+        ("kv gett", "unrecognized subcommand"),
+        ("status", "127.0.0.1:1"),
+        ("kv get secret/a", "127.0.0.1:1"),
+        ("completion csh", "bash, zsh, fish"),
+        ("man --dir Cargo.toml/man", "cannot create Cargo.toml/man"),
+    ] {
+        let output = run(line);
+        assert_eq!(output.status.code(), Some(1), "{line}");
+        assert!(output.stdout.is_empty(), "{line}");
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains(error),
+            "{line}"
+        );
     }
 }
 
 #[test]
-fn help_and_version_succeed() {
-    for args in [&["--help"][..], &["--version"], &["kv", "get", "--help"]] {
-        let output = run(args);
-        assert!(output.status.success() && !output.stdout.is_empty());
+fn documentation_needs_no_server_and_shows_no_environment_values() {
+    for (line, expected) in [
+        ("--help", "Operate a cluster:"),
+        ("-h", "Operate a cluster:"),
+        ("help", "Exit codes:"),
+        ("--version", "holdfast "),
+        ("dev --help", "VAULT_DEV_ROOT_TOKEN_ID"),
+        ("kv get --help", "Examples:"),
+        ("completion bash", "complete -F"),
+        ("completion zsh", "#compdef holdfast"),
+        ("completion fish", "complete -c holdfast"),
+        ("man", ".SH EXIT STATUS"),
+    ] {
+        let output = run(line);
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert!(output.status.success() && text.contains(expected), "{line}");
+        assert!(!text.contains("s3cret") && !text.contains("pkcs11-worker"));
+    }
+}
+
+#[test]
+fn man_writes_a_page_per_command() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut man = holdfast(&["man", "--dir", "man1"]);
+    assert!(man.current_dir(&dir).output().unwrap().status.success());
+    for name in ["dev", "kv-get", "operator-snapshot-schedule-set"] {
+        let file = dir.path().join(format!("man1/holdfast-{name}.1"));
+        let page = std::fs::read_to_string(file).unwrap();
+        assert!(page.contains(".SH EXAMPLES") && !page.contains("s3cret"));
+    }
+}
+
+#[test]
+fn closed_pipe_causes_no_panic() {
+    for args in [&["man"][..], &["completion", "bash"]] {
+        let (_, writer) = std::io::pipe().unwrap();
+        let output = holdfast(args).stdout(writer).output().unwrap();
+        assert_eq!((output.status.code(), output.stderr), (Some(1), vec![]));
     }
 }

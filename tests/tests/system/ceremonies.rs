@@ -148,7 +148,7 @@ async fn holders_are_guided_and_get_a_signed_transcript() {
     let authority = authority.to_str().expect("a path");
     let verify = ["ceremony", "verify", path, "--ca-cert", authority];
     let shown = text(&run(&cluster, 1, &verify, ""));
-    assert!(shown.contains("Create a root token") && shown.contains("Signed by the cluster"));
+    assert!(shown.contains("Generate a root token") && shown.contains("Signed by the cluster"));
 
     let signed = std::fs::read_to_string(&file).expect("a file");
     std::fs::write(&file, signed.replacen("\"ttl\":3600", "\"ttl\":3601", 1)).expect("a file");

@@ -117,7 +117,7 @@ async fn administrator_enrolls_user_who_cannot_log_in() {
     }
     let login = ["login", "--method", "userpass", "alice", "password=correct"];
     let needed = errors(&run(&cluster, "", &login));
-    assert!(needed.contains("a second factor"), "{needed}");
+    assert!(needed.contains("MFA passcode"), "{needed}");
     let login = [&login[..], &["--mfa", "phone:000000"]].concat();
     let refused = errors(&run(&cluster, "", &login));
     let next = "holdfast mfa enroll phone --for";

@@ -68,7 +68,7 @@ impl Fixture {
         Some(fixture)
     }
 
-    /// What `cluster-config/kubernetes/README.md` tells operators to do.
+    /// What `docs/guides/kubernetes.md` tells operators to do.
     async fn configure(&self) {
         let (root, kubernetes) = (&self.root, &self.kubernetes);
         let body = json!({ "type": "kubernetes" });

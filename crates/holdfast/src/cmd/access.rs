@@ -1,20 +1,21 @@
 //! `holdfast access`: who has access to a path.
 
-use super::policy::list;
 use crate::failure::Failure;
 use crate::output::{one_line, plain_text};
+use crate::response::{data_of, elements, list};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
 use serde_json::Value as Json;
 
-/// Show which policies grant what on a path, and who has these policies. Requires sudo.
+/// Show who has access to a path, and through which policies.
 ///
-/// It lists entities, groups and tokens, and the users and roles of auth methods that can log in with the policies. For users
-/// and roles, your token must be able to list and read them. The output ends with what is missing, if anything is.
+/// Lists the entities, groups and tokens that have these policies, and the auth method users and
+/// roles that can log in with them. Requires `sudo`, and `list` and `read` on the users and roles.
+/// If the result is incomplete, the output ends with the reason.
 #[derive(Args)]
 pub(crate) struct Access {
-    /// The path, such as secret/data/app.
+    /// API path, such as secret/data/app.
     path: String,
 }
 
@@ -26,10 +27,10 @@ impl Access {
         if out.is_json() {
             return out.body(response.body.as_ref());
         }
-        let data = Json::Object(response.data().cloned().unwrap_or_default());
-        let items = |name: &str| data[name].as_array().cloned().unwrap_or_default();
+        let data = data_of(&response);
+        let items = |name: &str| elements(&data[name]);
         let rules = |policy: &Json| {
-            let rules = policy["rules"].as_array().into_iter().flatten();
+            let rules = elements(&policy["rules"]).iter();
             let rule =
                 |rule: &Json| format!("{} (line {})", plain_text(&rule["path"]), rule["line"]);
             rules.map(rule).collect::<Vec<_>>().join(", ")
@@ -40,36 +41,29 @@ impl Access {
         };
         let policies: Vec<_> = items("policies").iter().map(policy).collect();
         out.table(&["Policy", "Capabilities", "Rule"], &policies)?;
-        let login = |login: &Json| {
-            let mut row: Vec<String> = ["name", "type", "path"]
-                .map(|name| plain_text(&login[name]))
-                .into();
-            row.push(list(&login["policies"]));
-            row
-        };
-        let logins: Vec<_> = items("logins").iter().map(login).collect();
-        if !logins.is_empty() {
-            out.line("")?;
-            out.table(&["User or role", "Type", "Path", "Policies"], &logins)?;
+        for (name, headings, fields) in [
+            (
+                "logins",
+                &["User or role", "Type", "Path", "Policies"][..],
+                "name type path",
+            ),
+            ("identities", &["Identity", "Type", "Policies"], "name type"),
+            (
+                "tokens",
+                &["Token", "Accessor", "Policies"],
+                "display_name accessor",
+            ),
+        ] {
+            let row = |one: &Json| {
+                let cells = fields.split(' ').map(|field| plain_text(&one[field]));
+                cells.chain([list(&one["policies"])]).collect()
+            };
+            let rows: Vec<_> = items(name).iter().map(row).collect();
+            if !rows.is_empty() || name == "tokens" {
+                out.line("")?;
+                out.table(headings, &rows)?;
+            }
         }
-        let identity = |identity: &Json| {
-            let name = plain_text(&identity["name"]);
-            let kind = plain_text(&identity["type"]);
-            vec![name, kind, list(&identity["policies"])]
-        };
-        let identities: Vec<_> = items("identities").iter().map(identity).collect();
-        if !identities.is_empty() {
-            out.line("")?;
-            out.table(&["Identity", "Type", "Policies"], &identities)?;
-        }
-        let token = |token: &Json| {
-            let name = plain_text(&token["display_name"]);
-            let accessor = plain_text(&token["accessor"]);
-            vec![name, accessor, list(&token["policies"])]
-        };
-        let tokens: Vec<_> = items("tokens").iter().map(token).collect();
-        out.line("")?;
-        out.table(&["Token", "Accessor", "Policies"], &tokens)?;
         let mut gaps: Vec<String> = items("gaps").iter().map(plain_text).collect();
         if data["logins"].is_null() {
             gaps.push("this server is too old to list users and roles".to_owned());

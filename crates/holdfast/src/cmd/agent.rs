@@ -3,7 +3,6 @@
 use crate::cli::Global;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::session;
 use clap::Args;
 use holdfast_agent::{Config, Connection};
 use holdfast_client::Token;
@@ -11,22 +10,22 @@ use serde_json::json;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Log in, keep files with secrets up to date, and serve a local proxy for Vault clients.
+/// Run the agent: auto-auth, templates and a local API proxy.
 ///
-/// Takes configuration files of Vault Agent and OpenBao Agent. `cluster-config/agent/agent.hcl` is a commented example.
-/// Flags and environment variables for the connection override the block `vault`.
+/// Accepts Vault Agent and OpenBao Agent configuration files; see docs/guides/agent.md. Connection
+/// flags and environment variables override the `vault` block.
 #[derive(Args)]
 pub(crate) struct Agent {
     /// Configuration file, in HCL or JSON.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Exit after the first login, when all templates are written.
+    /// Exit after the first login, once all templates are rendered.
     #[arg(long)]
     exit_after_auth: bool,
-    /// Level of log messages: error, warn, info, debug or trace.
+    /// Log level: error, warn, info, debug or trace.
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
-    /// Check the configuration and the syntax of its templates, and exit.
+    /// Validate the configuration and the syntax of its templates, then exit.
     #[arg(long)]
     check: bool,
 }
@@ -68,27 +67,15 @@ impl Agent {
 
 /// What flags and environment variables say about the cluster.
 fn connection(global: Global) -> Connection {
-    let variable = |name: &str| session::variable(&|name| std::env::var(name).ok(), name);
-    let file = |name: &str| variable(name).map(PathBuf::from);
-    let addresses = if global.addr.is_empty() {
-        let list = variable("ADDR").unwrap_or_default();
-        let addresses = list.split(',').map(str::trim);
-        addresses
-            .filter(|address| !address.is_empty())
-            .map(str::to_owned)
-            .collect()
-    } else {
-        global.addr
-    };
-    let certificate = global.client_cert.or_else(|| file("CLIENT_CERT"));
+    let mut global = global.with_environment(&|name| std::env::var(name).ok());
+    global.addr.retain(|address| !address.is_empty());
     Connection {
-        addresses,
-        namespace: global.namespace.or_else(|| variable("NAMESPACE")),
-        authority: global.ca_cert.or_else(|| file("CACERT")),
-        key: global.client_key.or_else(|| file("CLIENT_KEY")),
-        certificate,
-        skip_verify: global.skip_verify
-            || variable("SKIP_VERIFY").is_some_and(|value| session::is_true(&value)),
-        token: global.token.or_else(|| variable("TOKEN")).map(Token::new),
+        addresses: global.addr,
+        namespace: global.namespace,
+        authority: global.ca_cert,
+        key: global.client_key,
+        certificate: global.client_cert,
+        skip_verify: global.skip_verify,
+        token: global.token.map(Token::new),
     }
 }

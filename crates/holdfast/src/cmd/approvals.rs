@@ -3,6 +3,7 @@
 use super::paths::print_response;
 use crate::failure::Failure;
 use crate::output::{one_line, plain_text, print_stderr};
+use crate::response::data_of;
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::{Request, Response};
@@ -13,39 +14,39 @@ const TOKEN_USE: &str = "
 Use the client_token for one command:  HOLDFAST_TOKEN=… holdfast …
 Or for all commands of this shell:     export HOLDFAST_TOKEN=…";
 
-/// Show the requests that wait for your approval.
+/// List the control group requests that are waiting for your approval.
 ///
-/// The parameters are what will be carried out, such as the TTL and the policies of a token. A reason in `meta` is only the
-/// requester's own text.
+/// The parameters show what will be executed, such as a token's TTL and policies. A reason in
+/// `meta` is unverified text from the requester.
 #[derive(Args)]
 pub(crate) struct Approvals {}
 
-/// Approve a request that `holdfast approvals` shows.
+/// Approve a control group request.
 #[derive(Args)]
 pub(crate) struct Approve {
-    /// Id of the request.
+    /// Request ID, as shown by `holdfast approvals`.
     id: String,
 }
 
-/// Reject a request that `holdfast approvals` shows, or withdraw your own.
+/// Reject a control group request, or withdraw your own.
 #[derive(Args)]
 pub(crate) struct Reject {
-    /// Id of the request.
+    /// Request ID, as shown by `holdfast approvals`.
     id: String,
 }
 
-/// Get a token with other rights for a limited time. The token role says which, and its policy who must approve.
+/// Request a short-lived token with elevated permissions (just-in-time access).
 ///
-/// The token has only the policies of the role, not your own. It ends at the latest with the login that asked for it. To use
-/// it: `export HOLDFAST_TOKEN=$(holdfast elevate ROLE --reason TEXT --field client_token)`.
+/// The token gets only the policies of the token role, not your own, and does not outlive the token
+/// that requested it. The policy on the role's path determines who must approve.
 #[derive(Args)]
 pub(crate) struct Elevate {
     /// Name of the token role.
     role: String,
-    /// Why you need the rights. Approvers see it, and audit records contain it.
+    /// Justification, which is shown to approvers and written to the audit log.
     #[arg(long, value_name = "TEXT")]
     reason: String,
-    /// How long you need them. The role can allow less.
+    /// TTL of the token. The role may enforce a shorter one.
     #[arg(long = "for", value_name = "DURATION", default_value = "1h")]
     time: String,
     /// Print only this field, without formatting.
@@ -61,7 +62,9 @@ impl Approvals {
                 return if session.out.is_json() {
                     session.out.json(&json!({ "data": { "keys": [] } }))
                 } else {
-                    session.out.line("No request waits for your approval.")
+                    session
+                        .out
+                        .line("No requests are waiting for your approval.")
                 };
             }
             answer => answer?,
@@ -76,7 +79,7 @@ impl Approvals {
         if session.out.is_json() {
             return session.out.body(response.body.as_ref());
         }
-        let data = Json::Object(response.data().cloned().unwrap_or_default());
+        let data = data_of(&response);
         let row = |id: String| {
             let request = &data["key_info"][&id];
             let text = |name: &str| plain_text(&request[name]);
@@ -120,7 +123,7 @@ impl Approve {
         if session.out.is_json() {
             return session.out.body(response.body.as_ref());
         }
-        let data = Json::Object(response.data().cloned().unwrap_or_default());
+        let data = data_of(&response);
         if let Some(path) = data["request_path"].as_str() {
             let who = plain_text(&data["requested_by"]);
             let operation = plain_text(&data["request_operation"]);
@@ -142,7 +145,7 @@ impl Reject {
         session.call(request).await?;
         session
             .out
-            .done("Rejected. The request will not be carried out.")
+            .done("Rejected. The request will not be executed.")
     }
 }
 
@@ -183,7 +186,7 @@ impl Elevate {
         if left_s > 0 && left_s + 60 < asked.as_secs() {
             let end = field("expire_time").map(plain_text).unwrap_or_default();
             print_stderr(&format!(
-                "warning: this ends at {end} at the latest, with your own token; log in again to get more time"
+                "warning: this expires with your own token, at {end} at the latest; log in again to get more time"
             ));
         }
     }

@@ -3,14 +3,14 @@
 //!
 //! The latter never overwrites a file. It reuses the authority of an existing directory and refuses nodes that have a certificate.
 
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::majority;
 use crate::output::{Output, plain_text};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
-use holdfast_transport::{ClusterAuthority, IssuedCertificate, write_secret_file};
+use holdfast_transport::{ClusterAuthority, write_secret_file};
 use holdfast_types::NodeId;
 use holdfast_types::limits::NODES_MAX;
 use serde_json::{Value as Json, json};
@@ -25,28 +25,28 @@ pub(crate) enum Cluster {
     Certs(Certs),
 }
 
-/// Invite one new machine to the cluster: print the command that starts a node there.
+/// Create a single-use invitation, and print the command that joins a new node with it.
 ///
-/// The node joins without a vote and gets one by itself when it has caught up. Needs a token with `sudo` on
-/// sys/cluster/invite.
+/// The node joins as a non-voter, and autopilot promotes it once it has caught up. Requires `sudo`
+/// on sys/cluster/invite.
 #[derive(Args)]
 pub(crate) struct Invite {
-    /// How long the invitation is valid.
+    /// TTL of the invitation.
     #[arg(long, value_name = "DURATION", default_value = "1h")]
     ttl: String,
-    /// The node never gets a vote. It replicates and answers reads.
+    /// Join as a permanent non-voter, which replicates data and serves reads.
     #[arg(long)]
     standby: bool,
 }
 
-/// Create a cluster's certificate authority and node certificates, offline.
+/// Create a cluster CA and node certificates, offline.
 ///
-/// Writes ca.pem and ca.key, and node-N.pem and node-N.key for each node. Only you can read the key files. Copy ca.pem and the
-/// node's own pair to each node. Keep ca.key away from the nodes: anyone who has it can join the cluster. If the directory
-/// already has an authority, it issues the new certificates.
+/// Writes ca.pem and ca.key, and node-N.pem and node-N.key for each node. Only you can read the
+/// keys. Copy ca.pem and the node's own pair to each node. Keep ca.key off the nodes: anyone who
+/// has it can join the cluster. An existing CA in the directory is reused.
 #[derive(Args)]
 pub(crate) struct Certs {
-    /// Name of the cluster, as in its configuration.
+    /// Cluster name, as in the node configuration.
     #[arg(long, value_name = "NAME")]
     name: String,
     /// Create certificates for nodes 1 to COUNT.
@@ -57,13 +57,13 @@ pub(crate) struct Certs {
         conflicts_with = "node"
     )]
     nodes: Option<u64>,
-    /// Create a certificate for node N. With host names or addresses it is also valid for the node's API. Can be repeated.
+    /// Create a certificate for node N, also valid for its API on these hosts. Can be repeated.
     #[arg(long, value_name = "N[=HOST,...]")]
     node: Vec<String>,
-    /// Host name or address for the API of every node, such as localhost. Can be repeated.
+    /// Host name or IP address for the API of every node, such as localhost. Can be repeated.
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
     hosts: Vec<String>,
-    /// Directory to write to.
+    /// Output directory.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }
@@ -84,8 +84,7 @@ impl Invite {
 
 /// Creates an invitation and prints the command for the new machine, then `note`.
 pub(crate) async fn invite(session: &Session, body: Json, note: &str) -> Result<(), Failure> {
-    let members = session.call(Request::get("sys/ha-status")).await?;
-    let members = members.body.unwrap_or_default();
+    let members = session.get("sys/ha-status").await?;
     let members = members["nodes"].as_array().cloned().unwrap_or_default();
     // The leader is unsealed if any node is.
     let leader = members.iter().find(|member| member["active_node"] == true);
@@ -124,9 +123,9 @@ pub(crate) async fn invite(session: &Session, body: Json, note: &str) -> Result<
 /// What to add about a cluster that will have this many voters.
 const fn advice(voters: usize) -> &'static str {
     match voters {
-        2 => "\n\nWith two nodes, both must run: add the third now.",
+        2 => "\n\nA cluster of two nodes tolerates no failure: add the third now.",
         even if even.is_multiple_of(2) => {
-            "\n\nAn even number of voters tolerates no more failures than one node less: add another one, or use --standby."
+            "\n\nAn even number of voters does not improve fault tolerance: add another node, or use --standby."
         }
         _ => "",
     }
@@ -140,9 +139,7 @@ impl Certs {
             .recursive(true)
             .mode(0o700)
             .create(directory)
-            .map_err(|error| {
-                Failure::caused_by(&format!("cannot create {}", directory.display()), &error)
-            })?;
+            .map_err(cannot("create", directory))?;
         // Check all files first, so that a refused command writes nothing.
         for node in &nodes {
             for path in [cert_file(directory, node.id), key_file(directory, node.id)] {
@@ -156,7 +153,8 @@ impl Certs {
             let issued = authority.issue_node(NodeId(node.id), &node.hosts);
             let issued =
                 issued.map_err(|error| Failure::caused_by(&format!("node {}", node.id), &error))?;
-            write(directory, node.id, &issued)?;
+            let (cert, key) = (cert_file(directory, node.id), key_file(directory, node.id));
+            write_pair(&cert, &issued.cert_pem, &key, &issued.key_pem)?;
         }
         let ids: Vec<u64> = nodes.iter().map(|node| node.id).collect();
         if out.is_json() {
@@ -202,20 +200,12 @@ impl Certs {
         let (cert, key) = (self.out.join("ca.pem"), self.out.join("ca.key"));
         if cert.exists() || key.exists() {
             let (cert, key) = (input::file_text(&cert)?, input::file_text(&key)?);
-            return ClusterAuthority::load(&self.name, &cert, &key).map_err(|error| {
-                Failure::caused_by(
-                    "cannot use the certificate authority in the directory",
-                    &error,
-                )
-            });
+            return ClusterAuthority::load(&self.name, &cert, &key)
+                .map_err(|error| Failure::caused_by("cannot use the CA in the directory", &error));
         }
         let authority = ClusterAuthority::generate(&self.name)
-            .map_err(|error| Failure::caused_by("cannot create a certificate authority", &error))?;
-        save(
-            &key,
-            write_secret_file(&key, authority.key_pem().as_bytes()),
-        )?;
-        save(&cert, write_public(&cert, authority.cert_pem()))?;
+            .map_err(|error| Failure::caused_by("cannot create the cluster CA", &error))?;
+        write_pair(&cert, authority.cert_pem(), &key, &authority.key_pem())?;
         Ok(authority)
     }
 }
@@ -243,10 +233,9 @@ fn key_file(directory: &Path, id: u64) -> PathBuf {
     directory.join(format!("node-{id}.key"))
 }
 
-fn write(directory: &Path, id: u64, issued: &IssuedCertificate) -> Result<(), Failure> {
-    let (cert, key) = (cert_file(directory, id), key_file(directory, id));
-    save(&key, write_secret_file(&key, issued.key_pem.as_bytes()))?;
-    save(&cert, write_public(&cert, &issued.cert_pem))
+fn write_pair(cert: &Path, cert_pem: &str, key: &Path, key_pem: &str) -> Result<(), Failure> {
+    write_secret_file(key, key_pem.as_bytes()).map_err(cannot("write", key))?;
+    write_public(cert, cert_pem).map_err(cannot("write", cert))
 }
 
 fn write_public(path: &Path, text: &str) -> std::io::Result<()> {
@@ -257,10 +246,6 @@ fn write_public(path: &Path, text: &str) -> std::io::Result<()> {
         .open(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()
-}
-
-fn save(path: &Path, written: std::io::Result<()>) -> Result<(), Failure> {
-    written.map_err(|error| Failure::caused_by(&format!("cannot write {}", path.display()), &error))
 }
 
 #[cfg(test)]
@@ -317,7 +302,7 @@ mod tests {
     #[test]
     fn even_numbers_of_voters_give_advice() {
         assert!(advice(2).contains("add the third"));
-        assert!(advice(4).contains("no more failures"));
+        assert!(advice(4).contains("fault tolerance"));
         assert_eq!((advice(3), advice(5)), ("", ""));
     }
 

@@ -3,6 +3,7 @@
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{plain_text, print_stderr};
+use crate::response::{optional, short_time};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::{CallError, Request};
@@ -11,20 +12,16 @@ use serde_json::{Map, Value as Json, json};
 /// Number of devices in one request.
 const PAGE: usize = 500;
 
-/// Give laptops and machines identities of their own.
+/// Manage device identities for laptops and machines.
 ///
-/// An administrator invites a device, which then makes a key that never leaves it. All commands on
-/// the device and `holdfast agent` log in with this key, unless there is a token, and renew its
-/// certificate.
+/// An administrator invites a device, which generates a private key that never leaves it. Without a
+/// token, all commands and `holdfast agent` log in with this key and renew its certificate.
 ///
-/// The certificate can also authenticate the device to other services: certificate.pem and key.pem
-/// in ~/.holdfast-device. These services need the authority that issued it:
-///
-///   holdfast read --field certificate auth/device/ca > devices.pem
+/// The device can also use certificate.pem and key.pem in ~/.holdfast-device for mutual TLS with
+/// other services. These must trust the issuing CA, which is at auth/device/ca.
 #[derive(Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct Device {
-    /// Path of the auth method.
+    /// Mount path of the auth method.
     #[arg(long, global = true, default_value = "device")]
     path: String,
     #[command(subcommand)]
@@ -35,43 +32,43 @@ pub(crate) struct Device {
 enum Action {
     Invite(Invite),
     Enroll(Enroll),
-    /// List the devices with their owners, last logins and the ends of their certificates.
+    /// List the devices with their owners, last logins and certificate expiry.
     List,
-    /// Revoke a lost device: its key, its tokens and all leased secrets end at once, on all nodes.
+    /// Revoke a lost device with its key, tokens and leases, immediately and on all nodes.
     ///
-    /// Other services that trust its certificate may accept it until it ends.
+    /// Other services that trust its certificate may accept it until it expires.
     Revoke {
         /// Name of the device.
         name: String,
     },
 }
 
-/// Invite a device: print the command that enrolls it. The code works once.
+/// Create a single-use enrollment code, and print the command that enrolls a device with it.
 ///
-/// Enables the auth method `device` if it is not enabled yet.
+/// Enables the `device` auth method if necessary.
 #[derive(Args)]
 struct Invite {
-    /// Name of the device, such as that of its host.
+    /// Name of the device, such as its host name.
     name: String,
-    /// Policy of the device. Can be repeated.
+    /// Policy to attach to the device's tokens. Can be repeated.
     #[arg(long = "policy", value_name = "NAME")]
     policies: Vec<String>,
-    /// Who is responsible for the device.
+    /// Owner of the device.
     #[arg(long, value_name = "NAME")]
     owner: Option<String>,
-    /// How long the code is valid.
+    /// TTL of the enrollment code.
     #[arg(long, value_name = "DURATION", default_value = "1h")]
     ttl: String,
 }
 
-/// Give this machine an identity, with the code of an invitation.
+/// Enroll this machine with the code of an invitation.
 ///
-/// Makes a key in ~/.holdfast-device, or the directory in HOLDFAST_DEVICE, that only you can read.
+/// Generates a private key, readable only by you, in ~/.holdfast-device or HOLDFAST_DEVICE.
 #[derive(Args)]
 struct Enroll {
-    /// The code, or `-` to read it from standard input.
+    /// Enrollment code, or `-` for standard input.
     code: String,
-    /// Make the key in the TPM of this machine, which it can never leave. Needs tpm2-tools.
+    /// Generate a non-exportable key in this machine's TPM. Requires tpm2-tools.
     #[arg(long)]
     tpm: bool,
 }
@@ -118,12 +115,14 @@ impl Invite {
         };
         let mut made = made.body.unwrap_or_default()["data"].clone();
         let code = made["code"].as_str().ok_or_else(|| {
-            Failure::local("the answer has no code: invite without --wrap-ttl or its variable")
+            Failure::local(
+                "the response has no code: invite without --wrap-ttl or HOLDFAST_WRAP_TTL",
+            )
         })?;
         let connection = session.connection();
         let addresses = connection.addresses.join(",");
         let note = if addresses.contains("http://") {
-            "\n\nDevices show their keys on TLS connections: use an address of the cluster that begins with https://."
+            "\n\nDevices authenticate with mutual TLS: use a cluster address that starts with https://."
         } else {
             ""
         };
@@ -160,7 +159,7 @@ impl Enroll {
         };
         let directory = session.device_directory()?;
         if self.tpm {
-            print_stderr("Making a key in the TPM, which can take some seconds.");
+            print_stderr("Generating a key in the TPM, which can take a few seconds.");
         }
         let enrolled = holdfast_agent::Device::enroll(&directory, invitation).await?;
         if session.out.is_json() {
@@ -173,7 +172,7 @@ impl Enroll {
         }
         if let Some(reason) = enrolled.unverified {
             print_stderr(&format!(
-                "warning: the key is in the TPM, but the cluster did not verify that, so the certificate does not say it: {reason}"
+                "warning: the key is in the TPM, but the cluster did not verify its attestation, so the certificate is not marked as hardware-bound: {reason}"
             ));
         }
         session.out.line(&format!(
@@ -192,12 +191,10 @@ async fn list(session: &Session, mount: &str) -> Result<(), Failure> {
         let request = request
             .query("after", last)
             .query("limit", PAGE.to_string());
-        let found = match session.client.call(request).await {
-            Ok(found) => session.accept(found)?,
-            Err(CallError::Refused(refusal)) if refusal.status == 404 => break,
-            Err(error) => return Err(error.into()),
+        let Some(found) = optional(session.client.call(request).await)? else {
+            break;
         };
-        let found = found.body.unwrap_or_default();
+        let found = session.accept(found)?.body.unwrap_or_default();
         let Some(page) = found["data"]["key_info"].as_object() else {
             break;
         };
@@ -215,10 +212,6 @@ async fn list(session: &Session, mount: &str) -> Result<(), Failure> {
             .line("There are no devices: `holdfast device invite NAME`.");
     }
     let row = |(name, one): (&String, &Json)| {
-        let time = |field: &str| match one[field].as_str() {
-            Some(time) => time.chars().take(19).collect(),
-            None => "never".to_owned(),
-        };
         let key = if one["hardware_bound"] == true {
             "TPM"
         } else {
@@ -228,8 +221,8 @@ async fn list(session: &Session, mount: &str) -> Result<(), Failure> {
             name.clone(),
             plain_text(&one["owner"]),
             plain_text(&one["state"]),
-            time("last_login"),
-            time("expire_time"),
+            short_time(&one["last_login"]),
+            short_time(&one["expire_time"]),
             key.to_owned(),
         ]
     };
@@ -250,13 +243,10 @@ async fn revoke(session: &Session, mount: &str, name: &str) -> Result<(), Failur
     match session.client.call(request).await {
         Err(CallError::Refused(refusal)) if refusal.status == 404 => {
             let text = format!("there is no device {name}; `holdfast device list` shows all");
-            return Err(Failure {
-                code: crate::cli::EXIT_REFUSED,
-                ..Failure::local(text)
-            });
+            return Err(Failure::new(crate::cli::EXIT_REFUSED, text));
         }
         done => session.accept(done?)?,
     };
-    let text = format!("Revoked {name}: all nodes refuse its key and its tokens.");
+    let text = format!("Revoked {name}: all nodes reject its key and its tokens.");
     session.out.done(&text)
 }

@@ -5,6 +5,7 @@
 use super::kv::Location;
 use crate::failure::Failure;
 use crate::output::print_stderr;
+use crate::response::{data_of, elements};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
@@ -17,21 +18,21 @@ use time::format_description::well_known::Rfc3339;
 /// Secrets per request. The server's limit is 1,024.
 const PAGE: usize = 1_000;
 
-/// Show who owns secrets, when they were changed and last read, and which are older than allowed.
+/// List secrets with their owner, age and last read, overdue ones first.
 ///
-/// Describe a secret with `holdfast kv metadata put --custom-metadata owner=NAME --custom-metadata max_age=90d PATH`. Those
-/// that must be changed first come first. Only KV version 2 has this data. The time of a read appears up to five minutes later.
+/// Covers KV version 2 only. Set a secret's `owner`, `class` and `max_age` as custom metadata.
+/// Reads appear with a delay of up to five minutes.
 #[derive(Args)]
 pub(crate) struct Inventory {
-    /// Only secrets below this path, such as secret/app. By default those of all KV engines that you may list.
+    /// Only secrets below this path. Defaults to all KV engines that you can list.
     path: Option<String>,
-    /// Only secrets of this owner.
+    /// Only secrets with this owner.
     #[arg(long, value_name = "NAME")]
     owner: Option<String>,
-    /// Only secrets that are older than their maximum age.
+    /// Only secrets that have exceeded their `max_age`.
     #[arg(long)]
     overdue: bool,
-    /// Only secrets that nobody has read for this time, such as 90d.
+    /// Only secrets that have not been read for this long, such as 90d.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     unread: Option<Duration>,
 }
@@ -63,7 +64,7 @@ impl Inventory {
             return out.json(&json!({ "secrets": items }));
         }
         if items.is_empty() {
-            return out.line("No such secrets.");
+            return out.line("No matching secrets.");
         }
         let headings = [
             "Path",
@@ -127,8 +128,8 @@ async fn read(
             }
             Err(error) => return Err(error.into()),
         };
-        let data = Json::Object(response.data().cloned().unwrap_or_default());
-        let keys = data["keys"].as_array().map_or(&[][..], Vec::as_slice);
+        let data = data_of(&response);
+        let keys = elements(&data["keys"]);
         for key in keys.iter().filter_map(Json::as_str) {
             let path = location.below(key);
             items.push(Item::new(path, &data["key_info"][key]));

@@ -19,12 +19,12 @@ pub(crate) enum Kubernetes {
     Controller(Controller),
 }
 
-/// Provide secrets as files in volumes, through the Secrets Store CSI driver. Runs on every machine.
+/// Run the provider for the Secrets Store CSI driver, on every Kubernetes node.
 ///
-/// Volumes without `vaultAddress` use the address and the certificate authority of this command.
+/// Volumes without `vaultAddress` use this command's address and CA certificate.
 #[derive(Args)]
 pub(crate) struct Csi {
-    /// Socket on which the driver calls. Its name is that of the `provider` in SecretProviderClasses. Can be repeated.
+    /// Provider socket. Its name is the `provider` of a SecretProviderClass. Can be repeated.
     #[arg(
         long,
         value_name = "FILE",
@@ -35,24 +35,25 @@ pub(crate) struct Csi {
     account: Account,
 }
 
-/// Add `holdfast agent` to pods with the annotation `holdfast.dev/agent-inject` or `vault.hashicorp.com/agent-inject`.
+/// Run the admission webhook that injects `holdfast agent` into annotated pods.
 ///
-/// The agents use the address and the certificate authority of this command.
+/// The annotation is `holdfast.dev/agent-inject` or `vault.hashicorp.com/agent-inject`. The agents
+/// use this command's address and CA certificate.
 #[derive(Args)]
 pub(crate) struct Webhook {
-    /// Address to listen on, for HTTPS.
+    /// HTTPS listen address.
     #[arg(long, value_name = "ADDRESS", default_value = "[::]:8443")]
     listen: SocketAddr,
-    /// Image for the agents.
+    /// Container image of the injected agents.
     #[arg(long, value_name = "IMAGE")]
     image: String,
     /// Name of the webhook's Service, Secret and MutatingWebhookConfiguration.
     #[arg(long, value_name = "NAME", default_value = "holdfast-webhook")]
     name: String,
-    /// Certificate (PEM file). Without it, the webhook creates one, and makes Kubernetes trust it.
+    /// TLS certificate (PEM). If omitted, the webhook generates one and makes Kubernetes trust it.
     #[arg(long, value_name = "FILE", requires = "key_file")]
     cert_file: Option<PathBuf>,
-    /// Key of the certificate (PEM file).
+    /// Private key of the TLS certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     key_file: Option<PathBuf>,
     #[command(flatten)]
@@ -61,10 +62,10 @@ pub(crate) struct Webhook {
     account: Account,
 }
 
-/// Keep Kubernetes Secrets equal to secrets in Holdfast, as HoldfastSecret resources ask for.
+/// Run the controller that syncs HoldfastSecret resources to Kubernetes Secrets.
 #[derive(Args)]
 pub(crate) struct Controller {
-    /// Work only in this Kubernetes namespace.
+    /// Watch only this Kubernetes namespace.
     #[arg(long, value_name = "NAME", default_value = "")]
     watch_namespace: String,
     #[command(flatten)]
@@ -76,10 +77,10 @@ pub(crate) struct Controller {
 /// How service accounts log in.
 #[derive(Args)]
 struct Login {
-    /// Path of the auth method of the type kubernetes.
+    /// Mount path of the Kubernetes auth method.
     #[arg(long, value_name = "PATH", default_value = "kubernetes")]
     auth_path: String,
-    /// Audience of the service accounts' tokens, as in the roles of the auth method. By default that of the API server.
+    /// Audience of service account tokens, as in the auth roles. Defaults to the API server's.
     #[arg(long, value_name = "NAME", default_value = "")]
     audience: String,
 }
@@ -101,7 +102,7 @@ impl Account {
 impl Kubernetes {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         holdfast_node::start_logging(&LogSection::default());
-        let stop = shutdown_signal().map_err(|error| Failure::local(format!("{error:#}")))?;
+        let stop = shutdown_signal()?;
         crate::signals::log_ignored(None)
             .map_err(|error| Failure::caused_by("cannot listen for signals", &error))?;
         let connection = session.connection();

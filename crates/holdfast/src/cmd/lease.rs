@@ -1,6 +1,6 @@
 //! `holdfast lease`: leases of issued secrets.
 
-use super::paths::print_response;
+use super::paths::{self};
 use crate::failure::Failure;
 use crate::session::Session;
 use clap::{Args, Subcommand};
@@ -9,34 +9,34 @@ use serde_json::{Value as Json, json};
 
 #[derive(Subcommand)]
 pub(crate) enum Lease {
-    /// Show a lease.
+    /// Show a lease's TTL and other properties.
     Lookup {
         /// Lease ID.
         id: String,
     },
-    /// Extend a lease.
+    /// Renew a lease.
     Renew {
         /// Lease ID.
         id: String,
-        /// Time to live from now on, such as 1h. By default the time it was issued for.
+        /// Requested TTL from now, such as 1h. Defaults to the lease's original TTL.
         #[arg(long, value_name = "DURATION")]
         increment: Option<String>,
     },
     Revoke(Revoke),
 }
 
-/// Revoke a lease, which removes its secret.
+/// Revoke a lease and its dynamic credentials.
 #[derive(Args)]
 pub(crate) struct Revoke {
-    /// Lease ID, or a path with --prefix.
+    /// Lease ID, or a path prefix with --prefix.
     id: String,
     /// Revoke all leases below the path, such as database/creds.
     #[arg(long)]
     prefix: bool,
-    /// Delete the leases without removing their secrets, for systems that no longer exist.
+    /// Delete the leases without revoking their credentials, for systems that no longer exist.
     #[arg(long, requires = "prefix")]
     force: bool,
-    /// Delete only leases of removed engines, if another engine has the path now.
+    /// Delete only the leases of disabled engines, if another engine is now mounted at the path.
     #[arg(long, requires = "force")]
     removed: bool,
 }
@@ -46,15 +46,14 @@ impl Lease {
         match self {
             Self::Lookup { id } => {
                 let request = Request::post("sys/leases/lookup", json!({ "lease_id": id }));
-                print_response(session, &session.call(request).await?, None)
+                paths::show(session, request).await
             }
             Self::Renew { id, increment } => {
                 let mut body = json!({ "lease_id": id });
                 if let Some(increment) = increment {
                     body["increment"] = Json::from(increment);
                 }
-                let request = Request::post("sys/leases/renew", body);
-                print_response(session, &session.call(request).await?, None)
+                paths::show(session, Request::post("sys/leases/renew", body)).await
             }
             Self::Revoke(revoke) => {
                 let (path, body) = revoke.route();

@@ -15,30 +15,30 @@ use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// Log in and store the token in ~/.holdfast-token, readable only by you.
+/// Authenticate and store the token in ~/.holdfast-token.
 ///
-/// `holdfast login` asks for a token and checks it. With --method, the other arguments depend on the auth method:
+/// Only you can read the file. If the login requires MFA, you are prompted for the passcode. The
+/// arguments depend on --method:
 ///
-/// userpass, ldap: NAME. A hidden prompt asks for the password.
-/// approle: role_id=ID secret_id=ID
-/// kubernetes: role=NAME. Sends the service account token of this pod, or jwt=TOKEN.
-/// jwt: role=NAME jwt=TOKEN
-/// oidc: role=NAME. Opens a browser. Options: port=8250, skip_browser=true, callback_mode=device.
-/// cert: name=ROLE. Uses the certificate of --client-cert.
-/// aws: the fields of the request, as key=value.
-///
-/// If the login needs a second factor, a prompt asks for the code.
+///   token           the token; prompted for if omitted
+///   userpass, ldap  NAME; the password is prompted for
+///   approle         role_id=ID secret_id=ID
+///   kubernetes      role=NAME; sends the pod's service account token, or jwt=TOKEN
+///   jwt             role=NAME jwt=TOKEN
+///   oidc            role=NAME; optional: port=8250 skip_browser=true callback_mode=device
+///   cert            name=ROLE; uses --client-cert
+///   aws             the fields of the login request, as key=value
 #[derive(Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Login {
-    /// The token, or `-` to read it from standard input; with --method, see above. `key=@FILE` reads a value from a file and
-    /// `key=-` from a prompt or standard input: other users of this machine can see arguments.
+    /// Credentials. Other users of this machine can see arguments, so prefer `-` for a token on
+    /// standard input, `key=@FILE` for a file, or `key=-` for a prompt or standard input.
     #[arg(value_name = "TOKEN|NAME|KEY=VALUE")]
     args: Vec<String>,
     /// Auth method.
     #[arg(long, value_enum, default_value_t = Method::Token)]
     method: Method,
-    /// Path of the auth method. By default its type.
+    /// Mount path of the auth method. Defaults to its type.
     #[arg(long)]
     path: Option<String>,
     /// Do not store the token.
@@ -120,10 +120,7 @@ impl Login {
         let client = session.client.with_token(token.clone());
         let found = client.call(Request::get("auth/token/lookup-self")).await;
         let found = found.map_err(|error| match error.status() {
-            Some(403) => Failure {
-                code: EXIT_REFUSED,
-                ..Failure::local(NOT_ACCEPTED)
-            },
+            Some(403) => Failure::new(EXIT_REFUSED, NOT_ACCEPTED),
             _ => error.into(),
         })?;
         let mut fields = Map::new();
@@ -153,7 +150,7 @@ impl Login {
             // Other refusals have a cause, such as a wrong code.
             if failure.text.contains("permission denied") {
                 // In a namespace, the server does not say which of these it is.
-                "permission denied\nThe credentials are wrong, the user is disabled, there is no such auth method or namespace, or too many failed logins have locked the user out for some minutes.".clone_into(&mut failure.text);
+                "permission denied\nThe credentials are wrong, the user is disabled or temporarily locked out after failed logins, or the auth method or namespace does not exist.".clone_into(&mut failure.text);
             }
             failure
         })
@@ -237,15 +234,16 @@ async fn second_factor(client: &Client, response: Response) -> Result<Response, 
             continue;
         }
         let method = methods.first();
-        let method = method.ok_or_else(|| Failure::local("the login needs an unknown factor"))?;
+        let method =
+            method.ok_or_else(|| Failure::local("the login requires an unknown MFA method"))?;
         let mut codes = Vec::new();
         if method["uses_passcode"] == true {
             let kind = method["type"].as_str().unwrap_or_default();
             if !std::io::stdin().is_terminal() {
-                let text = "the login needs the code of a second factor: run it in a terminal";
+                let text = "the login requires an MFA passcode: run it in a terminal";
                 return Err(Failure::local(text));
             }
-            let prompt = format!("Code of the second factor, {kind} (hidden): ");
+            let prompt = format!("MFA passcode, {kind} (hidden): ");
             codes.push(input::secret(None, &prompt)?.to_string());
         }
         payload.insert(id(method), json!(codes));
@@ -295,7 +293,7 @@ impl Credentials {
         let username = username.filter(|name| !name.is_empty());
         Ok(Self {
             username: username.ok_or_else(|| {
-                Failure::local("no user name: holdfast login --method userpass NAME")
+                Failure::local("no username: holdfast login --method userpass NAME")
             })?,
             password: password.map(Zeroizing::new),
         })

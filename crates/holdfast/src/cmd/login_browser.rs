@@ -6,6 +6,7 @@
 use crate::failure::Failure;
 use crate::input;
 use crate::output::print_stderr;
+use crate::response::data_of;
 use holdfast_client::{CallError, Client, Request, Response};
 use serde_json::{Map, Value as Json, json};
 use std::process::{Command, Stdio};
@@ -54,16 +55,14 @@ pub(super) async fn log_in(
         body.insert("role".to_owned(), json!(role));
     }
     let request = Request::post(&format!("auth/{mount}/oidc/auth_url"), body.into());
-    let started = client.call(request).await?;
-    let started = started.data().cloned().unwrap_or_default();
-    let started = Json::Object(started);
+    let started = data_of(&client.call(request).await?);
     let page = started["auth_url"].as_str().unwrap_or_default();
     if page.is_empty() {
         let text = if device {
             "no such role has the callback_mode device".to_owned()
         } else {
             format!(
-                "no such role allows this redirect address; add it to allowed_redirect_uris: {redirect_uri}"
+                "no such role allows this redirect URI; add it to allowed_redirect_uris: {redirect_uri}"
             )
         };
         return Err(Failure::local(text));
@@ -100,13 +99,13 @@ pub(super) async fn log_in(
 }
 
 fn late(_: tokio::time::error::Elapsed) -> Failure {
-    Failure::local("nobody logged in with the browser in time")
+    Failure::local("timed out waiting for the browser login")
 }
 
 fn nonce() -> Result<String, Failure> {
     let mut bytes = [0; 20];
     getrandom::fill(&mut bytes)
-        .map_err(|_| Failure::local("the operating system gives no random numbers"))?;
+        .map_err(|_| Failure::local("cannot get random bytes from the operating system"))?;
     Ok(hex::encode(bytes))
 }
 

@@ -14,22 +14,21 @@ use serde_json::{Value as Json, json};
 
 #[derive(Subcommand)]
 pub(crate) enum Mfa {
-    /// Create a key and show it as a QR code for an authenticator app.
+    /// Generate a TOTP secret and show it as a QR code for an authenticator app.
     Enroll {
         /// Name or ID of the MFA method.
         method: String,
-        /// Create it for this user, who cannot log in without one: login name, or name or ID of the entity. By default for
-        /// yourself.
+        /// Enroll this user instead of yourself: a login name, or an entity's name or ID.
         #[arg(long = "for", value_name = "USER")]
         user: Option<String>,
     },
     /// List the MFA methods.
     List,
-    /// Delete the key of a user, for example on a lost phone. `holdfast mfa enroll --for` creates a new one.
+    /// Delete a user's TOTP secret, for example after a lost phone.
     Remove {
         /// Name or ID of the MFA method.
         method: String,
-        /// Login name of the user, or name or ID of the entity.
+        /// Login name, or an entity's name or ID.
         user: String,
     },
 }
@@ -47,7 +46,7 @@ impl Mfa {
                 let path = format!("{TOTP}/admin-destroy");
                 session.call(Request::post(&path, body)).await?;
                 session.out.done(&format!(
-                    "Deleted the key. Where codes are enforced, the user needs a new one to log in: `holdfast mfa enroll {} --for {}`",
+                    "Deleted the TOTP secret. Where MFA is enforced, the user must enroll again: `holdfast mfa enroll {} --for {}`",
                     quoted(&method),
                     quoted(&user)
                 ))
@@ -81,7 +80,7 @@ async fn enroll(session: &Session, method: &str, user: Option<&str>) -> Result<(
     let url = response.data().and_then(|data| data.get("url")?.as_str());
     let url = url.ok_or_else(|| {
         Failure::local(format!(
-            "no key was created. To replace the present one, an administrator first runs `holdfast mfa remove {} {}`",
+            "already enrolled. To replace the TOTP secret, an administrator first runs `holdfast mfa remove {} {}`",
             quoted(method),
             user.map_or_else(|| "USER".to_owned(), quoted)
         ))
@@ -99,7 +98,7 @@ async fn enroll(session: &Session, method: &str, user: Option<&str>) -> Result<(
     }
     let whose = user.map_or_else(String::new, |user| format!(" of {user}"));
     session.out.line(&format!(
-        "Scan the code with the authenticator app{whose}, or enter this URL. It contains the key and is not shown again.\n\n{url}"
+        "Scan the code with the authenticator app{whose}, or enter this URL. It contains the TOTP secret and is not shown again.\n\n{url}"
     ))
 }
 

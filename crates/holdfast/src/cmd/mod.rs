@@ -18,6 +18,7 @@ mod kv;
 mod lease;
 mod login;
 mod login_browser;
+mod manual;
 mod mfa;
 mod mounts;
 mod namespace;
@@ -41,7 +42,7 @@ mod whoami;
 
 pub(crate) use kv::suggestion;
 
-use crate::cli::{Cli, EXIT_LOCAL};
+use crate::cli::{Cli, EXIT_LOCAL, Global};
 use crate::explain;
 use crate::failure::Failure;
 use crate::output::{Output, print_stderr};
@@ -49,18 +50,18 @@ use crate::session::Session;
 use clap::Subcommand;
 use holdfast_connectors::outbound::Asker;
 use holdfast_memory::{DeathSignal, Hardening};
-use std::process::ExitCode;
+use std::process::{ExitCode, Termination};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
     Server(server::ServerArgs),
     Dev(dev::DevArgs),
-    /// Show the seal status and the leader, as one node sees them. Exits with 2 if the node is sealed.
+    /// Show a node's seal status and leader. Exits with 2 if it is sealed.
     Status,
     Dashboard(dashboard::Dashboard),
     Login(login::Login),
     Device(device::Device),
-    /// Initialize, unseal and manage a cluster.
+    /// Initialize, unseal, back up and maintain a cluster.
     #[command(subcommand)]
     Operator(operator::Operator),
     Ceremony(ceremony::Ceremony),
@@ -81,14 +82,14 @@ pub(crate) enum Command {
     /// Look up, renew and revoke leases.
     #[command(subcommand)]
     Lease(lease::Lease),
-    /// Show and start changes of secrets that are changed regularly.
+    /// Manage secret rotation.
     #[command(subcommand)]
     Rotation(rotation::Rotation),
     Sync(sync::Sync),
     /// Create, look up, renew and revoke tokens.
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// Set up authenticator apps for multi-factor login.
+    /// Manage TOTP enrollment for multi-factor authentication (MFA).
     #[command(subcommand)]
     Mfa(mfa::Mfa),
     /// Manage namespaces.
@@ -101,7 +102,7 @@ pub(crate) enum Command {
     Proxy(proxy::Proxy),
     Scan(scan::Scan),
     Redact(redact::Redact),
-    /// Manage access policies.
+    /// Manage, test and lint ACL policies.
     #[command(subcommand)]
     Policy(policy::Policy),
     Access(access::Access),
@@ -114,19 +115,21 @@ pub(crate) enum Command {
     Import(import::Import),
     Inventory(inventory::Inventory),
     Unusual(unusual::Unusual),
-    /// Revoke a leaked credential with everything that it could reach, and report what it did.
+    /// Respond to a leaked credential: revoke, rotate and report.
     #[command(subcommand)]
     Incident(incident::Incident),
     Whoami(whoami::Whoami),
-    /// Manage audit devices, read and verify their files.
+    /// Manage audit devices, and search and verify their logs.
     #[command(subcommand)]
     Audit(audit::Audit),
-    /// Invite new machines to a cluster, or create certificates yourself.
+    /// Invite new nodes, or create a cluster CA and node certificates.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
-    /// Run the components that bring secrets into Kubernetes.
+    /// Run the Kubernetes CSI provider, agent injector or controller.
     #[command(subcommand)]
     Kubernetes(kubernetes::Kubernetes),
+    Completion(manual::Completion),
+    Man(manual::Man),
     /// The same as --version, for people who know Vault.
     #[command(hide = true)]
     Version,
@@ -160,44 +163,87 @@ impl Command {
 /// Runs a command and returns its exit code.
 pub(crate) fn run(cli: Cli, hardening: &Hardening) -> ExitCode {
     let out = Output::new(cli.global.wants_json());
-    let done = match cli.command {
-        Command::Server(mut args) => {
-            args.ca_cert = cli.global.ca_cert;
-            server::run(&args, hardening).map_err(|error| Failure::local(format!("{error:#}")))
+    dispatch(cli.command, cli.global, hardening).unwrap_or_else(|failure| report(&failure, out))
+}
+
+fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<ExitCode, Failure> {
+    let out = Output::new(global.wants_json());
+    let local = |done: Result<(), Failure>| done.map(Termination::report);
+    match command {
+        Command::Server(mut c) => {
+            c.ca_cert = global.ca_cert;
+            Ok(server::run(&c, hardening)?)
         }
-        Command::Dev(args) => dev::run(&args).map_err(|error| Failure::local(format!("{error:#}"))),
-        Command::Agent(command) => command.run(cli.global),
-        Command::Cluster(cluster::Cluster::Certs(certs)) => {
-            certs.run(out).map(|()| ExitCode::SUCCESS)
-        }
-        Command::Operator(operator::Operator::MigrateData(command)) => {
-            command.run(out).map(|()| ExitCode::SUCCESS)
-        }
-        Command::Ceremony(command) => match command.run_offline(out) {
-            Ok(Some(command)) => run_client(Command::Ceremony(command), cli.global),
-            Ok(None) => Ok(ExitCode::SUCCESS),
-            Err(failure) => Err(failure),
+        Command::Dev(c) => Ok(dev::run(&c)?),
+        Command::Agent(c) => c.run(global),
+        Command::Completion(c) => local(c.run(out)),
+        Command::Man(c) => local(c.run(out)),
+        Command::Version => local(out.line(concat!("holdfast ", env!("CARGO_PKG_VERSION")))),
+        Command::Pkcs11Worker => local(pkcs11_worker()),
+        Command::Cluster(cluster::Cluster::Certs(c)) => local(c.run(out)),
+        Command::Operator(operator::Operator::MigrateData(c)) => local(c.run(out)),
+        Command::Scan(c) if c.is_offline() => c.run_offline(out),
+        Command::Redact(c) if c.is_offline() => local(c.run_offline()),
+        Command::Ceremony(c) => match c.run_offline(out)? {
+            Some(c) => client(global, async |s| c.run(s).await),
+            None => Ok(ExitCode::SUCCESS),
         },
-        Command::Version => out
-            .line(concat!("holdfast ", env!("CARGO_PKG_VERSION")))
-            .map(|()| ExitCode::SUCCESS),
-        // It ends with the server, even if the library hangs.
-        Command::Pkcs11Worker => holdfast_memory::parent_death_signal(DeathSignal::Kill)
-            .and_then(|()| holdfast_connectors::seal::answer_parent())
-            .map(|()| ExitCode::SUCCESS)
-            .map_err(|error| Failure::caused_by("cannot answer the server", &error)),
-        Command::Policy(command) => match command.run_offline(out) {
-            Ok(Some(command)) => run_client(Command::Policy(command), cli.global),
-            Ok(None) => Ok(ExitCode::SUCCESS),
-            Err(failure) => Err(failure),
+        Command::Policy(c) => match c.run_offline(out)? {
+            Some(c) => client(global, async |s| c.run(s).await),
+            None => Ok(ExitCode::SUCCESS),
         },
-        Command::Scan(command) if command.is_offline() => command.run_offline(out),
-        Command::Redact(command) if command.is_offline() => {
-            command.run_offline().map(|()| ExitCode::SUCCESS)
-        }
-        command => run_client(command, cli.global),
-    };
-    done.unwrap_or_else(|failure| report(&failure, out))
+        Command::Status => run_in(Session::open(global)?, false, status::run),
+        Command::Login(c) => run_in(Session::open(global)?, false, async |s| c.run(s).await),
+        Command::Device(c) => run_in(Session::open(global)?, !c.enrolls(), async |s| {
+            c.run(s).await
+        }),
+        Command::Import(c) => run_in(c.session(global)?, true, async |s| {
+            Asker::process().scope(Box::pin(c.run(s))).await
+        }),
+        Command::Auth(c) => client(global, async |s| c.run(s, mounts::AUTH).await),
+        Command::Secrets(c) => client(global, async |s| c.run(s, mounts::SECRETS).await),
+        Command::Cluster(cluster::Cluster::Invite(c)) => client(global, async |s| c.run(s).await),
+        Command::Access(c) => client(global, async |s| c.run(s).await),
+        Command::Apply(c) => client(global, async |s| c.run(s).await),
+        Command::Approvals(c) => client(global, async |s| c.run(s).await),
+        Command::Approve(c) => client(global, async |s| c.run(s).await),
+        Command::Audit(c) => client(global, async |s| c.run(s).await),
+        Command::Dashboard(c) => client(global, async |s| c.run(s).await),
+        Command::Delete(c) => client(global, async |s| c.run(s).await),
+        Command::Diff(c) => client(global, async |s| c.run(s).await),
+        Command::Elevate(c) => client(global, async |s| c.run(s).await),
+        Command::Incident(c) => client(global, async |s| c.run(s).await),
+        Command::Inventory(c) => client(global, async |s| c.run(s).await),
+        Command::Kubernetes(c) => client(global, async |s| c.run(s).await),
+        Command::Kv(c) => client(global, async |s| c.run(s).await),
+        Command::Lease(c) => client(global, async |s| c.run(s).await),
+        Command::List(c) => client(global, async |s| c.run(s).await),
+        Command::Mfa(c) => client(global, async |s| c.run(s).await),
+        Command::Namespace(c) => client(global, async |s| c.run(s).await),
+        Command::Operator(c) => client(global, async |s| c.run(s).await),
+        Command::Proxy(c) => client(global, async |s| c.run(s).await),
+        Command::Read(c) => client(global, async |s| c.run(s).await),
+        Command::Redact(c) => client(global, async |s| c.run(s).await),
+        Command::Reject(c) => client(global, async |s| c.run(s).await),
+        Command::Rotation(c) => client(global, async |s| c.run(s).await),
+        Command::Run(c) => client(global, async |s| c.run(s).await),
+        Command::Scan(c) => client(global, async |s| c.run(s).await),
+        Command::SshAgent(c) => client(global, async |s| c.run(s).await),
+        Command::Sync(c) => client(global, async |s| c.run(s).await),
+        Command::Token(c) => client(global, async |s| c.run(s).await),
+        Command::Unusual(c) => client(global, async |s| c.run(s).await),
+        Command::Unwrap(c) => client(global, async |s| c.run(s).await),
+        Command::Watch(c) => client(global, async |s| c.run(s).await),
+        Command::Whoami(c) => client(global, async |s| c.run(s).await),
+        Command::Write(c) => client(global, async |s| c.run(s).await),
+    }
+}
+
+fn pkcs11_worker() -> Result<(), Failure> {
+    // It ends with the server, even if the library hangs.
+    holdfast_memory::parent_death_signal(DeathSignal::Kill)
+        .and_then(|()| holdfast_connectors::seal::answer_parent())
+        .map_err(|error| Failure::caused_by("cannot answer the server", &error))
 }
 
 fn report(failure: &Failure, out: Output) -> ExitCode {
@@ -213,80 +259,26 @@ fn report(failure: &Failure, out: Output) -> ExitCode {
     ExitCode::from(failure.code)
 }
 
-/// Runs a command that is a client of a server.
-fn run_client(command: Command, global: crate::cli::Global) -> Result<ExitCode, Failure> {
+/// Runs a command that is a client of a server and may need a token.
+fn client<T: Termination>(
+    global: Global,
+    command: impl AsyncFnOnce(&Session) -> Result<T, Failure>,
+) -> Result<ExitCode, Failure> {
+    run_in(Session::open(global)?, true, command)
+}
+
+fn run_in<T: Termination>(
+    mut session: Session,
+    may_need_token: bool,
+    command: impl AsyncFnOnce(&Session) -> Result<T, Failure>,
+) -> Result<ExitCode, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::caused_by("cannot start the async runtime", &error))?;
-    let mut session = match &command {
-        Command::Import(import) if import.is_from_vault() => Session::open_without_vault(global)?,
-        _ => Session::open(global)?,
-    };
-    let may_need_token = match &command {
-        Command::Status | Command::Login(_) => false,
-        Command::Device(command) => !command.enrolls(),
-        _ => true,
-    };
     if may_need_token {
         runtime.block_on(session.log_in_as_device());
     }
-    match runtime.block_on(run_with(command, &session)) {
-        Err(failure) => Err(runtime.block_on(explain::refusal(&session, failure))),
-        done => done,
-    }
-}
-
-async fn run_with(command: Command, session: &Session) -> Result<ExitCode, Failure> {
-    match command {
-        Command::Status => return status::run(session).await,
-        Command::Dashboard(command) => command.run(session).await,
-        Command::Run(command) => return command.run(session).await,
-        Command::SshAgent(command) => return command.run(session).await,
-        Command::Proxy(command) => return command.run(session).await,
-        Command::Scan(command) => command.run(session).await,
-        Command::Redact(command) => command.run(session).await,
-        Command::Login(command) => command.run(session).await,
-        Command::Device(command) => command.run(session).await,
-        Command::Operator(command) => command.run(session).await,
-        Command::Ceremony(command) => command.run(session).await,
-        Command::Kv(command) => command.run(session).await,
-        Command::Read(command) => command.run(session).await,
-        Command::Write(command) => command.run(session).await,
-        Command::List(command) => command.run(session).await,
-        Command::Watch(command) => command.run(session).await,
-        Command::Delete(command) => command.run(session).await,
-        Command::Secrets(command) => command.run(session, mounts::SECRETS).await,
-        Command::Auth(command) => command.run(session, mounts::AUTH).await,
-        Command::Lease(command) => command.run(session).await,
-        Command::Rotation(command) => command.run(session).await,
-        Command::Sync(command) => command.run(session).await,
-        Command::Token(command) => command.run(session).await,
-        Command::Mfa(command) => command.run(session).await,
-        Command::Namespace(command) => command.run(session).await,
-        Command::Unwrap(command) => command.run(session).await,
-        Command::Policy(command) => command.run(session).await,
-        Command::Access(command) => command.run(session).await,
-        Command::Approvals(command) => command.run(session).await,
-        Command::Approve(command) => command.run(session).await,
-        Command::Reject(command) => command.run(session).await,
-        Command::Elevate(command) => command.run(session).await,
-        Command::Apply(command) => command.run(session).await,
-        Command::Diff(command) => command.run(session).await,
-        Command::Import(command) => Asker::process().scope(Box::pin(command.run(session))).await,
-        Command::Inventory(command) => command.run(session).await,
-        Command::Unusual(command) => command.run(session).await,
-        Command::Incident(command) => command.run(session).await,
-        Command::Whoami(command) => command.run(session).await,
-        Command::Audit(command) => command.run(session).await,
-        Command::Cluster(cluster::Cluster::Invite(invite)) => invite.run(session).await,
-        Command::Kubernetes(command) => command.run(session).await,
-        Command::Server(_)
-        | Command::Dev(_)
-        | Command::Agent(_)
-        | Command::Cluster(_)
-        | Command::Version
-        | Command::Pkcs11Worker => Ok(()),
-    }?;
-    Ok(ExitCode::SUCCESS)
+    let done = runtime.block_on(command(&session)).map(T::report);
+    done.map_err(|failure| runtime.block_on(explain::refusal(&session, failure)))
 }

@@ -1,13 +1,14 @@
 //! `holdfast secrets` and `holdfast auth`: the mount table, which holds secrets engines and auth methods.
 
-use super::paths::print_response;
+use super::paths::{self};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
+use crate::response::without_nulls;
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
-use serde_json::{Map, Value as Json};
+use serde_json::{Map, Value as Json, json};
 
 /// Route of the secrets engines.
 pub(crate) const SECRETS: &str = "sys/mounts";
@@ -19,9 +20,9 @@ pub(crate) enum Mounts {
     Enable(Enable),
     /// Disable a mount and delete all its data.
     Disable {
-        /// Path of the mount.
+        /// Mount path.
         path: String,
-        /// Do not ask.
+        /// Skip the confirmation prompt.
         #[arg(long, short)]
         yes: bool,
     },
@@ -30,13 +31,13 @@ pub(crate) enum Mounts {
     Tune(Tune),
 }
 
-/// Mount a secrets engine or an auth method.
+/// Enable a secrets engine or an auth method.
 #[derive(Args)]
 pub(crate) struct Enable {
     /// Type of the engine or method, such as kv-v2 or userpass.
     #[arg(value_name = "TYPE")]
     kind: String,
-    /// Path to mount it at. By default the type.
+    /// Mount path. Defaults to the type.
     #[arg(long)]
     path: Option<String>,
     /// Version of the engine; the same as `--option version=NUMBER`.
@@ -49,7 +50,7 @@ pub(crate) struct Enable {
 /// Show or change the settings of a mount.
 #[derive(Args)]
 pub(crate) struct Tune {
-    /// Path of the mount.
+    /// Mount path.
     path: String,
     #[command(flatten)]
     settings: Settings,
@@ -60,10 +61,10 @@ struct Settings {
     /// Description, shown in lists.
     #[arg(long)]
     description: Option<String>,
-    /// Default time to live of issued secrets and tokens, such as 1h.
+    /// Default TTL of leases and tokens, such as 1h.
     #[arg(long, value_name = "DURATION")]
     default_lease_ttl: Option<String>,
-    /// Longest time to live of issued secrets and tokens.
+    /// Maximum TTL of leases and tokens.
     #[arg(long, value_name = "DURATION")]
     max_lease_ttl: Option<String>,
     /// Option of the engine or method. Can be repeated.
@@ -122,7 +123,7 @@ impl Tune {
         let route = format!("{table}/{path}/tune");
         let body = self.settings.into_body()?;
         if body.is_empty() {
-            return print_response(session, &session.call(Request::get(&route)).await?, None);
+            return paths::show(session, Request::get(&route)).await;
         }
         session
             .call(Request::post(&route, Json::Object(body)))
@@ -133,20 +134,13 @@ impl Tune {
 
 impl Settings {
     fn into_body(self) -> Result<Map<String, Json>, Failure> {
-        let texts = [
-            ("description", self.description),
-            ("default_lease_ttl", self.default_lease_ttl),
-            ("max_lease_ttl", self.max_lease_ttl),
-        ];
-        let mut body: Map<String, Json> = texts
-            .into_iter()
-            .filter_map(|(name, value)| Some((name.to_owned(), Json::from(value?))))
-            .collect();
         let options = input::text_pairs(&self.options, "--option")?;
-        if !options.is_empty() {
-            body.insert("options".to_owned(), Json::Object(options));
-        }
-        Ok(body)
+        Ok(without_nulls(&json!({
+            "description": self.description,
+            "default_lease_ttl": self.default_lease_ttl,
+            "max_lease_ttl": self.max_lease_ttl,
+            "options": (!options.is_empty()).then_some(options),
+        })))
     }
 }
 

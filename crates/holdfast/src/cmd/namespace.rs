@@ -1,6 +1,6 @@
 //! `holdfast namespace`: namespaces below the current one.
 
-use super::paths::{print_keys, print_response};
+use super::paths::{self, print_keys};
 use crate::failure::Failure;
 use crate::input;
 use crate::session::Session;
@@ -10,13 +10,13 @@ use serde_json::json;
 
 #[derive(Subcommand)]
 pub(crate) enum Namespace {
-    /// List the namespaces.
+    /// List the child namespaces.
     List,
-    /// Create a namespace. It has its own engines, policies, identities and tokens.
+    /// Create a namespace, with its own mounts, policies, identities and tokens.
     Create {
         /// Name of the namespace.
         name: String,
-        /// Metadata. Can be repeated.
+        /// Custom metadata. Can be repeated.
         #[arg(long, value_name = "KEY=VALUE")]
         custom_metadata: Vec<String>,
     },
@@ -25,24 +25,25 @@ pub(crate) enum Namespace {
         /// Path of the namespace.
         path: String,
     },
-    /// Delete a namespace with all its data, which nobody can restore.
+    /// Permanently delete a namespace and all its data.
     Delete {
         /// Path of the namespace.
         path: String,
-        /// Do not ask.
+        /// Skip the confirmation prompt.
         #[arg(long, short)]
         yes: bool,
     },
-    /// Reject all requests in a namespace. Prints the key that unlocks it.
+    /// Lock a namespace, so that it rejects all API requests. Prints the unlock key.
     Lock {
         /// Path of the namespace.
         path: String,
     },
-    /// Accept requests in a namespace again.
+    /// Unlock a namespace.
     Unlock {
         /// Path of the namespace.
         path: String,
-        /// The key that `lock` printed. Not needed with sudo in the namespace that set the lock, or above it.
+        /// Key printed by `lock`. Not needed with `sudo` in or above the namespace that set the
+        /// lock.
         #[arg(long, value_name = "KEY")]
         unlock_key: Option<String>,
     },
@@ -62,35 +63,28 @@ impl Namespace {
             } => {
                 let metadata = input::text_pairs(&custom_metadata, "--custom-metadata")?;
                 let body = json!({ "custom_metadata": metadata });
-                let request = Request::post(&route(&name), body);
-                print_response(session, &session.call(request).await?, None)
+                paths::show(session, Request::post(&route(&name), body)).await
             }
-            Self::Lookup { path } => print_response(
-                session,
-                &session.call(Request::get(&route(&path))).await?,
-                None,
-            ),
+            Self::Lookup { path } => paths::show(session, Request::get(&route(&path))).await,
             Self::Delete { path, yes } => {
                 let name = path.trim_matches('/');
-                let question = format!(
-                    "Delete the namespace {name} with all its data? Nobody can restore it."
-                );
+                let question =
+                    format!("Delete the namespace {name} and all its data? This cannot be undone.");
                 input::confirm(&question, yes)?;
                 session.call(Request::delete(&route(&path))).await?;
                 session
                     .out
-                    .done("The namespace is gone; its data is being erased.")
+                    .done("Deleted the namespace. Its data is being erased.")
             }
             Self::Lock { path } => {
                 let route = format!("sys/namespaces/api-lock/lock/{}", path.trim_matches('/'));
-                let request = Request::post(&route, json!({}));
-                print_response(session, &session.call(request).await?, None)
+                paths::show(session, Request::post(&route, json!({}))).await
             }
             Self::Unlock { path, unlock_key } => {
                 let route = format!("sys/namespaces/api-lock/unlock/{}", path.trim_matches('/'));
                 let body = json!({ "unlock_key": unlock_key });
                 session.call(Request::post(&route, body)).await?;
-                session.out.done("The namespace accepts requests again.")
+                session.out.done("Unlocked the namespace.")
             }
         }
     }

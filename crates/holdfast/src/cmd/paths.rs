@@ -8,7 +8,7 @@ use clap::Args;
 use holdfast_client::{Request, Response};
 use serde_json::{Map, Value as Json};
 
-/// Read a path.
+/// Read data from an API path.
 #[derive(Args)]
 pub(crate) struct Read {
     /// API path without /v1/.
@@ -20,12 +20,12 @@ pub(crate) struct Read {
     field: Option<String>,
 }
 
-/// Write to a path.
+/// Write data to an API path.
 #[derive(Args)]
 pub(crate) struct Write {
     /// API path without /v1/.
     path: String,
-    /// Fields as key=value, key=@file or key=- (standard input), or a JSON object as @file.json or - (standard input).
+    /// Fields as key=value, key=@file or key=- (standard input), or JSON as @file.json or -.
     data: Vec<String>,
     /// Allow a write without data.
     #[arg(long, short = 'f')]
@@ -35,17 +35,17 @@ pub(crate) struct Write {
     field: Option<String>,
 }
 
-/// List the keys below a path.
+/// List the keys below an API path.
 #[derive(Args)]
 pub(crate) struct List {
     /// API path without /v1/.
     path: String,
-    /// List all levels, not only the next one.
+    /// List recursively.
     #[arg(long)]
     recursive: bool,
 }
 
-/// Delete a path.
+/// Delete the data at an API path.
 #[derive(Args)]
 pub(crate) struct Delete {
     /// API path without /v1/.
@@ -142,6 +142,11 @@ pub(crate) fn print_field(
     } else {
         session.out.value(&plain_text(value))
     }
+}
+
+/// Sends a request and prints the whole response.
+pub(super) async fn show(session: &Session, request: Request) -> Result<(), Failure> {
+    print_response(session, &session.call(request).await?, None)
 }
 
 /// Prints any response: its lease, data and token, or the whole body if it has none of them.

@@ -9,19 +9,19 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Connect an application to a database or an API without showing it the credential.
+/// Connect an application to a database or an API without exposing credentials.
 ///
-/// The application connects to the proxy with any name and password, or with none. The proxy reads the credential from
-/// Holdfast, keeps it up to date, and logs in with it. At the end it revokes leases, if your token can update
-/// sys/leases/revoke.
+/// The application connects to the proxy with any username and password, or none. The proxy fetches
+/// the real credentials, renews them and authenticates upstream. On exit it revokes its leases, if
+/// your token has `update` on sys/leases/revoke.
 ///
-/// With a command, the proxy starts it, tells it where to connect, and ends with it. Nobody else can connect, unless you
-/// name a port with --listen: every user of this machine can connect to a port. To prevent this, listen on a socket, which
-/// only you can open, or add --local-password. The command does not inherit HOLDFAST_TOKEN and VAULT_TOKEN, but if it runs
-/// as you, it can read your token file.
+/// Given a command, the proxy starts it, passes it the address, and exits with it. Nobody else can
+/// connect unless --listen names a TCP port, which every local user can reach; use a socket or
+/// --local-password to prevent that. The command does not inherit HOLDFAST_TOKEN or VAULT_TOKEN,
+/// but can read your token file if it runs as you.
 ///
-/// A service needs a token that does not end. `holdfast agent` logs in by itself: set HOLDFAST_ADDR to its listener, with
-/// `use_auto_auth_token` in its configuration.
+/// A long-running proxy needs a token that does not expire. Alternatively, set HOLDFAST_ADDR to the
+/// listener of a `holdfast agent` with `use_auto_auth_token`.
 #[derive(Args)]
 pub(crate) struct Proxy {
     #[command(subcommand)]
@@ -30,34 +30,35 @@ pub(crate) struct Proxy {
 
 #[derive(Subcommand)]
 enum ProxyCommand {
-    /// Connect to PostgreSQL.
+    /// Proxy connections to PostgreSQL.
     ///
-    /// Connections end with the lease of their account, if possible between two transactions; the next one uses another
-    /// account. Errors and notices show the name that the application has given itself, but queries such as
-    /// `SELECT current_user` show that of the account. A command gets PGHOST and PGPORT.
+    /// A connection is closed when its lease expires, between transactions if possible, and the
+    /// next one uses new credentials. Errors and notices show the application's username, but
+    /// queries such as `SELECT current_user` show the real one. The command gets PGHOST and PGPORT.
     Postgres(Database),
-    /// Connect to MySQL or MariaDB.
+    /// Proxy connections to MySQL or MariaDB.
     ///
-    /// Connections end with the lease of their account; the next one uses another account. Errors show the name that the
-    /// application has given itself, but queries such as `SELECT current_user()` show that of the account. A command gets
-    /// MYSQL_HOST and MYSQL_UNIX_PORT, or MYSQL_TCP_PORT.
+    /// A connection is closed when its lease expires, and the next one uses new credentials. Errors
+    /// show the application's username, but queries such as `SELECT current_user()` show the real
+    /// one. The command gets MYSQL_HOST and MYSQL_UNIX_PORT, or MYSQL_TCP_PORT.
     ///
-    /// Option files such as ~/.my.cnf can override these variables, so mariadb, mysql, their dump and admin programs, and
-    /// mysqlimport also get the address as arguments. Give it to other clients yourself, also to those that a script starts:
-    /// `-- sh -c 'mariadb --protocol=socket --socket="$MYSQL_UNIX_PORT" app'`.
+    /// Option files such as ~/.my.cnf can override these variables, so mariadb, mysql, their dump
+    /// and admin programs, and mysqlimport also get the address as arguments. Pass it explicitly to
+    /// other clients, including those that a script starts.
     Mysql(Database),
-    /// Add a credential to HTTP requests for one API.
+    /// Proxy HTTP requests to one API, and add credentials to them.
     ///
-    /// The credential is removed from responses. A command gets the address in HOLDFAST_PROXY_URL.
+    /// The credentials are removed from responses. The command gets the address in
+    /// HOLDFAST_PROXY_URL.
     Http(Http),
 }
 
 #[derive(Args)]
 struct Database {
-    /// Path that gives a username and a password: database/creds/ROLE, database/static-creds/ROLE or a KV secret.
+    /// Source of the credentials: database/creds/ROLE, database/static-creds/ROLE or a KV secret.
     #[arg(long, value_name = "PATH")]
     role: String,
-    /// The database: HOST:PORT, or the path of its socket.
+    /// Upstream database: HOST:PORT, or the path of its socket.
     #[arg(long, value_name = "HOST:PORT")]
     to: String,
     #[command(flatten)]
@@ -68,7 +69,7 @@ struct Database {
 struct Http {
     #[command(flatten)]
     credential: HttpCredential,
-    /// Address of the API, such as `https://api.example.com/v1`.
+    /// Upstream URL, such as `https://api.example.com/v1`.
     #[arg(long, value_name = "URL")]
     to: String,
     #[command(flatten)]
@@ -78,28 +79,28 @@ struct Http {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 struct HttpCredential {
-    /// Add `Authorization: Bearer …` with a key of a secret.
+    /// Send a field of a secret as `Authorization: Bearer …`.
     #[arg(long, value_name = "PATH#KEY", value_parser = bearer)]
     bearer: Option<Variable>,
-    /// Add another header with a key of a secret, such as X-Api-Key=secret/api#key.
+    /// Send a field of a secret in this header, such as X-Api-Key=secret/api#key.
     #[arg(long, value_name = "NAME=PATH#KEY", value_parser = variable)]
     header: Option<Variable>,
-    /// Add basic authentication with the keys `username` and `password` of a secret.
+    /// Send the `username` and `password` fields of a secret as basic authentication.
     #[arg(long, value_name = "PATH")]
     basic: Option<String>,
 }
 
 #[derive(Args)]
 struct Connection {
-    /// Certificate authority of the server (PEM file) in place of those of the system.
+    /// CA certificate of the upstream server (PEM), instead of the system trust store.
     #[arg(long, value_name = "FILE")]
     to_ca: Option<PathBuf>,
-    /// Connect without TLS, although others on the network can read the data and pretend to be the server. For databases on
-    /// this machine, TLS is used only with --to-ca. APIs need https:// or this option, also on this machine.
+    /// Connect without TLS, which allows eavesdropping and impersonation. Local databases use TLS
+    /// only with --to-ca. APIs require https:// or this flag, even on this machine.
     #[arg(long, conflicts_with = "to_ca")]
     no_tls: bool,
-    /// Where the application connects: a port such as 127.0.0.1:5433, or the path of a socket. PostgreSQL needs the directory
-    /// of the socket. With a command, the default is a private socket, or for HTTP a port with a password.
+    /// Listen address, such as 127.0.0.1:5433, or a socket path (for PostgreSQL, its directory).
+    /// With a command, defaults to a private socket, or for HTTP a password-protected port.
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<String>,
     /// Generate a password that only the command gets, in PGPASSWORD, MYSQL_PWD or HOLDFAST_PROXY_URL.

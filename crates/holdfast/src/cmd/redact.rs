@@ -13,23 +13,17 @@ use zeroize::Zeroizing;
 
 const READ_BYTES: usize = 64 * 1024;
 
-/// Copy standard input to standard output without secrets, line by line.
+/// Redact secrets from standard input, line by line.
 ///
-/// It replaces by ***** the values of the given secrets, also when they are
-/// encoded or split over two lines, those of an index, and everything that
-/// `holdfast scan` would find. Values that are too short or common to be secrets,
-/// such as a port or `true`, stay. UTF-16 is written as UTF-8, and compressed
-/// input is refused.
-///
-/// holdfast redact secret/app secret/db < app.log
-/// ./deploy.sh 2>&1 | holdfast redact --index secrets.index
+/// Masks with ***** the values of the given secrets (even if encoded or split over two lines),
+/// those in an index, and everything that `holdfast scan` detects. Short or common values, such as
+/// a port or `true`, are kept. UTF-16 is converted to UTF-8; compressed input is rejected.
 #[derive(Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct Redact {
-    /// Secrets and folders in KV engines.
+    /// KV secrets and folders whose values to redact.
     #[arg(value_name = "PATH")]
     paths: Vec<String>,
-    /// Index of `holdfast scan learn`. By default that in HOLDFAST_SCAN_INDEX.
+    /// Index from `holdfast scan learn`. Defaults to HOLDFAST_SCAN_INDEX.
     #[arg(long, value_name = "FILE")]
     index: Option<PathBuf>,
 }
@@ -46,7 +40,7 @@ impl Redact {
             let found = read_below(session, path).await?;
             if let Some(refused) = found.refused.first() {
                 let text = format!(
-                    "your token cannot read {refused}, so its values would not be replaced"
+                    "your token cannot read {refused}, so its values would not be redacted"
                 );
                 return Err(Failure::local(text));
             }
@@ -96,12 +90,12 @@ impl Redact {
         }
         match redactor.unread_lines() {
             0 => Ok(()),
-            count => Err(Failure {
-                code: EXIT_INCOMPLETE,
-                ..Failure::local(format!(
+            count => Err(Failure::new(
+                EXIT_INCOMPLETE,
+                format!(
                     "{count} lines were hidden whole, because they contain UTF-16 in a stream of another encoding"
-                ))
-            }),
+                ),
+            )),
         }
     }
 }

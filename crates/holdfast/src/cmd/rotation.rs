@@ -1,9 +1,9 @@
 //! `holdfast rotation`: secrets that are changed regularly.
 
 use super::paths::{is_empty, print_response};
-use super::policy::list;
 use crate::failure::Failure;
 use crate::output::plain_text;
+use crate::response::{data_of, elements, list, short_time};
 use crate::session::Session;
 use clap::Subcommand;
 use holdfast_client::Request;
@@ -11,11 +11,11 @@ use serde_json::{Value as Json, json};
 
 #[derive(Subcommand)]
 pub(crate) enum Rotation {
-    /// Show what changes when, what failed and why, and who has not fetched the new secret yet.
+    /// List the rotation schedules, failures, and clients that have not fetched the new secret.
     List,
-    /// Change a secret now. If a canary is trying the new one, this ends the trial.
+    /// Rotate a secret now. If a canary is testing the new value, this ends the test.
     Run {
-        /// Path of the secret, as `holdfast rotation list` shows it.
+        /// Path of the secret, as shown by `holdfast rotation list`.
         path: String,
     },
 }
@@ -23,10 +23,8 @@ pub(crate) enum Rotation {
 impl Rotation {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let response = session.call(Request::get("sys/rotations")).await?;
-        let all = response
-            .data()
-            .and_then(|data| data["rotations"].as_array());
-        let all = all.map_or(&[][..], Vec::as_slice);
+        let data = data_of(&response);
+        let all = elements(&data["rotations"]);
         let Self::Run { path } = self else {
             if session.out.is_json() {
                 return session.out.body(response.body.as_ref());
@@ -40,7 +38,9 @@ impl Rotation {
             shown == path || one["engine"] == "kv" && shown.replacen("/data/", "/", 1) == path
         };
         let Some(found) = all.iter().find(is_meant) else {
-            let text = format!("{path} is not rotated; `holdfast rotation list` shows what is");
+            let text = format!(
+                "{path} has no rotation; `holdfast rotation list` shows the secrets that do"
+            );
             return Err(Failure::local(text));
         };
         let request = Request::post(&plain_text(&found["rotate_path"]), json!({}));
@@ -48,24 +48,20 @@ impl Rotation {
         if !is_empty(&response) {
             return print_response(session, &response, None);
         }
-        session.out.done(&format!("Changed: {path}"))
+        session.out.done(&format!("Rotated: {path}"))
     }
 }
 
 fn show(session: &Session, all: &[Json]) -> Result<(), Failure> {
     if all.is_empty() {
-        return session.out.line("No secret is changed regularly.");
+        return session.out.line("No rotations are configured.");
     }
     let row = |one: &Json| {
-        let time = |field: &str| match one[field].as_str() {
-            Some(time) => time.chars().take(19).collect(),
-            None => "never".to_owned(),
-        };
         vec![
             plain_text(&one["path"]),
             plain_text(&one["state"]),
-            time("last_rotation"),
-            time("next_rotation"),
+            short_time(&one["last_rotation"]),
+            short_time(&one["next_rotation"]),
             list(&one["not_fetched_by"]),
             plain_text(&one["error"]),
         ]

@@ -11,40 +11,35 @@ use std::process::ExitCode;
 const EXIT_NOT_EXECUTABLE: u8 = 126;
 const EXIT_NOT_FOUND: u8 = 127;
 
-/// Run a command with secrets in its environment.
+/// Run a command with secrets in its environment variables.
 ///
-/// Values of secrets are replaced by ***** in its output, unless the output
-/// goes to a terminal or they are as common as `true` or a port. Signals are passed on, and the exit code is that of the
-/// command. Leases, such as database accounts, are renewed while it runs. At its
-/// end they are revoked, if your token can update sys/leases/revoke. The command
-/// does not inherit HOLDFAST_TOKEN and VAULT_TOKEN.
-///
-/// holdfast run --secret secret/app/db -- ./server
-/// holdfast run --env PGPASSWORD=secret/app/db#password -- psql -h db
+/// Secrets in its output are masked with *****, unless the output is a terminal or the value is as
+/// common as `true` or a port. Signals are forwarded, and the exit code is the command's. Leases
+/// are renewed while it runs, and revoked when it exits if your token has `update` on
+/// sys/leases/revoke. The command does not inherit HOLDFAST_TOKEN or VAULT_TOKEN.
 #[derive(Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct Run {
-    /// Secret of which each key becomes a variable. Can be repeated.
+    /// Set an environment variable for each field of this secret. Can be repeated.
     #[arg(long, value_name = "PATH")]
     secret: Vec<String>,
-    /// Variable for one key of a secret. Can be repeated.
+    /// Set an environment variable to one field of a secret. Can be repeated.
     #[arg(long, value_name = "NAME=PATH#KEY", value_parser = variable)]
     env: Vec<Variable>,
-    /// Begin the names of the variables for --secret with this.
+    /// Prefix for the variable names from --secret.
     #[arg(long, value_name = "PREFIX", default_value = "")]
     prefix: String,
-    /// Write the names of the variables for --secret in upper case.
+    /// Convert the variable names from --secret to uppercase.
     #[arg(long)]
     upper: bool,
-    /// Let --secret set this variable, although it can load code, redirect traffic or change trust (such as PATH, HTTPS_PROXY or
-    /// SSL_CERT_FILE), or is already set. A `*` at either end matches any text. Can be repeated.
+    /// Allow --secret to set a variable that is already set or is dangerous, such as PATH,
+    /// HTTPS_PROXY or SSL_CERT_FILE. `*` at either end is a wildcard. Can be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     allow_env: Vec<String>,
-    /// Put secrets into files in memory. NAME_FILE is the path of each, HOLDFAST_SECRETS_DIR their directory.
+    /// Pass secrets as in-memory files: NAME_FILE is each path, HOLDFAST_SECRETS_DIR the directory.
     #[arg(long)]
     files: bool,
-    /// Restart the command when a secret changes; or with --files, send it this signal, such as --watch=HUP. This takes up to 30
-    /// seconds, or one if your token has the rights for `holdfast watch`.
+    /// When a secret changes, restart the command, or with --files send a signal (--watch=HUP).
+    /// Takes up to 30 seconds, or one second if your token may run `holdfast watch`.
     #[arg(
         long,
         value_name = "SIGNAL",
@@ -53,10 +48,10 @@ pub(crate) struct Run {
         default_missing_value = "restart"
     )]
     watch: Option<String>,
-    /// Replace secrets in output to a terminal too. The command then does not see a terminal.
+    /// Mask secrets in terminal output too. The command then does not see a terminal.
     #[arg(long, conflicts_with = "no_mask")]
     mask: bool,
-    /// Do not replace secrets in the output.
+    /// Do not mask secrets in the output.
     #[arg(long)]
     no_mask: bool,
     /// Let the command inherit HOLDFAST_TOKEN and VAULT_TOKEN.

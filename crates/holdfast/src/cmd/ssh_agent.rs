@@ -11,37 +11,29 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Serve keys of the transit engine to ssh and git.
+/// Run an SSH agent whose keys stay in the transit engine.
 ///
-/// Each signature is made by the cluster, so the private key is never on this
-/// machine. Your token needs `read` on transit/keys/NAME and `update` on
-/// transit/sign/NAME. The agent ends with the command, which does not inherit
-/// HOLDFAST_TOKEN and VAULT_TOKEN. Without a command, it prints the variable that
-/// tells other programs where it is, and runs in the foreground until a signal. So
-/// `eval "$(holdfast ssh-agent …)"` does not return: give a command, or use --socket
-/// and `&` as below.
+/// The cluster makes each signature for ssh and git, so the private key never reaches this machine.
+/// Requires `read` on transit/keys/NAME and `update` on transit/sign/NAME.
 ///
-/// holdfast write transit/keys/anna type=ed25519
-/// holdfast ssh-agent --key transit/keys/anna --public >> ~/.ssh/authorized_keys
-/// holdfast ssh-agent --key transit/keys/anna -- ssh server
-/// holdfast ssh-agent --key transit/keys/anna --socket ~/.ssh/holdfast.sock &
-/// export SSH_AUTH_SOCK=~/.ssh/holdfast.sock
+/// Given a command, the agent exits with it, and the command does not inherit HOLDFAST_TOKEN or
+/// VAULT_TOKEN. Otherwise it prints SSH_AUTH_SOCK and stays in the foreground, so `eval "$(holdfast
+/// ssh-agent …)"` does not return: use --socket and `&` instead.
 #[derive(Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct SshAgentArgs {
-    /// Key of the type ed25519, ecdsa-… or rsa-…. Can be repeated.
+    /// Transit key of type ed25519, ecdsa-* or rsa-*. Can be repeated.
     #[arg(long, value_name = "PATH", required = true)]
     key: Vec<String>,
-    /// Print the public keys in the form of authorized_keys and exit.
+    /// Print the public keys in authorized_keys format, then exit.
     #[arg(long, conflicts_with_all = ["certificate", "socket", "command"])]
     public: bool,
-    /// Let an SSH engine certify the keys for each connection, such as ssh/sign/dev.
+    /// Get an SSH certificate for each connection from this path, such as ssh/sign/dev.
     #[arg(long, value_name = "PATH")]
     certificate: Option<String>,
-    /// Path of the socket. By default, it is in a new directory.
+    /// Socket path. Defaults to a socket in a new directory.
     #[arg(long, value_name = "PATH")]
     socket: Option<PathBuf>,
-    /// A command and its arguments, which find the agent by SSH_AUTH_SOCK.
+    /// Command to run with SSH_AUTH_SOCK set, and its arguments.
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }

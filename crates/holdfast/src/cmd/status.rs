@@ -31,11 +31,7 @@ const LEADER: [(&str, &str); 4] = [
 ];
 
 pub(crate) async fn run(session: &Session) -> Result<ExitCode, Failure> {
-    let seal = session
-        .call(Request::get("sys/seal-status"))
-        .await?
-        .body
-        .unwrap_or_default();
+    let seal = session.get("sys/seal-status").await?;
     let sealed = seal.get("sealed").and_then(Json::as_bool).unwrap_or(true);
     if session.out.is_json() {
         session.out.json(&seal)?;

@@ -4,27 +4,24 @@ use super::kv::Location;
 use crate::cli::EXIT_FOUND;
 use crate::failure::Failure;
 use crate::output::plain_text;
+use crate::response::{data_of, elements, optional};
 use crate::session::Session;
 use clap::{Args, Subcommand};
-use holdfast_client::{CallError, Request, Response};
+use holdfast_client::{Request, Response};
 use serde_json::{Map, Value as Json, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// Show which secrets are copied to other systems, which copies differ, and what to do. Exits with 3 if something has to be done.
+/// Manage secrets sync to cloud secret stores, CI systems and Kubernetes.
 ///
-/// New versions are copied within seconds. Every 30 minutes, copies are compared, to find what others have changed there;
-/// `holdfast sync add` compares at once.
+/// Without a subcommand, shows the sync status, and exits with 3 if a secret needs attention. New
+/// versions are synced within seconds. Drift is detected every 30 minutes, and immediately by
+/// `holdfast sync add`.
 ///
-/// Copies are kept up to date in AWS Secrets Manager, Azure Key Vault, Google Secret Manager, GitHub Actions, GitLab CI/CD and
-/// Kubernetes. First say where, such as:
-///
-///   holdfast write sys/sync/destinations/aws-sm/prod region=eu-west-1 access_key_id=AKIA… secret_access_key=-
-///   holdfast sync add aws-sm/prod secret/app/db
-///
-/// Types: aws-sm, azure-kv, gcp-sm, gh, gitlab, k8s.
+/// Create a destination at sys/sync/destinations/TYPE/NAME first. The types are aws-sm (AWS Secrets
+/// Manager), azure-kv (Azure Key Vault), gcp-sm (Google Secret Manager), gh (GitHub Actions),
+/// gitlab (GitLab CI/CD) and k8s (Kubernetes).
 #[derive(Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct Sync {
     #[command(subcommand)]
     command: Option<Command>,
@@ -32,22 +29,22 @@ pub(crate) struct Sync {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Copy a secret and keep the copy up to date, or compare it now.
+    /// Start syncing a secret to a destination, or check it for drift now.
     Add {
         #[command(flatten)]
         pair: Pair,
-        /// Replace what somebody else has stored or changed there.
+        /// Overwrite a value that was created or modified at the destination.
         #[arg(long)]
         force: bool,
     },
-    /// End the copying of a secret. The copy stays, unless --delete-copy is given.
+    /// Stop syncing a secret. The destination keeps its copy unless --delete-copy is set.
     Remove {
         #[command(flatten)]
         pair: Pair,
-        /// Delete the copy.
+        /// Delete the copy at the destination.
         #[arg(long)]
         delete_copy: bool,
-        /// Delete the copy even if somebody else has changed it.
+        /// Delete the copy even if it was modified at the destination.
         #[arg(long, requires = "delete_copy")]
         force: bool,
     },
@@ -110,13 +107,13 @@ impl Sync {
                 for secret in associated(&response).values() {
                     if let Some(advice) = advice(&pair.destination, secret) {
                         let hint = format!(
-                            "The secret stays registered, and the server tries again. To end this: holdfast sync remove {} {}",
+                            "The association is kept, and the server retries. To remove it: holdfast sync remove {} {}",
                             pair.destination, pair.secret
                         );
-                        return Err(needs_attention(&advice).with_hint(&hint));
+                        return Err(Failure::new(EXIT_FOUND, advice).with_hint(&hint));
                     }
                 }
-                out.done(&format!("Copied to {}: {}", pair.destination, pair.secret))
+                out.done(&format!("Synced to {}: {}", pair.destination, pair.secret))
             }
             Some(Command::Remove {
                 pair,
@@ -129,7 +126,7 @@ impl Sync {
                     return out.body(response.body.as_ref());
                 }
                 out.line(&format!(
-                    "Not copied to {} any more: {}",
+                    "No longer synced to {}: {}",
                     pair.destination, pair.secret
                 ))
             }
@@ -137,25 +134,11 @@ impl Sync {
     }
 }
 
-fn needs_attention(text: &str) -> Failure {
-    Failure {
-        code: EXIT_FOUND,
-        ..Failure::local(text)
-    }
-}
-
 /// The entries of a list, which the server does not have if it is empty.
 async fn list(session: &Session, path: &str) -> Result<Map<String, Json>, Failure> {
-    match session.client.call(Request::list(path)).await {
-        Ok(response) => {
-            let info = response
-                .data()
-                .and_then(|data| data["key_info"].as_object());
-            Ok(info.cloned().unwrap_or_default())
-        }
-        Err(CallError::Refused(refusal)) if refusal.status == 404 => Ok(Map::new()),
-        Err(other) => Err(other.into()),
-    }
+    let found = optional(session.client.call(Request::list(path)).await)?;
+    let info = found.and_then(|found| data_of(&found)["key_info"].as_object().cloned());
+    Ok(info.unwrap_or_default())
 }
 
 async fn show(session: &Session) -> Result<(), Failure> {
@@ -169,21 +152,20 @@ async fn show(session: &Session) -> Result<(), Failure> {
             all.insert(destination, secrets.collect());
         }
     }
-    let secrets = |list: &Json| list.as_array().cloned().unwrap_or_default();
     let attention = all.iter().any(|(destination, list)| {
-        let mut secrets = secrets(list).into_iter();
-        secrets.any(|secret| advice(destination, &secret).is_some())
+        let mut secrets = elements(list).iter();
+        secrets.any(|secret| advice(destination, secret).is_some())
     });
     if session.out.is_json() {
         session.out.json(&Json::Object(all))?;
     } else if all.is_empty() {
-        session.out.line(
-            "Nothing is copied to other systems. `holdfast sync --help` shows how to begin.",
-        )?;
+        session
+            .out
+            .line("No secrets are synced. `holdfast sync --help` shows how to start.")?;
     } else {
         let mut rows = Vec::new();
         for (destination, list) in &all {
-            let secrets = secrets(list);
+            let secrets = elements(list);
             if secrets.is_empty() {
                 let nothing = ["-", "-", "-", "-", ""].map(str::to_owned);
                 rows.push([vec![destination.clone()], Vec::from(nothing)].concat());
@@ -201,13 +183,13 @@ async fn show(session: &Session) -> Result<(), Failure> {
         session.out.table(&headings, &rows)?;
     }
     if attention {
-        return Err(needs_attention(""));
+        return Err(Failure::new(EXIT_FOUND, ""));
     }
     Ok(())
 }
 
 fn row(destination: &str, secret: &Json) -> Vec<String> {
-    let copies = secret["copies"].as_array().map_or(&[][..], Vec::as_slice);
+    let copies = elements(&secret["copies"]);
     let copy = match copies {
         [] => "-".to_owned(),
         [one] => plain_text(&one["name"]),

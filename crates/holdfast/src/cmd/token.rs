@@ -1,8 +1,9 @@
 //! `holdfast token`: create, look up, renew and revoke tokens.
 
-use super::paths::print_response;
+use super::paths::{self, print_response};
 use crate::failure::Failure;
 use crate::input;
+use crate::response::without_nulls;
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
@@ -19,16 +20,16 @@ pub(crate) enum TokenCommand {
 /// The token that a command applies to.
 #[derive(Args)]
 struct Target {
-    /// The token, or `-` to read it from standard input. By default your own token.
+    /// Token, or `-` for standard input. Defaults to your own token.
     // An argument with the id `token` would also set the global flag `--token`.
     #[arg(id = "target", value_name = "TOKEN")]
     token: Option<String>,
-    /// Accessor of the token, instead of the token.
+    /// Identify the token by its accessor instead.
     #[arg(long, conflicts_with = "target", value_name = "ACCESSOR")]
     accessor: Option<String>,
 }
 
-/// Show a token's policies, time to live and other properties.
+/// Show a token's policies, TTL and other properties.
 #[derive(Args)]
 pub(crate) struct Lookup {
     #[command(flatten)]
@@ -38,43 +39,43 @@ pub(crate) struct Lookup {
 /// Create a token. It is a child of your own token, unless --orphan is set.
 #[derive(Args)]
 pub(crate) struct Create {
-    /// Policy of the new token. Can be repeated. By default the parent's policies.
+    /// Policy to attach. Can be repeated. Defaults to the parent's policies.
     #[arg(long = "policy", value_name = "NAME")]
     policies: Vec<String>,
-    /// Token role with presets.
+    /// Token role to create the token against.
     #[arg(long, value_name = "NAME", conflicts_with = "orphan")]
     role: Option<String>,
-    /// Entity that the token belongs to, by its alias in the auth method `token`. The role must allow it.
+    /// Entity alias in the token auth method to associate the token with. The role must allow it.
     #[arg(long, value_name = "NAME", requires = "role")]
     entity_alias: Option<String>,
-    /// `service`, or `batch`: not stored, so cheap to create, but neither renewable nor revocable by itself.
+    /// `service`, or `batch`, which is not stored and cannot be renewed or revoked individually.
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
-    /// Time to live, such as 1h.
+    /// Initial TTL, such as 1h.
     #[arg(long, value_name = "DURATION")]
     ttl: Option<String>,
-    /// Longest time to live, including renewals.
+    /// Hard limit on the token's lifetime, including renewals.
     #[arg(long, value_name = "DURATION")]
     explicit_max_ttl: Option<String>,
-    /// Make the token periodic: each renewal extends it by this time, without a limit.
+    /// Create a periodic token: each renewal resets its TTL to this period, indefinitely.
     #[arg(long, value_name = "DURATION")]
     period: Option<String>,
     /// Name shown in lookups and audit records.
     #[arg(long, value_name = "TEXT")]
     display_name: Option<String>,
-    /// Number of uses, 0 for no limit.
+    /// Maximum number of uses; 0 is unlimited.
     #[arg(long, alias = "use-limit", value_name = "COUNT")]
     num_uses: Option<u64>,
     /// Metadata, shown in lookups and audit records. Can be repeated.
     #[arg(long = "metadata", value_name = "KEY=VALUE")]
     metadata: Vec<String>,
-    /// Create the token without a parent, so that it is not revoked with your own token.
+    /// Create an orphan token, which is not revoked with your own token.
     #[arg(long)]
     orphan: bool,
     /// Do not add the default policy.
     #[arg(long)]
     no_default_policy: bool,
-    /// Do not allow renewal.
+    /// Make the token non-renewable.
     #[arg(long)]
     no_renew: bool,
     /// Print only this field of the response, such as client_token, without formatting.
@@ -97,7 +98,7 @@ pub(crate) struct Revoke {
 pub(crate) struct Renew {
     #[command(flatten)]
     target: Target,
-    /// Requested time to live from now on, such as 1h.
+    /// Requested TTL from now, such as 1h.
     #[arg(long, value_name = "DURATION")]
     increment: Option<String>,
 }
@@ -129,7 +130,7 @@ impl TokenCommand {
                 } else {
                     Request::post(&path, Json::Object(body))
                 };
-                print_response(session, &session.call(request).await?, None)
+                paths::show(session, request).await
             }
             Self::Create(create) => create.run(session).await,
             Self::Revoke(revoke) => revoke.run(session).await,
@@ -138,13 +139,7 @@ impl TokenCommand {
                 if let Some(increment) = increment {
                     body.insert("increment".to_owned(), Json::from(increment));
                 }
-                print_response(
-                    session,
-                    &session
-                        .call(Request::post(&path, Json::Object(body)))
-                        .await?,
-                    None,
-                )
+                paths::show(session, Request::post(&path, Json::Object(body))).await
             }
         }
     }
@@ -152,53 +147,30 @@ impl TokenCommand {
 
 impl Create {
     async fn run(self, session: &Session) -> Result<(), Failure> {
-        let mut body = Map::new();
-        if !self.policies.is_empty() {
-            body.insert("policies".to_owned(), json!(self.policies));
-        }
-        let texts = [
-            ("ttl", self.ttl),
-            ("explicit_max_ttl", self.explicit_max_ttl),
-            ("period", self.period),
-            ("display_name", self.display_name),
-            ("type", self.kind),
-            ("entity_alias", self.entity_alias),
-        ];
-        for (name, value) in texts {
-            if let Some(value) = value {
-                body.insert(name.to_owned(), Json::from(value));
-            }
-        }
-        if let Some(uses) = self.num_uses {
-            body.insert("num_uses".to_owned(), Json::from(uses));
-        }
-        if !self.metadata.is_empty() {
-            body.insert(
-                "meta".to_owned(),
-                json!(input::text_pairs(&self.metadata, "--metadata")?),
-            );
-        }
-        for (name, set) in [
-            ("no_parent", self.orphan),
-            ("no_default_policy", self.no_default_policy),
-        ] {
-            if set {
-                body.insert(name.to_owned(), Json::from(true));
-            }
-        }
-        if self.no_renew {
-            body.insert("renewable".to_owned(), Json::from(false));
-        }
+        let meta = input::text_pairs(&self.metadata, "--metadata")?;
+        let body = without_nulls(&json!({
+            "policies": (!self.policies.is_empty()).then_some(self.policies),
+            "ttl": self.ttl,
+            "explicit_max_ttl": self.explicit_max_ttl,
+            "period": self.period,
+            "display_name": self.display_name,
+            "type": self.kind,
+            "entity_alias": self.entity_alias,
+            "num_uses": self.num_uses,
+            "meta": (!meta.is_empty()).then_some(meta),
+            "no_parent": self.orphan.then_some(true),
+            "no_default_policy": self.no_default_policy.then_some(true),
+            "renewable": self.no_renew.then_some(false),
+        }));
         let path = match (self.orphan, &self.role) {
             (true, _) => "auth/token/create-orphan".to_owned(),
             (false, Some(role)) => format!("auth/token/create/{role}"),
             (false, None) => "auth/token/create".to_owned(),
         };
+        let request = Request::post(&path, Json::Object(body));
         print_response(
             session,
-            &session
-                .call(Request::post(&path, Json::Object(body)))
-                .await?,
+            &session.call(request).await?,
             self.field.as_deref(),
         )
     }

@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use crate::output::{one_line, plain_text, quoted};
+use crate::response::elements;
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
@@ -11,10 +12,11 @@ const PATH: &str = "sys/unusual-access";
 /// Most secrets that are listed below a finding.
 const LISTED_MAX: usize = 10;
 
-/// Show unusual access to secrets, and what to do about it.
+/// Show anomalies in the access to secrets, and how to respond.
 ///
-/// Unusual is a caller, a network or an hour that is new for a secret, and a sudden rate. Nothing is reported about a secret
-/// in its first 14 days; `holdfast write sys/unusual-access/config learning_time=7d` changes this.
+/// Anomaly detection reports a caller, network or hour of the day that is new for a secret, and
+/// spikes in its read rate. It learns a secret's baseline for the first 14 days, which
+/// `learning_time` at sys/unusual-access/config changes.
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Unusual {
@@ -24,14 +26,14 @@ pub(crate) struct Unusual {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Mark an access as expected. It is not reported again for these secrets, but still for others.
+    /// Mark a finding as expected. The access is no longer reported for these secrets.
     Expect {
-        /// The id, as `holdfast unusual` shows it.
+        /// Finding ID, as shown by `holdfast unusual`.
         id: String,
     },
-    /// Remove a finding that you have dealt with. The access is reported again when it happens again.
+    /// Dismiss a finding. The access is reported again if it recurs.
     Remove {
-        /// The id, as `holdfast unusual` shows it.
+        /// Finding ID, as shown by `holdfast unusual`.
         id: String,
     },
 }
@@ -92,7 +94,7 @@ fn show(finding: &Json) -> String {
     }
     let secret = quoted(&plain_text(&finding["secrets"][0]));
     lines.push(format!(
-        "  Change the secret:  holdfast incident revoke --path {secret}"
+        "  Rotate the secret:  holdfast incident revoke --path {secret}"
     ));
     // Whoever chooses a name could otherwise add commands.
     let lines = lines.iter().map(|line| one_line(line));
@@ -101,7 +103,7 @@ fn show(finding: &Json) -> String {
 
 /// The secrets of a finding, if its text does not name all.
 fn secrets(finding: &Json) -> Vec<String> {
-    let all = finding["secrets"].as_array().map_or(&[][..], Vec::as_slice);
+    let all = elements(&finding["secrets"]);
     if all.len() < 2 {
         return Vec::new();
     }
@@ -141,7 +143,7 @@ mod tests {
 2026-06-01 10:20 UTC: secret/a b was read by web for the first time; before only by db.
   If it is expected:  holdfast unusual expect 0a1b2c3d4e
   Revoke the token:   holdfast token revoke --accessor hfa.x
-  Change the secret:  holdfast incident revoke --path 'secret/a b'";
+  Rotate the secret:  holdfast incident revoke --path 'secret/a b'";
         assert_eq!(show(&finding), expected);
     }
 

@@ -11,13 +11,13 @@ use serde_json::json;
 
 const PATH: &str = "sys/wrapping/unwrap";
 const INVALID: &str = "The wrapping token is invalid: it was already used, or it has expired.
-If nobody you know has used it, treat the content as stolen, and replace it.
-A request that waited for approval was rejected, or the login that made it has ended: ask again.";
+If nobody you know has used it, treat the wrapped secret as stolen, and rotate it.
+For a control group request: it was rejected, or the requester's token expired or was revoked. Make the request again.";
 
-/// Show a wrapped response. This works once: afterwards the wrapping token is invalid.
+/// Unwrap a response with its single-use wrapping token.
 #[derive(Args)]
 pub(crate) struct Unwrap {
-    /// The wrapping token, or `-` to read it from standard input. Without it, a hidden prompt asks for it.
+    /// Wrapping token, or `-` for standard input. Prompted for if omitted.
     // An argument with the id `token` would also set the global flag `--token`.
     #[arg(id = "wrapping_token", value_name = "TOKEN")]
     token: Option<String>,

@@ -7,16 +7,16 @@ use clap::Args;
 use holdfast_client::{Change, Event};
 use serde_json::json;
 
-/// Print changes of secrets as they happen, without their values.
+/// Stream change events for secrets, without their values.
 ///
-/// The token's policies must grant `read` on sys/events/subscribe/kv* and `subscribe` on the secrets, such as
+/// Requires `read` on sys/events/subscribe/kv* and `subscribe` on the secrets, such as
 /// secret/data/app/*.
 #[derive(Args)]
 pub(crate) struct Watch {
-    /// A secret or a directory, such as secret/app/. Without it, all secrets.
+    /// Secret or folder, such as secret/app/. Defaults to all secrets.
     #[arg(default_value = "", hide_default_value = true)]
     path: String,
-    /// Begin after this index, which --json shows with each change.
+    /// Resume after this index, which --json prints with each event.
     #[arg(long, value_name = "INDEX")]
     after: Option<String>,
 }
@@ -29,7 +29,7 @@ impl Watch {
         }
         watch.connect().await?;
         if !session.out.is_json() {
-            print_stderr("Waiting for changes. Ctrl-C ends.");
+            print_stderr("Waiting for changes. Press Ctrl-C to stop.");
         }
         let out = session.out;
         loop {

@@ -1,13 +1,13 @@
 //! `holdfast whoami`: the own token, identity and rights.
 
-use super::policy::list;
 use crate::failure::Failure;
+use crate::response::list;
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json, json};
 
-/// Show your token, identity and policies, and which paths you can use.
+/// Show your token, identity, policies and capabilities.
 #[derive(Args)]
 pub(crate) struct Whoami {}
 
@@ -52,10 +52,10 @@ impl Whoami {
         out.pairs(&shown)?;
         out.line("")?;
         if rights["root"] == true {
-            return out.line("The policy root allows everything.");
+            return out.line("The root policy allows everything.");
         }
         if rights.is_null() {
-            return out.line("The policies do not allow listing the token's rights.");
+            return out.line("Your policies do not allow listing the token's capabilities.");
         }
         let row =
             |(path, granted): (&String, &Json)| vec![path.clone(), list(&granted["capabilities"])];

@@ -65,8 +65,7 @@ impl<'a> Reader<'a> {
             None | Some("bool" | "int" | "float" | "null" | "seq" | "map") => false,
             Some("str") => true,
             Some(_) => {
-                return Err(self
-                    .wrong("tags are not supported; put quotes around a text that begins with !"));
+                return Err(self.wrong("tags are not supported; quote a string that begins with !"));
             }
         };
         let anchor = event.anchor_id();
@@ -121,7 +120,7 @@ impl<'a> Reader<'a> {
             let line = self.line;
             let name = key
                 .text()
-                .ok_or_else(|| self.wrong("a key must be a text"))?;
+                .ok_or_else(|| self.wrong("a key must be a string"))?;
             let is_merge = matches!(&key, Value::Bare(word) if word == MERGE);
             if !is_merge && !keys.insert(name.to_owned()) {
                 return Err(self.wrong(&format!("{name} is given twice")));

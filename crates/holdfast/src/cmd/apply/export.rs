@@ -5,7 +5,7 @@ use super::files::{Object, POLICIES};
 use super::hcl;
 use super::references::is_literal_secret;
 use super::schema::{Schema, TABLES, in_table};
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::output::print_stderr;
 use crate::session::Session;
 use holdfast_client::CallError;
@@ -39,14 +39,14 @@ struct Export<'a> {
 
 pub(super) async fn export(session: &Session, dir: &Path) -> Result<(), Failure> {
     let name = dir.display();
-    let failed = |error| Failure::caused_by(&format!("cannot create {name}"), &error);
+
     let is_used = std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some());
     if is_used {
         return Err(Failure::local(format!(
             "{name} is not empty: choose a new directory"
         )));
     }
-    std::fs::create_dir_all(dir.join(POLICIES)).map_err(failed)?;
+    std::fs::create_dir_all(dir.join(POLICIES)).map_err(cannot("create", dir))?;
     // Makes the schema read the table of audit devices.
     let audit = Object {
         path: "sys/audit/x".to_owned(),
@@ -92,9 +92,7 @@ impl Export<'_> {
             file = self.dir.join(format!("{name}-{number}.hcl"));
             number += 1;
         }
-        std::fs::write(&file, text.trim_start()).map_err(|error| {
-            Failure::caused_by(&format!("cannot write {}", file.display()), &error)
-        })
+        std::fs::write(&file, text.trim_start()).map_err(cannot("write", &file))
     }
 
     async fn policies(&mut self) -> Result<(), Failure> {
@@ -111,14 +109,12 @@ impl Export<'_> {
     fn write_policy(&self, name: &str, text: &str) -> Result<(), Failure> {
         if name.contains('/') {
             print_stderr(&format!(
-                "not exported, because no file can have this name: policy {name}"
+                "not exported, because its name is not a valid file name: policy {name}"
             ));
             return Ok(());
         }
         let file = self.dir.join(POLICIES).join(format!("{name}.hcl"));
-        std::fs::write(&file, format!("{}\n", text.trim_end())).map_err(|error| {
-            Failure::caused_by(&format!("cannot write {}", file.display()), &error)
-        })
+        std::fs::write(&file, format!("{}\n", text.trim_end())).map_err(cannot("write", &file))
     }
 
     /// A mount with everything in it that can be listed or is called `config`, or an audit device.
@@ -223,7 +219,7 @@ impl Export<'_> {
         if !missing.is_empty() && in_table(path).is_none() {
             let missing = missing.join(", ");
             print_stderr(&format!(
-                "not exported, because it is secret; add a reference if it is set: {path} {missing}"
+                "not exported, because it is sensitive; add a secret reference if it is set: {path} {missing}"
             ));
         }
         Ok(fields)

@@ -122,7 +122,7 @@ impl Directory {
         let mut places = BTreeMap::new();
         for object in &directory.objects {
             if let Some(first) = places.insert(&object.path, &object.place) {
-                let text = format!("{} is described twice, also in {first}", object.path);
+                let text = format!("{} is declared twice, also in {first}", object.path);
                 return Err(wrong(&object.place, &text));
             }
         }
@@ -190,7 +190,7 @@ impl Content {
                 Value::List(paths) => paths.iter().map(Value::text).collect(),
                 _ => None,
             };
-            let paths = paths.ok_or_else(|| wrong(&place, "`complete` is a list of paths"))?;
+            let paths = paths.ok_or_else(|| wrong(&place, "`complete` must be a list of paths"))?;
             let trimmed = paths.iter().map(|path| path.trim_matches('/').to_owned());
             self.complete.extend(trimmed);
             return Ok(());
@@ -424,7 +424,7 @@ mod tests {
             ("\nmount \"a\" {}", "line 2: expected secrets"),
             (
                 "path \"a\" {}\npath \"a/\" {}",
-                "line 2: a is described twice",
+                "line 2: a is declared twice",
             ),
             ("path \"a\" { x = \"canary\" x = 1 }", "x is given twice"),
             ("path = \"canary\"", "expected a name"),

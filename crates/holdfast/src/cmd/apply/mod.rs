@@ -22,11 +22,11 @@ use schema::Schema;
 use serde_json::{Map, Value as Json, json};
 use std::path::{Path, PathBuf};
 
-/// Write the configuration in a directory to the server: mounts, roles, policies, identities.
+/// Apply declarative configuration: mounts, roles, policies and identities.
 ///
-/// Compares the fields that the files name, and writes only objects that differ. So it can be
-/// repeated, also after it was interrupted. The files have the extension .hcl, .json or .yaml, and
-/// a block for each object. The name of a `path` block is an API path without /v1/:
+/// Compares the declared fields with the server and writes only the objects that differ, so it is
+/// idempotent and can resume after an interruption. It reads .hcl, .json and .yaml files with one
+/// block per object. The label of a `path` block is an API path without /v1/:
 ///
 ///   auth "approle" { max_lease_ttl = "24h" }
 ///   secrets "database" {}
@@ -35,46 +35,47 @@ use std::path::{Path, PathBuf};
 ///   path "identity/entity/name/alice" { aliases = { userpass = "alice" } }
 ///   complete = ["auth/approle/role"]
 ///
-/// Subdirectories are read too. Those named policies/ have a file for each policy, such as web.hcl.
-/// Documentation, hidden files such as .gitignore, and .git/ are ignored. Any other file that is
-/// neither read nor referred to is reported as left out: then nothing is deleted, and the exit
-/// code is 4. Text fields get what was typed, also without quotes in YAML: 01067, NO, 1.10.
+/// Subdirectories are read too; those named policies/ hold one file per policy, such as web.hcl.
+/// Documentation, hidden files and .git/ are ignored. Any other file that is neither read nor
+/// referenced is reported as left out: nothing is deleted then, and the exit code is 4. String
+/// fields keep unquoted YAML values as typed: 01067, NO, 1.10.
 ///
-/// Secrets are references: to a variable (env), to a file (file), or to a field of a secret or of
-/// any API path (path = "secret/app/db#password"). The server does not return most of them, so
-/// they are written when the object is created, when another field differs, or with --force.
+/// Secrets must be references to an environment variable (env), a file (file), or a field at an API
+/// path (path = "secret/app/db#password"). The server does not return most secrets, so they are
+/// written when the object is created, when another field differs, or with --force.
 ///
-/// Whoever can change the files can use all rights of the token, and send any variable and file of
-/// this machine elsewhere. Apply only files that were reviewed.
+/// Anyone who can edit the files can use all permissions of the token, and exfiltrate any
+/// environment variable or file on this machine. Apply only reviewed files.
 #[derive(Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Apply {
-    /// Directory with the files.
+    /// Configuration directory.
     dir: PathBuf,
-    /// Delete objects that no file describes, in the lists that are named in `complete`. Mounts and secrets always stay.
+    /// Delete undeclared objects from the lists in `complete`. Never deletes mounts or secrets.
     #[arg(long)]
     prune: bool,
-    /// Also write objects with fields that cannot be compared.
+    /// Also write objects whose fields cannot be compared, such as passwords.
     #[arg(long)]
     force: bool,
-    /// Delete without asking.
+    /// Skip the confirmation prompt for deletions.
     #[arg(long, short)]
     yes: bool,
-    /// Write the server's present configuration to the directory instead, without secrets.
+    /// Export the server's current configuration to the directory instead, without secrets.
     #[arg(long, conflicts_with_all = ["prune", "force", "yes"])]
     export: bool,
     #[command(flatten)]
     exclude: Exclude,
 }
 
-/// Compare the configuration in a directory with the server's. Exits with 2 if they differ, with 4 if files are left out, and with 1 after an error.
+/// Show the drift between declarative configuration and the server.
 ///
-/// `holdfast apply --help` describes the files. Secrets are never printed.
+/// Exits with 2 if they differ, 4 if files are left out, and 1 after an error. Secrets are never
+/// printed. `holdfast apply --help` describes the file format.
 #[derive(Args)]
 pub(crate) struct Diff {
-    /// Directory with the files.
+    /// Configuration directory.
     dir: PathBuf,
-    /// Also report objects that no file describes, in the lists that are named in `complete`.
+    /// Also report undeclared objects in the lists in `complete`.
     #[arg(long)]
     prune: bool,
     #[command(flatten)]
@@ -191,7 +192,7 @@ impl Planner<'_> {
                 }
             }
             if let Some(first) = postponed.first().filter(|_| done == before) {
-                let text = "refers to something that no object of the directory has created";
+                let text = "references a value that no object in the directory has created";
                 return Err(Failure::local(format!("{} {text}", first.path)));
             }
             waiting = postponed;

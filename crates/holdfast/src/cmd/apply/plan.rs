@@ -175,7 +175,7 @@ impl<'a> Planner<'a> {
             }
             Err(CallError::Refused(refusal)) if refusal.status == 404 => Ok(None),
             Err(CallError::Refused(refusal)) if refusal.status == 405 => {
-                let text = "cannot be read, so it is an action and not a part of the configuration";
+                let text = "cannot be read, so it is an action and not configuration";
                 Err(wrong(&object.place, &format!("{} {text}", object.path)))
             }
             Err(other) => Err(other.into()),

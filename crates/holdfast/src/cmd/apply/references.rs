@@ -81,7 +81,7 @@ pub(super) async fn stored(
     session
         .call(Request::post("sys/leases/revoke", lease))
         .await?;
-    let text = "creates a secret whenever it is read, so it cannot be used here; the new secret was revoked";
+    let text = "issues dynamic credentials, so it cannot be used here; the new secret was revoked";
     Err(wrong(place, &format!("{path} {text}")))
 }
 
@@ -192,7 +192,7 @@ impl Resolver<'_> {
 
 fn variable(name: &str) -> Result<String, String> {
     let value = std::env::var(name).ok().filter(|value| !value.is_empty());
-    value.ok_or_else(|| format!("the variable {name} is not set"))
+    value.ok_or_else(|| format!("the environment variable {name} is not set"))
 }
 
 /// The real paths of the files that objects refer to.

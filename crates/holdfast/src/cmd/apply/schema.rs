@@ -172,7 +172,7 @@ impl Schema {
     ) -> Result<Fields<'_>, Failure> {
         let path = &object.path;
         let found = self.template(api_path(path), planned).ok_or_else(|| {
-            let text = "is no API path: its mount or the end of the path is wrong";
+            let text = "is not an API path: check the mount and the end of the path";
             wrong(&object.place, &format!("{path} {text}"))
         })?;
         let post = found

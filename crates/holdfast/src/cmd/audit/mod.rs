@@ -2,7 +2,7 @@
 
 mod search;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::output::plain_text;
 use crate::session::Session;
@@ -23,7 +23,7 @@ const FOLLOW_TIME: Duration = Duration::from_millis(250);
 #[derive(Subcommand)]
 pub(crate) enum Audit {
     Enable(Enable),
-    /// Disable an audit device. Its files stay.
+    /// Disable an audit device. Its log files are kept.
     Disable {
         /// Path of the device.
         path: String,
@@ -37,43 +37,43 @@ pub(crate) enum Audit {
 
 /// Enable an audit device on all nodes.
 ///
-/// file:    file_path=audit.log, the name of a file in the directory audit.directory of each node's configuration;
-///          or stdout or stderr of each node, or discard
-/// syslog:  without options the local daemon; or address=HOST:PORT, socket_type=tcp or tls, ca_cert=PEM
-/// socket:  address=HOST:PORT, socket_type=tcp, tls or unix
-/// http:    url=URL, authorization=TEXT, ca_cert=PEM
+/// A request fails if no required device stores its record. Devices are required unless --optional
+/// is set. Each type has its own options:
 ///
-/// A request fails if no required device stores its record. All devices are required, unless --optional is set.
+///   file     file_path=audit.log (in each node's audit.directory), stdout, stderr or discard
+///   syslog   none for the local daemon, or address=HOST:PORT socket_type=tcp|tls ca_cert=PEM
+///   socket   address=HOST:PORT socket_type=tcp|tls|unix
+///   http     url=URL authorization=TEXT ca_cert=PEM
 #[derive(Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Enable {
-    /// Type: file, syslog, socket or http.
+    /// Device type: file, syslog, socket or http.
     #[arg(value_name = "TYPE")]
     kind: String,
-    /// Options.
+    /// Device options.
     #[arg(value_name = "KEY=VALUE")]
     options: Vec<String>,
-    /// Path of the device. By default the type.
+    /// Path of the device. Defaults to the type.
     #[arg(long)]
     path: Option<String>,
     /// Description, shown in lists.
     #[arg(long)]
     description: Option<String>,
-    /// Never refuse a request because of this device.
+    /// Never fail a request because this device cannot store its record.
     #[arg(long)]
     optional: bool,
 }
 
-/// Verify that no record in audit files was changed or removed.
+/// Verify that no record in an audit log was modified or removed.
 ///
-/// Compares them with the last checkpoint in the cluster, which needs a token with sudo on sys/audit-checkpoints. Pass
-/// rotated files of one device and node together, oldest first.
+/// Compares the log with the cluster's latest checkpoint, which requires `sudo` on
+/// sys/audit-checkpoints.
 #[derive(Args)]
 pub(crate) struct Verify {
-    /// The files.
+    /// Log files of one device and node, oldest first.
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// Do not ask the cluster. Then records missing at the end are not found, nor a file that was written anew.
+    /// Do not contact the cluster. A truncated or completely rewritten log is then not detected.
     #[arg(long)]
     offline: bool,
 }
@@ -81,12 +81,12 @@ pub(crate) struct Verify {
 /// Print audit records, one line per response: time, operation, path, caller, address and error.
 #[derive(Args)]
 pub(crate) struct Tail {
-    /// The file. By default standard input.
+    /// Audit log file. Defaults to standard input.
     file: Option<PathBuf>,
-    /// Number of records from the end to start with.
+    /// Number of most recent records to print.
     #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 20)]
     lines: usize,
-    /// Wait for more records.
+    /// Keep printing records as they are appended.
     #[arg(short, long, requires = "file")]
     follow: bool,
 }
@@ -149,9 +149,9 @@ async fn list(session: &Session) -> Result<(), Failure> {
 }
 
 pub(super) fn open(path: &Path) -> Result<BufReader<File>, Failure> {
-    let file = File::open(path);
-    let failed = |error| Failure::caused_by(&format!("cannot read {}", path.display()), &error);
-    Ok(BufReader::new(file.map_err(failed)?))
+    File::open(path)
+        .map(BufReader::new)
+        .map_err(cannot("read", path))
 }
 
 /// Reads the next line with its line break; false at the end.
@@ -202,7 +202,7 @@ impl Verify {
         if verifier.checkpoint < last {
             let after = verifier.checkpoint + 1;
             text.push_str(&format!(
-                "\nNo checkpoint covers records from {after} on yet."
+                "\nRecords from {after} onward are not covered by a checkpoint yet."
             ));
         }
         session.out.line(&text)

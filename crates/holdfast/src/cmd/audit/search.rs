@@ -3,40 +3,42 @@
 use crate::cmd::incident::entity_id;
 use crate::failure::Failure;
 use crate::output::{one_line, plain_text, print_stderr};
+use crate::response::{data_of, elements};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
 use serde_json::Value as Json;
 
-/// Search the audit files of all nodes, newest requests first. Needs a file device, and sudo on sys/audit-search.
+/// Search the audit logs of all nodes, newest requests first.
 ///
-/// If something is missing, the output ends with what and why.
+/// Requires a file audit device and `sudo` on sys/audit-search. If the result is incomplete, the
+/// output ends with the reason.
 #[derive(Args)]
 pub(crate) struct Search {
-    /// Beginning of the path, such as secret/data/app/. Paths in a namespace begin with that of the namespace.
+    /// Path prefix, such as secret/data/app/. Paths in a namespace start with its path.
     path: Option<String>,
-    /// Only requests from this time on: 2026-05-04T10:00:00Z, or a duration before now such as 2h.
+    /// Start time: RFC 3339, such as 2026-05-04T10:00:00Z, or a duration ago, such as 2h.
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Only requests until this time.
+    /// End time, in the same formats as --since.
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
     /// Only this operation: read, list, scan, update, patch or delete.
     #[arg(long)]
     operation: Option<String>,
-    /// Only requests of this person or service: name or id of the entity.
+    /// Only requests by this entity, given by name or ID.
     #[arg(long, value_name = "NAME")]
     entity: Option<String>,
-    /// Only requests with this token, given by its accessor or by the hash of that in a record.
+    /// Only requests made with this token, given by its accessor or the accessor's HMAC.
     #[arg(long)]
     accessor: Option<String>,
-    /// Only the request with this id, as errors and logs show it.
+    /// Only the request with this ID, as shown in errors and logs.
     #[arg(long, value_name = "ID")]
     request: Option<String>,
-    /// Only requests that were refused or failed.
+    /// Only requests that were denied or failed.
     #[arg(long)]
     errors: bool,
-    /// Most requests to show, up to 1000.
+    /// Maximum number of requests to show, up to 1000.
     #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
     limit: u32,
 }
@@ -67,10 +69,10 @@ impl Search {
         if session.out.is_json() {
             return session.out.body(response.body.as_ref());
         }
-        let data = Json::Object(response.data().cloned().unwrap_or_default());
-        let records = data["records"].as_array().map_or(&[][..], Vec::as_slice);
+        let data = data_of(&response);
+        let records = elements(&data["records"]);
         if records.is_empty() {
-            session.out.line("No request matches.")?;
+            session.out.line("No matching requests.")?;
         } else {
             let headings = [
                 "Time (UTC)",

@@ -1,6 +1,6 @@
 //! `holdfast ceremony check`.
 
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::output::Output;
 use crate::session::Session;
@@ -10,14 +10,14 @@ use holdfast_crypto::{Share, ShareCheck, ShareSet};
 use serde_json::{Value as Json, json};
 use std::path::PathBuf;
 
-/// Check whether your share would unseal the cluster.
+/// Check that your key share is valid, without sending it.
 ///
-/// The check runs here, with the cluster's public share set. The share is not sent.
+/// The share is verified locally against the cluster's public share set.
 #[derive(Args)]
 pub(crate) struct Check {
-    /// The share, or `-` to read it from standard input. By default a hidden prompt asks for it.
+    /// Key share, or `-` for standard input. Prompted for if omitted.
     share: Option<String>,
-    /// Do not connect to a server: read the share set from this file, written by `holdfast read sys/share-set --json`.
+    /// Work offline with the share set in this file, from `holdfast read sys/share-set --json`.
     #[arg(long, value_name = "FILE")]
     share_set: Option<PathBuf>,
 }
@@ -30,9 +30,7 @@ impl Check {
     pub(super) fn run_offline(self, out: Output) -> Result<(), Failure> {
         let path = self.share_set.clone().unwrap_or_default();
         let sets = serde_json::from_str(&input::file_text(&path)?);
-        let sets: Json = sets.map_err(|error| {
-            Failure::caused_by(&format!("cannot read {}", path.display()), &error)
-        })?;
+        let sets: Json = sets.map_err(cannot("read", &path))?;
         self.check(&sets, out)
     }
 
@@ -67,7 +65,7 @@ pub(super) fn set_of(sets: &Json, share: &str) -> Result<(&'static str, ShareSet
     let active = read_set(sets, "active")
         .ok_or_else(|| Failure::local("there is no share set: the cluster is not initialized"))?;
     Err(Failure::local(format!(
-        "this share is mistyped or not of this cluster: it does not belong to share set {} (version {}). Compare it with your copy.",
+        "this share is mistyped or from another cluster: it does not belong to share set {} (version {}). Compare it with your copy.",
         hex::encode(active.set_id()),
         active.version()
     )))

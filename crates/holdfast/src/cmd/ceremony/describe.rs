@@ -1,6 +1,7 @@
 //! Ceremonies in plain words.
 
 use crate::output::plain_text;
+use crate::response::list;
 use holdfast_audit::report_digest;
 use holdfast_types::format_go_duration;
 use serde_json::Value as Json;
@@ -11,11 +12,11 @@ pub(super) fn title(kind: &Json) -> &'static str {
     match kind.as_str().unwrap_or_default() {
         "init" => "Initialization",
         "unseal" => "Unseal the cluster",
-        "rekey" => "Replace the key shares",
+        "rekey" => "Rekey: replace the key shares",
         "verify-shares" => "Verify the new key shares",
-        "generate-root" => "Create a root token",
-        "recover" => "Go on without the lost nodes",
-        _ => "Unknown to this program; update it",
+        "generate-root" => "Generate a root token",
+        "recover" => "Recover from quorum loss",
+        _ => "Unknown ceremony; upgrade the holdfast CLI",
     }
 }
 
@@ -24,21 +25,21 @@ pub(super) fn explain(pending: &Json) -> String {
     let ceremony = &pending["ceremony"];
     let text = |name: &str| plain_text(&ceremony[name]);
     let required = plain_text(&pending["required"]);
-    let when = format!("When {required} key holders have given their share,");
+    let when = format!("When {required} key holders have submitted their shares,");
     match ceremony["kind"].as_str().unwrap_or_default() {
         "unseal" => format!(
-            "{when} these nodes can decrypt the data and answer requests: {}.",
+            "{when} these nodes are unsealed and serve requests: {}.",
             list(&pending["sealed_nodes"])
         ),
         "rekey" => {
             let recipients = list(&ceremony["recipients"]);
             let who = if recipients.is_empty() {
-                "They are shown to the holder who gives the last share.".to_owned()
+                "They are shown to the holder who submits the last share.".to_owned()
             } else {
                 format!("Each is encrypted to its holder: {recipients}.")
             };
             let until = if ceremony["verify"] == true {
-                "all new holders have shown theirs"
+                "all new holders have verified theirs"
             } else {
                 "the new ones have unsealed a node"
             };
@@ -49,22 +50,22 @@ pub(super) fn explain(pending: &Json) -> String {
             )
         }
         "verify-shares" => format!(
-            "There are {} new shares, which do not replace the former ones yet. Each new holder shows here that they have theirs. When all have, the former shares are no longer valid. Enter your new share.",
+            "There are {} new shares, which do not replace the previous ones yet. Once every new holder has verified theirs, the previous shares become invalid. Enter your new share.",
             text("shares")
         ),
         "generate-root" => {
             let who = match ceremony["recipient"].as_str() {
                 Some(recipient) => format!("It is encrypted to {recipient}."),
-                None => "Only whoever started this can decode it.".to_owned(),
+                None => "Only the holder who started the ceremony can decode it.".to_owned(),
             };
             format!(
-                "{when} a new root token is created. With it, everything can be read and changed for {}. {who}",
+                "{when} a new root token is generated. It has unrestricted access for {}. {who}",
                 lifetime(&ceremony["ttl"])
             )
         }
-        "recover" => format!(
-            "A majority of the nodes is lost. {when} the nodes that are left form a new cluster:"
-        ),
+        "recover" => {
+            format!("The cluster has lost quorum. {when} the surviving nodes form a new cluster:")
+        }
         _ => String::new(),
     }
 }
@@ -72,11 +73,6 @@ pub(super) fn explain(pending: &Json) -> String {
 /// A duration in seconds.
 pub(super) fn lifetime(seconds: &Json) -> String {
     format_go_duration(Duration::from_secs(seconds.as_u64().unwrap_or_default()))
-}
-
-pub(super) fn list(items: &Json) -> String {
-    let items = items.as_array().into_iter().flatten();
-    items.map(plain_text).collect::<Vec<_>>().join(", ")
 }
 
 /// Identifies everything that the holders agree to. Computed here, so that a server cannot show one thing and name another.

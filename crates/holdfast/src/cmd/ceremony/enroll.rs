@@ -1,6 +1,6 @@
 //! `holdfast ceremony enroll`.
 
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::new_file::NewFile;
 use crate::output::Output;
 use clap::Args;
@@ -9,10 +9,10 @@ use serde_json::json;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-/// Create your holder key, to which shares are encrypted.
+/// Generate the age key pair to which your key share will be encrypted.
 ///
-/// Prints the public half. Give it to the operator, for `holdfast operator init --recipient`. The private half stays in the file,
-/// which only you can read; keep a copy in a safe place. `age` can use the file too.
+/// Prints the public key; give it to the operator for `holdfast operator init --recipient`. The
+/// private key goes to a file that only you can read and that `age` accepts. Back it up.
 #[derive(Args)]
 pub(crate) struct Enroll {
     /// New file for the private key.
@@ -29,9 +29,7 @@ impl Enroll {
             key.to_text().as_str()
         ));
         let file = NewFile::create(&self.out)?;
-        file.write(&text).map_err(|error| {
-            Failure::caused_by(&format!("cannot write {}", self.out.display()), &error)
-        })?;
+        file.write(&text).map_err(cannot("write", &self.out))?;
         if out.is_json() {
             return out.json(&json!({ "recipient": recipient, "file": self.out }));
         }

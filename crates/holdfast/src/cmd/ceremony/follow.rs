@@ -1,10 +1,10 @@
 //! Shows who takes part in a ceremony.
 
-use super::describe::list;
 use super::holders::Holders;
 use super::join::STATE;
 use crate::failure::Failure;
 use crate::output::{plain_text, print_stderr};
+use crate::response::list;
 use crate::session::Session;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
@@ -95,7 +95,7 @@ pub(super) async fn follow(
             let name = names.of(&json!(share));
             let name = name.map_or_else(String::new, |name| format!(" ({name})"));
             session.out.line(&format!(
-                "Share {share}{name} was given: {} of {}.",
+                "Share {share}{name} was submitted: {} of {}.",
                 now.len(),
                 plain_text(&pending["required"])
             ))?;
@@ -103,7 +103,7 @@ pub(super) async fn follow(
         seen = now;
         if std::mem::take(&mut is_first) {
             print_stderr(
-                "Waiting for the other key holders. You can stop with Ctrl-C: your share stays counted.",
+                "Waiting for the other key holders. You can exit with Ctrl-C; your share still counts.",
             );
         }
         tokio::time::sleep(INTERVAL).await;
@@ -117,10 +117,10 @@ fn ended(session: &Session, state: &Json, ceremony: &Json) -> Result<(), Failure
     let completed = state["completed"].as_array();
     if completed.is_some_and(|completed| completed.contains(&ceremony["id"])) {
         return session.out.line(
-            "Complete. `holdfast ceremony transcript` saves the signed record, which `holdfast ceremony verify` checks.",
+            "Complete. Save the signed transcript with `holdfast ceremony transcript`, and check it with `holdfast ceremony verify`.",
         );
     }
     Err(Failure::local(
-        "it has ended without a result: it was cancelled or started again, or has expired",
+        "the ceremony did not complete: it was canceled or restarted, or has expired",
     ))
 }

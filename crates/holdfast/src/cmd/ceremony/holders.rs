@@ -2,6 +2,7 @@
 
 use super::check::read_set;
 use super::transcript::fetch;
+use crate::response::elements;
 use crate::session::Session;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
@@ -42,10 +43,7 @@ pub(super) async fn holders(
     let mut lines = lines.filter_map(Result::ok);
     let made = lines.find(|line| has(line, "share_sets_after") && !has(line, "share_sets_before"));
     let made = made.unwrap_or_default();
-    let shares = made["result"]["new_shares"]
-        .as_array()
-        .into_iter()
-        .flatten();
+    let shares = elements(&made["result"]["new_shares"]).iter();
     let names = shares.filter_map(|one| {
         let name = one["recipient"].as_str()?.to_owned();
         Some((one["share"].as_u64()?, name))

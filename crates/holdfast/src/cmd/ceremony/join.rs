@@ -8,6 +8,7 @@ use crate::cmd::operator::{generate_root, recover, rekey, unseal};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
+use crate::response::elements;
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::{Client, Request};
@@ -16,26 +17,23 @@ use serde_json::{Value as Json, json};
 /// What waits for key holders. Anyone may ask for it.
 pub(super) const STATE: &str = "sys/ceremonies";
 
-/// Take part in what waits for key holders.
+/// Take part in the pending ceremony.
 ///
-/// Shows what will happen, who has taken part, and fingerprints to compare with the other holders. Then it asks for your share,
-/// and shows what the others do until the end. With --json, only prints what is pending.
+/// Shows what the ceremony will do, who has taken part, and fingerprints to compare with the other
+/// holders. Then prompts for your share and follows the progress until it completes. With --json,
+/// only prints the pending ceremonies.
 #[derive(Args, Default)]
 pub(super) struct Join {
-    /// The share, or `-` to read it from standard input. By default a hidden prompt asks for it.
+    /// Key share, or `-` for standard input. Prompted for if omitted.
     share: Option<String>,
-    /// Which one, if several are pending.
+    /// Ceremony to join if several are pending.
     #[arg(long, value_parser = ["unseal", "rekey", "verify-shares", "generate-root", "recover"])]
     kind: Option<String>,
 }
 
 impl Join {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let mut state = session
-            .call(Request::get(STATE))
-            .await?
-            .body
-            .unwrap_or_default();
+        let mut state = session.get(STATE).await?;
         let sealed = sealed_node(session, &state, self.kind.as_deref()).await;
         let session = sealed.as_ref().map_or(session, |(session, _)| session);
         if let Some((_, seen)) = &sealed {
@@ -51,15 +49,14 @@ impl Join {
             return session.out.json(&state);
         }
         if state["initialized"] != json!(true) {
-            let text = "The cluster has no key holders yet: `holdfast operator init` creates it.";
+            let text = "The cluster is not initialized: run `holdfast operator init`.";
             return session.out.line(text);
         }
-        let sets = session.call(Request::get("sys/share-set")).await?.body;
-        let sets = sets.unwrap_or_default();
+        let sets = session.get("sys/share-set").await?;
         show_cluster(session, &state, &sets)?;
         let Some(pending) = choose(&state, self.kind.as_deref())? else {
             return session.out.line(
-                "Nothing waits for key holders. `holdfast operator rekey` replaces the shares, `holdfast operator generate-root` creates a root token.",
+                "No ceremony is pending. Start one with `holdfast operator rekey` or `holdfast operator generate-root`.",
             );
         };
         let ceremony = &pending["ceremony"];
@@ -67,7 +64,9 @@ impl Join {
         introduce(session, pending, plan)?;
         let mut names = holders(session, pending, &sets, None).await;
         if lacks_participants(&state, pending) {
-            session.out.line("Only the sealed nodes know how many holders have taken part. Name one of them in --addr to see it.")?;
+            session.out.line(
+                "Only sealed nodes know the unseal progress. Pass one of them in --addr to see it.",
+            )?;
         } else {
             show_participants(session, pending, &names)?;
         }
@@ -88,9 +87,7 @@ impl Join {
             ("rekey", _) => rekey::contribute(session, id, &share).await?,
             ("verify-shares", _) => rekey::verify(session, id, &share).await?,
             _ => {
-                return Err(Failure::local(
-                    "update this program: it is too old for this",
-                ));
+                return Err(Failure::local("this ceremony needs a newer holdfast CLI"));
             }
         }
         drop(share);
@@ -175,12 +172,12 @@ fn show_cluster(session: &Session, state: &Json, sets: &Json) -> Result<(), Fail
 }
 
 fn choose<'a>(state: &'a Json, kind: Option<&str>) -> Result<Option<&'a Json>, Failure> {
-    let pending = state["pending"].as_array().map_or(&[][..], Vec::as_slice);
+    let pending = elements(&state["pending"]);
     let is_asked = |one: &&Json| kind.is_none_or(|kind| one["ceremony"]["kind"] == kind);
     let found: Vec<&Json> = pending.iter().filter(is_asked).collect();
     match (found.as_slice(), kind) {
         ([], None) => Ok(None),
-        ([], Some(_)) => Err(Failure::local("nothing of this kind is pending")),
+        ([], Some(_)) => Err(Failure::local("no ceremony of this kind is pending")),
         ([one], _) => Ok(Some(one)),
         (several, _) => {
             let kinds = several.iter().map(|one| {

@@ -15,9 +15,9 @@ use crate::output::Output;
 use crate::session::Session;
 use clap::{Args, Subcommand};
 
-/// For key holders: take part in what waits for you, such as unsealing the cluster.
+/// Take part in key ceremonies as a key holder: unseal, rekey, generate root.
 ///
-/// Without a command, the same as `holdfast ceremony join`.
+/// Without a subcommand, runs `holdfast ceremony join`.
 #[derive(Args)]
 pub(crate) struct Ceremony {
     #[command(subcommand)]

@@ -12,12 +12,10 @@ use serde_json::json;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-/// Decrypt a share or token that was encrypted to your holder key.
-///
-/// To unseal without showing the share: holdfast ceremony open --key FILE SHARE | holdfast operator unseal -
+/// Decrypt a key share or root token that was encrypted to your holder key.
 #[derive(Args)]
 pub(crate) struct Open {
-    /// File with your holder key.
+    /// File with your private holder key.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
     /// The encrypted share in base64 or hexadecimal, or `-` to read it from standard input.

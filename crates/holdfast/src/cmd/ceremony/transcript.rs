@@ -1,6 +1,6 @@
 //! `holdfast ceremony transcript`.
 
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::new_file::NewFile;
 use crate::output::plain_text;
@@ -10,16 +10,16 @@ use holdfast_client::{CallError, Request};
 use serde_json::json;
 use std::path::PathBuf;
 
-/// Save the signed record of the last ceremonies: what was done, when, and with which shares.
+/// Save the signed transcript of recent ceremonies: what was done, when, with which shares.
 ///
-/// `holdfast ceremony verify` shows and checks it without a connection. Keep a copy after each ceremony: the cluster keeps only the
-/// last 100, and whoever has a node's certificate can delete them there. Takes a token with sudo, or a share.
+/// Requires a token with `sudo`, or a key share. Save a copy after each ceremony: the cluster keeps
+/// only the last 100, and an attacker with a node's certificate can delete them.
 #[derive(Args)]
 pub(super) struct Transcript {
-    /// New file. By default the record is printed.
+    /// New file to write. Defaults to standard output.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Your share, or `-` to read it from standard input. By default a hidden prompt asks for it if your token does not suffice.
+    /// Key share, or `-` for standard input. Prompted for if omitted and your token lacks `sudo`.
     share: Option<String>,
 }
 
@@ -40,9 +40,7 @@ impl Transcript {
             };
         };
         let written = NewFile::create(path)?.write(&file);
-        written.map_err(|error| {
-            Failure::caused_by(&format!("cannot write {}", path.display()), &error)
-        })?;
+        written.map_err(cannot("write", path))?;
         session.out.done(&format!(
             "Saved. Next: holdfast ceremony verify {}",
             path.display()

@@ -1,8 +1,9 @@
 //! `holdfast ceremony verify`.
 
-use super::describe::{fingerprint, grouped, lifetime, list, title};
-use crate::failure::Failure;
+use super::describe::{fingerprint, grouped, lifetime, title};
+use crate::failure::{Failure, cannot};
 use crate::output::plain_text;
+use crate::response::list;
 use crate::session::Session;
 use clap::Args;
 use holdfast_audit::SignedTranscripts;
@@ -10,15 +11,15 @@ use holdfast_transport::is_signed_by_authority;
 use serde_json::{Value as Json, json};
 use std::path::PathBuf;
 
-/// Verify and show a record from `holdfast ceremony transcript`. Needs no connection.
+/// Verify and show a ceremony transcript, offline.
 ///
-/// Pass the cluster's `ca.pem` with --ca-cert or HOLDFAST_CACERT, or its public key with --key. Otherwise only changes are found:
-/// anyone could have made the record.
+/// Pass the cluster CA (ca.pem) with --ca-cert or HOLDFAST_CACERT, or the cluster's public key with
+/// --key. Without either, only integrity is checked, not who signed the transcript.
 #[derive(Args)]
 pub(super) struct Verify {
-    /// The record.
+    /// File written by `holdfast ceremony transcript`.
     file: PathBuf,
-    /// The cluster's public key, as `holdfast incident key` shows it.
+    /// The cluster's public key, as shown by `holdfast incident key`.
     #[arg(long)]
     key: Option<String>,
 }
@@ -26,15 +27,14 @@ pub(super) struct Verify {
 impl Verify {
     pub(super) fn run(self, session: &Session) -> Result<(), Failure> {
         let name = self.file.display();
-        let file = std::fs::read_to_string(&self.file)
-            .map_err(|error| Failure::caused_by(&format!("cannot read {name}"), &error))?;
+        let file = std::fs::read_to_string(&self.file).map_err(cannot("read", &self.file))?;
         let (lines, signed) = SignedTranscripts::verify(&file)
             .map_err(|why| Failure::local(format!("{name}: {why}")))?;
         let is_known = self.compare(&signed, session.authority())?;
         let transcripts = lines.iter().map(|line| serde_json::from_str(line));
         let transcripts: Vec<Json> = transcripts
             .collect::<Result<_, _>>()
-            .map_err(|error| Failure::caused_by(&format!("cannot read {name}"), &error))?;
+            .map_err(cannot("read", &self.file))?;
         if session.out.is_json() {
             return session.out.json(&json!({
                 "time": signed.time, "key": signed.key, "compared": is_known, "transcripts": transcripts,
@@ -62,19 +62,19 @@ impl Verify {
     ) -> Result<bool, Failure> {
         match (&self.key, authority) {
             (Some(key), _) if *key == signed.key => Ok(true),
-            (Some(_), _) => Err(Failure::local("it was signed with another key")),
+            (Some(_), _) => Err(Failure::local("the transcript was signed with another key")),
             (None, None) => Ok(false),
             (None, Some(authority)) => {
                 let signature = signed.authority_signature().ok_or_else(|| {
                     Failure::local(
-                        "it has no signature of a certificate authority, because the cluster does not have the key: pass --key with the cluster's public key, which `holdfast incident key` shows",
+                        "the transcript is not signed by a CA, because the cluster does not hold the CA key: pass --key with the public key that `holdfast incident key` shows",
                     )
                 })?;
                 if is_signed_by_authority(authority, &signed.text(), &signature) {
                     return Ok(true);
                 }
                 Err(Failure::local(
-                    "another certificate authority signed it than the one in --ca-cert or HOLDFAST_CACERT, which must be the cluster's ca.pem",
+                    "the transcript was signed by another CA than the one in --ca-cert or HOLDFAST_CACERT, which must be the cluster's ca.pem",
                 ))
             }
         }

@@ -28,13 +28,13 @@ const KEPT: usize = 15;
 /// Former requests per second that are kept for the chart.
 const HISTORY: usize = 1_000;
 
-/// Show nodes, load, latencies and alarms, refreshed every two seconds. `q` quits.
+/// Show a live dashboard of nodes, request rates, latencies and alarms.
 ///
-/// The token needs policies to read sys/ha-status and sys/metrics. Without them, the dashboard shows less and says what is
-/// missing.
+/// Refreshes every two seconds; press `q` to quit. Requires `read` on sys/ha-status and
+/// sys/metrics. Without these permissions, it shows less and says what is missing.
 #[derive(Args)]
 pub(crate) struct Dashboard {
-    /// Print the state once, as text. This is the default if the output is not a terminal.
+    /// Print the state once, as text. This is the default if standard output is not a terminal.
     #[arg(long)]
     once: bool,
 }
@@ -151,8 +151,7 @@ async fn follow(
                 kept.push_back(now);
             }
             Err(failure) => {
-                let why = failure.text.lines().next().unwrap_or_default();
-                board.alarms = vec![format!("No node answers: {why}")];
+                board.alarms = vec![format!("No node is reachable: {}", failure.first_line())];
                 board.nodes.clear();
                 (board.leader, board.serving) = (None, 0);
             }

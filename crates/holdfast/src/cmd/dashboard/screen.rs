@@ -112,7 +112,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, board: &Board, history: &[u64]) {
         .map(|text| Line::styled(format!(" Not shown: {text}"), Color::Yellow))
         .collect();
     frame.render_widget(Paragraph::new(notes).wrap(Wrap { trim: false }), missing);
-    let help = " q quits   Read, Write: 99 % took less, in ms   Disk: free";
+    let help = " q: quit   Read, Write: p99 latency in ms   Free: disk space";
     frame.render_widget(Line::styled(help, Color::DarkGray), keys);
 }
 
@@ -182,7 +182,7 @@ mod tests {
             "Alarms: 3",
             "Node 3 does not answer",
             "Not shown: latencies",
-            "q quits",
+            "q: quit",
         ] {
             assert!(text.contains(part), "{part}\n{text}");
         }

@@ -3,6 +3,7 @@
 //! The first run creates them. Later runs reuse them, because the cluster stores the addresses of its members.
 
 use super::DevArgs;
+use crate::new_file::replace;
 use anyhow::{Context, bail, ensure};
 use holdfast_transport::{ClusterAuthority, write_secret_file};
 use holdfast_types::NodeId;
@@ -10,10 +11,10 @@ use holdfast_types::limits::NODES_MAX;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
 use std::fs;
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
-use tempfile::{NamedTempFile, TempDir};
+use tempfile::TempDir;
 
 const CLUSTER_NAME: &str = "dev";
 
@@ -97,24 +98,13 @@ impl State {
         let parsed = serde_json::from_slice(&text);
         parsed
             .map(Some)
-            .map_err(|_| anyhow::anyhow!("{} is damaged", file.display()))
+            .map_err(|_| anyhow::anyhow!("{} is corrupt", file.display()))
     }
 
     /// Writes a state file atomically. Only its owner can read it.
     pub(super) fn write(&self, file: &Path) -> anyhow::Result<()> {
-        let write = || {
-            let dir = match file.parent() {
-                Some(dir) if !dir.as_os_str().is_empty() => dir,
-                _ => Path::new("."),
-            };
-            let mut temporary = NamedTempFile::new_in(dir)?;
-            serde_json::to_writer_pretty(&mut temporary, self)?;
-            temporary.write_all(b"\n")?;
-            temporary.as_file().sync_all()?;
-            temporary.persist(file)?;
-            anyhow::Ok(())
-        };
-        write().with_context(|| format!("cannot write {}", file.display()))
+        let text = serde_json::to_string_pretty(self)? + "\n";
+        replace(file, &text).with_context(|| format!("cannot write {}", file.display()))
     }
 
     /// Checks that the flags match this existing cluster, and that its ports are free.

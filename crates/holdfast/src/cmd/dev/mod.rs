@@ -24,28 +24,29 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// How often the server processes are checked.
 const WATCH_PERIOD: Duration = Duration::from_millis(200);
 
-/// Run an unsealed cluster for development. It stops with this command.
+/// Run an unsealed development cluster in the foreground.
 #[derive(Args, Default)]
 pub(crate) struct DevArgs {
     /// Number of nodes [default: 1, or the number in the data directory].
     #[arg(long, value_name = "N")]
     nodes: Option<u64>,
-    /// API address of the first node. The others use free ports [default: 127.0.0.1:8200].
+    /// API address of the first node; the others use free ports [default: 127.0.0.1:8200].
     #[arg(long, value_name = "ADDR", env = "VAULT_DEV_LISTEN_ADDRESS")]
+    #[arg(hide_env_values = true)]
     listen: Option<SocketAddr>,
-    /// Keep the cluster in this directory and reuse it next time. By default its data is deleted on exit.
+    /// Persist the cluster in this directory. By default, its data is deleted on exit.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Write nodes, unseal keys and root token to this JSON file (mode 0600) when the cluster is ready.
+    /// Write the nodes, unseal keys and root token to this JSON file (mode 0600) once ready.
     #[arg(long, value_name = "FILE")]
     state_file: Option<PathBuf>,
-    /// Serve HTTPS, with a certificate from the cluster's own authority.
+    /// Serve HTTPS with a certificate from the cluster CA.
     #[arg(long)]
     tls: bool,
-    /// Start sealed, as in production. A new cluster is not initialized.
+    /// Start sealed, as in production. A new cluster is left uninitialized.
     #[arg(long)]
     sealed: bool,
-    /// Use this root token.
+    /// Root token to use instead of a random one.
     #[arg(
         long,
         value_name = "TOKEN",
@@ -70,7 +71,7 @@ async fn serve(args: &DevArgs) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::register()?;
     anyhow::ensure!(
         !(args.sealed && args.root_token.is_some()),
-        "--root-token needs a cluster that is not --sealed"
+        "--root-token cannot be combined with --sealed"
     );
     if let Some(file) = &args.state_file {
         files::remove(file)?;

@@ -12,7 +12,7 @@ use holdfast_kubernetes::BASE64_KEYS;
 use serde_json::{Value as Json, json};
 
 pub(super) const CHANGED: &str =
-    "the server returns something else than what was written; somebody may have changed it";
+    "the secret read back differs from what was written; it may have been modified concurrently";
 
 /// What became of a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl Copier<'_> {
         secret: &mut Secret,
     ) -> Result<Outcome, Failure> {
         if target.path().is_empty() {
-            return Err(refused("--to is a whole engine: add a name for the secret"));
+            return Err(refused("--to is a mount: add a path for the secret"));
         }
         self.mounts.inherit(secret);
         if !target.is_versioned() {

@@ -50,7 +50,7 @@ impl Variables {
         if line.trim().is_empty() || line.trim_start().starts_with('#') {
             return Ok(after);
         }
-        let expected = "expected NAME=VALUE; a value of several lines needs quotes";
+        let expected = "expected NAME=VALUE; a multi-line value needs quotes";
         let (before, _) = line.split_once('=').ok_or(expected)?;
         let name = match before.trim().split_once(BLANKS) {
             Some(("export", name)) => name.trim(),

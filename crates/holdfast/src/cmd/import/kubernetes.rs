@@ -119,7 +119,9 @@ fn secret(object: &Value, line: usize) -> Result<Secret, (usize, String)> {
     for member in members("stringData")? {
         let text = match &member.value {
             Value::Null => "",
-            value => value.text().ok_or_else(|| wrong(member, "is not a text"))?,
+            value => value
+                .text()
+                .ok_or_else(|| wrong(member, "is not a string"))?,
         };
         binary.remove(&member.key);
         values.insert(member.key.clone(), text.into());
@@ -210,7 +212,7 @@ mod tests {
             ),
             (
                 format!("{YAML}stringData: {{a: [canary]}}"),
-                "line 6: prod/db: a is not a text",
+                "line 6: prod/db: a is not a string",
             ),
             (
                 format!("{YAML}---\n{YAML}"),

@@ -11,7 +11,7 @@ mod summary;
 mod vault;
 
 use super::kv::Location;
-use crate::cli::{EXIT_LOCAL, EXIT_REFUSED};
+use crate::cli::{EXIT_LOCAL, EXIT_REFUSED, Global};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{print_stderr, printable};
@@ -41,10 +41,11 @@ const MIB: u64 = 1024 * 1024;
 /// Time between two lines about the progress.
 const PROGRESS: Duration = Duration::from_secs(1);
 
-/// Copy secrets into a KV engine, then read them back and compare.
+/// Import secrets into a KV engine from Vault, a cloud, Kubernetes or a file.
 ///
-/// Can be repeated: secrets that are there already and equal are skipped. Those that differ are reported and not replaced, unless
-/// --overwrite is given. Values are never printed. What cannot be copied is named, and the exit code is then 4.
+/// Each secret is read back and compared. The import is idempotent: identical secrets are skipped,
+/// and different ones are reported but replaced only with --overwrite. Values are never printed.
+/// Anything that cannot be imported is listed, and the exit code is then 4.
 #[derive(Args)]
 pub(crate) struct Import {
     #[command(subcommand)]
@@ -53,59 +54,61 @@ pub(crate) struct Import {
 
 #[derive(Subcommand)]
 enum Origin {
-    /// From Vault or OpenBao. The token is in VAULT_TOKEN, BAO_TOKEN or ~/.vault-token.
+    /// Import from Vault or OpenBao.
     ///
-    /// VAULT_ variables belong to the source: set HOLDFAST_ADDR and HOLDFAST_TOKEN, or use `holdfast login`, for the target.
-    ///
-    /// VAULT_TOKEN=… holdfast import vault --from $VAULT_ADDR kv/ --to secret/
-    #[command(verbatim_doc_comment)]
+    /// The source's token comes from VAULT_TOKEN, BAO_TOKEN or ~/.vault-token. All VAULT_*
+    /// variables apply to the source; set HOLDFAST_ADDR and HOLDFAST_TOKEN, or log in, for the
+    /// target.
     Vault(vault::Vault),
-    /// From a file with NAME=VALUE lines, into one secret. Variables in values are not replaced.
+    /// Import a dotenv file (NAME=VALUE lines) into one secret.
     ///
-    /// Lines that Node.js, Python and shells read in different ways cause a warning or are refused.
+    /// Variables in values are not expanded. Lines that Node.js, Python and shells parse
+    /// differently cause a warning or an error.
     Env {
         /// File, or `-` for standard input.
         file: PathBuf,
         #[command(flatten)]
         target: Target,
     },
-    /// From Kubernetes Secrets, into NAMESPACE/NAME below the path. Only their values are copied.
+    /// Import the values of Kubernetes Secrets, into NAMESPACE/NAME below the target path.
     ///
-    /// Binary values are stored in base64 and listed in the custom metadata `base64_keys`.
-    ///
-    /// kubectl get secret -A -o json | holdfast import kubernetes - --to secret/kubernetes
-    #[command(verbatim_doc_comment)]
+    /// Binary values are stored in base64 and listed in the custom metadata key `base64_keys`.
     Kubernetes {
         /// Manifests, or the output of `kubectl get secret -o json` or `-o yaml`, or `-` for standard input.
         file: PathBuf,
         #[command(flatten)]
         target: Target,
     },
-    /// From AWS Secrets Manager. Uses AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and AWS_REGION.
+    /// Import from AWS Secrets Manager.
+    ///
+    /// Uses AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and AWS_REGION.
     Aws {
-        /// Only secrets whose name begins with this.
+        /// Only import secrets whose name has this prefix.
         #[arg(default_value = "")]
         prefix: String,
         #[command(flatten)]
         target: Target,
     },
-    /// From Google Secret Manager: the latest version of each secret. GOOGLE_APPLICATION_CREDENTIALS is the JSON file with a key of a
-    /// service account.
+    /// Import the latest version of each secret from Google Secret Manager.
+    ///
+    /// Uses the service account key file in GOOGLE_APPLICATION_CREDENTIALS.
     Gcp {
-        /// Only secrets whose name begins with this.
+        /// Only import secrets whose name has this prefix.
         #[arg(default_value = "")]
         prefix: String,
-        /// Id of the project; by default that of the service account.
+        /// Project ID. Defaults to the service account's project.
         #[arg(long, value_name = "ID")]
         project: Option<String>,
         #[command(flatten)]
         target: Target,
     },
-    /// From Azure Key Vault. Uses AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET.
+    /// Import from Azure Key Vault.
+    ///
+    /// Uses AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET.
     Azure {
-        /// Address of the vault, such as `https://NAME.vault.azure.net`.
+        /// URL of the key vault, such as `https://NAME.vault.azure.net`.
         vault: String,
-        /// Only secrets whose name begins with this.
+        /// Only import secrets whose name has this prefix.
         #[arg(default_value = "")]
         prefix: String,
         #[command(flatten)]
@@ -115,16 +118,16 @@ enum Origin {
 
 #[derive(Args)]
 struct Target {
-    /// Path in a KV engine, such as secret/app.
+    /// Target path in a KV engine, such as secret/app.
     #[arg(long, value_name = "PATH")]
     to: String,
-    /// Replace secrets that differ. In KV version 2, the former value stays as an older version.
+    /// Replace secrets that differ. KV version 2 keeps the previous value as an older version.
     #[arg(long)]
     overwrite: bool,
-    /// Only report what would be copied.
+    /// Only report what would be imported.
     #[arg(long)]
     dry_run: bool,
-    /// Stop when the secrets that were read are larger than this, in MiB.
+    /// Stop once the total size of the secrets exceeds this many MiB.
     #[arg(long, value_name = "MIB", default_value_t = 256)]
     max_size: u64,
 }
@@ -216,9 +219,12 @@ impl Source<'_> {
 }
 
 impl Import {
-    /// Whether `VAULT_` variables belong to the source.
-    pub(crate) const fn is_from_vault(&self) -> bool {
-        matches!(self.from, Origin::Vault(_))
+    /// The session with the target. `VAULT_` variables belong to the source if that is Vault.
+    pub(super) fn session(&self, global: Global) -> Result<Session, Failure> {
+        match self.from {
+            Origin::Vault(_) => Session::open_without_vault(global),
+            _ => Session::open(global),
+        }
     }
 
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
@@ -301,7 +307,7 @@ fn google() -> Result<(ServiceAccount, String), Failure> {
     const FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
     let path = variable(FILE);
     if path.is_empty() {
-        let text = format!("set {FILE} to the JSON file with a key of a service account");
+        let text = format!("set {FILE} to the path of a service account key file");
         return Err(Failure::local(text));
     }
     let wrong = |what: &str| Failure::local(format!("{FILE}: {what}"));
@@ -325,7 +331,7 @@ fn azure(vault: &str) -> Result<Tenant, Failure> {
         return Err(Failure::local(text));
     }
     if !http::is_protected(vault) {
-        let text = "the address of the vault must be one such as https://NAME.vault.azure.net";
+        let text = "the key vault's URL must have the form https://NAME.vault.azure.net";
         return Err(Failure::local(text));
     }
     Ok(tenant)
@@ -354,10 +360,7 @@ fn aws(prefix: String) -> Result<Secrets, Failure> {
 
 /// An error that concerns one secret. The others are copied.
 fn refused(text: &str) -> Failure {
-    Failure {
-        code: EXIT_REFUSED,
-        ..Failure::local(text)
-    }
+    Failure::new(EXIT_REFUSED, text)
 }
 
 /// Adds to each path why it cannot be copied, if so. A source can return any text as a name.
@@ -383,7 +386,7 @@ fn check_target(to: &Location) -> Result<(), Failure> {
     match to.path().split_once('/') {
         Some(("data", rest)) if to.is_versioned() => {
             let meant = to.at(rest).shown();
-            let text = format!("--to must be without the data/ of the API: --to {meant}");
+            let text = format!("--to must not contain the API's data/ segment: use --to {meant}");
             Err(Failure::local(text))
         }
         _ => Ok(()),

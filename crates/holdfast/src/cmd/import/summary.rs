@@ -119,8 +119,7 @@ impl Summary {
 
     pub(super) fn check(&self) -> Result<(), Failure> {
         if !self.failed.is_empty() {
-            let text =
-                "some secrets were not copied; run the command again after the cause is gone";
+            let text = "some secrets were not copied; fix the cause and run the command again";
             return Err(Failure::local(text));
         }
         if !self.different.is_empty() {
@@ -129,12 +128,10 @@ impl Summary {
             ));
         }
         if !self.left_out.is_empty() {
-            return Err(Failure {
-                code: EXIT_INCOMPLETE,
-                ..Failure::local(
-                    "something is left out: keep the source until you have checked the lines above",
-                )
-            });
+            return Err(Failure::new(
+                EXIT_INCOMPLETE,
+                "the import is incomplete: keep the source until you have checked the lines above",
+            ));
         }
         Ok(())
     }

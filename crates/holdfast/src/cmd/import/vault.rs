@@ -15,25 +15,25 @@ const SECRETS_MAX: usize = 1_000_000;
 
 #[derive(Args)]
 pub(super) struct Vault {
-    /// Address of the source, with `https://` and the port.
+    /// URL of the source, including the port.
     #[arg(long, value_name = "URL")]
     from: String,
     /// Path in a KV engine of the source, such as kv/ or kv/team.
     #[arg(value_name = "PATH")]
     source: String,
-    /// File with the token of the source.
+    /// File that contains the source's token.
     #[arg(long, value_name = "FILE")]
     from_token_file: Option<PathBuf>,
-    /// Namespace of the source. By default VAULT_NAMESPACE.
+    /// Namespace at the source. Defaults to VAULT_NAMESPACE.
     #[arg(long, value_name = "NAME")]
     from_namespace: Option<String>,
-    /// Certificate authority of the source (PEM file). By default VAULT_CACERT.
+    /// CA certificate of the source (PEM). Defaults to VAULT_CACERT.
     #[arg(long, value_name = "FILE")]
     from_ca_cert: Option<PathBuf>,
-    /// Copy all versions with their numbers, not only the latest.
+    /// Import all versions and preserve their numbers, instead of only the latest.
     ///
-    /// The source does not return the values of deleted versions, so these are destroyed at the target. --dry-run names them;
-    /// undelete those that you need first. Creation times become the time of the import.
+    /// Soft-deleted versions cannot be read, so they are destroyed at the target. --dry-run lists
+    /// them; undelete those that you need first. Creation times become the time of the import.
     #[arg(long)]
     all_versions: bool,
     #[command(flatten)]
@@ -164,8 +164,7 @@ impl Reader {
             }
             listed += 1;
             if found.len() + folders.len() + listed > SECRETS_MAX {
-                let text =
-                    format!("more than {SECRETS_MAX} secrets: import one folder after the other");
+                let text = format!("more than {SECRETS_MAX} secrets: import one folder at a time");
                 return Err(Failure::local(text));
             }
         }

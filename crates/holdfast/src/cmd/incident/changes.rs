@@ -3,6 +3,7 @@
 use super::plan::items;
 use crate::failure::Failure;
 use crate::output::plain_text;
+use crate::response::data_of;
 use crate::session::Session;
 use futures::StreamExt as _;
 use holdfast_client::Request;
@@ -30,7 +31,7 @@ impl Changes<'_> {
     /// What is left to do.
     pub(super) async fn left(&self) -> Result<Json, Failure> {
         let response = self.session.call(Request::get(&self.route)).await?;
-        Ok(Json::Object(response.data().cloned().unwrap_or_default()))
+        Ok(data_of(&response))
     }
 
     pub(super) async fn revoke_leases(&mut self) -> Result<(), Failure> {
@@ -108,7 +109,7 @@ impl Changes<'_> {
         while let Some((path, done)) = results.next().await {
             count += 1;
             let text = match &done {
-                Ok(()) => format!("[{count}/{total}] Changed: {path}"),
+                Ok(()) => format!("[{count}/{total}] Rotated: {path}"),
                 Err(why) => format!("[{count}/{total}] Failed: {path}: {why}"),
             };
             self.session.out.done(&text)?;
@@ -119,9 +120,7 @@ impl Changes<'_> {
 
     async fn send(&self, route: &str, body: Json) -> Result<(), String> {
         let done = self.session.client.call(Request::post(route, body)).await;
-        done.map(drop).map_err(|error| {
-            let text = Failure::from(error).text;
-            text.lines().next().unwrap_or_default().to_owned()
-        })
+        done.map(drop)
+            .map_err(|error| Failure::from(error).first_line())
     }
 }

@@ -54,7 +54,7 @@ impl Contained {
             }))?;
         } else {
             session.out.line(&format!(
-                "\nDone in {seconds:.1} s. Tokens revoked: {}. Leases revoked: {}. Secrets changed: {}.",
+                "\nDone in {seconds:.1} s. Tokens revoked: {}. Leases revoked: {}. Secrets rotated: {}.",
                 self.tokens, changes.leases, changes.secrets
             ))?;
             self.print_by_hand(session, by_hand)?;
@@ -91,7 +91,7 @@ impl Contained {
         } else {
             " Run the command again to see which are left."
         };
-        let text = format!("\nChange by hand: {}.{again}", by_hand.len());
+        let text = format!("\nRotate manually: {}.{again}", by_hand.len());
         session.out.line(&text)?;
         let rows: Vec<_> = by_hand.into_iter().map(|path| vec![path]).collect();
         print_some(session, &["Path"], rows.into_iter())
@@ -105,7 +105,7 @@ fn failures(failed: &BTreeMap<String, String>) -> Result<(), Failure> {
     let line = |(path, why): (&String, &String)| format!("\n  {path}: {why}");
     let lines: String = failed.iter().map(line).collect();
     Err(Failure::local(format!(
-        "{} not done:{lines}\nCorrect the cause, such as a system that does not answer or a missing right, then run the command again.",
+        "{} not done:{lines}\nFix the cause, such as an unreachable system or a missing permission, then run the command again.",
         failed.len()
     )))
 }

@@ -28,13 +28,13 @@ pub(crate) enum Incident {
     Revoke(revoke::Revoke),
     Report(report::Report),
     Verify(verify::Verify),
-    /// Show the public key with which the cluster signs reports.
+    /// Print the public key that verifies incident reports and ceremony transcripts.
     Key,
-    /// List the incidents with something left to do.
+    /// List the open incidents.
     List,
-    /// Close an incident without doing what is left.
+    /// Close an incident without completing its remaining steps.
     Close {
-        /// The id, as `holdfast incident list` shows it.
+        /// Incident ID, as shown by `holdfast incident list`.
         id: String,
     },
 }
@@ -78,13 +78,13 @@ impl Incident {
 #[derive(Args)]
 #[group(id = "leaked", multiple = false)]
 struct Leaked {
-    /// Login name of a person or service, or name or id of its entity: all its tokens, and its logins.
+    /// Compromised entity, by name, ID or login name. Covers all its tokens and logins.
     #[arg(long, value_name = "NAME")]
     entity: Option<String>,
-    /// Accessor of a token.
+    /// Accessor of the leaked token.
     #[arg(long)]
     accessor: Option<String>,
-    /// The token itself; `-` reads it from standard input.
+    /// The leaked token, or `-` for standard input.
     #[arg(long, value_name = "TOKEN")]
     leaked_token: Option<String>,
 }
@@ -130,13 +130,13 @@ pub(super) async fn entity_id(session: &Session, given: &str) -> Result<String, 
     match (ids.next(), ids.next()) {
         (Some(id), None) => Ok(id.clone()),
         (None, _) => Err(Failure::local(
-            "no entity has this name, login name or id; `holdfast list identity/entity/name` shows them. A user gets one with the first attempt to log in",
+            "no entity has this name, login name or ID; `holdfast list identity/entity/name` lists them. A user's entity is created at the first login attempt",
         )),
         _ => {
             let line = |(id, why): (&String, &String)| format!("\n  {id}  {why}");
             let lines: String = found.iter().map(line).collect();
             Err(Failure::local(format!(
-                "several entities have this name or login name; give the id of the right one:{lines}"
+                "several entities have this name or login name; pass the ID of one:{lines}"
             )))
         }
     }
@@ -158,7 +158,8 @@ async fn logins(session: &Session, name: &str) -> Result<BTreeMap<String, String
             Ok(page) => page,
             Err(CallError::Refused(refusal)) if refusal.status == 404 => return Ok(found),
             Err(error) => {
-                let hint = "Without the list of login names, only the id of an entity is accepted.";
+                let hint =
+                    "Without permission to list entity aliases, only an entity ID is accepted.";
                 return Err(Failure::from(error).with_hint(hint));
             }
         };

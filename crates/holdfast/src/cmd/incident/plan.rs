@@ -3,6 +3,7 @@
 use super::OPEN;
 use crate::failure::Failure;
 use crate::output::plain_text;
+use crate::response::data_of;
 use crate::session::Session;
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json, json};
@@ -22,7 +23,7 @@ pub(super) struct Plan {
 pub(super) async fn ask(session: &Session, route: &str, fields: Json) -> Result<Json, Failure> {
     let request = Request::post(&format!("sys/incident/{route}"), fields);
     let response = session.call(request).await?;
-    Ok(Json::Object(response.data().cloned().unwrap_or_default()))
+    Ok(data_of(&response))
 }
 
 pub(super) fn items(of: &Json, name: &str) -> Vec<Json> {
@@ -160,7 +161,7 @@ impl Plan {
         if reach["type"] == "path" {
             out.line(&format!("Leaked secret: {name}"))?;
             out.line(&format!(
-                "Those who may read it stay valid (`holdfast access` lists them): tokens {}, identities {}",
+                "Readers are not revoked (`holdfast access` lists them): tokens {}, identities {}",
                 count("tokens"),
                 count("identities")
             ))?;
@@ -179,11 +180,11 @@ impl Plan {
         }
         out.line(&format!("Leases to revoke: {}", count("leases")))?;
         let secrets = items(reach, "secrets");
-        out.line(&format!("Secrets to change: {}", secrets.len()))?;
+        out.line(&format!("Secrets to rotate: {}", secrets.len()))?;
         let row = |secret: &Json| vec![plain_text(&secret["path"]), plain_text(&secret["state"])];
         print_some(session, &["Path", "State"], secrets.iter().map(row))?;
         let hand = self.by_hand.len();
-        out.line(&format!("Secrets to change by hand: {hand}"))?;
+        out.line(&format!("Secrets to rotate manually: {hand}"))?;
         let row = |secret: &Json| vec![plain_text(&secret["path"])];
         print_some(session, &["Path"], self.by_hand.iter().map(row))?;
         for note in &self.notes {

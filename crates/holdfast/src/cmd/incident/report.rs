@@ -14,19 +14,20 @@ use serde_json::{Value as Json, json};
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-/// Print a signed list of everything that a credential did, from the audit files of the nodes.
+/// Print a signed report of all requests made with a credential, from the nodes' audit logs.
 ///
-/// The files are verified first. Tokens that the credential created are included. Redirect the output to a file; `holdfast
-/// incident verify` checks it later without a connection. With --json, each line is a JSON object. --namespace is that of
-/// the entity; the token must be one of the root namespace, to which the audit devices belong.
+/// The logs are verified first, and tokens that the credential created are included. Redirect the
+/// report to a file, which `holdfast incident verify` checks offline. With --json, each line is a
+/// JSON object. --namespace selects the entity's namespace; your token must belong to the root
+/// namespace, which owns the audit devices.
 #[derive(Args)]
 pub(crate) struct Report {
     #[command(flatten)]
     leaked: Leaked,
-    /// Leave out what happened before: a time, or a duration before now such as 2h.
+    /// Start time: RFC 3339, or a duration ago, such as 2h.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<u64>,
-    /// Audit files of all nodes. Rotated files of a node in order, oldest first.
+    /// Audit log files of all nodes. Pass each node's rotated files oldest first.
     #[arg(required = true, value_name = "AUDIT_FILE")]
     files: Vec<PathBuf>,
 }
@@ -76,7 +77,7 @@ impl Report {
         if timeline.problems.is_empty() {
             return Ok(());
         }
-        let text = "the files are incomplete or were changed; the report contains the details";
+        let text = "the audit logs are incomplete or were modified; the report has the details";
         Err(Failure::local(text))
     }
 }

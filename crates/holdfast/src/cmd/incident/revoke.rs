@@ -16,23 +16,23 @@ use std::time::Instant;
 /// Maximum number of requests for the remaining tokens of an entity. Each returns up to 500.
 const TOKEN_ROUNDS_MAX: usize = 1_000;
 
-/// Revoke a leaked credential, and change every secret that it could read.
+/// Revoke a leaked credential and rotate every secret that it could read.
 ///
-/// First the credential is revoked: a token with all its children, or an entity, which is disabled. Then its leases are
-/// revoked, and the secrets that Holdfast can change are changed. The others are listed. Run the command again to
-/// continue after an interruption or a failure. `holdfast write identity/entity/id/ID disabled=false` lets an entity log in
-/// again.
+/// Revokes the token with its children, or disables the entity and revokes its tokens. Then revokes
+/// its leases, rotates the secrets that Holdfast manages, and lists the others. Run the command
+/// again to resume after an interruption or a failure. To re-enable an entity, run `holdfast write
+/// identity/entity/id/ID disabled=false`.
 #[derive(Args)]
 pub(crate) struct Revoke {
     #[command(flatten)]
     leaked: Leaked,
-    /// Path of a secret that leaked. Only this secret is changed, and leases below the path are revoked.
+    /// Path of a leaked secret. Rotates only this secret, and revokes the leases below the path.
     #[arg(long, conflicts_with = "leaked")]
     path: Option<String>,
-    /// List only stored secrets that were read since then: a time, or a duration before now such as 2h.
+    /// List only static secrets read since this time: RFC 3339, or a duration ago, such as 2h.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<u64>,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,
     /// Only show what would be done.
@@ -63,8 +63,7 @@ impl Revoke {
             return plan.print(session);
         }
         if plan.reach["calls"] == true {
-            let text =
-                "this command uses a token of the leaked credential; log in with another one";
+            let text = "your own token belongs to the leaked credential; log in with another one";
             return Err(Failure::local(text));
         }
         if !session.out.is_json() {
@@ -95,7 +94,7 @@ impl Revoke {
             let response = session.call(Request::get(&route)).await?;
             return session.out.body(response.body.as_ref());
         }
-        let text = "The credential is already revoked. Continuing with what is left.";
+        let text = "The credential is already revoked. Resuming the remaining steps.";
         session.out.done(text)?;
         self.confirm()?;
         let start = Instant::now();
@@ -120,10 +119,10 @@ impl Revoke {
         }
         let stdin = std::io::stdin();
         if !stdin.is_terminal() {
-            let text = "cannot ask without a terminal: pass --yes to go on, or --dry-run";
+            let text = "cannot ask without a terminal: pass --yes to proceed, or --dry-run";
             return Err(Failure::local(text));
         }
-        crate::output::print_stderr("Go on? Type yes:");
+        crate::output::print_stderr("Proceed? Type yes:");
         let mut line = String::new();
         let read = stdin.lock().read_line(&mut line);
         read.map_err(|error| Failure::caused_by("cannot read from the terminal", &error))?;
@@ -145,7 +144,7 @@ async fn contain(session: &Session, reach: &Json, fields: &Json) -> Result<usize
             let request = Request::post(&route, json!({ "disabled": true }));
             session.call(request).await?;
             session.out.done(&format!(
-                "Disabled the entity. After its password or keys were changed, let it log in again: `holdfast write {route} disabled=false`"
+                "Disabled the entity. After rotating its password or keys, re-enable it: `holdfast write {route} disabled=false`"
             ))?;
         }
         count = revoke_tokens(session, reach).await?;

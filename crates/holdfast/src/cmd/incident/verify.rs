@@ -1,6 +1,6 @@
 //! `holdfast incident verify`.
 
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::session::Session;
 use clap::Args;
 use holdfast_audit::ReportSignature;
@@ -8,12 +8,12 @@ use serde::Deserialize;
 use serde_json::json;
 use std::path::PathBuf;
 
-/// Verify that a report was not changed since the cluster signed it. Needs no connection.
+/// Verify the signature of an incident report, offline.
 #[derive(Args)]
 pub(crate) struct Verify {
-    /// The report.
+    /// File written by `holdfast incident report`.
     file: PathBuf,
-    /// The cluster's public key, as `holdfast incident key` shows it. Without it, anyone could have signed the report.
+    /// The cluster's public key, from `holdfast incident key`. Without it, any signer is accepted.
     #[arg(long)]
     key: Option<String>,
 }
@@ -21,12 +21,11 @@ pub(crate) struct Verify {
 impl Verify {
     pub(super) fn run(self, session: &Session) -> Result<(), Failure> {
         let name = self.file.display();
-        let report = std::fs::read(&self.file)
-            .map_err(|error| Failure::caused_by(&format!("cannot read {name}"), &error))?;
+        let report = std::fs::read(&self.file).map_err(cannot("read", &self.file))?;
         let signature = signature(&report);
         let signature = signature.ok_or_else(|| {
             Failure::local(format!(
-                "{name} was changed after it was signed, or is no report"
+                "{name} was changed after it was signed, or is not a report"
             ))
         })?;
         if self.key.as_ref().is_some_and(|key| *key != signature.key) {

@@ -43,7 +43,7 @@ pub(crate) fn suggestion(mount: &Mount, path: &str) -> String {
     };
     match location.filter(is_for_kv) {
         Some(location) => format!(
-            ". Secrets have commands of their own, such as `holdfast kv get {}`",
+            ". For KV version 2, use `holdfast kv get {}`",
             quoted(&location.shown())
         ),
         None => String::new(),
@@ -122,7 +122,7 @@ impl Location {
             return Ok(());
         };
         Err(Failure::local(format!(
-            "{} is the path for the API. Did you mean {}? To use a secret that is named {}, put --mount {} before {}",
+            "{} is an API path. Did you mean {}? For a secret that is really named {}, put --mount {} before {}",
             self.shown(),
             self.at(path).shown(),
             self.path,

@@ -4,10 +4,11 @@ use super::SecretPath;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
+use crate::response::without_nulls;
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
-use serde_json::{Map, Value as Json};
+use serde_json::{Map, Value as Json, json};
 
 #[derive(Subcommand)]
 pub(crate) enum Metadata {
@@ -25,19 +26,19 @@ pub(crate) enum Metadata {
 pub(crate) struct Settings {
     #[command(flatten)]
     path: SecretPath,
-    /// Number of versions to keep. 0 uses the mount's setting.
+    /// Number of versions to keep; 0 uses the mount's setting.
     #[arg(long, value_name = "COUNT")]
     max_versions: Option<u64>,
-    /// Require --cas for every write.
+    /// Require check-and-set (--cas) for every write.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     cas_required: Option<bool>,
-    /// Delete each version this long after it was written, such as 720h.
+    /// Soft-delete each version this long after it was written, such as 720h.
     #[arg(long, value_name = "DURATION")]
     delete_version_after: Option<String>,
     /// Custom metadata. Can be repeated.
     #[arg(long = "custom-metadata", value_name = "KEY=VALUE")]
     custom: Vec<String>,
-    /// Remove a key of the custom metadata (only with patch). Can be repeated.
+    /// Custom metadata key to remove (patch only). Can be repeated.
     #[arg(long = "remove-custom-metadata", value_name = "KEY")]
     remove: Vec<String>,
 }
@@ -68,25 +69,14 @@ impl Metadata {
 
 impl Settings {
     fn body(&self) -> Result<Map<String, Json>, Failure> {
-        let mut body = Map::new();
-        if let Some(count) = self.max_versions {
-            body.insert("max_versions".to_owned(), Json::from(count));
-        }
-        if let Some(required) = self.cas_required {
-            body.insert("cas_required".to_owned(), Json::from(required));
-        }
-        if let Some(after) = &self.delete_version_after {
-            body.insert(
-                "delete_version_after".to_owned(),
-                Json::from(after.as_str()),
-            );
-        }
         let mut custom = input::text_pairs(&self.custom, "--custom-metadata")?;
         custom.extend(self.remove.iter().map(|key| (key.clone(), Json::Null)));
-        if !custom.is_empty() {
-            body.insert("custom_metadata".to_owned(), Json::Object(custom));
-        }
-        Ok(body)
+        Ok(without_nulls(&json!({
+            "max_versions": self.max_versions,
+            "cas_required": self.cas_required,
+            "delete_version_after": self.delete_version_after,
+            "custom_metadata": (!custom.is_empty()).then_some(custom),
+        })))
     }
 
     async fn send(
@@ -131,11 +121,7 @@ async fn get(session: &Session, path: &SecretPath) -> Result<(), Failure> {
 }
 
 fn row(number: &str, of: &Json) -> Vec<String> {
-    let text = |name: &str| of.get(name).map(plain_text).unwrap_or_default();
-    vec![
-        number.to_owned(),
-        text("created_time"),
-        text("deletion_time"),
-        text("destroyed"),
-    ]
+    let text = |name| of.get(name).map(plain_text).unwrap_or_default();
+    let fields = ["created_time", "deletion_time", "destroyed"].map(text);
+    [number.to_owned()].into_iter().chain(fields).collect()
 }

@@ -21,8 +21,10 @@ pub(crate) enum Kv {
     Put(write::Put),
     Patch(write::Patch),
     Delete(write::Delete),
-    Undelete(write::Undelete),
-    Destroy(write::Destroy),
+    /// Restore soft-deleted versions.
+    Undelete(write::Versions),
+    /// Permanently delete versions.
+    Destroy(write::Versions),
     List(read::List),
     /// Show and change a secret's versions and settings (KV version 2).
     #[command(subcommand)]
@@ -32,9 +34,9 @@ pub(crate) enum Kv {
 /// Path of a secret, as given on the command line.
 #[derive(Args)]
 pub(crate) struct SecretPath {
-    /// Path with the mount, such as secret/app/db. With --mount, the path inside the mount.
+    /// Path including the mount, such as secret/app/db; with --mount, relative to the mount.
     path: String,
-    /// Path of the mount.
+    /// Mount path of the KV engine.
     #[arg(long, value_name = "MOUNT")]
     mount: Option<String>,
 }
@@ -46,8 +48,8 @@ impl Kv {
             Self::Put(command) => command.run(session).await,
             Self::Patch(command) => command.run(session).await,
             Self::Delete(command) => command.run(session).await,
-            Self::Undelete(command) => command.run(session).await,
-            Self::Destroy(command) => command.run(session).await,
+            Self::Undelete(command) => command.run(session, "undelete", "Restored").await,
+            Self::Destroy(command) => command.run(session, "destroy", "Destroyed").await,
             Self::List(command) => command.run(session).await,
             Self::Metadata(command) => command.run(session).await,
         }

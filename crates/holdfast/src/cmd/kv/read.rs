@@ -5,17 +5,18 @@ use crate::cmd::paths::{self, print_keys};
 use crate::explain;
 use crate::failure::Failure;
 use crate::output::quoted;
+use crate::response::data_of;
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 
 /// Read a secret.
 #[derive(Args)]
 pub(crate) struct Get {
     #[command(flatten)]
     path: SecretPath,
-    /// Read this version. By default the latest.
+    /// Version to read. Defaults to the latest.
     #[arg(long, value_name = "NUMBER")]
     version: Option<u64>,
     /// Print only this field, without formatting.
@@ -28,7 +29,7 @@ pub(crate) struct Get {
 pub(crate) struct List {
     #[command(flatten)]
     path: SecretPath,
-    /// List all levels, not only the next one.
+    /// List recursively.
     #[arg(long)]
     recursive: bool,
 }
@@ -51,17 +52,11 @@ impl Get {
         if response.is_wrapped() {
             return paths::print_response(session, &response, self.field.as_deref());
         }
-        let data = response.data().cloned().unwrap_or_default();
-        let object = |name: &str| {
-            data.get(name)
-                .and_then(Json::as_object)
-                .cloned()
-                .unwrap_or_default()
-        };
-        let secret = if location.is_versioned() {
-            object("data")
-        } else {
-            data.clone()
+        let data = data_of(&response);
+        let object = |value: &Json| value.as_object().cloned().unwrap_or_default();
+        let secret = match location.is_versioned() {
+            true => object(&data["data"]),
+            false => object(&data),
         };
         if let Some(name) = &self.field {
             return paths::print_field(session, &secret, name);
@@ -74,7 +69,7 @@ impl Get {
             let path = location.in_both_forms();
             session.out.line(&format!("{path}\n"))?;
             session.out.heading("Metadata")?;
-            session.out.pairs(&object("metadata"))?;
+            session.out.pairs(&object(&data["metadata"]))?;
             session.out.line("")?;
             session.out.heading("Data")?;
         }
@@ -95,21 +90,11 @@ fn name_missing(failure: Failure, text: &str) -> Failure {
 
 /// For a deleted version, replaces the error text with one that names the version.
 fn explain_deleted(mut failure: Failure, location: &Location) -> Failure {
-    let metadata = |body: &Json| -> Option<Map<String, Json>> {
-        body.get("data")?.get("metadata")?.as_object().cloned()
-    };
-    if location.is_versioned()
-        && let Some(metadata) = failure.body.as_ref().and_then(metadata)
-    {
-        let version = metadata
-            .get("version")
-            .map(Json::to_string)
-            .unwrap_or_default();
-        let destroyed = metadata
-            .get("destroyed")
-            .and_then(Json::as_bool)
-            .unwrap_or(false);
-        failure.text = if destroyed {
+    let body = failure.body.clone().unwrap_or_default();
+    let metadata = &body["data"]["metadata"];
+    if location.is_versioned() && metadata.is_object() {
+        let version = &metadata["version"];
+        failure.text = if metadata["destroyed"] == true {
             format!("version {version} is destroyed and cannot be restored")
         } else {
             let path = quoted(&location.shown());

@@ -3,6 +3,7 @@
 use super::Location;
 use crate::failure::Failure;
 use crate::output::print_stderr;
+use crate::response::optional;
 use crate::session::Session;
 use futures::StreamExt as _;
 use holdfast_client::{CallError, Request};
@@ -132,13 +133,9 @@ fn add(
 
 /// `None` if there is nothing, or only a deleted version.
 async fn read(session: &Session, place: &Location) -> Result<Option<SecretValues>, CallError> {
-    let response = match session
-        .client
-        .call(Request::get(&place.route("data")))
-        .await
-    {
-        Err(error) if error.status() == Some(404) => return Ok(None),
-        response => response?,
+    let request = Request::get(&place.route("data"));
+    let Some(response) = optional(session.client.call(request).await)? else {
+        return Ok(None);
     };
     let data = response.data().cloned().unwrap_or_default();
     let owner = data.get("metadata");

@@ -14,15 +14,15 @@ use serde_json::{Map, Value as Json, json};
 pub(crate) struct Put {
     #[command(flatten)]
     path: SecretPath,
-    /// Fields as key=value, key=@file or key=- (standard input), or a JSON object as @file.json or - (standard input).
+    /// Fields as key=value, key=@file or key=- (standard input), or JSON as @file.json or -.
     #[arg(required = true)]
     data: Vec<String>,
-    /// Write only if this is the current version. 0: only if the secret does not exist.
+    /// Check-and-set: write only if this is the current version, or for 0, if the secret is new.
     #[arg(long, value_name = "VERSION")]
     cas: Option<u64>,
 }
 
-/// Change some fields of a secret and keep the others (KV version 2).
+/// Update some fields of a secret and keep the others (KV version 2).
 #[derive(Args)]
 pub(crate) struct Patch {
     #[command(flatten)]
@@ -37,12 +37,12 @@ pub(crate) struct Patch {
         value_delimiter = ','
     )]
     remove: Vec<String>,
-    /// Write only if this is the current version.
+    /// Check-and-set: write only if this is the current version.
     #[arg(long, value_name = "VERSION")]
     cas: Option<u64>,
 }
 
-/// Delete the latest version, or the given versions. `undelete` restores them.
+/// Delete a secret. KV version 2 soft-deletes the latest version, or the given versions.
 #[derive(Args)]
 pub(crate) struct Delete {
     #[command(flatten)]
@@ -50,24 +50,13 @@ pub(crate) struct Delete {
     /// Version numbers, separated by commas.
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     versions: Vec<u64>,
-    /// Also delete the copies in other systems. See `holdfast sync`.
+    /// Also delete the secret from its secrets sync destinations.
     #[arg(long, conflicts_with = "versions")]
     delete_copies: bool,
 }
 
-/// Restore deleted versions.
 #[derive(Args)]
-pub(crate) struct Undelete {
-    #[command(flatten)]
-    path: SecretPath,
-    /// Version numbers, separated by commas.
-    #[arg(long, value_name = "NUMBERS", value_delimiter = ',', required = true)]
-    versions: Vec<u64>,
-}
-
-/// Permanently delete versions.
-#[derive(Args)]
-pub(crate) struct Destroy {
+pub(crate) struct Versions {
     #[command(flatten)]
     path: SecretPath,
     /// Version numbers, separated by commas.
@@ -141,7 +130,9 @@ fn written(session: &Session, location: &Location, response: &Response) -> Resul
 impl Delete {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         if !self.versions.is_empty() {
-            return on_versions(session, &self.path, "delete", &self.versions, "Deleted").await;
+            let Self { path, versions, .. } = self;
+            let versions = Versions { path, versions };
+            return versions.run(session, "delete", "Deleted").await;
         }
         let location = self.path.locate(session).await?;
         let mut request = Request::delete(&location.route("data"));
@@ -156,35 +147,18 @@ impl Delete {
     }
 }
 
-impl Undelete {
-    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        on_versions(session, &self.path, "undelete", &self.versions, "Restored").await
+impl Versions {
+    pub(super) async fn run(
+        self,
+        session: &Session,
+        kind: &str,
+        done: &str,
+    ) -> Result<(), Failure> {
+        let (location, versions) = (self.path.locate(session).await?, self.versions);
+        location.require_versions()?;
+        let request = Request::post(&location.route(kind), json!({ "versions": versions }));
+        session.call(request).await?;
+        let text = format!("{done} versions {versions:?} of {}", location.shown());
+        session.out.done(&text)
     }
-}
-
-impl Destroy {
-    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        on_versions(session, &self.path, "destroy", &self.versions, "Destroyed").await
-    }
-}
-
-async fn on_versions(
-    session: &Session,
-    path: &SecretPath,
-    kind: &str,
-    versions: &[u64],
-    done: &str,
-) -> Result<(), Failure> {
-    let location = path.locate(session).await?;
-    location.require_versions()?;
-    session
-        .call(Request::post(
-            &location.route(kind),
-            json!({ "versions": versions }),
-        ))
-        .await?;
-    session.out.done(&format!(
-        "{done} versions {versions:?} of {}",
-        location.shown()
-    ))
 }

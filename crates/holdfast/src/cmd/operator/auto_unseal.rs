@@ -3,54 +3,48 @@
 use crate::failure::Failure;
 use crate::output::{plain_text, print_stderr};
 use crate::session::Session;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
 
-/// Manage automatic seals: other systems that unseal the nodes without key holders.
+/// Manage auto-unseal with a KMS, an HSM, a TPM or another cluster.
 ///
-/// Each is described by a `[[seal]]` section in the configuration of the nodes. Key shares go on working beside them. To
-/// replace one, add the new one, then remove the old one.
+/// Each seal is a `[[seal]]` section in the node configuration. Shamir key shares keep working
+/// alongside the seals. To migrate, add the new seal and then remove the old one.
 #[derive(Subcommand)]
 pub(crate) enum AutoUnseal {
-    /// List the automatic seals and check, on each node in --addr, whether they would unseal it.
+    /// List the auto-unseal seals, and test them on each node in --addr.
     List,
-    Add(Add),
-    Remove(Remove),
-}
-
-/// Add an automatic seal, or renew it. The system encrypts a key once and decrypts it for a test.
-#[derive(Args)]
-pub(crate) struct Add {
-    /// The `name` of the `[[seal]]` section. The node that receives the request must have this section.
-    name: String,
-}
-
-/// Remove an automatic seal.
-///
-/// Its system can still open copies of the data that were made before, such as backups.
-#[derive(Args)]
-pub(crate) struct Remove {
-    /// Name of the seal.
-    name: String,
+    /// Add or refresh an auto-unseal seal. It is tested by encrypting and decrypting a key.
+    Add {
+        /// The `name` of a `[[seal]]` section on the node that receives the request.
+        name: String,
+    },
+    /// Remove an auto-unseal seal.
+    ///
+    /// Its key can still decrypt earlier copies of the data, such as backups.
+    Remove {
+        /// Name of the seal.
+        name: String,
+    },
 }
 
 impl AutoUnseal {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::List => list(session).await,
-            Self::Add(Add { name }) => {
+            Self::Add { name } => {
                 let request = Request::post("sys/auto-unseal", json!({ "name": name }));
                 session.call(request).await?;
                 session.out.done(&format!(
-                    "Added {name}. Nodes with this section in their configuration unseal themselves now.\nNext: holdfast operator auto-unseal list"
+                    "Added {name}. Nodes that have this [[seal]] section now unseal automatically.\nNext: holdfast operator auto-unseal list"
                 ))
             }
-            Self::Remove(Remove { name }) => {
+            Self::Remove { name } => {
                 let request = Request::delete("sys/auto-unseal").query("name", &name);
                 session.call(request).await?;
                 session.out.done(&format!(
-                    "Removed {name}. Its system can still open backups and other copies of the data that were made before."
+                    "Removed {name}. Its key can still decrypt backups and other earlier copies of the data."
                 ))
             }
         }
@@ -84,7 +78,7 @@ async fn list(session: &Session) -> Result<(), Failure> {
         session.out.table(&headings, &rows)?;
     } else if first_failure.is_none() {
         session.out.done(
-            "There are no automatic seals. Add a [[seal]] section to the configuration of the nodes.",
+            "Auto-unseal is not configured. Add a [[seal]] section to the node configuration.",
         )?;
     }
     first_failure.map_or(Ok(()), Err)

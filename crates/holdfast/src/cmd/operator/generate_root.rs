@@ -11,24 +11,24 @@ use holdfast_client::Request;
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
-/// Create a root token with a quorum of key shares, for example when no other token is left.
+/// Generate a root token with a quorum of key shares.
 ///
-/// Each key holder runs this command and types a share. The first one gets a one-time password, the last one the encoded
-/// token. Only the two together give the token: the first holder decodes it with --decode.
+/// Each key holder runs this command and enters a share. The first gets a one-time password (OTP),
+/// and the last gets the encoded token. The first holder then decodes it with --decode.
 #[derive(Args)]
 pub(crate) struct GenerateRoot {
-    /// The share, or `-` to read it from standard input. By default a hidden prompt asks for it.
+    /// Key share, or `-` for standard input. Prompted for if omitted.
     share: Option<String>,
-    /// Time to live of the token, at most 24h. Only the first holder can choose it.
+    /// TTL of the token, at most 24h. Set by the first holder.
     #[arg(long, default_value = "1h", value_name = "DURATION")]
     ttl: String,
     /// Only show the progress.
     #[arg(long, conflicts_with_all = ["share", "cancel", "decode"])]
     status: bool,
-    /// Cancel it. Takes a share.
+    /// Cancel the root token generation. Requires a key share.
     #[arg(long, conflicts_with = "decode")]
     cancel: bool,
-    /// Decode this token with the one-time password, which a hidden prompt asks for. Needs no server.
+    /// Decode this encoded token offline. The OTP is prompted for.
     #[arg(long, value_name = "ENCODED", conflicts_with = "share")]
     decode: Option<String>,
 }
@@ -45,8 +45,7 @@ impl GenerateRoot {
             }
             return session.out.value(&token);
         }
-        let status = session.call(Request::get(ATTEMPT)).await?.body;
-        let status = status.unwrap_or_default();
+        let status = session.get(ATTEMPT).await?;
         if self.status {
             return show_progress(session, &status);
         }
@@ -55,10 +54,9 @@ impl GenerateRoot {
         if self.cancel {
             let cancel = Request::delete(ATTEMPT).with_body(json!({ "key": share }));
             session.call(cancel).await?;
-            return session.out.done("Cancelled.");
+            return session.out.done("Canceled.");
         }
-        let started = status.get("started").and_then(Json::as_bool) == Some(true);
-        if started {
+        if status["started"] == true {
             return contribute(session, &status["nonce"], share).await;
         }
         let body = json!({ "key": share, "ttl": self.ttl });
@@ -106,7 +104,7 @@ fn show(session: &Session, answer: &Json) -> Result<(), Failure> {
                 .out
                 .line(&format!("Encoded root token: {encoded}"))?;
             session.out.line(&format!(
-                "Send it to the key holder who started. They run:\n  holdfast operator generate-root --decode {encoded}"
+                "Send it to the key holder who has the one-time password. They run:\n  holdfast operator generate-root --decode {encoded}"
             ))
         }
     }
@@ -116,8 +114,8 @@ fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> {
     if session.out.is_json() {
         return session.out.json(status);
     }
-    if status.get("started").and_then(Json::as_bool) != Some(true) {
-        return session.out.line("Nobody is creating a root token.");
+    if status["started"] != true {
+        return session.out.line("No root token generation is in progress.");
     }
     let number = |name: &str| status.get(name).map(plain_text).unwrap_or_default();
     let (progress, required) = (number("progress"), number("required"));

@@ -4,16 +4,19 @@ use super::members_wait;
 use crate::cmd::cluster::{Invite, invite};
 use crate::failure::Failure;
 use crate::output::plain_text;
+use crate::response::elements;
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json, json};
 
-/// List and change the nodes of the cluster. Without a command, lists them.
+/// List and change the cluster's Raft members.
+///
+/// Without a subcommand, lists the members.
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Members {
-    /// First wait until all nodes are unsealed and have caught up. Run this between the upgrades of two nodes.
+    /// First wait until all nodes are unsealed and caught up, as a rolling upgrade requires.
     #[arg(long)]
     wait: bool,
     #[command(subcommand)]
@@ -22,24 +25,23 @@ pub(crate) struct Members {
 
 #[derive(Subcommand)]
 enum Command {
-    /// List the nodes.
+    /// List the members.
     List,
-    /// Invite a new machine. The same as `holdfast cluster invite`.
+    /// Invite a new node; the same as `holdfast cluster invite`.
     Add(Invite),
-    /// Give a node a vote. New nodes get one by themselves.
+    /// Promote a node to voter. Autopilot promotes new nodes automatically.
     Promote(Node),
-    /// Take a node's vote. It still replicates and answers reads.
+    /// Demote a voter to a non-voter, which still replicates data and serves reads.
     Demote(Node),
-    /// Remove a node for good. Its certificate is refused at once, and its id is never used again.
+    /// Permanently remove a node. Its certificate is rejected at once, and its ID is never reused.
     Remove(Node),
-    /// Replace a node that is broken or in quarantine: invite a new machine, and remove the old node when the new one has
-    /// caught up.
+    /// Replace a failed or quarantined node: invite a new one, and remove the old one after it.
     Replace(Node),
 }
 
 #[derive(Args)]
 struct Node {
-    /// ID of the node.
+    /// Node ID.
     node: u64,
 }
 
@@ -52,10 +54,10 @@ impl Members {
             None | Some(Command::List) => list(session).await,
             Some(Command::Add(invite)) => invite.run(session).await,
             Some(Command::Promote(Node { node })) => {
-                change(session, "promote", node, "has a vote").await
+                change(session, "promote", node, "is now a voter").await
             }
             Some(Command::Demote(Node { node })) => {
-                change(session, "demote", node, "has no vote any more").await
+                change(session, "demote", node, "is now a non-voter").await
             }
             Some(Command::Remove(Node { node })) => {
                 change(session, "remove-peer", node, "is removed").await
@@ -73,7 +75,8 @@ async fn change(session: &Session, path: &str, node: u64, done: &str) -> Result<
 }
 
 async fn replace(session: &Session, node: u64) -> Result<(), Failure> {
-    let nodes = nodes(session).await?;
+    let status = session.get("sys/ha-status").await?;
+    let nodes = elements(&status["nodes"]);
     if !nodes.iter().any(|member| member["node_id"] == node) {
         let text = format!(
             "node {node} is not a member. `holdfast operator members` lists them; `holdfast cluster invite` adds a new one"
@@ -86,17 +89,11 @@ async fn replace(session: &Session, node: u64) -> Result<(), Failure> {
     let machine = if others * 2 > voters().count() {
         "The new node can run on the same machine: stop the old one, wait until it has exited, and empty its data directory first."
     } else {
-        "Until then the cluster needs the old one: keep it running."
+        "Until then, the cluster needs the old node for quorum: keep it running."
     };
     let note =
-        format!("\n\nNode {node} is removed by itself when the new node has caught up. {machine}");
+        format!("\n\nAutopilot removes node {node} once the new node has caught up. {machine}");
     invite(session, json!({ "replaces": node }), &note).await
-}
-
-async fn nodes(session: &Session) -> Result<Vec<Json>, Failure> {
-    let body = session.call(Request::get("sys/ha-status")).await?.body;
-    let nodes = body.unwrap_or_default()["nodes"].as_array().cloned();
-    Ok(nodes.unwrap_or_default())
 }
 
 pub(super) async fn list(session: &Session) -> Result<(), Failure> {
@@ -105,10 +102,8 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
         return session.out.body(response.body.as_ref());
     }
     let body = response.body.unwrap_or_default();
-    let rows: Vec<Vec<String>> = body["nodes"]
-        .as_array()
-        .into_iter()
-        .flatten()
+    let rows: Vec<Vec<String>> = elements(&body["nodes"])
+        .iter()
         .filter_map(Json::as_object)
         .map(member_row)
         .collect();

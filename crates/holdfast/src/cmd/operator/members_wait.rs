@@ -2,8 +2,9 @@
 
 use crate::failure::Failure;
 use crate::output::print_stderr;
+use crate::response::elements;
 use crate::session::Session;
-use holdfast_client::{CallError, Request};
+use holdfast_client::Request;
 use serde_json::Value as Json;
 use std::time::{Duration, Instant};
 
@@ -24,12 +25,14 @@ pub(super) async fn until_all_serve(session: &Session) -> Result<(), Failure> {
         let reason = match asked {
             Ok(answer) => {
                 let body = answer.body.unwrap_or_default();
-                let nodes = body["nodes"].as_array().map_or(&[][..], Vec::as_slice);
+                let nodes = elements(&body["nodes"]);
                 let written = *written.get_or_insert_with(|| last_index(nodes));
                 find_missing(nodes, start.elapsed(), written)
             }
             // Only this node is sealed or has no leader, or it is the one that restarts.
-            Err(error) if matches!(error.status(), None | Some(503)) => Some(first_line(error)),
+            Err(error) if matches!(error.status(), None | Some(503)) => {
+                Some(Failure::from(error).first_line())
+            }
             Err(error) => return Err(error.into()),
         };
         let Some(reason) = reason else {
@@ -48,11 +51,6 @@ pub(super) async fn until_all_serve(session: &Session) -> Result<(), Failure> {
     }
 }
 
-fn first_line(error: CallError) -> String {
-    let text = Failure::from(error).text;
-    text.lines().next().unwrap_or_default().to_owned()
-}
-
 fn last_index(nodes: &[Json]) -> u64 {
     let indexes = nodes.iter().filter_map(|node| node["last_index"].as_u64());
     indexes.max().unwrap_or(0)
@@ -69,11 +67,11 @@ fn find_missing(nodes: &[Json], waited: Duration, written: u64) -> Option<String
             .is_some_and(|ms| ms < waited_ms);
         if node["quarantined"] == true {
             return Some(format!(
-                "node {id} is in quarantine; replace it with `holdfast operator members replace {id}`"
+                "node {id} is quarantined; replace it with `holdfast operator members replace {id}`"
             ));
         }
         if !answered {
-            return Some(format!("node {id} does not answer"));
+            return Some(format!("node {id} is unreachable"));
         }
         if node["sealed"] != false {
             return Some(format!(
@@ -115,8 +113,8 @@ mod tests {
         };
         assert_eq!(missing(json!({})), None);
         for (change, expected) in [
-            (json!({ "last_contact_ms": null }), "does not answer"),
-            (json!({ "last_contact_ms": 900 }), "does not answer"),
+            (json!({ "last_contact_ms": null }), "is unreachable"),
+            (json!({ "last_contact_ms": 900 }), "is unreachable"),
             (json!({ "sealed": true }), "is sealed"),
             (json!({ "last_index": 8 }), "catching up"),
             (json!({ "quarantined": true }), "members replace 2"),

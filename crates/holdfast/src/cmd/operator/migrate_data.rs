@@ -13,16 +13,17 @@ use std::time::{Duration, Instant};
 /// Shortest time between two lines of progress in one phase.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Migrate a stopped node's data from format 0, which the first release wrote. The same shares unseal it afterwards.
+/// Migrate a stopped node's data from storage format 0, which the first release wrote.
 ///
-/// Stop all nodes, run this on each one as the user who owns its data, and start them as before. It keeps the old files,
-/// and needs free space of twice their size. If it is interrupted, run it again.
+/// Stop all nodes, run this on each as the owner of its data, and restart them. The same key shares
+/// unseal the cluster afterward. The old files are kept, and twice their size must be free. If the
+/// migration is interrupted, run it again.
 #[derive(Args)]
 pub(crate) struct MigrateData {
-    /// The directory that node.data_dir names in the node's configuration.
+    /// The node's data directory (node.data_dir in its configuration).
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// `-` reads the unseal shares from standard input, one per line. By default a hidden prompt asks for them.
+    /// `-` reads the key shares from standard input, one per line. Prompted for if omitted.
     #[arg(value_name = "-")]
     shares: Option<String>,
     /// Migrate even if a later release that ran on the directory has dropped writes from its log.

@@ -11,6 +11,7 @@ pub(crate) mod recover;
 pub(crate) mod rekey;
 mod resume;
 mod rotate;
+mod shamir;
 mod snapshot;
 pub(crate) mod unseal;
 
@@ -31,11 +32,10 @@ pub(crate) enum Operator {
     Rekey(rekey::Rekey),
     /// Seal the whole cluster. It stays sealed across restarts until key holders unseal it.
     Seal {
-        /// Do not ask. Without a terminal, nothing is asked either.
+        /// Skip the confirmation prompt, which only appears in a terminal.
         #[arg(long, short)]
         yes: bool,
     },
-    /// Manage automatic seals: other systems that unseal the nodes without key holders.
     #[command(subcommand)]
     AutoUnseal(auto_unseal::AutoUnseal),
     Rotate(rotate::Rotate),
@@ -45,10 +45,10 @@ pub(crate) enum Operator {
     Recover(recover::Recover),
     Resume(resume::Resume),
     MigrateData(migrate_data::MigrateData),
-    /// Save, check and restore snapshots of the whole state. They are encrypted like the state itself.
+    /// Save, verify, schedule and restore encrypted Raft snapshots.
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
-    /// For people who know Vault.
+    /// Aliases for Vault's commands.
     #[command(subcommand, hide = true)]
     Raft(Raft),
 }
@@ -63,10 +63,10 @@ pub(crate) enum Raft {
     Snapshot(snapshot::SnapshotCommand),
 }
 
-/// Move leadership to another node.
+/// Transfer leadership to another node.
 #[derive(Args)]
 pub(crate) struct StepDown {
-    /// ID of the next leader. By default the node with the most complete log.
+    /// ID of the new leader. Defaults to the node with the most up-to-date log.
     #[arg(long, value_name = "NODE")]
     to: Option<u64>,
 }

@@ -3,25 +3,28 @@
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{plain_text, print_stderr};
+use crate::response::elements;
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::{Client, Request};
 use serde_json::{Value as Json, json};
 
-/// Form a new cluster of the nodes that are left, after a majority was lost for good.
+/// Recover from permanent quorum loss by forming a new cluster from the surviving nodes.
 ///
-/// Shows what would be kept and what lost, and asks. Then as many key holders as unseal the cluster must run it and enter
-/// their share. Name all remaining nodes in --addr: the one with the most complete log is chosen.
+/// Shows the recovery plan with the expected data loss, and asks for confirmation. A threshold of
+/// key holders must then approve it with their shares. Pass all surviving nodes in --addr; the one
+/// with the most up-to-date log is chosen.
 ///
-/// The lost nodes are shut out for good. Make sure that they are off: what they still accept is lost.
+/// The lost nodes are removed permanently. Make sure that they are shut down, because any writes
+/// that they still accept are lost.
 #[derive(Args)]
 pub(crate) struct Recover {
-    /// Your key share, or `-` to read it from standard input. By default a hidden prompt asks for it.
+    /// Key share, or `-` for standard input. Prompted for if omitted.
     share: Option<String>,
-    /// Only show what would happen.
+    /// Only show the recovery plan.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,
 }
@@ -38,7 +41,10 @@ impl Recover {
         if self.dry_run {
             return Ok(());
         }
-        input::confirm("Shut out the lost nodes and go on without them?", self.yes)?;
+        input::confirm(
+            "Permanently remove the lost nodes and continue without them?",
+            self.yes,
+        )?;
         let share = input::secret(self.share.as_deref(), "Share (hidden): ")?;
         approve(session, &client, &plan, &share).await
     }
@@ -53,7 +59,7 @@ pub(crate) async fn approve(
 ) -> Result<(), Failure> {
     let body = json!({ "plan": plan["plan"], "key": share });
     print_stderr(
-        "Approving the plan. The last approval also recovers the cluster, which takes some seconds.",
+        "Approving the plan. The last approval also recovers the cluster, which takes a few seconds.",
     );
     let answer = client.call(Request::post("sys/recover", body)).await?;
     let answer = answer.body.unwrap_or_default();
@@ -63,7 +69,7 @@ pub(crate) async fn approve(
     let text = if answer["recovered"] == json!(true) {
         let node = plain_text(&plan["node_id"]);
         format!(
-            "Recovered: node {node} leads. The other remaining nodes vote again when they have caught up; `holdfast operator members` shows them. Replace the lost nodes by new ones with new ids."
+            "Recovered: node {node} is the leader. The other surviving nodes become voters again once they have caught up; see `holdfast operator members`. Replace the lost nodes with new ones that have new IDs."
         )
     } else {
         format!(
@@ -96,7 +102,7 @@ pub(crate) async fn find_plan(session: &Session, reports: bool) -> Result<(Clien
 }
 
 pub(crate) fn show(session: &Session, plan: &Json) -> Result<(), Failure> {
-    let members = plan["members"].as_array().map_or(&[][..], Vec::as_slice);
+    let members = elements(&plan["members"]);
     let rows: Vec<Vec<String>> = members.iter().map(row).collect();
     let headings = [
         "Node",
@@ -108,7 +114,7 @@ pub(crate) fn show(session: &Session, plan: &Json) -> Result<(), Failure> {
     session.out.table(&headings, &rows)?;
     let last = plan["last_index"].as_u64().unwrap_or(0);
     session.out.line(&format!(
-        "\nNode {} has the most complete log of the nodes that answer. Everything up to entry {last} is kept ({}).",
+        "\nNode {} has the most up-to-date log of the reachable nodes. Everything up to entry {last} is kept ({}).",
         plain_text(&plan["node_id"]),
         plain_text(&plan["last_time"])
     ))?;
@@ -118,14 +124,14 @@ pub(crate) fn show(session: &Session, plan: &Json) -> Result<(), Failure> {
     let beyond = seen.max().unwrap_or(0).saturating_sub(last);
     session.out.line(&if beyond > 0 {
         format!(
-            "The lost nodes had at least {beyond} later entries. Writes in them are lost, also acknowledged ones."
+            "The lost nodes had at least {beyond} later entries. These writes are lost, even if they were acknowledged."
         )
     } else {
-        "Later writes are lost, if the lost nodes acknowledged any that did not arrive here.".to_owned()
+        "Any later writes that only the lost nodes have are lost, even if they were acknowledged.".to_owned()
     })?;
     session
         .out
-        .line("The nodes to be shut out must be off: what they still accept is lost.")
+        .line("The lost nodes must be shut down: any writes that they still accept are lost.")
 }
 
 fn row(member: &Json) -> Vec<String> {

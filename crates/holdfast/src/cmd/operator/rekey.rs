@@ -1,47 +1,33 @@
 //! `holdfast operator rekey`.
 
-use super::init::{SHARES, THRESHOLD};
+use super::shamir::Shamir;
 use super::share_number;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
-use crate::recipient::Holder;
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
 
-/// Replace the key shares, for example when key holders change.
+/// Generate new Shamir key shares, for example when key holders change.
 ///
-/// A quorum of the current holders runs this command, each with their share. The last one gets the new shares. Then each
-/// new holder runs it with --verify. Until all of them have, the current shares stay valid, so nothing is lost if a new share
-/// is.
+/// A threshold of the current holders run this command with their shares. The first sets --shares,
+/// --threshold and --recipient, and the last receives the new shares. Each new holder then runs it
+/// with --verify. The current shares stay valid until all new shares are verified.
 #[derive(Args)]
 pub(crate) struct Rekey {
-    /// The share, or `-` to read it from standard input. By default a hidden prompt asks for it.
+    /// Key share, or `-` for standard input. Prompted for if omitted.
     share: Option<String>,
-    /// Number of new shares. By default one for each recipient, or 5. Only the first holder can choose it.
-    #[arg(long, visible_alias = "key-shares", short = 'n', value_name = "COUNT")]
-    shares: Option<u8>,
-    /// Number of new shares needed to unseal. By default 3, or all if there are fewer. Only the first holder can choose it.
-    #[arg(
-        long,
-        visible_alias = "key-threshold",
-        short = 't',
-        value_name = "COUNT"
-    )]
-    threshold: Option<u8>,
-    /// Encrypt a new share to this holder: a PGP public key, an age recipient, or a file with one. Repeat it for each share.
-    /// Only the first holder can choose them.
-    #[arg(long = "recipient", value_name = "FILE_OR_KEY")]
-    recipients: Vec<String>,
-    /// Show that you have your new share.
+    #[command(flatten)]
+    shamir: Shamir,
+    /// Verify your new share.
     #[arg(long)]
     verify: bool,
     /// Only show the progress.
     #[arg(long, conflicts_with_all = ["share", "verify", "cancel"])]
     status: bool,
-    /// Cancel it: the current shares stay valid, the new ones never will be. Takes a share.
+    /// Cancel the rekey and keep the current shares. Requires a key share.
     #[arg(long, conflicts_with = "verify")]
     cancel: bool,
 }
@@ -50,8 +36,7 @@ const INIT: &str = "sys/rekey/init";
 
 impl Rekey {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let status = session.call(Request::get(INIT)).await?.body;
-        let status = status.unwrap_or_default();
+        let status = session.get(INIT).await?;
         if self.status {
             return show_progress(session, &status).await;
         }
@@ -60,18 +45,18 @@ impl Rekey {
         if self.cancel {
             let cancel = Request::delete(INIT).with_body(json!({ "key": share }));
             session.call(cancel).await?;
-            return session
-                .out
-                .done("Cancelled. The current shares stay valid.");
+            return session.out.done("Canceled. The current shares stay valid.");
         }
         if self.verify {
             return verify(session, &json!(""), share).await;
         }
-        let started = status.get("started").and_then(Json::as_bool) == Some(true);
-        if started {
+        if status["started"] == true {
             return contribute(session, &status["nonce"], share).await;
         }
-        send(session, Request::post(INIT, self.parameters(share)?)).await
+        let (mut body, _) = self.shamir.request()?;
+        body["key"] = share.into();
+        body["require_verification"] = true.into();
+        send(session, Request::post(INIT, body)).await
     }
 }
 
@@ -87,7 +72,7 @@ pub(crate) async fn contribute(
 
 async fn send(session: &Session, request: Request) -> Result<(), Failure> {
     let answer = session.call(request).await?.body.unwrap_or_default();
-    if answer.get("complete").and_then(Json::as_bool) != Some(true) {
+    if answer["complete"] != true {
         return show_progress(session, &answer).await;
     }
     if session.out.is_json() {
@@ -102,25 +87,6 @@ pub(crate) async fn verify(session: &Session, nonce: &Json, share: &str) -> Resu
     let request = Request::post("sys/rekey/verify", body);
     let answer = session.call(request).await?.body.unwrap_or_default();
     show_verification(session, &answer)
-}
-
-impl Rekey {
-    fn parameters(&self, share: &str) -> Result<Json, Failure> {
-        let holders = self.recipients.iter().map(|given| Holder::read(given));
-        let holders = holders.collect::<Result<Vec<_>, _>>()?;
-        let by_holders = u8::try_from(holders.len()).ok().filter(|count| *count > 0);
-        let shares = self.shares.or(by_holders).unwrap_or(SHARES);
-        let mut body = json!({
-            "key": share,
-            "secret_shares": shares,
-            "secret_threshold": self.threshold.unwrap_or(THRESHOLD.min(shares)),
-            "require_verification": true,
-        });
-        if !holders.is_empty() {
-            body["pgp_keys"] = holders.iter().map(|holder| holder.key.as_str()).collect();
-        }
-        Ok(body)
-    }
 }
 
 fn show_shares(session: &Session, answer: &Json) -> Result<(), Failure> {
@@ -154,8 +120,8 @@ async fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> 
     if session.out.is_json() {
         return session.out.json(status);
     }
-    if status.get("started").and_then(Json::as_bool) != Some(true) {
-        return session.out.line("Nobody is replacing the key shares.");
+    if status["started"] != true {
+        return session.out.line("No rekey is in progress.");
     }
     let number = |name: &str| status.get(name).map(plain_text).unwrap_or_default();
     session.out.line(&format!(
@@ -171,9 +137,8 @@ fn show_verification(session: &Session, status: &Json) -> Result<(), Failure> {
     if session.out.is_json() {
         return session.out.json(status);
     }
-    if status.get("complete").and_then(Json::as_bool) == Some(true) {
-        let text =
-            "All new shares are verified and replace the former ones, which are no longer valid.";
+    if status["complete"] == true {
+        let text = "All new shares are verified. The previous shares are no longer valid.";
         return session.out.line(text);
     }
     let number = |name: &str| status.get(name).map(plain_text).unwrap_or_default();

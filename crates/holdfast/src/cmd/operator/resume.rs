@@ -8,13 +8,14 @@ use holdfast_client::Request;
 use serde_json::json;
 use std::io::IsTerminal;
 
-/// Resume outgoing work after the snapshot of another cluster was restored.
+/// Resume outbound work, which restoring another cluster's snapshot pauses.
 ///
-/// This cluster then rotates all managed credentials, revokes expired leases and syncs secrets in the systems that the other
-/// cluster used. Resume only when that cluster is out of service, never in a rehearsal.
+/// This cluster then rotates all managed credentials, revokes expired leases and syncs secrets in
+/// the systems that the other cluster used. Resume only after that cluster is out of service, and
+/// never in a disaster recovery drill.
 #[derive(Args)]
 pub(crate) struct Resume {
-    /// Do not ask. Without a terminal, nothing is asked either.
+    /// Skip the confirmation prompt, which only appears in a terminal.
     #[arg(long, short)]
     yes: bool,
 }
@@ -22,7 +23,7 @@ pub(crate) struct Resume {
 impl Resume {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         input::confirm(
-            "Resume outgoing work? This cluster then changes passwords in the systems that the snapshot's cluster used.",
+            "Resume outbound work? This cluster then rotates credentials in the systems that the snapshot's cluster used.",
             self.yes || !std::io::stdin().is_terminal(),
         )?;
         let request = Request::post("sys/outbound/resume", json!({}));
@@ -34,7 +35,7 @@ impl Resume {
         session.out.done(if was_paused {
             "Resumed. Snapshot schedules stay paused until you set them again."
         } else {
-            "Outgoing work was not paused."
+            "Outbound work was not paused."
         })
     }
 }

@@ -7,13 +7,13 @@ use clap::Args;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
 
-/// Replace the key that encrypts new records.
+/// Rotate the encryption key.
 ///
-/// Older records are re-encrypted in the background, then their keys are erased. Key shares stay valid. `holdfast operator rekey`
-/// replaces the shares.
+/// Existing records are re-encrypted in the background, and the previous keys are then erased. Key
+/// shares stay valid; `holdfast operator rekey` replaces them.
 #[derive(Args)]
 pub(crate) struct Rotate {
-    /// Replace the root key instead, which encrypts the other keys.
+    /// Rotate the root key, which encrypts the keyring, instead.
     #[arg(long, conflicts_with = "status")]
     root_key: bool,
     /// Only show the keys in use and the progress of re-encryption.
@@ -30,13 +30,13 @@ impl Rotate {
             let request = Request::post("sys/rotate/root", json!({}));
             session.call(request).await?;
             return session.out.done(
-                "The root key is replaced. Key shares stay valid. Nodes that are away for more than an hour need to be unsealed with shares.",
+                "Rotated the root key. Key shares stay valid. Nodes that are offline for more than an hour must be unsealed with shares.",
             );
         }
         let request = Request::post("sys/rotate/keyring", json!({}));
         session.call(request).await?;
         session.out.done(
-            "A new key encrypts all new records. Older records are re-encrypted in the background.\nNext: holdfast operator rotate --status",
+            "Rotated the encryption key. Existing records are re-encrypted in the background.\nNext: holdfast operator rotate --status",
         )
     }
 }

@@ -8,15 +8,15 @@ use clap::Args;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
 
-/// Submit a key share. The node that receives it sends it to all others, so enough shares unseal the whole cluster.
+/// Submit a Shamir key share to unseal the cluster.
 ///
-/// Key holders can use different nodes. A node that was down needs the shares again: submit them to any node.
+/// The receiving node forwards the share to all others, so key holders can use different nodes. A
+/// node that was down needs the shares again; submit them to any node.
 #[derive(Args)]
 pub(crate) struct Unseal {
-    /// The share, or `-` to read it from standard input. By default a hidden prompt asks for it, which keeps it out of the
-    /// shell's history.
+    /// Key share, or `-` for standard input. Omit it for a prompt, which avoids the shell history.
     share: Option<String>,
-    /// Discard the shares submitted so far, on all nodes. Takes a valid share, which is not counted.
+    /// Reset the unseal progress on all nodes. Requires a valid share, which is not counted.
     #[arg(long)]
     reset: bool,
 }

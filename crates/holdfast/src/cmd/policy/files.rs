@@ -2,7 +2,7 @@
 
 use super::lines::difference;
 use crate::cli::{EXIT_LOCAL, EXIT_REFUSED};
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::folder::{Exclude, Unread};
 use crate::input;
 use crate::output::{Output, print_stderr};
@@ -17,24 +17,24 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 pub(crate) const POLICY_EXTENSIONS: [&str; 2] = ["hcl", "json"];
 
-/// Format policy files: indentation, spaces and line breaks. Comments stay. Works offline.
+/// Format policy files, offline. Comments are preserved.
 #[derive(Args)]
 pub(crate) struct Fmt {
     /// Files, or directories with .hcl and .json files. `-` formats standard input.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Change nothing. Print the names of files that are not formatted, and exit with 2 if there are any.
+    /// Only list the files that are not formatted, and exit with 2 if there are any.
     #[arg(long)]
     check: bool,
     #[command(flatten)]
     exclude: Exclude,
 }
 
-/// Find mistakes in policy files, such as rules without effect. Exits with 2 if there are findings.
+/// Find mistakes in policy files, such as ineffective rules. Exits with 2 if there are any.
 #[derive(Args)]
 pub(crate) struct Lint {
-    /// Also compare the paths with the server's secrets engines, to find rules that lack the `data/` of KV version 2. Without
-    /// this, the command works offline.
+    /// Also check the paths against the server's mounts, to find KV version 2 rules without
+    /// `data/`. Otherwise the command works offline.
     #[arg(long)]
     pub(super) server: bool,
     /// Files, or directories with .hcl and .json files.
@@ -44,11 +44,12 @@ pub(crate) struct Lint {
     exclude: Exclude,
 }
 
-/// Compare the policies of a directory with the server's. Exits with 2 if they differ and with 1 after an error.
+/// Compare a directory of policies with the server.
+///
+/// Exits with 2 if they differ, 4 if files are left out, and 1 after an error.
 #[derive(Args)]
 pub(crate) struct Diff {
-    /// Directory with a file for each policy: NAME.hcl or NAME.json, also in subdirectories. If other files are
-    /// left out, nothing is deleted and the exit code is 4.
+    /// Directory tree with one file per policy: NAME.hcl or NAME.json.
     dir: PathBuf,
     /// Also report policies that have no file.
     #[arg(long)]
@@ -57,13 +58,14 @@ pub(crate) struct Diff {
     exclude: Exclude,
 }
 
-/// Write the policies of a directory to the server. Writes only those that differ; running it again changes nothing.
+/// Write the policies in a directory that differ from the server's.
+///
+/// If other files are left out, nothing is deleted and the exit code is 4.
 #[derive(Args)]
 pub(crate) struct Apply {
-    /// Directory with a file for each policy: NAME.hcl or NAME.json, also in subdirectories. If other files are
-    /// left out, nothing is deleted and the exit code is 4.
+    /// Directory tree with one file per policy: NAME.hcl or NAME.json.
     dir: PathBuf,
-    /// Also delete policies that have no file. `default` and `root` always stay.
+    /// Also delete policies that have no file, except `default` and `root`.
     #[arg(long)]
     prune: bool,
     #[command(flatten)]
@@ -71,12 +73,13 @@ pub(crate) struct Apply {
 }
 
 /// Ends a command with an exit code for changes or findings. They were already printed.
-pub(crate) const fn found() -> Failure {
-    Failure {
-        code: EXIT_REFUSED,
-        text: String::new(),
-        body: None,
-    }
+pub(crate) fn found() -> Failure {
+    Failure::new(EXIT_REFUSED, "")
+}
+
+pub(super) fn now_ms() -> u64 {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+    u64::try_from(since_epoch.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
 /// For commands that exit with 2 to report a result: all errors exit with 1.
@@ -103,8 +106,7 @@ impl Fmt {
                 continue;
             }
             if !self.check {
-                std::fs::write(&file, formatted)
-                    .map_err(|error| Failure::caused_by(&format!("cannot write {name}"), &error))?;
+                std::fs::write(&file, formatted).map_err(cannot("write", &file))?;
             }
             changed.push(name);
         }
@@ -135,9 +137,7 @@ impl Lint {
 
     /// `versioned` are the paths of the engines of KV version 2.
     pub(super) fn run(self, out: Output, versioned: &[String]) -> Result<(), Failure> {
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now_ms = since_epoch.map_or(0, |time| time.as_millis());
-        let now_ms = u64::try_from(now_ms).unwrap_or(u64::MAX);
+        let now_ms = now_ms();
         let mut findings = Vec::new();
         let (files, unread) = policy_files(&self.files, &self.exclude)?;
         for file in &files {
@@ -273,7 +273,7 @@ async fn changes(
     for file in paths {
         let name = policy_name(&file)?.to_string();
         if files.insert(name.clone(), policy_text(&file)?).is_some() {
-            let text = format!("{}: two files have the policy {name}", dir.display());
+            let text = format!("{}: two files define the policy {name}", dir.display());
             return Err(Failure::local(text));
         }
     }

@@ -7,16 +7,16 @@ mod test;
 
 pub(crate) use files::{POLICY_EXTENSIONS, as_error, found, policy_name, policy_text};
 pub(crate) use lines::difference;
-pub(crate) use test::list;
 
 use super::paths::print_keys;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::Output;
+use crate::response::data_of;
 use crate::session::Session;
 use clap::Subcommand;
 use holdfast_client::Request;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
@@ -35,7 +35,7 @@ pub(crate) enum Policy {
         /// File with the policy in HCL or JSON, or `-` for standard input.
         file: PathBuf,
     },
-    /// Delete a policy. Tokens with this policy lose its permissions at once.
+    /// Delete a policy. Tokens with this policy lose its permissions immediately.
     Delete {
         /// Name of the policy.
         name: String,
@@ -72,10 +72,8 @@ impl Policy {
                 if session.out.is_json() {
                     return session.out.body(response.body.as_ref());
                 }
-                let text = response
-                    .data()
-                    .and_then(|data| data.get("policy"))
-                    .and_then(Json::as_str);
+                let data = data_of(&response);
+                let text = data["policy"].as_str();
                 session.out.document(text.unwrap_or_default().trim_end())
             }
             Self::Write { name, file } => {

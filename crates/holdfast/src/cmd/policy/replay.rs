@@ -1,8 +1,8 @@
 //! `holdfast policy test --replay`: which requests of an audit log a changed policy would deny.
 
-use super::files::{as_error, found, stored};
+use super::files::{as_error, found, now_ms, stored};
 use crate::cli::EXIT_INCOMPLETE;
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::session::Session;
 use holdfast_access::{Acl, Policy, parse_policy};
 use holdfast_contract::Identity;
@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Longest line of an audit log, in bytes.
 const LINE_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -76,18 +75,14 @@ pub(super) async fn replay(
         before.insert(name, Arc::new(policy));
     }
     let changed = parse_policy(text).map_err(|why| Failure::local(why.to_string()))?;
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
     let mut policies = Policies {
         before,
         changed: (name.to_owned(), Arc::new(changed)),
-        now_ms: since_epoch.map_or(0, |time| {
-            u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-        }),
+        now_ms: now_ms(),
         callers: BTreeMap::new(),
     };
     let name = log.display().to_string();
-    let file = std::fs::File::open(log)
-        .map_err(|error| Failure::caused_by(&format!("cannot read {name}"), &error))?;
+    let file = std::fs::File::open(log).map_err(cannot("read", log))?;
     let (read, denied, unreadable) = policies.examine(BufReader::new(file), &name)?;
     print(session, read, &denied)?;
     if let Some(line) = unreadable {
@@ -99,10 +94,7 @@ pub(super) async fn replay(
         } else {
             found().code
         };
-        return Err(Failure {
-            code,
-            ..Failure::local(text)
-        });
+        return Err(Failure::new(code, text));
     }
     if denied.is_empty() {
         Ok(())
@@ -231,7 +223,7 @@ fn print(session: &Session, read: u64, denied: &Denied) -> Result<(), Failure> {
     }
     let total: u64 = denied.values().sum();
     session.out.line(&format!(
-        "{total} of {read} requests would be denied that are allowed now."
+        "{total} of {read} requests would be denied that are currently allowed."
     ))?;
     if rows.is_empty() {
         return Ok(());

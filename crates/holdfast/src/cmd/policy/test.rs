@@ -5,31 +5,32 @@ use super::replay::replay;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{Output, plain_text};
+use crate::response::{data_of, elements, list};
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
 use std::path::PathBuf;
 
-/// Show whether policies allow a request, and which rule decides. Exits with 2 if the request would be denied.
+/// Test whether policies allow a request, and show the deciding rule. Exits with 2 if denied.
 #[derive(Args)]
 pub(crate) struct Test {
     /// Path of the request, such as secret/data/app.
     #[arg(required_unless_present = "replay")]
     path: Option<String>,
-    /// create, read, update, patch, delete, list or scan.
+    /// Operation: create, read, update, patch, delete, list or scan.
     #[arg(long, default_value = "read", value_name = "NAME")]
     operation: String,
-    /// Parameter of the request. Can be repeated.
+    /// Request parameter. Can be repeated.
     #[arg(long = "parameter", value_name = "KEY=VALUE")]
     parameters: Vec<String>,
-    /// Whose rights to test: policies (`dev,ops`), `accessor=ACCESSOR` of a token, or `entity=ID`. By default your own.
+    /// Subject: policies (`dev,ops`), `accessor=ACCESSOR` or `entity=ID`. Defaults to your token.
     #[arg(long = "as", value_name = "WHO")]
     subject: Option<String>,
-    /// Test as if this policy file were stored under its name, NAME.hcl.
+    /// Test as if this file, NAME.hcl, were stored as the policy NAME.
     #[arg(long, value_name = "FILE")]
     with: Option<PathBuf>,
-    /// Show which requests of an audit log the policy given by --with would newly deny.
+    /// Replay an audit log, and show the requests that the --with policy would newly deny.
     #[arg(long, value_name = "AUDIT.log", requires = "with", conflicts_with_all = ["path", "subject", "parameters"])]
     replay: Option<PathBuf>,
 }
@@ -61,8 +62,7 @@ impl Test {
         }
         let response = session.call(Request::post("sys/policies/test", body)).await;
         let response = response.map_err(as_error)?;
-        let data = response.data().cloned().unwrap_or_default();
-        let data = Json::Object(data);
+        let data = data_of(&response);
         if session.out.is_json() {
             session.out.json(&data)?;
         } else {
@@ -96,11 +96,8 @@ fn print(out: Output, data: &Json) -> Result<(), Failure> {
     if data["needs_policy"] == false {
         return out.line("Reason: this path needs no policy");
     }
-    if data["policies"]
-        .as_array()
-        .is_some_and(|all| all.contains(&json!("root")))
-    {
-        return out.line("Reason: the policy root allows everything");
+    if elements(&data["policies"]).contains(&json!("root")) {
+        return out.line("Reason: the root policy allows everything");
     }
     if data["rules"] == json!([]) {
         return out.line(&format!("Policies: {}", plain_text(&data["policies"])));
@@ -110,7 +107,7 @@ fn print(out: Output, data: &Json) -> Result<(), Failure> {
         &["Deciding rule", "Path", "Capabilities"],
         &rows(&data["rules"]),
     )?;
-    if has_unresolved(&data["rules"]) {
+    if elements(&data["rules"]).iter().any(is_unresolved) {
         out.line("\nThe caller has no usable value for the template, so the rule denies every path that it could mean.")?;
     }
     if data["overridden"] != json!([]) {
@@ -123,9 +120,8 @@ fn print(out: Output, data: &Json) -> Result<(), Failure> {
     Ok(())
 }
 
-fn has_unresolved(rules: &Json) -> bool {
-    let mut rules = rules.as_array().into_iter().flatten();
-    rules.any(|rule| rule["unresolved"] == true)
+fn is_unresolved(rule: &Json) -> bool {
+    rule["unresolved"] == true
 }
 
 /// Rows with a rule's place, path and capabilities.
@@ -138,10 +134,4 @@ pub(super) fn rows(rules: &Json) -> Vec<Vec<String>> {
         ]
     };
     rules.as_array().into_iter().flatten().map(row).collect()
-}
-
-/// A list of strings, separated by commas.
-pub(crate) fn list(value: &Json) -> String {
-    let texts = value.as_array().into_iter().flatten();
-    texts.map(plain_text).collect::<Vec<_>>().join(", ")
 }

@@ -2,7 +2,8 @@
 
 use crate::cli::EXIT_INCOMPLETE;
 use crate::cmd::kv::{SecretValues, read_below};
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
+use crate::new_file::replace;
 use crate::output::{plain_text, print_stderr, quoted};
 use crate::session::Session;
 use clap::Args;
@@ -10,25 +11,20 @@ use holdfast_client::Request;
 use holdfast_scan::{IndexBuilder, Owned};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-/// Make an index by which `holdfast scan` recognises your own secrets anywhere.
+/// Build an index with which `holdfast scan` recognizes your own secrets.
 ///
-/// It contains no values, and names only for those who already have the value.
-/// Only generated values of at least 20 characters are included, because others
-/// could be guessed with it. The owner is the field `owner` of a secret's custom
-/// metadata. Exits with 4 if your token cannot read some of the secrets.
-///
-/// holdfast scan learn secret/ --out secrets.index
-/// holdfast scan --index secrets.index
+/// The index contains no values, and reveals a secret's name only to someone who has its value. It
+/// covers only generated values of at least 20 characters, because others could be brute-forced.
+/// The owner comes from the custom metadata key `owner`. Exits with 4 if your token cannot read
+/// some of the secrets.
 #[derive(Args)]
-#[command(verbatim_doc_comment)]
 pub(super) struct Learn {
-    /// Secrets and folders in KV engines.
+    /// KV secrets and folders to index.
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<String>,
-    /// File for the index. It is replaced.
+    /// Index file to write or replace.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
 }
@@ -51,15 +47,13 @@ impl Learn {
         }
         if builder.is_empty() {
             let text = format!(
-                "none of the {count} secrets has a generated value of at least 20 characters; shorter ones are left out, because they could be guessed with the index"
+                "none of the {count} secrets has a generated value of at least 20 characters; shorter ones are left out, because the index would let them be brute-forced"
             );
             return Err(Failure::local(text));
         }
         let text = builder.finish();
-        let text = text.map_err(|error| Failure::caused_by("cannot make the index", &error))?;
-        replace(&self.out, &text).map_err(|error| {
-            Failure::caused_by(&format!("cannot write {}", self.out.display()), &error)
-        })?;
+        let text = text.map_err(|error| Failure::caused_by("cannot build the index", &error))?;
+        replace(&self.out, &text).map_err(cannot("write", &self.out))?;
         let (values, refused) = (builder.len(), builder.refused());
         if session.out.is_json() {
             session.out.json(
@@ -73,12 +67,10 @@ impl Learn {
         if unread == 0 {
             return Ok(());
         }
-        Err(Failure {
-            code: EXIT_INCOMPLETE,
-            ..Failure::local(format!(
-                "the index lacks {unread} secrets that your token cannot read"
-            ))
-        })
+        Err(Failure::new(
+            EXIT_INCOMPLETE,
+            format!("the index lacks {unread} secrets that your token cannot read"),
+        ))
     }
 }
 
@@ -117,16 +109,4 @@ fn add(builder: &mut IndexBuilder, secret: &SecretValues, rotated: &BTreeSet<Str
         };
         builder.add(&value, &owned);
     }
-}
-
-/// Replaces a file at once, readable by its owner only.
-fn replace(path: &Path, text: &str) -> std::io::Result<()> {
-    let directory = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty());
-    let mut file = tempfile::NamedTempFile::new_in(directory.unwrap_or(Path::new(".")))?;
-    file.write_all(text.as_bytes())?;
-    file.as_file().sync_all()?;
-    file.persist(path)?;
-    Ok(())
 }

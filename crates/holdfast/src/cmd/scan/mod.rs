@@ -4,7 +4,7 @@ mod learn;
 mod progress;
 
 use crate::cli::{EXIT_FOUND, EXIT_INCOMPLETE};
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::output::{Output, one_line, print_stderr};
 use crate::session::Session;
 use clap::{Args, Subcommand};
@@ -18,40 +18,36 @@ const INDEX: &str = "HOLDFAST_SCAN_INDEX";
 /// Warnings that are printed.
 const SKIPPED_MAX: usize = 20;
 
-/// Find secrets in files, Git repositories, container images and logs.
+/// Scan files, Git history, container images and logs for leaked secrets.
 ///
-/// Exits with 3 if it finds any, and with 4 if it finds none but could not read
-/// everything. It reads UTF-16, gzip, tar and zip (jar, war), also within each
-/// other, and names what it cannot read, such as xz or an encrypted zip. Files
-/// that .gitignore excludes are left out. To allow a finding, write
-/// `holdfast-scan:allow` into a comment on its line, or its fingerprint or a
-/// pattern of files into .holdfast-scan. Such a pattern also allows files that
-/// cannot be read.
+/// Exits with 3 if it finds secrets, and with 4 if it finds none but could not read everything. It
+/// reads UTF-16 and nested gzip, tar and zip (jar, war) archives, and reports what it cannot read,
+/// such as xz or an encrypted zip. Files that .gitignore excludes are skipped.
 ///
-/// holdfast scan                                      # this directory
-/// holdfast scan --history main..HEAD                 # what these commits add
-/// docker logs app 2>&1 | holdfast scan -
+/// To allow a finding, add a `holdfast-scan:allow` comment on its line, or add its fingerprint or a
+/// file pattern to .holdfast-scan. A pattern also allows unreadable files.
 #[derive(Args)]
-#[command(verbatim_doc_comment, args_conflicts_with_subcommands = true)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Scan {
     #[command(subcommand)]
     command: Option<Command>,
     /// File or directory; `-` reads standard input.
     #[arg(default_value = ".")]
     path: PathBuf,
-    /// Scan what the commits of a Git repository add: all, or a range such as main..HEAD.
+    /// Scan the Git history: all commits, or a range such as main..HEAD.
     #[arg(long, value_name = "RANGE", num_args = 0..=1, group = "source")]
     history: Option<Option<String>>,
-    /// Scan what is staged in a Git repository, for a pre-commit hook.
+    /// Scan the staged changes in a Git repository, for a pre-commit hook.
     #[arg(long, group = "source")]
     staged: bool,
-    /// Scan a container image, as `docker save` writes it.
+    /// Scan a container image archive from `docker save`.
     #[arg(long, value_name = "FILE", group = "source")]
     image: Option<PathBuf>,
-    /// Also recognise the secrets in this index of `holdfast scan learn`. By default that in HOLDFAST_SCAN_INDEX.
+    /// Also detect the secrets in this `holdfast scan learn` index. Defaults to
+    /// HOLDFAST_SCAN_INDEX.
     #[arg(long, value_name = "FILE")]
     index: Option<PathBuf>,
-    /// Write the findings into this file as SARIF, for CI systems.
+    /// Write the findings to this file as SARIF, for CI systems.
     #[arg(long, value_name = "FILE")]
     sarif: Option<PathBuf>,
 }
@@ -66,9 +62,7 @@ pub(crate) fn scanner(index: Option<&Path>) -> Result<Scanner, Failure> {
     let from_env = std::env::var_os(INDEX).filter(|path| !path.is_empty());
     let path = index.map(Path::to_owned).or(from_env.map(PathBuf::from));
     let read = |path: PathBuf| {
-        let text = holdfast_text::read(&path).map_err(|error| {
-            Failure::caused_by(&format!("cannot read {}", path.display()), &error)
-        })?;
+        let text = holdfast_text::read(&path).map_err(cannot("read", &path))?;
         let attempted = format!("cannot use {}", path.display());
         Index::parse(&text).map_err(|error| Failure::caused_by(&attempted, &error))
     };
@@ -103,9 +97,7 @@ impl Scan {
         let findings = report.findings();
         if let Some(path) = &self.sarif {
             let text = holdfast_scan::sarif(&findings, env!("CARGO_PKG_VERSION")).to_string();
-            std::fs::write(path, text).map_err(|error| {
-                Failure::caused_by(&format!("cannot write {}", path.display()), &error)
-            })?;
+            std::fs::write(path, text).map_err(cannot("write", path))?;
         }
         let skipped = report.skipped();
         for one in skipped.iter().take(SKIPPED_MAX) {
@@ -179,7 +171,7 @@ impl Scan {
                 let owner = secret.owner.as_deref();
                 let owner = owner.map_or(String::new(), |owner| format!(", owned by {owner}"));
                 let text = format!(
-                    "{}:{} contains {} of {}{owner}. Change it: {}",
+                    "{}:{} contains {} of {}{owner}. Rotate it: {}",
                     finding.place.file, finding.line, secret.key, secret.path, secret.rotate
                 );
                 // A name with a line break could pretend to be another command.

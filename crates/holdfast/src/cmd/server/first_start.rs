@@ -93,7 +93,7 @@ fn existing(
     // Its certificate contains the address.
     ensure!(
         has_address(&config, address),
-        "--address: node {id} in {} has the address {} and keeps it: omit the flag. `holdfast operator members replace {id}` lets a node with another address take its place",
+        "--address: node {id} in {} has the address {}, which cannot change: omit the flag, or replace the node with `holdfast operator members replace {id}`",
         args.data_dir.display(),
         own.map_or("", |own| own.api_addr.as_str())
     );
@@ -253,7 +253,7 @@ fn explained(error: SetupError) -> anyhow::Error {
     let error = anyhow::Error::from(error);
     if format!("{error:#}").contains("UnknownIssuer") {
         return anyhow::anyhow!(
-            "{error:#}\nThe API of that node has a certificate of its own: pass the authority that issued it with --ca-cert FILE or HOLDFAST_CACERT."
+            "{error:#}\nThat node's API certificate is not from the cluster CA: pass its CA certificate with --ca-cert FILE or HOLDFAST_CACERT."
         );
     }
     error

@@ -18,31 +18,32 @@ const EXIT_STORAGE: u8 = 74;
 /// Stack size of worker threads.
 const STACK_BYTES: usize = 2 * 1024 * 1024;
 
-/// Run one node. It starts sealed.
+/// Run a server node.
 ///
-/// The first start creates a cluster of one node (--address) or joins one (--join, with the command that `holdfast cluster
-/// invite` prints). Everything that belongs to the node is in --data-dir, also its configuration, holdfast.toml. Later starts
-/// need no other flags. Clients use port 8200 (TCP) and other nodes the next port (UDP), unless --address says otherwise.
+/// The first start bootstraps a single-node cluster (--address), or joins one with the command that
+/// `holdfast cluster invite` prints (--join). The node starts sealed. Its data and its
+/// configuration, holdfast.toml, are in --data-dir, so later starts need no other flags. By
+/// default, clients use TCP port 8200, and peers use the next port over UDP.
 ///
-/// SIGHUP reopens the audit files, and reloads the certificates and the log level.
+/// SIGHUP reopens the audit logs, and reloads the certificates and the log level.
 #[derive(Args)]
 pub(crate) struct ServerArgs {
-    /// Directory of the node.
+    /// Data directory.
     #[arg(long, value_name = "DIR", default_value = "/var/lib/holdfast")]
     data_dir: PathBuf,
-    /// Address of this node for clients and other nodes.
+    /// Address that this node advertises to clients and peers.
     // The ids of this and --token are those of flags for clients, which these replace.
     #[arg(long = "address", id = "addr", value_name = "HOST[:PORT]")]
     address: Option<String>,
-    /// Join the cluster of the node with this address. Several addresses, separated by commas, are tried in turn.
+    /// Join the cluster through this member. Several comma-separated addresses are tried in turn.
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     join: Vec<String>,
-    /// The invitation with which to join, or `-` to read it from standard input. It can be used once.
+    /// Single-use invitation token for --join, or `-` for standard input.
     #[arg(long, id = "token", value_name = "TOKEN", requires = "join")]
     token: Option<String>,
-    /// File with the invitation, for services that always start with the same flags, such as pods. Without the file, the node
-    /// whose address is the first of --join creates the cluster, unless another one answers that there is one. The others wait
-    /// for the file. Later starts ignore --join.
+    /// File with the invitation token, for services with fixed flags, such as pods. Without the
+    /// file, the first node in --join bootstraps the cluster unless another reports that it exists,
+    /// and the others wait for the file. Later starts ignore --join.
     #[arg(
         long,
         value_name = "FILE",
@@ -54,7 +55,7 @@ pub(crate) struct ServerArgs {
     /// Region of this node. A later start can change it.
     #[arg(long, value_name = "NAME", default_value = "")]
     region: String,
-    /// Configuration file (TOML) of a node whose certificates you create yourself.
+    /// Configuration file (TOML), for a node whose certificates you manage yourself.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["data_dir", "addr", "join", "token", "token_file", "region"])]
     config: Option<PathBuf>,
     /// The flag that all commands have: who issued the certificate of the API through which this node joins.
@@ -92,7 +93,7 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
     log_panics_without_message();
     log_hardening(hardening);
     if let Err(error) = holdfast_memory::raise_nofile_limit() {
-        tracing::warn!(%error, "cannot raise the limit of open files");
+        tracing::warn!(%error, "cannot raise the open file limit");
     }
     let reload = Arc::new(Notify::new());
     let (started, running) = watch::channel(config.clone());

@@ -1,6 +1,7 @@
 //! What the cluster and each of its nodes say about themselves.
 
 use crate::failure::Failure;
+use crate::response::{data_of, optional};
 use crate::session::Session;
 use futures::future::join_all;
 use holdfast_client::{Client, Request};
@@ -48,8 +49,7 @@ impl Facts {
     pub(super) async fn collect(session: &Session) -> Result<Self, Failure> {
         let client = &session.client;
         // If this fails, there is no cluster to check.
-        let seal = session.call(Request::get("sys/seal-status")).await?.body;
-        let seal = seal.unwrap_or_default();
+        let seal = session.get("sys/seal-status").await?;
         if seal["sealed"] == true {
             let (what, next) = match seal["initialized"] == false {
                 true => ("not initialized", "Run `holdfast operator init`."),
@@ -82,12 +82,6 @@ impl Facts {
             jobs: parked_jobs(client).await,
         })
     }
-
-    /// The members, or the result of a check that needs them.
-    pub(super) fn members(&self) -> Result<&[Json], super::Checked> {
-        let members = self.members.as_deref();
-        members.map_err(|why| super::Checked::unchecked(why))
-    }
 }
 
 impl Node {
@@ -96,7 +90,7 @@ impl Node {
         let address = member["api_address"].as_str().unwrap_or_default();
         let client = match session.client_of(address) {
             Ok(client) => client,
-            Err(failure) => return Self::silent(id, &first_line(&failure)),
+            Err(failure) => return Self::silent(id, &failure.first_line()),
         };
         // Followers answer with another code otherwise, which counts as a refusal.
         let health = Request::get("sys/health")
@@ -128,10 +122,6 @@ impl Node {
     }
 }
 
-fn first_line(failure: &Failure) -> String {
-    failure.text.lines().next().unwrap_or_default().to_owned()
-}
-
 fn list(found: &Json, name: &str) -> Vec<Json> {
     found[name].as_array().cloned().unwrap_or_default()
 }
@@ -140,33 +130,22 @@ fn list(found: &Json, name: &str) -> Vec<Json> {
 async fn read(client: &Client, request: Request) -> Part<Json> {
     let answer = tokio::time::timeout(ANSWER_TIME, client.call(request)).await;
     let answer = answer.map_err(|_| "no answer in time".to_owned())?;
-    let answer = answer.map_err(|error| first_line(&Failure::from(error)))?;
+    let answer = answer.map_err(|error| Failure::from(error).first_line())?;
     let data = answer.data().cloned().map(Json::Object);
     Ok(data.or(answer.body).unwrap_or_default())
 }
 
 async fn parked_jobs(client: &Client) -> Part<Vec<Json>> {
-    match client.call(Request::get("sys/jobs")).await {
-        Ok(response) => {
-            let data = response.data().cloned().unwrap_or_default();
-            Ok(list(&Json::Object(data), "parked"))
-        }
-        // Earlier versions do not have the route.
-        Err(error) if error.status() == Some(404) => Ok(Vec::new()),
-        Err(error) => Err(first_line(&Failure::from(error))),
-    }
+    // Earlier versions do not have the route.
+    let found = optional(client.call(Request::get("sys/jobs")).await);
+    let found = found.map_err(|error| Failure::from(error).first_line())?;
+    Ok(found.map_or_else(Vec::new, |found| list(&data_of(&found), "parked")))
 }
 
 /// The scheduled snapshots, each with settings and results.
 async fn schedules(client: &Client) -> Part<Vec<Json>> {
-    let names = match client
-        .call(Request::list(&format!("{SCHEDULES}/config")))
-        .await
-    {
-        Ok(response) => response.keys(),
-        Err(error) if error.status() == Some(404) => Vec::new(),
-        Err(error) => return Err(first_line(&Failure::from(error))),
-    };
+    let names = client.list(&format!("{SCHEDULES}/config")).await;
+    let names = names.map_err(|error| Failure::from(error).first_line())?;
     let mut schedules = Vec::new();
     for name in names {
         let mut schedule =

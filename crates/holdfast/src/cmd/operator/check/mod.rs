@@ -9,15 +9,13 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::session::Session;
 use clap::Args;
-use facts::Facts;
+use facts::{Facts, Node, Part};
 use serde_json::{Value as Json, json};
 
-/// Report what is missing for production, worst first, with the command that fixes it.
+/// Check production readiness, and list the findings by severity with their remedies.
 ///
-/// Asks every node, so the addresses of all nodes must be reachable from here. The token needs `read`, `list` and `sudo` on
-/// sys/*. What it may not read, or a node does not answer, is listed as not checked.
-///
-/// Exit codes: 0 if nothing serious is missing, 3 if something is or could not be checked.
+/// All nodes must be reachable from this machine. Requires `read`, `list` and `sudo` on sys/*.
+/// Exits with 3 if a finding is serious or a check could not run.
 #[derive(Args)]
 pub(crate) struct Check {}
 
@@ -48,11 +46,17 @@ pub(super) struct Checked {
 }
 
 impl Checked {
-    pub(super) fn unchecked(why: &str) -> Self {
+    pub(super) fn unchecked(why: String) -> Self {
         Self {
-            unchecked: vec![why.to_owned()],
+            unchecked: vec![why],
             ..Self::default()
         }
+    }
+
+    /// A fact about a node. If it could not be read, notes why.
+    fn known<'a, T>(&mut self, node: &Node, fact: &'a Part<T>) -> Option<&'a T> {
+        let note = |why| self.unchecked.push(format!("node {}: {why}", node.id));
+        fact.as_ref().map_err(note).ok()
     }
 
     pub(super) fn add(
@@ -71,7 +75,7 @@ impl Checked {
     }
 }
 
-type Rule = fn(&Facts) -> Checked;
+type Rule = fn(&Facts) -> Part<Checked>;
 
 /// All checks. Among findings of the same weight, the first ones are shown first.
 const RULES: [(&str, Rule); 16] = [
@@ -100,7 +104,7 @@ impl Check {
         let mut unchecked = Vec::new();
         let mut passed = Vec::new();
         for (name, rule) in RULES {
-            let checked = rule(&facts);
+            let checked = rule(&facts).unwrap_or_else(Checked::unchecked);
             if checked.findings.is_empty() && checked.unchecked.is_empty() {
                 passed.push(name);
             }
@@ -113,11 +117,7 @@ impl Check {
         if unchecked.is_empty() && !findings.iter().any(is_serious) {
             return Ok(());
         }
-        Err(Failure {
-            code: EXIT_FOUND,
-            text: String::new(),
-            body: None,
-        })
+        Err(Failure::new(EXIT_FOUND, ""))
     }
 }
 

@@ -1,17 +1,17 @@
 //! Checks of the cluster as a whole.
 
-use super::facts::{Facts, seconds};
+use super::facts::{Facts, Part, seconds};
 use super::{Checked, Weight};
 use crate::output::{plain_text, quoted};
 use serde_json::Value as Json;
 
 const HOUR_S: i64 = 60 * 60;
 
-pub(super) fn key_shares(facts: &Facts) -> Checked {
+pub(super) fn key_shares(facts: &Facts) -> Part<Checked> {
     let mut checked = Checked::default();
     let number = |name: &str| facts.seal[name].as_u64().unwrap_or_default();
     match (number("t"), number("n")) {
-        (0, _) => return Checked::unchecked("the cluster is not initialized"),
+        (0, _) => return Err("the cluster is not initialized".to_owned()),
         (1, _) => checked.add(
             Weight::Serious,
             "One key share is enough",
@@ -26,11 +26,11 @@ pub(super) fn key_shares(facts: &Facts) -> Checked {
         ),
         _ => {}
     }
-    checked
+    Ok(checked)
 }
 
-pub(super) fn backups(facts: &Facts) -> Checked {
-    let mut checked = schedules(facts);
+pub(super) fn backups(facts: &Facts) -> Part<Checked> {
+    let mut checked = schedules(facts).unwrap_or_else(Checked::unchecked);
     if facts.seal["outbound_paused"] == true {
         checked.add(
             Weight::Serious,
@@ -39,15 +39,12 @@ pub(super) fn backups(facts: &Facts) -> Checked {
             "holdfast operator resume, when the cluster that saved the snapshot is out of service",
         );
     }
-    checked
+    Ok(checked)
 }
 
-pub(super) fn audit(facts: &Facts) -> Checked {
-    let devices = match &facts.audit {
-        Ok(Json::Object(devices)) => devices,
-        Ok(_) => return Checked::unchecked("the answer has an unknown form"),
-        Err(why) => return Checked::unchecked(why),
-    };
+pub(super) fn audit(facts: &Facts) -> Part<Checked> {
+    let devices = facts.audit.as_ref()?.as_object();
+    let devices = devices.ok_or("the answer has an unknown form")?;
     let mut checked = Checked::default();
     // Without devices, the answer has only the fields of every response.
     let devices = devices
@@ -73,14 +70,11 @@ pub(super) fn audit(facts: &Facts) -> Checked {
         ),
         _ => {}
     }
-    checked
+    Ok(checked)
 }
 
-pub(super) fn root_tokens(facts: &Facts) -> Checked {
-    let access = match &facts.access {
-        Ok(access) => access,
-        Err(why) => return Checked::unchecked(why),
-    };
+pub(super) fn root_tokens(facts: &Facts) -> Part<Checked> {
+    let access = facts.access.as_ref()?;
     let mut checked = Checked::default();
     let tokens = access["tokens"].as_array().into_iter().flatten();
     let is_root = |token: &&Json| {
@@ -114,14 +108,11 @@ pub(super) fn root_tokens(facts: &Facts) -> Checked {
         let text = "there are too many tokens to look at all of them";
         checked.unchecked.push(text.to_owned());
     }
-    checked
+    Ok(checked)
 }
 
-pub(super) fn leases(facts: &Facts) -> Checked {
-    let leases = match &facts.leases {
-        Ok(leases) => leases,
-        Err(why) => return Checked::unchecked(why),
-    };
+pub(super) fn leases(facts: &Facts) -> Part<Checked> {
+    let leases = facts.leases.as_ref()?;
     let mut checked = Checked::default();
     for (path, count) in leases["removed_mounts"].as_object().into_iter().flatten() {
         let prefix = quoted(path.trim_end_matches('/'));
@@ -134,14 +125,11 @@ pub(super) fn leases(facts: &Facts) -> Checked {
             ),
         );
     }
-    checked
+    Ok(checked)
 }
 
-pub(super) fn jobs(facts: &Facts) -> Checked {
-    let parked = match &facts.jobs {
-        Ok(parked) => parked,
-        Err(why) => return Checked::unchecked(why),
-    };
+pub(super) fn jobs(facts: &Facts) -> Part<Checked> {
+    let parked = facts.jobs.as_ref()?;
     let mut checked = Checked::default();
     for job in parked {
         let [name, mount, error] = ["job", "mount", "error"].map(|field| plain_text(&job[field]));
@@ -152,14 +140,11 @@ pub(super) fn jobs(facts: &Facts) -> Checked {
             "Remove the cause; the job is retried within 30 minutes. Details: holdfast read sys/jobs",
         );
     }
-    checked
+    Ok(checked)
 }
 
-fn schedules(facts: &Facts) -> Checked {
-    let schedules = match &facts.schedules {
-        Ok(schedules) => schedules,
-        Err(why) => return Checked::unchecked(why),
-    };
+fn schedules(facts: &Facts) -> Part<Checked> {
+    let schedules = facts.schedules.as_ref()?;
     let mut checked = Checked::default();
     let remote = "holdfast operator snapshot schedule set hourly --every 1h --to s3://BUCKET/FOLDER --access-key ID";
     if schedules.is_empty() {
@@ -169,7 +154,7 @@ fn schedules(facts: &Facts) -> Checked {
             "a lost cluster or a wrong deletion cannot be undone",
             remote,
         );
-        return checked;
+        return Ok(checked);
     }
     for schedule in schedules {
         let (name, status) = (
@@ -207,7 +192,7 @@ fn schedules(facts: &Facts) -> Checked {
             remote,
         );
     }
-    checked
+    Ok(checked)
 }
 
 #[cfg(test)]
@@ -230,7 +215,7 @@ mod tests {
                 jobs: Ok(Vec::new()),
                 leases: Ok(json!({ "lease_count": 0, "removed_mounts": removed })),
             };
-            leases(&facts).findings
+            leases(&facts).unwrap().findings
         };
         assert!(found(json!({})).is_empty());
         let findings = found(json!({ "database/": 2 }));

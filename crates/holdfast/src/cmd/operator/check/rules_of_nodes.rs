@@ -1,6 +1,6 @@
 //! Checks of the nodes.
 
-use super::facts::{Facts, seconds};
+use super::facts::{Facts, Part, seconds};
 use super::{Checked, Weight};
 use crate::majority;
 use serde_json::Value as Json;
@@ -23,11 +23,8 @@ fn text<'a>(value: &'a Json, name: &str) -> &'a str {
     value[name].as_str().unwrap_or_default()
 }
 
-pub(super) fn nodes(facts: &Facts) -> Checked {
-    let members = match facts.members() {
-        Ok(members) => members,
-        Err(unchecked) => return unchecked,
-    };
+pub(super) fn nodes(facts: &Facts) -> Part<Checked> {
+    let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     let indexes = members
         .iter()
@@ -68,30 +65,23 @@ pub(super) fn nodes(facts: &Facts) -> Checked {
         checked.add(Weight::Serious, format!("Node {id} {what}"), why, fix);
     }
     for node in &facts.nodes {
-        match &node.health {
-            Ok(health) => {
-                let trouble = text(health, "trouble").split("; ");
-                // Other checks report these.
-                let is_new = |part: &&str| {
-                    !part.is_empty() && !part.contains("disk") && !part.contains("clock")
-                };
-                for part in trouble.filter(is_new) {
-                    let what = format!("Node {} reports: {part}", node.id);
-                    let why = "it may fail or slow down the cluster";
-                    checked.add(Weight::Serious, what, why, "see the log of this node");
-                }
+        if let Some(health) = checked.known(node, &node.health) {
+            let trouble = text(health, "trouble").split("; ");
+            // Other checks report these.
+            let is_new =
+                |part: &&str| !part.is_empty() && !part.contains("disk") && !part.contains("clock");
+            for part in trouble.filter(is_new) {
+                let what = format!("Node {} reports: {part}", node.id);
+                let why = "it may fail or slow down the cluster";
+                checked.add(Weight::Serious, what, why, "see the log of this node");
             }
-            Err(why) => checked.unchecked.push(format!("node {}: {why}", node.id)),
         }
     }
-    checked
+    Ok(checked)
 }
 
-pub(super) fn disks(facts: &Facts) -> Checked {
-    let members = match facts.members() {
-        Ok(members) => members,
-        Err(unchecked) => return unchecked,
-    };
+pub(super) fn disks(facts: &Facts) -> Part<Checked> {
+    let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     for member in members {
         let id = id(member);
@@ -110,19 +100,16 @@ pub(super) fn disks(facts: &Facts) -> Checked {
             );
         }
     }
-    checked
+    Ok(checked)
 }
 
-pub(super) fn voters(facts: &Facts) -> Checked {
-    let members = match facts.members() {
-        Ok(members) => members,
-        Err(unchecked) => return unchecked,
-    };
+pub(super) fn voters(facts: &Facts) -> Part<Checked> {
+    let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     if let Some(lost) = majority::lost(members) {
         let why = "nothing can be written";
         checked.add(Weight::Serious, lost.what, why, lost.fix);
-        return checked;
+        return Ok(checked);
     }
     let voters = members.iter().filter(|member| member["voter"] == true);
     match voters.count() {
@@ -140,19 +127,15 @@ pub(super) fn voters(facts: &Facts) -> Checked {
         ),
         _ => {}
     }
-    checked
+    Ok(checked)
 }
 
-pub(super) fn automatic_seals(facts: &Facts) -> Checked {
+pub(super) fn automatic_seals(facts: &Facts) -> Part<Checked> {
     let mut checked = Checked::default();
     let mut kinds = BTreeSet::new();
     for node in &facts.nodes {
-        let seals = match &node.seals {
-            Ok(seals) => seals,
-            Err(why) => {
-                checked.unchecked.push(format!("node {}: {why}", node.id));
-                continue;
-            }
+        let Some(seals) = checked.known(node, &node.seals) else {
+            continue;
         };
         for seal in seals {
             kinds.insert(text(seal, "type"));
@@ -177,17 +160,12 @@ pub(super) fn automatic_seals(facts: &Facts) -> Checked {
             "holdfast operator auto-unseal add NAME, for a KMS, an HSM, a TPM or another cluster",
         );
     }
-    if let Err(why) = &facts.members {
-        checked.unchecked.push(why.clone());
-    }
-    checked
+    facts.members.as_ref()?;
+    Ok(checked)
 }
 
-pub(super) fn encryption(facts: &Facts) -> Checked {
-    let members = match facts.members() {
-        Ok(members) => members,
-        Err(unchecked) => return unchecked,
-    };
+pub(super) fn encryption(facts: &Facts) -> Part<Checked> {
+    let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     let plain = members
         .iter()
@@ -201,18 +179,14 @@ pub(super) fn encryption(facts: &Facts) -> Checked {
             "set `tls` in [api] of holdfast.toml; holdfast cluster certs makes certificates",
         );
     }
-    checked
+    Ok(checked)
 }
 
-pub(super) fn certificates(facts: &Facts) -> Checked {
+pub(super) fn certificates(facts: &Facts) -> Part<Checked> {
     let mut checked = Checked::default();
     for node in &facts.nodes {
-        let own = match &node.own {
-            Ok(own) => own,
-            Err(why) => {
-                checked.unchecked.push(format!("node {}: {why}", node.id));
-                continue;
-            }
+        let Some(own) = checked.known(node, &node.own) else {
+            continue;
         };
         for (name, whom, why) in [
             (
@@ -245,27 +219,22 @@ pub(super) fn certificates(facts: &Facts) -> Checked {
             }
         }
     }
-    if let Err(why) = &facts.members {
-        checked.unchecked.push(why.clone());
-    }
-    checked
+    facts.members.as_ref()?;
+    Ok(checked)
 }
 
 /// Metrics that were read within this time are scraped.
 const SCRAPED_S: i64 = 10 * 60;
 
-pub(super) fn monitoring(facts: &Facts) -> Checked {
+pub(super) fn monitoring(facts: &Facts) -> Part<Checked> {
     let mut checked = Checked::default();
     let mut silent = Vec::new();
     for node in &facts.nodes {
-        match &node.own {
-            Ok(own) => {
-                let read = seconds(&own["metrics_read_time"]);
-                if read.is_none_or(|read| facts.now_s - read > SCRAPED_S) {
-                    silent.push(node.id.to_string());
-                }
+        if let Some(own) = checked.known(node, &node.own) {
+            let read = seconds(&own["metrics_read_time"]);
+            if read.is_none_or(|read| facts.now_s - read > SCRAPED_S) {
+                silent.push(node.id.to_string());
             }
-            Err(why) => checked.unchecked.push(format!("node {}: {why}", node.id)),
         }
     }
     if !silent.is_empty() {
@@ -276,17 +245,12 @@ pub(super) fn monitoring(facts: &Facts) -> Checked {
             "let Prometheus scrape all nodes: cluster-config/monitoring/ has its configuration, alerts and dashboards",
         );
     }
-    if let Err(why) = &facts.members {
-        checked.unchecked.push(why.clone());
-    }
-    checked
+    facts.members.as_ref()?;
+    Ok(checked)
 }
 
-pub(super) fn clocks(facts: &Facts) -> Checked {
-    let members = match facts.members() {
-        Ok(members) => members,
-        Err(unchecked) => return unchecked,
-    };
+pub(super) fn clocks(facts: &Facts) -> Part<Checked> {
+    let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     for member in members {
         let skew_ms = member["clock_skew_ms"].as_i64().unwrap_or_default();
@@ -306,14 +270,11 @@ pub(super) fn clocks(facts: &Facts) -> Checked {
             "chronyc makestep, on this node",
         );
     }
-    checked
+    Ok(checked)
 }
 
-pub(super) fn places(facts: &Facts) -> Checked {
-    let members = match facts.members() {
-        Ok(members) => members,
-        Err(unchecked) => return unchecked,
-    };
+pub(super) fn places(facts: &Facts) -> Part<Checked> {
+    let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     let voters = members.iter().filter(|member| member["voter"] == true);
     let place = |member| (text(member, "region"), text(member, "redundancy_zone"));
@@ -322,7 +283,7 @@ pub(super) fn places(facts: &Facts) -> Checked {
         .first()
         .filter(|first| places.len() > 1 && places.iter().all(|place| place == *first))
     else {
-        return checked;
+        return Ok(checked);
     };
     let what = match (*region, *zone) {
         ("", "") => "The nodes do not say where they are".to_owned(),
@@ -337,19 +298,16 @@ pub(super) fn places(facts: &Facts) -> Checked {
     };
     let why = "one failure of power or network may stop all of them";
     checked.add(Weight::Advice, what, why, fix);
-    checked
+    Ok(checked)
 }
 
-pub(super) fn versions(facts: &Facts) -> Checked {
+pub(super) fn versions(facts: &Facts) -> Part<Checked> {
     let mut checked = Checked::default();
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for node in &facts.nodes {
-        match &node.health {
-            Ok(health) => versions
-                .entry(text(health, "version"))
-                .or_default()
-                .push(node.id.to_string()),
-            Err(why) => checked.unchecked.push(format!("node {}: {why}", node.id)),
+        if let Some(health) = checked.known(node, &node.health) {
+            let nodes = versions.entry(text(health, "version")).or_default();
+            nodes.push(node.id.to_string());
         }
     }
     if versions.len() > 1 {
@@ -365,8 +323,6 @@ pub(super) fn versions(facts: &Facts) -> Checked {
             "install the newest version on all nodes, one after the other",
         );
     }
-    if let Err(why) = &facts.members {
-        checked.unchecked.push(why.clone());
-    }
-    checked
+    facts.members.as_ref()?;
+    Ok(checked)
 }

@@ -3,7 +3,7 @@
 mod schedule;
 mod secrets;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::output::{plain_text, print_stderr};
 use crate::session::Session;
@@ -18,20 +18,20 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-const PAUSED: &str = "The state is that of another cluster, so outgoing work is paused: rotations, lease revocation, secrets sync, jobs, and requests that change other systems.
+const PAUSED: &str = "The snapshot is from another cluster, so outbound work is paused: rotation, lease revocation, secrets sync, jobs, and requests that change external systems.
 When the other cluster is out of service, resume it with: holdfast operator resume
 (compatibility.resume_after_restore in the node configuration restores without this pause.)";
 
 #[derive(Subcommand)]
 pub(crate) enum SnapshotCommand {
-    /// Save a snapshot to a new file, while the cluster serves requests.
+    /// Save a snapshot to a new file, without interrupting the cluster.
     Save(OneFile),
-    /// Show what a snapshot contains. Needs no server.
+    /// Show a snapshot's metadata, offline.
     Inspect(OneFile),
-    /// Read a whole snapshot and check that it is not damaged. Needs no server.
+    /// Verify the integrity of a whole snapshot, offline.
     Verify(OneFile),
     Restore(Restore),
-    /// Save snapshots regularly.
+    /// Manage automated snapshots.
     #[command(subcommand)]
     Schedule(schedule::Schedule),
     EndSecretIds(EndSecretIds),
@@ -39,30 +39,30 @@ pub(crate) enum SnapshotCommand {
 
 #[derive(Args)]
 pub(crate) struct OneFile {
-    /// The snapshot.
+    /// Snapshot file.
     file: PathBuf,
 }
 
-/// Replace the state of the cluster with a snapshot, or bring back single secrets with --path.
+/// Restore the cluster from a snapshot, or individual secrets with --path.
 ///
-/// The old state is first saved on the node that restores. Then the cluster is sealed, and the key shares of the snapshot unseal
-/// it. Everything that was issued to clients before, such as tokens, is invalid. If the command fails in between, run it again:
-/// any node can complete it.
+/// The current state is first saved on the restoring node. The cluster is then sealed, and the
+/// snapshot's key shares unseal it. Everything issued to clients before, such as tokens, becomes
+/// invalid. If the command fails midway, run it again against any node.
 ///
-/// The snapshot of another cluster pauses all outgoing work until `holdfast operator resume`.
+/// Restoring another cluster's snapshot pauses outbound work until `holdfast operator resume`.
 #[derive(Args)]
 pub(crate) struct Restore {
-    /// The snapshot.
+    /// Snapshot file.
     file: PathBuf,
-    /// Also restore a snapshot of another cluster, or one that needs former key shares. A cluster without `holdfast operator
-    /// init` needs no --force.
+    /// Allow a snapshot from another cluster, or one that needs previous key shares. An
+    /// uninitialized cluster does not need this flag.
     #[arg(long)]
     force: bool,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,
-    /// Only bring back the KV secret at this path and those below it, such as secret/app. The cluster goes on serving, and
-    /// secrets with versions get a new one.
+    /// Restore only the KV secrets at and below this path, such as secret/app. The cluster stays
+    /// online, and KV version 2 secrets get a new version.
     #[arg(long, value_name = "PATH", conflicts_with = "force")]
     path: Option<String>,
     /// With --path: only show what would be restored.
@@ -70,26 +70,26 @@ pub(crate) struct Restore {
     dry_run: bool,
 }
 
-/// End all AppRole secret IDs from before the last restore.
+/// Revoke all AppRole secret IDs that were issued before the last restore.
 ///
-/// A new cluster does not know which secret IDs were destroyed after its snapshot was saved: they are valid again. Services
-/// cannot log in before they get new ones.
+/// Restoring into a new cluster revives the secret IDs that were destroyed after the snapshot was
+/// saved. After this command, services cannot log in until they get new secret IDs.
 #[derive(Args)]
 pub(crate) struct EndSecretIds {
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     yes: bool,
 }
 
 impl EndSecretIds {
     async fn run(self, session: &Session) -> Result<(), Failure> {
-        let question = "End all AppRole secret IDs that are older than the last restore?";
+        let question = "Revoke all AppRole secret IDs issued before the last restore?";
         input::confirm(question, self.yes)?;
         let request = Request::delete("sys/storage/raft/snapshot-secret-ids");
         session.call(request).await?;
         session
             .out
-            .done("Ended. Create new secret IDs for the services.")
+            .done("Revoked. Issue new secret IDs to the services.")
     }
 }
 
@@ -122,7 +122,7 @@ impl OneFile {
     async fn save(&self, session: &Session) -> Result<(), Failure> {
         if self.file.exists() {
             let text = format!(
-                "{} exists already; choose another name",
+                "{} already exists; choose another name",
                 self.file.display()
             );
             return Err(Failure::local(text));
@@ -142,8 +142,7 @@ impl OneFile {
     }
 
     async fn receive(&self, session: &Session, path: &Path) -> Result<Map<String, Json>, Failure> {
-        let failed =
-            |error| Failure::caused_by(&format!("cannot write {}", path.display()), &error);
+        let failed = cannot("write", path);
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true);
         let mut file = options.mode(0o600).open(path).map_err(failed)?;
@@ -164,20 +163,16 @@ impl OneFile {
 }
 
 impl Restore {
-    fn unreadable(&self, error: &std::io::Error) -> Failure {
-        Failure::caused_by(&format!("cannot read {}", self.file.display()), error)
-    }
-
     async fn run(self, session: &Session) -> Result<(), Failure> {
         let file = open(&self.file)?;
         let length = length_of(&file);
         let snapshot = check(&self.file, &file)?;
         if let Some(path) = &self.path {
-            let body = FileBody::new(file, |_| {}).map_err(|error| self.unreadable(&error))?;
+            let body = FileBody::new(file, |_| {}).map_err(cannot("read", &self.file))?;
             return secrets::restore(session, body, path, self.dry_run).await;
         }
         let question = format!(
-            "Replace the whole state of the cluster with that of cluster {} at {}? All tokens end, and the cluster is sealed.",
+            "Replace the whole state of the cluster with that of cluster {} at {}? All tokens are revoked, and the cluster is sealed.",
             snapshot.header.cluster_name,
             rfc3339(snapshot.header.time_ms)
         );
@@ -189,7 +184,7 @@ impl Restore {
                 progress.end();
             }
         });
-        let body = body.map_err(|error| self.unreadable(&error))?;
+        let body = body.map_err(cannot("read", &self.file))?;
         let path = if self.force {
             "sys/storage/raft/snapshot-force"
         } else {
@@ -209,7 +204,7 @@ impl Restore {
                 .line(&format!("The old state is on node {node}: {kept}"))?;
         }
         session.out.line(&format!(
-            "Restored {} records. The cluster is sealed: {} of the {} key shares of the snapshot unseal it (holdfast operator unseal).\nTokens from before are invalid: log in again. No user can log in? `holdfast operator generate-root`",
+            "Restored {} records. The cluster is sealed: {} of the {} key shares of the snapshot unseal it (holdfast operator unseal).\nAll previous tokens are revoked: log in again, or run `holdfast operator generate-root` if no user can.",
             snapshot.end.records,
             snapshot.seal.active.shares.threshold(),
             snapshot.seal.active.shares.count(),
@@ -222,15 +217,14 @@ impl Restore {
             return Ok(());
         }
         session.out.line(&format!(
-            "If this is another cluster than the snapshot's, AppRole secret IDs that were destroyed after {} are valid again. To end all that are older than the restore: holdfast operator snapshot end-secret-ids",
+            "If the snapshot is from another cluster, AppRole secret IDs that were destroyed after {} are valid again. To revoke all that predate the restore: holdfast operator snapshot end-secret-ids",
             rfc3339(snapshot.header.time_ms)
         ))
     }
 }
 
 fn open(path: &Path) -> Result<File, Failure> {
-    let file = File::open(path);
-    file.map_err(|error| Failure::caused_by(&format!("cannot open {}", path.display()), &error))
+    File::open(path).map_err(cannot("open", path))
 }
 
 fn length_of(file: &File) -> u64 {

@@ -3,10 +3,11 @@
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
+use crate::response::short_time;
 use crate::session::Session;
 use clap::{Args, Subcommand};
-use holdfast_client::{CallError, Request};
-use serde_json::{Value as Json, json};
+use holdfast_client::Request;
+use serde_json::{Map, Value as Json, json};
 
 const CONFIG: &str = "sys/storage/raft/snapshot-auto/config";
 const STATUS: &str = "sys/storage/raft/snapshot-auto/status";
@@ -15,42 +16,42 @@ const RUN: &str = "sys/storage/raft/snapshot-auto/run";
 #[derive(Subcommand)]
 pub(crate) enum Schedule {
     Set(Box<Set>),
-    /// Show all schedules with their last and next snapshot.
+    /// List the schedules with their last and next snapshots.
     List,
-    /// Save a snapshot of a schedule now.
+    /// Save a scheduled snapshot now.
     Run {
         /// Name of the schedule.
         name: String,
     },
-    /// Delete a schedule. Its snapshots stay.
+    /// Delete a schedule. Its snapshots are kept.
     Delete {
         /// Name of the schedule.
         name: String,
     },
 }
 
-/// Create or change a schedule. The first snapshot is saved at once.
+/// Create or update a schedule. The first snapshot is saved immediately.
 #[derive(Args)]
 pub(crate) struct Set {
     /// Name of the schedule.
     name: String,
-    /// Time between snapshots, such as 1h.
+    /// Interval between snapshots, such as 1h.
     #[arg(long, value_name = "TIME")]
     every: String,
-    /// Number of snapshots to keep.
+    /// Number of snapshots to retain.
     #[arg(long, value_name = "COUNT", default_value_t = 24)]
     keep: u32,
-    /// Where to save them: s3://BUCKET/FOLDER, or a folder in the snapshot directory of the leading node, which is on that
-    /// node's own disk unless its configuration says otherwise.
+    /// Destination: s3://BUCKET/FOLDER, or a folder in the leader's snapshot directory, which is on
+    /// its local disk unless configured otherwise.
     #[arg(long, value_name = "TARGET", default_value = "")]
     to: String,
     /// Region of the bucket.
     #[arg(long, value_name = "REGION", default_value = "")]
     region: String,
-    /// URL of the S3-compatible storage, if it is not AWS.
+    /// Endpoint of an S3-compatible object store other than AWS.
     #[arg(long, value_name = "URL", default_value = "")]
     endpoint: String,
-    /// Id of the access key for the bucket. The secret is asked for, or read from standard input.
+    /// Access key ID. The secret access key is prompted for, or read from standard input.
     #[arg(long, value_name = "ID")]
     access_key: Option<String>,
 }
@@ -69,7 +70,7 @@ impl Schedule {
                 let request = Request::delete(&format!("{CONFIG}/{name}"));
                 session.call(request).await?;
                 session.out.done(&format!(
-                    "Deleted (if it existed): {name}. Its snapshots stay."
+                    "Deleted (if it existed): {name}. Its snapshots are kept."
                 ))
             }
         }
@@ -109,20 +110,17 @@ fn stdin_unless_terminal() -> Option<&'static str> {
 }
 
 async fn list(session: &Session) -> Result<(), Failure> {
-    let names = match session.client.call(Request::list(CONFIG)).await {
-        Ok(response) => response.keys(),
-        Err(error) if error.status() == Some(404) => Vec::new(),
-        Err(error) => return Err(error.into()),
-    };
+    let names = session.client.list(CONFIG).await?;
     let mut all = Vec::new();
     for name in names {
-        let read = |path: &str| Request::get(&format!("{path}/{name}"));
-        let data = |found: Result<holdfast_client::Response, CallError>| {
-            let found = found.map_err(Failure::from)?;
-            Ok::<_, Failure>(found.data().cloned().unwrap_or_default())
-        };
-        let mut shown = data(session.client.call(read(CONFIG)).await)?;
-        shown.extend(data(session.client.call(read(STATUS)).await)?);
+        let mut shown = Map::new();
+        for route in [CONFIG, STATUS] {
+            let found = session
+                .client
+                .call(Request::get(&format!("{route}/{name}")))
+                .await?;
+            shown.extend(found.data().cloned().unwrap_or_default());
+        }
         shown.insert("name".to_owned(), name.into());
         all.push(Json::Object(shown));
     }
@@ -133,16 +131,12 @@ async fn list(session: &Session) -> Result<(), Failure> {
         return session.out.line("No snapshots are scheduled.");
     }
     let row = |one: &Json| {
-        let time = |field: &str| match one[field].as_str() {
-            Some(time) => time.chars().take(19).collect(),
-            None => "never".to_owned(),
-        };
         vec![
             plain_text(&one["name"]),
             format!("{} s", plain_text(&one["interval"])),
-            time("last_snapshot_time"),
+            short_time(&one["last_snapshot_time"]),
             plain_text(&one["last_snapshot_url"]),
-            time("next_snapshot_start"),
+            short_time(&one["next_snapshot_start"]),
             plain_text(&one["last_snapshot_error"]),
         ]
     };

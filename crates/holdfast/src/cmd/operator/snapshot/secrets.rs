@@ -2,8 +2,9 @@
 
 use crate::cmd::kv::Location;
 use crate::failure::Failure;
+use crate::response::optional;
 use crate::session::Session;
-use holdfast_client::{FileBody, Request};
+use holdfast_client::{CallError, FileBody, Request, Response};
 use serde_json::{Map, Value as Json, json};
 
 const LOAD: &str = "sys/storage/raft/snapshot-load";
@@ -123,12 +124,6 @@ fn keys(data: Map<String, Json>) -> Vec<String> {
 }
 
 /// The data of a response; `None` if there is nothing, or only a deleted version.
-fn found(
-    answer: Result<holdfast_client::Response, holdfast_client::CallError>,
-) -> Result<Option<Map<String, Json>>, Failure> {
-    match answer {
-        Ok(response) => Ok(response.data().cloned()),
-        Err(error) if error.status() == Some(404) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
+fn found(answer: Result<Response, CallError>) -> Result<Option<Map<String, Json>>, Failure> {
+    Ok(optional(answer)?.and_then(|response| response.data().cloned()))
 }

@@ -1,0 +1,43 @@
+//! The Shamir parameters that `operator init` and `operator rekey` have in common.
+
+use crate::failure::Failure;
+use crate::recipient::Holder;
+use clap::Args;
+use serde_json::{Value as Json, json};
+
+const SHARES: u8 = 5;
+const THRESHOLD: u8 = 3;
+
+#[derive(Args)]
+pub(super) struct Shamir {
+    /// Number of key shares. Defaults to one per recipient, or 5.
+    #[arg(long, visible_alias = "key-shares", short = 'n', value_name = "COUNT")]
+    shares: Option<u8>,
+    /// Number of shares required to unseal. Defaults to 3, or all shares if there are fewer.
+    #[arg(
+        long,
+        visible_alias = "key-threshold",
+        short = 't',
+        value_name = "COUNT"
+    )]
+    threshold: Option<u8>,
+    /// PGP public key, age recipient, or file with one, to encrypt a share to. Repeat per share.
+    #[arg(long = "recipient", value_name = "FILE_OR_KEY")]
+    recipients: Vec<String>,
+}
+
+impl Shamir {
+    /// The body of the request, and the holders to whom the shares are encrypted.
+    pub(super) fn request(&self) -> Result<(Json, Vec<Holder>), Failure> {
+        let holders = self.recipients.iter().map(|given| Holder::read(given));
+        let holders = holders.collect::<Result<Vec<_>, _>>()?;
+        let by_holders = u8::try_from(holders.len()).ok().filter(|count| *count > 0);
+        let shares = self.shares.or(by_holders).unwrap_or(SHARES);
+        let threshold = self.threshold.unwrap_or(THRESHOLD.min(shares));
+        let mut body = json!({ "secret_shares": shares, "secret_threshold": threshold });
+        if !holders.is_empty() {
+            body["pgp_keys"] = holders.iter().map(|holder| holder.key.as_str()).collect();
+        }
+        Ok((body, holders))
+    }
+}

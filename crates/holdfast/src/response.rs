@@ -1,0 +1,41 @@
+//! Reads and builds the untyped JSON of the API. A missing part counts as empty.
+
+use crate::output::plain_text;
+use holdfast_client::{CallError, Response};
+use serde_json::{Map, Value as Json};
+
+/// The `data` object of a response.
+pub(crate) fn data_of(response: &Response) -> Json {
+    Json::Object(response.data().cloned().unwrap_or_default())
+}
+
+/// The elements of an array.
+pub(crate) fn elements(array: &Json) -> &[Json] {
+    array.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// A timestamp for a table, to the second.
+pub(crate) fn short_time(time: &Json) -> String {
+    time.as_str().unwrap_or("never").chars().take(19).collect()
+}
+
+/// The elements of an array, separated by commas.
+pub(crate) fn list(array: &Json) -> String {
+    let texts: Vec<_> = elements(array).iter().map(plain_text).collect();
+    texts.join(", ")
+}
+
+/// The members of an object that are not null, such as the options that the user gave.
+pub(crate) fn without_nulls(object: &Json) -> Map<String, Json> {
+    let mut members = object.as_object().cloned().unwrap_or_default();
+    members.retain(|_, value| !value.is_null());
+    members
+}
+
+/// Turns status 404 into `None`.
+pub(crate) fn optional(answer: Result<Response, CallError>) -> Result<Option<Response>, CallError> {
+    match answer {
+        Err(error) if error.status() == Some(404) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
