@@ -12,8 +12,8 @@
 mod clock;
 mod control;
 mod files;
-mod layout;
 
+use holdfast_shim_layout as layout;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;

@@ -6,9 +6,11 @@ use holdfast_contract::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-/// Maximum number of pairs in an alias's metadata, and the longest key and value in bytes. The same as in `identity/`.
+/// Maximum number of key-value pairs in the `alias_metadata` of a role or user.
 const PAIRS_MAX: usize = 64;
+/// Maximum size of a key in `alias_metadata` in bytes.
 const KEY_BYTES_MAX: usize = 128;
+/// Maximum size of a value in `alias_metadata` in bytes.
 const VALUE_BYTES_MAX: usize = 512;
 
 const ALIAS_METADATA: Field = Field::new(
@@ -36,6 +38,23 @@ pub(crate) const ROTATION_FIELDS: [Field; 5] = [
         NO_ROTATION,
     ),
 ];
+
+/// A field whose value is not secret.
+pub(crate) const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
+    Field::new(name, kind, help).public()
+}
+
+pub(crate) const fn text(name: &'static str, help: &'static str) -> Field {
+    public(name, FieldKind::Text, help)
+}
+
+pub(crate) const fn list(name: &'static str, help: &'static str) -> Field {
+    public(name, FieldKind::TextList, help)
+}
+
+pub(crate) const fn flag(name: &'static str, help: &'static str) -> Field {
+    public(name, FieldKind::Boolean, help)
+}
 
 /// One of [`LOGIN_FIELDS`].
 pub(crate) const fn token_field(name: &str) -> Field {

@@ -15,7 +15,7 @@ mod password;
 mod requests;
 mod userpass;
 
-use holdfast_contract::{Context, Kind, Refusal};
+use holdfast_contract::{Kind, Refusal};
 
 /// All auth methods.
 pub static KINDS: &[&Kind] = &[
@@ -30,9 +30,9 @@ pub static KINDS: &[&Kind] = &[
     &aws::AWS,
 ];
 
-/// Longest name of a role or user, in bytes.
+/// Maximum size of a role name or user name of an auth method in bytes.
 const NAME_BYTES_MAX: usize = 256;
-/// Maximum number of roles that a login may have to search.
+/// Maximum number of roles per mount of the cert auth method. A login may have to try all of them.
 const ROLES_MAX: usize = 1024;
 
 /// A field's text, unless it is too long for a name.
@@ -42,10 +42,4 @@ fn short<'a>(field: &str, text: &'a str) -> Result<&'a str, Refusal> {
         return Err(Refusal::field(field, &why));
     }
     Ok(text)
-}
-
-/// The display name of a user's tokens: the path of the auth method and the user's name.
-fn display_name(ctx: &Context<'_>, user: &str) -> String {
-    let mount = ctx.mount.path.trim_start_matches("auth/");
-    format!("{}-{user}", mount.trim_end_matches('/'))
 }

@@ -6,7 +6,7 @@ use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use holdfast_contract::{BoxFuture, Lookup, LookupError, Work};
 use zeroize::Zeroizing;
 
-/// Longest password, in bytes.
+/// Maximum size of a userpass or LDAP password in bytes.
 pub(crate) const PASSWORD_BYTES_MAX: usize = 1024;
 /// A hash that no user has. Logins of unknown users are checked against it, so that they take as long as others.
 const NOBODY: &str = "$argon2id$v=19$m=19456,t=2,p=1$dW5rbm93biB1c2VyIHNhbHQ$7pE5/bvMvh8iJHwI+OUAjpw0GiiEmnOXH6NqksKlBwA";

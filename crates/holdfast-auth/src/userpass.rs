@@ -3,8 +3,9 @@
 //! Names are not case-sensitive. Wrong passwords and unknown users get the same answer after the same work,
 //! except that the time reveals users with a bcrypt hash until their password is changed.
 
-use crate::fields::{CustomMetadata, LOGIN_FIELDS};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, public};
 use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, is_bcrypt};
+use crate::requests::{display_name, names_below};
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Object, Refusal,
@@ -19,15 +20,13 @@ use zeroize::Zeroizing;
 pub(crate) static USERPASS: Kind = Kind::new(
     "userpass",
     Class::Auth,
-    "Log in with a user name and a password.",
+    "Log in with a username and password.",
     &[ROUTES],
 )
 .renew_login(renew)
 .resume_login(resume);
 
-const USERNAME: Field = Field::new("username", FieldKind::Name, "Name of the user.")
-    .public()
-    .in_path();
+const USERNAME: Field = public("username", FieldKind::Name, "Name of the user.").in_path();
 const PASSWORD: Field = Field::new("password", FieldKind::Text, "The user's password.");
 const PASSWORD_HASH: Field = Field::new(
     "password_hash",
@@ -112,9 +111,7 @@ fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
 }
 
 fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let users = users(ctx);
-    let found = ctx.txn.list(&users)?;
-    Reply::keys(found.into_iter().map(|child| child.segment).collect())
+    Reply::keys(names_below(ctx, &users(ctx))?)
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -215,7 +212,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         });
     };
     Ok(Reply::login(Login {
-        display_name: crate::display_name(ctx, &username),
+        display_name: display_name(ctx, &username),
         metadata: vec![("username".to_owned(), username.clone())],
         proof: password_id(ctx, &user),
         settings: user.settings.clone(),

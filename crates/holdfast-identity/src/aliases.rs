@@ -21,7 +21,7 @@ const ALIAS_NAME: Field = public(
 const CANONICAL_ID: Field = public(
     "canonical_id",
     FieldKind::Text,
-    "The id of the entity or group; a new one by default.",
+    "The ID of the entity or group; a new one by default.",
 )
 .formerly(&["entity_id"]);
 const MOUNT_ACCESSOR: Field = public(
@@ -32,10 +32,10 @@ const MOUNT_ACCESSOR: Field = public(
 const CUSTOM_METADATA: Field = public(
     "custom_metadata",
     FieldKind::TextMap,
-    "Metadata from an operator.",
+    "Custom metadata of the alias.",
 );
 const FIELDS: [Field; 5] = [
-    public("id", FieldKind::Text, "The id of an alias to change."),
+    public("id", FieldKind::Text, "The ID of an alias to change."),
     ALIAS_NAME,
     CANONICAL_ID,
     MOUNT_ACCESSOR,

@@ -1,20 +1,22 @@
 //! Entities: people and services, with the names under which auth methods know them.
 
 use crate::input::{
-    AFTER, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, check_same_id, new_subject,
-    public, show_inert, show_subject, text, update_inert, update_subject,
+    AFTER, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, limited, new_subject, public,
+    show_inert, show_subject, text, update_inert, update_subject,
 };
 use crate::mfa;
 use crate::records::{
     Managed, delete_by_id, delete_by_name, list_ids, list_names, look_up, read_by_id, read_by_name,
-    show_aliases,
+    show_aliases, write, write_by_id, write_by_name,
 };
 use crate::store::{Entity, Record, Store};
-use holdfast_contract::{Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route};
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, join,
+};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
-/// Most entities in one request.
+/// Maximum number of IDs per list in a request that deletes or merges entities.
 const AT_ONCE_MAX: usize = 1000;
 /// Most entities deleted in one transaction.
 const DELETED_AT_ONCE: usize = 100;
@@ -32,42 +34,37 @@ const EXTERNAL_ID: Field = Field::inert(
 );
 const LIST: &[Field] = &[AFTER, LIMIT];
 
+/// The fields of a write, after the two that select the record.
+const fn writable(first: Field, second: Field) -> [Field; 7] {
+    join(
+        [first, second],
+        [METADATA, POLICIES, DISABLED, EXTERNAL_ID, SCIM_CLIENT],
+    )
+}
+
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "entity",
         "Creates or changes an entity.",
-        &[
-            public("id", FieldKind::Text, "The id of an entity to change."),
+        &writable(
+            public("id", FieldKind::Text, "The ID of an entity to change."),
             public("name", FieldKind::Text, "The name; random by default."),
-            METADATA,
-            POLICIES,
-            DISABLED,
-            EXTERNAL_ID,
-            SCIM_CLIENT,
-        ],
-        &[Method::write(write)],
+        ),
+        &[Method::write(write::<Entity>)],
     ),
     Route::new(
         "entity/id",
-        "Lists entities by id.",
+        "Lists entities by ID.",
         LIST,
         &[Method::list(list_ids::<Entity>)],
     ),
     Route::new(
         "entity/id/{id}",
-        "An entity, by id.",
-        &[
-            ID,
-            public("name", FieldKind::Text, "A new name."),
-            METADATA,
-            POLICIES,
-            DISABLED,
-            EXTERNAL_ID,
-            SCIM_CLIENT,
-        ],
+        "An entity, by ID.",
+        &writable(ID, public("name", FieldKind::Text, "A new name.")),
         &[
             Method::read(read_by_id::<Entity>),
-            Method::write(write_by_id),
+            Method::write(write_by_id::<Entity>),
             Method::delete(delete_by_id::<Entity>),
         ],
     ),
@@ -80,25 +77,22 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "entity/name/{name}",
         "An entity, by name.",
-        &[
-            NAME,
-            SAME_ID,
-            METADATA,
-            POLICIES,
-            DISABLED,
-            EXTERNAL_ID,
-            SCIM_CLIENT,
-        ],
+        &writable(NAME, SAME_ID),
         &[
             Method::read(read_by_name::<Entity>),
-            Method::write(write_by_name),
+            Method::write(write_by_name::<Entity>),
             Method::delete(delete_by_name::<Entity>),
         ],
     ),
     Route::new(
         "entity/batch-delete",
         "Deletes several entities.",
-        &[public("entity_ids", FieldKind::TextList, "Their ids.").required()],
+        &[public(
+            "entity_ids",
+            FieldKind::TextList,
+            "The IDs of the entities.",
+        )
+        .required()],
         &[Method::write(delete_several)],
     ),
     Route::new(
@@ -108,13 +102,13 @@ pub(crate) static ROUTES: &[Route] = &[
             public(
                 "from_entity_ids",
                 FieldKind::TextList,
-                "The ids of the entities to merge. They are deleted.",
+                "The IDs of the entities to merge. They are deleted.",
             )
             .required(),
             public(
                 "to_entity_id",
                 FieldKind::Text,
-                "The id of the entity that remains.",
+                "The ID of the entity that remains.",
             )
             .required(),
             public(
@@ -125,7 +119,7 @@ pub(crate) static ROUTES: &[Route] = &[
             public(
                 "conflicting_alias_ids_to_keep",
                 FieldKind::TextList,
-                "If both entities have an alias on the same mount: the ids of those to keep.",
+                "If both entities have an alias on the same mount: the IDs of those to keep.",
             ),
         ],
         &[Method::write(merge)],
@@ -139,6 +133,8 @@ pub(crate) static ROUTES: &[Route] = &[
 ];
 
 impl Managed for Entity {
+    const UNKNOWN_ID: &'static str = "is not the id of an entity";
+
     fn show(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal> {
         let aliases = show_aliases(self, ctx)?;
         let mut store = Store::of(ctx);
@@ -163,76 +159,43 @@ impl Managed for Entity {
         Ok(data)
     }
 
+    /// Clients distinguish a new entity from a changed one by the response's content.
+    fn save(
+        store: &mut Store<'_>,
+        call: &Call,
+        known: Option<Arc<Self>>,
+        name: Option<&str>,
+    ) -> Result<Reply, Refusal> {
+        let mut entity = match &known {
+            Some(known) => (**known).clone(),
+            None => Self {
+                subject: new_subject::<Self>(store.txn, name),
+                ..Self::default()
+            },
+        };
+        update_subject(&mut entity.subject, call)?;
+        update_inert(&mut entity.inert, &[EXTERNAL_ID], call)?;
+        if let Some(disabled) = call.fields.boolean("disabled") {
+            entity.disabled = disabled;
+        }
+        store.put(known.as_deref(), &mut entity)?;
+        if known.is_some() {
+            return Ok(Reply::none());
+        }
+        let Self { subject, .. } = entity;
+        Ok(Reply::json(
+            json!({ "id": subject.id, "name": subject.name, "aliases": null }),
+        ))
+    }
+
     fn remove(&self, store: &mut Store<'_>) -> Result<bool, Refusal> {
         store.delete(self)?;
         Ok(true)
     }
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut store = Store::of(ctx);
-    if let Some(id) = text(call, "id") {
-        let known = store.get(id)?;
-        let known = known.ok_or_else(|| Refusal::field("id", "is not the id of an entity"))?;
-        return save(&mut store, call, Some(known), None);
-    }
-    let name = text(call, "name");
-    let known = match name {
-        Some(name) => store.by_name(name)?,
-        None => None,
-    };
-    save(&mut store, call, known, name)
-}
-
-fn write_by_id(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut store = Store::of(ctx);
-    let known = store.get(call.param("id"))?.ok_or(Refusal::NotFound)?;
-    save(&mut store, call, Some(known), None)
-}
-
-fn write_by_name(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut store = Store::of(ctx);
-    let known = store.by_name::<Entity>(call.param("name"))?;
-    check_same_id(call, known.as_deref())?;
-    save(&mut store, call, known, Some(call.param("name")))
-}
-
-/// Clients distinguish a new entity from a changed one by the response's content.
-fn save(
-    store: &mut Store<'_>,
-    call: &Call,
-    known: Option<Arc<Entity>>,
-    name: Option<&str>,
-) -> Result<Reply, Refusal> {
-    let mut entity = match &known {
-        Some(known) => (**known).clone(),
-        None => Entity {
-            subject: new_subject::<Entity>(store.txn, name),
-            ..Entity::default()
-        },
-    };
-    update_subject(&mut entity.subject, call)?;
-    update_inert(&mut entity.inert, &[EXTERNAL_ID], call)?;
-    if let Some(disabled) = call.fields.boolean("disabled") {
-        entity.disabled = disabled;
-    }
-    store.put(known.as_deref(), &mut entity)?;
-    if known.is_some() {
-        return Ok(Reply::none());
-    }
-    let Entity { subject, .. } = entity;
-    Ok(Reply::json(
-        json!({ "id": subject.id, "name": subject.name, "aliases": null }),
-    ))
-}
-
 fn several<'a>(call: &'a Call, field: &str) -> Result<&'a [String], Refusal> {
-    let ids = call.fields.texts(field).unwrap_or_default();
-    if ids.len() > AT_ONCE_MAX {
-        let text = format!("has more than {AT_ONCE_MAX} entries");
-        return Err(Refusal::field(field, &text));
-    }
-    Ok(ids)
+    Ok(limited(call, field, AT_ONCE_MAX)?.unwrap_or_default())
 }
 
 fn delete_several(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -256,7 +219,7 @@ fn delete_several(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
 fn merge(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let from = several(call, "from_entity_ids")?;
     let keep = several(call, "conflicting_alias_ids_to_keep")?;
-    let unknown = |field| move || Refusal::field(field, "is not the id of an entity");
+    let unknown = |field| move || Refusal::field(field, Entity::UNKNOWN_ID);
     let namespace = ctx.namespace;
     let mut store = Store::of(ctx);
     let known = store.get::<Entity>(text(call, "to_entity_id").unwrap_or_default())?;

@@ -1,27 +1,29 @@
 //! Groups: their members get their policies.
 
 use crate::input::{
-    AFTER, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, check_same_id, new_subject,
-    public, show_subject, text, update_subject,
+    AFTER, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, new_subject, public,
+    show_subject, text, update_subject,
 };
 use crate::records::{
     Managed, delete_by_id, delete_by_name, list_ids, list_names, look_up, read_by_id, read_by_name,
-    show_aliases,
+    show_aliases, write, write_by_id, write_by_name,
 };
 use crate::store::{Entity, Group, Membership, Store};
 use holdfast_barrier::{Name, TxnError};
-use holdfast_contract::{Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route};
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, join,
+};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Most groups on a path from a group without parents to one without member groups.
+/// Maximum number of levels of nested identity groups.
 const DEPTH_MAX: usize = 16;
-/// Most entities added to or removed from a group by one request.
+/// Maximum number of entities that one request adds to or removes from a group.
 const CHANGES_MAX: usize = 1000;
-/// Most member groups of a group.
+/// Maximum number of member groups per identity group.
 const MEMBER_GROUPS_MAX: usize = 500;
-/// Most direct groups of an entity.
+/// Maximum number of direct group memberships per entity.
 pub(crate) const GROUPS_MAX: usize = 1000;
 /// Most records of members deleted in one transaction.
 const DELETED_AT_ONCE: usize = 1000;
@@ -34,53 +36,46 @@ const TYPE: Field = public(
 const ENTITIES: Field = public(
     "member_entity_ids",
     FieldKind::TextList,
-    "The ids of all entities that are members. Only for internal groups.",
+    "The IDs of all entities that are members. Only for internal groups.",
 );
 const GROUPS: Field = public(
     "member_group_ids",
     FieldKind::TextList,
-    "The ids of all groups that are members.",
+    "The IDs of all groups that are members.",
 );
 const LIST: &[Field] = &[AFTER, LIMIT];
+
+/// The fields of a write, after the two that select the record.
+const fn writable(first: Field, second: Field) -> [Field; 8] {
+    join(
+        [first, second],
+        [TYPE, METADATA, POLICIES, ENTITIES, GROUPS, SCIM_CLIENT],
+    )
+}
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "group",
         "Creates or changes a group.",
-        &[
-            public("id", FieldKind::Text, "The id of a group to change."),
+        &writable(
+            public("id", FieldKind::Text, "The ID of a group to change."),
             public("name", FieldKind::Text, "The name; random by default."),
-            TYPE,
-            METADATA,
-            POLICIES,
-            ENTITIES,
-            GROUPS,
-            SCIM_CLIENT,
-        ],
-        &[Method::write(write)],
+        ),
+        &[Method::write(write::<Group>)],
     ),
     Route::new(
         "group/id",
-        "Lists groups by id.",
+        "Lists groups by ID.",
         LIST,
         &[Method::list(list_ids::<Group>)],
     ),
     Route::new(
         "group/id/{id}",
-        "A group, by id.",
-        &[
-            ID,
-            public("name", FieldKind::Text, "A new name."),
-            TYPE,
-            METADATA,
-            POLICIES,
-            ENTITIES,
-            GROUPS,
-            SCIM_CLIENT,
-        ],
+        "A group, by ID.",
+        &writable(ID, public("name", FieldKind::Text, "A new name.")),
         &[
             Method::read(read_by_id::<Group>),
-            Method::write(write_by_id),
+            Method::write(write_by_id::<Group>),
             Method::delete(delete_by_id::<Group>),
         ],
     ),
@@ -93,19 +88,10 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "group/name/{name}",
         "A group, by name.",
-        &[
-            NAME,
-            SAME_ID,
-            TYPE,
-            METADATA,
-            POLICIES,
-            ENTITIES,
-            GROUPS,
-            SCIM_CLIENT,
-        ],
+        &writable(NAME, SAME_ID),
         &[
             Method::read(read_by_name::<Group>),
-            Method::write(write_by_name),
+            Method::write(write_by_name::<Group>),
             Method::delete(delete_by_name::<Group>),
         ],
     ),
@@ -118,6 +104,8 @@ pub(crate) static ROUTES: &[Route] = &[
 ];
 
 impl Managed for Group {
+    const UNKNOWN_ID: &'static str = "is not the id of a group";
+
     fn show(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal> {
         let alias = show_aliases(self, ctx)?.pop().unwrap_or_default();
         let mut store = Store::of(ctx);
@@ -141,6 +129,58 @@ impl Managed for Group {
         put("parent_group_ids", or_null(&self.parents));
         put("modify_index", self.changes.into());
         Ok(data)
+    }
+
+    fn save(
+        store: &mut Store<'_>,
+        call: &Call,
+        known: Option<Arc<Self>>,
+        name: Option<&str>,
+    ) -> Result<Reply, Refusal> {
+        let external = match text(call, "type") {
+            None => known.as_ref().is_some_and(|known| known.external),
+            Some("internal") => false,
+            Some("external") => true,
+            Some(_) => return Err(Refusal::field("type", "must be internal or external")),
+        };
+        if known
+            .as_ref()
+            .is_some_and(|known| known.external != external)
+        {
+            return Err(Refusal::Invalid("group type cannot be changed".to_owned()));
+        }
+        let mut group = match &known {
+            Some(known) => (**known).clone(),
+            None => Self {
+                subject: new_subject::<Self>(store.txn, name),
+                external,
+                ..Self::default()
+            },
+        };
+        update_subject(&mut group.subject, call)?;
+        let entities = call.fields.texts("member_entity_ids");
+        if let Some(entities) = entities {
+            if external && !entities.is_empty() {
+                let text =
+                    "cannot be set: the members of an external group come from its auth method";
+                return Err(Refusal::field("member_entity_ids", text));
+            }
+            // Concurrent changes of the members must conflict.
+            group.changes += 1;
+        }
+        let old_children = group.member_groups.clone();
+        if let Some(children) = call.fields.texts("member_group_ids") {
+            group.member_groups = unique(children);
+        }
+        store.put(known.as_deref(), &mut group)?;
+        set_member_groups(store, &group, &old_children)?;
+        if let Some(entities) = entities.filter(|_| !external) {
+            set_entities(store, &group, entities)?;
+        }
+        let Self { subject, .. } = group;
+        Ok(Reply::json(
+            json!({ "id": subject.id, "name": subject.name }),
+        ))
     }
 
     /// Memberships of entities in the deleted group become invalid. Entities forget them at the next login.
@@ -187,85 +227,6 @@ fn change(store: &mut Store<'_>, id: &str, edit: impl FnOnce(&mut Group)) -> Res
     edit(&mut group);
     store.put(Some(&*known), &mut group)?;
     Ok(true)
-}
-
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut store = Store::of(ctx);
-    if let Some(id) = text(call, "id") {
-        let known = store.get(id)?;
-        let known = known.ok_or_else(|| Refusal::field("id", "is not the id of a group"))?;
-        return save(&mut store, call, Some(known), None);
-    }
-    let name = text(call, "name");
-    let known = match name {
-        Some(name) => store.by_name(name)?,
-        None => None,
-    };
-    save(&mut store, call, known, name)
-}
-
-fn write_by_id(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut store = Store::of(ctx);
-    let known = store.get(call.param("id"))?.ok_or(Refusal::NotFound)?;
-    save(&mut store, call, Some(known), None)
-}
-
-fn write_by_name(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut store = Store::of(ctx);
-    let known = store.by_name::<Group>(call.param("name"))?;
-    check_same_id(call, known.as_deref())?;
-    save(&mut store, call, known, Some(call.param("name")))
-}
-
-fn save(
-    store: &mut Store<'_>,
-    call: &Call,
-    known: Option<Arc<Group>>,
-    name: Option<&str>,
-) -> Result<Reply, Refusal> {
-    let external = match text(call, "type") {
-        None => known.as_ref().is_some_and(|known| known.external),
-        Some("internal") => false,
-        Some("external") => true,
-        Some(_) => return Err(Refusal::field("type", "must be internal or external")),
-    };
-    if known
-        .as_ref()
-        .is_some_and(|known| known.external != external)
-    {
-        return Err(Refusal::Invalid("group type cannot be changed".to_owned()));
-    }
-    let mut group = match &known {
-        Some(known) => (**known).clone(),
-        None => Group {
-            subject: new_subject::<Group>(store.txn, name),
-            external,
-            ..Group::default()
-        },
-    };
-    update_subject(&mut group.subject, call)?;
-    let entities = call.fields.texts("member_entity_ids");
-    if let Some(entities) = entities {
-        if external && !entities.is_empty() {
-            let text = "cannot be set: the members of an external group come from its auth method";
-            return Err(Refusal::field("member_entity_ids", text));
-        }
-        // Concurrent changes of the members must conflict.
-        group.changes += 1;
-    }
-    let old_children = group.member_groups.clone();
-    if let Some(children) = call.fields.texts("member_group_ids") {
-        group.member_groups = unique(children);
-    }
-    store.put(known.as_deref(), &mut group)?;
-    set_member_groups(store, &group, &old_children)?;
-    if let Some(entities) = entities.filter(|_| !external) {
-        set_entities(store, &group, entities)?;
-    }
-    let Group { subject, .. } = group;
-    Ok(Reply::json(
-        json!({ "id": subject.id, "name": subject.name }),
-    ))
 }
 
 fn unique(ids: &[String]) -> Vec<String> {

@@ -13,23 +13,25 @@ use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json};
 use std::sync::Arc;
 
-/// Longest name, in bytes.
+/// Maximum size of the name of an entity, group or alias in bytes.
 const NAME_BYTES_MAX: usize = 512;
-/// Most members of metadata, and the longest keys and values in bytes.
+/// Maximum number of key-value pairs in the metadata of an entity, group or alias.
 const METADATA_MAX: usize = 64;
+/// Maximum size of a metadata key of an entity, group or alias in bytes.
 const METADATA_KEY_BYTES_MAX: usize = 128;
+/// Maximum size of a metadata value of an entity, group or alias in bytes.
 const METADATA_VALUE_BYTES_MAX: usize = 512;
 
 pub(crate) const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
     Field::new(name, kind, help).public()
 }
 
-pub(crate) const ID: Field = public("id", FieldKind::Text, "The id.").in_path();
+pub(crate) const ID: Field = public("id", FieldKind::Text, "The ID.").in_path();
 pub(crate) const NAME: Field = public("name", FieldKind::Name, "The name.").in_path();
 pub(crate) const SAME_ID: Field = public(
     "id",
     FieldKind::Text,
-    "If given, must be the id that belongs to the name.",
+    "If given, must be the ID that belongs to the name.",
 );
 pub(crate) const METADATA: Field = public("metadata", FieldKind::TextMap, "Metadata.");
 pub(crate) const POLICIES: Field = public(
@@ -60,6 +62,20 @@ pub(crate) const LIMIT: Field = public(
 /// A text that is not empty.
 pub(crate) fn text<'a>(call: &'a Call, name: &str) -> Option<&'a str> {
     call.fields.text(name).filter(|text| !text.is_empty())
+}
+
+/// A list with at most `limit` entries, if it is given.
+pub(crate) fn limited<'a>(
+    call: &'a Call,
+    field: &str,
+    limit: usize,
+) -> Result<Option<&'a [String]>, Refusal> {
+    let given = call.fields.texts(field);
+    if given.is_some_and(|given| given.len() > limit) {
+        let text = format!("has more than {limit} entries");
+        return Err(Refusal::field(field, &text));
+    }
+    Ok(given)
 }
 
 /// A text map within the limits for metadata, sorted.
@@ -123,13 +139,9 @@ pub(crate) fn check_same_id<T: Record>(call: &Call, known: Option<&T>) -> Result
 
 /// Policy names in their normal form. `root` is refused in any spelling.
 pub(crate) fn policies(call: &Call) -> Result<Option<Vec<String>>, Refusal> {
-    let Some(given) = call.fields.texts("policies") else {
+    let Some(given) = limited(call, "policies", TOKEN_POLICIES_MAX)? else {
         return Ok(None);
     };
-    if given.len() > TOKEN_POLICIES_MAX {
-        let text = format!("has more than {TOKEN_POLICIES_MAX} entries");
-        return Err(Refusal::field("policies", &text));
-    }
     let mut names = Vec::new();
     for text in given.iter().filter(|text| !text.is_empty()) {
         let name = PolicyName::parse(text);
@@ -257,7 +269,8 @@ pub(crate) fn keys_with_info(
     keys: Vec<String>,
     mut info: impl FnMut(&str) -> Result<Option<Json>, Refusal>,
 ) -> Result<Reply, Refusal> {
-    /// Each needs up to three reads.
+    /// Maximum number of keys per identity list response with `key_info`. Longer lists omit it,
+    /// because each entry needs up to three reads.
     const DETAILED_MAX: usize = 500;
     let mut details = Map::new();
     if keys.len() <= DETAILED_MAX {
@@ -276,9 +289,9 @@ pub(crate) fn keys_with_info(
 
 /// The fields of `lookup/entity` and `lookup/group`.
 pub(crate) const CRITERIA: &[Field] = &[
-    public("id", FieldKind::Text, "The id."),
+    public("id", FieldKind::Text, "The ID."),
     public("name", FieldKind::Name, "The name."),
-    public("alias_id", FieldKind::Text, "The id of an alias."),
+    public("alias_id", FieldKind::Text, "The ID of an alias."),
     public(
         "alias_name",
         FieldKind::Text,

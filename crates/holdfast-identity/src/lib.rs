@@ -24,7 +24,7 @@ use holdfast_contract::{Class, Kind};
 pub static IDENTITY: Kind = Kind::new(
     "identity",
     Class::Builtin,
-    "Entities, groups and multi-factor login.",
+    "Entities, groups, login MFA, identity tokens and the OIDC provider.",
     &[
         entities::ROUTES,
         aliases::ROUTES,

@@ -1,15 +1,26 @@
 //! Handlers that are the same for entities and groups.
 
 use crate::aliases;
-use crate::input::{self, keys_with_info, page, text};
+use crate::input::{self, check_same_id, keys_with_info, page, text};
 use crate::store::{Record, Store};
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use serde_json::json;
 use std::sync::Arc;
 
-/// An entity or group with its own response and deletion.
+/// An entity or group with its own response, update and deletion.
 pub(crate) trait Managed: Record {
+    /// The error for a field with an unknown ID.
+    const UNKNOWN_ID: &'static str;
+
     fn show(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal>;
+
+    /// Changes `known`, or creates a record with this name or a random one.
+    fn save(
+        store: &mut Store<'_>,
+        call: &Call,
+        known: Option<Arc<Self>>,
+        name: Option<&str>,
+    ) -> Result<Reply, Refusal>;
 
     /// Deletes the record. Returns false if there is more to delete, which needs another transaction.
     fn remove(&self, store: &mut Store<'_>) -> Result<bool, Refusal>;
@@ -26,6 +37,40 @@ pub(crate) fn read_by_name<T: Managed>(
 ) -> Result<Reply, Refusal> {
     let found = Store::of(ctx).by_name::<T>(call.param("name"))?;
     Ok(Reply::data(found.ok_or(Refusal::NotFound)?.show(ctx)?))
+}
+
+pub(crate) fn write<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let mut store = Store::of(ctx);
+    if let Some(id) = text(call, "id") {
+        let known = store.get(id)?;
+        let known = known.ok_or_else(|| Refusal::field("id", T::UNKNOWN_ID))?;
+        return T::save(&mut store, call, Some(known), None);
+    }
+    let name = text(call, "name");
+    let known = match name {
+        Some(name) => store.by_name(name)?,
+        None => None,
+    };
+    T::save(&mut store, call, known, name)
+}
+
+pub(crate) fn write_by_id<T: Managed>(
+    ctx: &mut Context<'_>,
+    call: &Call,
+) -> Result<Reply, Refusal> {
+    let mut store = Store::of(ctx);
+    let known = store.get(call.param("id"))?.ok_or(Refusal::NotFound)?;
+    T::save(&mut store, call, Some(known), None)
+}
+
+pub(crate) fn write_by_name<T: Managed>(
+    ctx: &mut Context<'_>,
+    call: &Call,
+) -> Result<Reply, Refusal> {
+    let mut store = Store::of(ctx);
+    let known = store.by_name::<T>(call.param("name"))?;
+    check_same_id(call, known.as_deref())?;
+    T::save(&mut store, call, known, Some(call.param("name")))
 }
 
 pub(crate) fn delete_by_id<T: Managed>(

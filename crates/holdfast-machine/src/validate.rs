@@ -8,7 +8,8 @@ use holdfast_types::limits::{
 use holdfast_types::{RecordHeader, TxnHash};
 use std::collections::BTreeSet;
 
-/// Largest value of a row, in bytes: a full record with at most 12.5 % padding, plus the overhead of encryption.
+/// Maximum size of an encrypted record in bytes. It consists of a full record, at most 12.5 %
+/// padding and the overhead of encryption.
 pub const VALUE_BYTES_MAX: usize =
     RECORD_PLAINTEXT_BYTES_MAX + RECORD_PLAINTEXT_BYTES_MAX / 8 + holdfast_types::RECORD_OVERHEAD;
 

@@ -99,7 +99,8 @@ pub struct Refused {
 }
 
 impl Refused {
-    /// Longest reason that is sent, in bytes.
+    /// Maximum size of the reason with which a node refuses a peer's message, in bytes. Longer
+    /// reasons are truncated.
     pub const REASON_BYTES_MAX: usize = 256;
 
     /// A refusal with its reason, for the caller's operator.

@@ -16,6 +16,8 @@ mod inbound_limits;
 mod memory;
 mod quic;
 mod settings;
+#[cfg(feature = "testing")]
+pub mod testing;
 mod wire;
 
 pub use certs::{

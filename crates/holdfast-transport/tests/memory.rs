@@ -1,56 +1,24 @@
 //! Tests of what only the in-memory network offers: links that are cut, delayed or lossy.
 
 use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use holdfast_transport::testing::Echo;
 use holdfast_transport::{
-    CallError, Channel, FrameSink, FrameSource, Handler, MemoryNetwork, MemoryTransport, OpenError,
-    PeerState, Refused, Transport, Verdict,
+    CallError, Channel, MemoryNetwork, MemoryTransport, OpenError, PeerState, Transport, Verdict,
 };
 use holdfast_types::NodeId;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 
-#[derive(Default)]
-struct Counting {
-    handled: AtomicUsize,
-}
-
-impl Handler for Counting {
-    fn handle(
-        &self,
-        _from: NodeId,
-        _channel: Channel,
-        body: Bytes,
-    ) -> BoxFuture<'_, Result<Bytes, Refused>> {
-        self.handled.fetch_add(1, Ordering::SeqCst);
-        async { Ok(body) }.boxed()
-    }
-
-    fn accept_stream(
-        &self,
-        _from: NodeId,
-        _sink: Box<dyn FrameSink>,
-        _source: Box<dyn FrameSource>,
-    ) -> BoxFuture<'_, ()> {
-        async {}.boxed()
-    }
-
-    fn on_unknown_peer(&self, _from: NodeId, _address: SocketAddr) -> BoxFuture<'_, ()> {
-        futures::future::ready(()).boxed()
-    }
-}
-
-fn two(network: &MemoryNetwork) -> (Arc<MemoryTransport>, Arc<MemoryTransport>, Arc<Counting>) {
+fn two(network: &MemoryNetwork) -> (Arc<MemoryTransport>, Arc<MemoryTransport>, Arc<Echo>) {
     let (a, b) = (network.join(A), network.join(B));
     let anywhere = SocketAddr::from(([127, 0, 0, 1], 1));
-    let handler = Arc::new(Counting::default());
+    let handler = Arc::new(Echo::default());
     for node in [&a, &b] {
         node.set_peers([(A, anywhere), (B, anywhere)].into());
         node.serve(handler.clone());

@@ -1,17 +1,12 @@
 //! Whatever happens while keys change, the holders can open the data with shares that they have in hand. The server is killed
 //! before each sync of a file.
 
+use holdfast_shim_layout::{self as layout, calls, effect, rule};
 use holdfast_tests::{Cluster, Http};
 use serde_json::{Value as Json, json};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-
-#[expect(dead_code, reason = "it also describes faults that are not used here")]
-#[path = "../../../chaos/shim/src/layout.rs"]
-mod layout;
-
-use layout::{calls, effect, rule};
 
 /// Shares that the holders have, by set.
 type Hand = Vec<Vec<String>>;

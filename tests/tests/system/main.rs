@@ -12,13 +12,6 @@ mod cert;
 mod check;
 mod crash_points;
 mod curl;
-#[expect(dead_code, reason = "other tests use more of it")]
-#[expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
-#[path = "../../../crates/holdfast-request/tests/request/database_servers.rs"]
-mod database_servers;
 mod dev;
 mod device;
 mod durability;
@@ -57,3 +50,5 @@ mod upgrade;
 mod users_text;
 mod vaultrs;
 mod watch;
+
+use holdfast_databases as database_servers;

@@ -14,15 +14,17 @@ const LAYERS: [&str; 7] = [
     "check",
 ];
 /// Tests and tools, with the crates that each can use. The chaos harness also reads the databases of stopped nodes.
-const TOOLS: [(&str, &str); 8] = [
+const TOOLS: [(&str, &str); 10] = [
     ("base2histogram", ""),
     ("benches", "client proto tests"),
     (
         "chaos",
-        "check client consensus machine report store tests types workload",
+        "check client consensus machine report shim-layout store tests types workload",
     ),
+    ("databases", "skip"),
     ("report", "check"),
-    ("shim", ""),
+    ("shim", "shim-layout"),
+    ("shim-layout", ""),
     ("skip", ""),
     ("tests", "client proto skip"),
     ("xtask", ""),

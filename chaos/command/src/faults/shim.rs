@@ -2,6 +2,7 @@
 
 use super::{Effect, Evidence, Target};
 use anyhow::{Context, bail, ensure};
+use holdfast_shim_layout::{self as layout, calls, clock, effect, rule};
 use rustix::io::Errno;
 use std::ffi::OsString;
 use std::fs::File;
@@ -10,16 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-// Both sides use the same definitions without linking each other.
-#[expect(
-    dead_code,
-    reason = "some definitions are only for the shim or for other tests"
-)]
-#[path = "../../../shim/src/layout.rs"]
-mod layout;
-
 pub(super) use layout::{CUT, CUT_ENV};
-use layout::{calls, clock, effect, rule};
 
 /// Path of the library, if it is not beside the program.
 const LIBRARY_ENV: &str = "HOLDFAST_SHIM";

@@ -17,7 +17,7 @@ mod login;
 mod role;
 mod secret_id;
 
-use crate::fields::{LOGIN_FIELDS, token_field};
+use crate::fields::{LOGIN_FIELDS, flag, list, public, text, token_field};
 use holdfast_contract::{
     Class, Field, FieldKind, Guard, Kind, Method, Route, TOKEN_POLICIES, join,
 };
@@ -33,46 +33,35 @@ pub(crate) static APPROLE: Kind = Kind::new(
 .login_role(login::role_name)
 .without_lockout();
 
-const ROLE: Field = Field::new("role_name", FieldKind::Name, "Name of the role.")
-    .public()
-    .in_path();
+const ROLE: Field = public("role_name", FieldKind::Name, "Name of the role.").in_path();
 const ROLE_ID: Field = Field::new(
     "role_id",
     FieldKind::Text,
-    "ID with which services name the role at login; random by default.",
+    "Role ID that clients present at login; random by default.",
 );
 const SECRET_ID: Field = Field::new("secret_id", FieldKind::Text, "The secret ID.");
-const ACCESSOR: Field = Field::new(
-    "secret_id_accessor",
-    FieldKind::Text,
-    "Accessor of the secret ID.",
-)
-.public();
-const BIND_SECRET_ID: Field = Field::new(
+const ACCESSOR: Field = text("secret_id_accessor", "Accessor of the secret ID.");
+const BIND_SECRET_ID: Field = flag(
     "bind_secret_id",
-    FieldKind::Boolean,
     "Whether a login requires a secret ID; true by default.",
-)
-.public();
+);
 const BOUND_CIDRS: Field = Field::new(
     "secret_id_bound_cidrs",
     FieldKind::TextList,
-    "Networks from which services can log in.",
+    "CIDR blocks from which services can log in.",
 )
 .formerly(&["bound_cidr_list"])
 .public();
-const NUM_USES: Field = Field::new(
+const NUM_USES: Field = public(
     "secret_id_num_uses",
     FieldKind::Integer,
     "Number of logins that a secret ID allows; 0 means unlimited.",
-)
-.public();
-const TTL: Field = Field::new(
+);
+const TTL: Field = public(
     "secret_id_ttl",
     FieldKind::Duration,
-    "Time to live of secret IDs, at most the mount's `max_lease_ttl`; 0 means that they do not expire.",
-)
-.public();
+    "TTL of secret IDs, at most the mount's `max_lease_ttl`; 0 means that they do not expire.",
+);
 const LOCAL: Field = Field::inert(
     "local_secret_ids",
     FieldKind::Boolean,
@@ -101,30 +90,24 @@ const NEW_SECRET_ID: [Field; 6] = [
         FieldKind::Any,
         "Metadata of issued tokens: an object with string values, or its JSON text.",
     ),
-    Field::new(
+    list(
         "cidr_list",
-        FieldKind::TextList,
-        "Networks from which the secret ID can be used; must be part of the role's.",
-    )
-    .public(),
-    Field::new(
+        "CIDR blocks from which the secret ID can be used; must be a subset of the role's.",
+    ),
+    list(
         "token_bound_cidrs",
-        FieldKind::TextList,
-        "Networks from which issued tokens can be used; must be part of the role's.",
-    )
-    .public(),
-    Field::new(
+        "CIDR blocks from which issued tokens can be used; must be a subset of the role's.",
+    ),
+    public(
         "num_uses",
         FieldKind::Integer,
         "Number of logins that the secret ID allows; by default and at most the role's.",
-    )
-    .public(),
-    Field::new(
+    ),
+    public(
         "ttl",
         FieldKind::Duration,
-        "Time to live of the secret ID; by default and at most the role's.",
-    )
-    .public(),
+        "TTL of the secret ID; by default and at most the role's.",
+    ),
 ];
 static CUSTOM_SECRET_ID: [Field; 7] = join([SECRET_ID], NEW_SECRET_ID);
 
@@ -137,7 +120,7 @@ const fn setting(pattern: &'static str, fields: &'static [Field]) -> Route {
     ];
     Route::new(
         pattern,
-        "Shows, changes and resets one setting of a role.",
+        "Reads, updates or resets one setting of a role.",
         fields,
         METHODS,
     )
@@ -212,7 +195,7 @@ static ROLE_ROUTES: &[Route] = &[
 static SECRET_ID_ROUTES: &[Route] = &[
     Route::new(
         "role/{role_name}/secret-id",
-        "Creates a random secret ID, and lists the accessors of all.",
+        "Generates a secret ID, or lists the secret ID accessors.",
         &NEW_SECRET_ID,
         &[
             Method::write(secret_id::generate),

@@ -2,6 +2,7 @@
 
 use super::secret_id;
 use crate::fields::CustomMetadata;
+use crate::requests::names_below;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
     Call, Context, Fields, Object, Refusal, Reply, TokenSettings, check_networks,
@@ -10,8 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
-/// Maximum length of a role's name and of a role ID in bytes.
-const NAME_BYTES_MAX: usize = 256;
+/// Maximum size of an AppRole role ID in bytes.
 pub(super) const ROLE_ID_BYTES_MAX: usize = 1024;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -84,12 +84,8 @@ pub(super) fn known(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Role>, Ref
 
 impl Role {
     fn new(ctx: &Context<'_>, name: &str) -> Result<Self, Refusal> {
-        if name.len() > NAME_BYTES_MAX {
-            let text = format!("is longer than {NAME_BYTES_MAX} bytes");
-            return Err(Refusal::field("role_name", &text));
-        }
         Ok(Self {
-            name: name.to_owned(),
+            name: crate::short("role_name", name)?.to_owned(),
             key: random_id(ctx),
             role_id: random_id(ctx),
             bind_secret_id: true,
@@ -192,9 +188,7 @@ pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let names = names(ctx);
-    let found = ctx.txn.list(&names)?;
-    Reply::keys(found.into_iter().map(|child| child.segment).collect())
+    Reply::keys(names_below(ctx, &names(ctx))?)
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

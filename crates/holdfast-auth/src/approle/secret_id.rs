@@ -1,6 +1,7 @@
 //! Secret IDs: create, show and destroy them.
 
 use super::role::{self, Role};
+use crate::requests::names_below;
 use holdfast_barrier::{Name, Stored, TxnError};
 use holdfast_contract::{
     Call, Context, Refusal, Reply, check_networks, contains_networks, value_of,
@@ -13,7 +14,7 @@ use serde_json::{Map, Value as Json, json};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Maximum length of a secret ID in bytes.
+/// Maximum size of an AppRole secret ID in bytes.
 pub(super) const SECRET_ID_BYTES_MAX: usize = 4096;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -293,9 +294,7 @@ fn time_text(ms: u64) -> String {
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::known(ctx, call)?;
-    let names = names(ctx, &role.key);
-    let found = ctx.txn.list(&names)?;
-    Reply::keys(found.into_iter().map(|child| child.segment).collect())
+    Reply::keys(names_below(ctx, &names(ctx, &role.key))?)
 }
 
 /// The accessor of the secret ID in the call.

@@ -5,6 +5,8 @@ mod request;
 mod role;
 mod unused;
 
+use crate::fields::{list, public, text};
+use crate::requests::{display_name, texts};
 use crate::short;
 use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{
@@ -20,14 +22,12 @@ use url::Url;
 pub(crate) static AWS: Kind = Kind::new(
     "aws",
     Class::Auth,
-    "Log in as a user or role of AWS.",
+    "Log in as an AWS IAM user or role.",
     &[ROUTES, role::ROUTES],
 )
 .renew_login(renew)
 .without_lockout();
 
-/// Maximum number of entries in a list.
-const LIST_MAX: usize = 256;
 /// What `iam_alias` can be.
 const ALIASES: [&str; 4] = ["role_id", "unique_id", "canonical_arn", "full_arn"];
 /// What `iam_metadata` can contain, apart from `default`.
@@ -38,14 +38,6 @@ const METADATA: [&str; 5] = [
     "client_arn",
     "client_user_id",
 ];
-
-const fn text(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Text, help).public()
-}
-
-const fn list(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::TextList, help).public()
-}
 
 static CLIENT: [Field; 5 + unused::CLIENT.len()] = join(
     [
@@ -71,7 +63,7 @@ static IDENTITY: [Field; 2 + unused::IDENTITY.len()] = join(
     [
         text(
             "iam_alias",
-            "Name of the identity: `role_id`, `unique_id`, `canonical_arn` or `full_arn`.",
+            "Name of the entity alias: `role_id`, `unique_id`, `canonical_arn` or `full_arn`.",
         ),
         list("iam_metadata", "Metadata of issued tokens."),
     ],
@@ -80,12 +72,11 @@ static IDENTITY: [Field; 2 + unused::IDENTITY.len()] = join(
 
 static LOGIN: [Field; 5 + unused::LOGIN.len()] = join(
     [
-        Field::new(
+        public(
             "role",
             FieldKind::Name,
             "Name of the role; by default that of the AWS principal.",
-        )
-        .public(),
+        ),
         text("iam_http_request_method", "`POST`."),
         text("iam_request_url", "URL of the signed request, base64."),
         text("iam_request_body", "Body of the signed request, base64."),
@@ -101,7 +92,7 @@ static LOGIN: [Field; 5 + unused::LOGIN.len()] = join(
 static ROUTES: &[Route] = &[
     Route::new(
         "config/client",
-        "How to reach AWS, and what requests of clients must contain.",
+        "The STS endpoint and the headers of signed requests.",
         &CLIENT,
         &[
             Method::read(read_config),
@@ -111,7 +102,7 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "config/identity",
-        "What identities and metadata are made of.",
+        "The name of entity aliases and the metadata of tokens.",
         &IDENTITY,
         &[Method::read(read_identity), Method::write(write_identity)],
     ),
@@ -217,8 +208,8 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             short(name, text)?.clone_into(target);
         }
     }
-    if let Some(names) = call.fields.texts("allowed_sts_header_values") {
-        config.allowed_sts_header_values = limited("allowed_sts_header_values", names)?;
+    if let Some(names) = texts(&call.fields, "allowed_sts_header_values")? {
+        config.allowed_sts_header_values = names;
     }
     config.inert_of_client.update(&unused::CLIENT, &call.fields);
     if !is_safe_endpoint(&config.endpoint()) {
@@ -231,14 +222,6 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::field(field, text));
     }
     store_config(ctx, &config)
-}
-
-fn limited(field: &str, given: &[String]) -> Result<Vec<String>, Refusal> {
-    if given.len() > LIST_MAX {
-        let text = format!("has more than {LIST_MAX} entries");
-        return Err(Refusal::field(field, &text));
-    }
-    Ok(given.to_vec())
 }
 
 fn delete_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -320,7 +303,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     Ok(Reply::login(Login {
         alias: alias.to_owned(),
-        display_name: crate::display_name(ctx, arn::short_name(&principal)),
+        display_name: display_name(ctx, arn::short_name(&principal)),
         metadata: metadata(&config, signer, &principal),
         role: name,
         settings: role.settings.clone(),

@@ -19,7 +19,7 @@ const BODIES: [&str; 2] = [
     "Action=GetCallerIdentity&Version=2011-06-15",
     "Version=2011-06-15&Action=GetCallerIdentity",
 ];
-/// Longest encoded part of a request, in bytes.
+/// Maximum size of the encoded URL, body or headers of a signed AWS login request in bytes.
 const PART_BYTES_MAX: usize = 16 * 1024;
 /// Headers that are sent as they are.
 const SENT: [&str; 7] = [

@@ -1,7 +1,8 @@
 //! Roles: which AWS principals can log in.
 
-use super::{arn, limited, list, unused};
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, show_inert};
+use super::{arn, unused};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, flag, list, public, show_inert};
+use crate::requests::{list_roles, texts};
 use crate::short;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
@@ -18,14 +19,15 @@ const UNIQUE_IDS: u32 = 3;
 
 const OWN: [Field; 3 + unused::ROLE.len()] = join(
     [
-        Field::new("role", FieldKind::Name, "Name of the role.").public().in_path(),
-        list("bound_iam_principal_arn", "ARNs of the users and roles that can log in. `*` is allowed at the end."),
-        Field::new(
+        public("role", FieldKind::Name, "Name of the role.").in_path(),
+        list(
+            "bound_iam_principal_arn",
+            "ARNs of the users and roles that can log in. `*` is allowed at the end.",
+        ),
+        flag(
             "resolve_aws_unique_ids",
-            FieldKind::Boolean,
             "Refuse a principal that was deleted and created again; true by default. Its unique ID is recorded at its first login, until bound_iam_principal_arn is written again.",
-        )
-        .public(),
+        ),
     ],
     unused::ROLE,
 );
@@ -120,12 +122,6 @@ fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
     Ok(ctx.txn.contains(&name)?)
 }
 
-fn list_roles(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let directory = ctx.root().with("role");
-    let found = ctx.txn.list(&directory)?;
-    Reply::keys(found.into_iter().map(|child| child.segment).collect())
-}
-
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = load(ctx, call.param("role"))?.ok_or(Refusal::NotFound)?;
     let mut reply = Reply::json(json!({
@@ -160,7 +156,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
                 "must be ARNs such as arn:aws:iam::123456789012:role/web, with * only at the end";
             return Err(Refusal::field("bound_iam_principal_arn", text));
         }
-        role.bound = limited("bound_iam_principal_arn", bound)?;
+        role.bound = texts(&call.fields, "bound_iam_principal_arn")?.unwrap_or_default();
         role.unique_ids.clear();
     }
     if role.bound.is_empty() {

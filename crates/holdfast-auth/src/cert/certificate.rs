@@ -6,7 +6,8 @@ use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::FromDer;
 use x509_parser::time::ASN1Time;
 
-/// Longest value of an extension that becomes metadata of a token, in bytes.
+/// Maximum size of a certificate extension that becomes token metadata, in bytes. Longer values are
+/// omitted.
 const METADATA_BYTES_MAX: usize = 512;
 
 /// The access method for OCSP servers.

@@ -7,7 +7,8 @@ mod ocsp;
 mod role;
 mod trust;
 
-use crate::fields::{LOGIN_FIELDS, login_fields_with};
+use crate::fields::{LOGIN_FIELDS, flag, login_fields_with, public, text};
+use crate::requests::{list_roles, names_below};
 use crate::{ROLES_MAX, short};
 use certificate::Certificate;
 use holdfast_barrier::{Appended, Stored};
@@ -33,23 +34,20 @@ use x509_parser::revocation_list::CertificateRevocationList;
 pub(crate) static CERT: Kind = Kind::new(
     "cert",
     Class::Auth,
-    "Log in with a TLS certificate.",
+    "Log in with a TLS client certificate.",
     &[ROUTES],
 )
 .renew_login(renew)
 .without_lockout();
 
-/// Maximum number of revocation lists.
+/// Maximum number of CRLs per mount of the cert auth method.
 const CRLS_MAX: usize = 64;
-/// Maximum number of certificates in a revocation list, so that it fits into a record.
+/// Maximum number of revoked certificates per CRL of the cert auth method. A CRL must fit into one
+/// record.
 const CRL_ENTRIES_MAX: usize = 40_000;
 
-const NAME: Field = Field::new("name", FieldKind::Name, "Name of the role.")
-    .public()
-    .in_path();
-const CRL_NAME: Field = Field::new("name", FieldKind::Name, "Name of the revocation list.")
-    .public()
-    .in_path();
+const NAME: Field = public("name", FieldKind::Name, "Name of the role.").in_path();
+const CRL_NAME: Field = public("name", FieldKind::Name, "Name of the CRL.").in_path();
 static ROLE_FIELDS: [Field; 1 + role::FIELDS.len()] = join([NAME], role::FIELDS);
 static ROLE: [Field; ROLE_FIELDS.len() + LOGIN_FIELDS.len()] = join(
     ROLE_FIELDS,
@@ -57,15 +55,42 @@ static ROLE: [Field; ROLE_FIELDS.len() + LOGIN_FIELDS.len()] = join(
 );
 
 static CONFIG: &[Field] = &[
-    Field::new("disable_binding", FieldKind::Boolean, "Allow renewals of tokens without the certificate that they were issued for.").public(),
-    Field::new("enable_identity_alias_metadata", FieldKind::Boolean, "Give the entity alias the metadata of the certificate, for templated policies. Unlike in Vault, true by default.").public(),
-    Field::refused("enable_metadata_on_failures", FieldKind::Boolean, "false", "Failed logins do not return details of the certificate.").public(),
-    Field::inert("ocsp_cache_size", FieldKind::Integer, "0", "OCSP responses are not cached."),
-    Field::inert("role_cache_size", FieldKind::Integer, "0", "Roles share the cache of all records."),
+    flag(
+        "disable_binding",
+        "Allow renewals of tokens without the certificate that they were issued for.",
+    ),
+    flag(
+        "enable_identity_alias_metadata",
+        "Give the entity alias the metadata of the certificate, for templated policies. Unlike in Vault, true by default.",
+    ),
+    Field::refused(
+        "enable_metadata_on_failures",
+        FieldKind::Boolean,
+        "false",
+        "Failed logins do not return details of the certificate.",
+    )
+    .public(),
+    Field::inert(
+        "ocsp_cache_size",
+        FieldKind::Integer,
+        "0",
+        "OCSP responses are not cached.",
+    ),
+    Field::inert(
+        "role_cache_size",
+        FieldKind::Integer,
+        "0",
+        "Roles share the cache of all records.",
+    ),
 ];
 
 static ROUTES: &[Route] = &[
-    Route::new("certs", "Lists the roles.", &[], &[Method::list(list)]),
+    Route::new(
+        "certs",
+        "Lists the roles.",
+        &[],
+        &[Method::list(list_roles)],
+    ),
     Route::new(
         "certs/{name}",
         "A role: trusted certificates, and settings of issued tokens.",
@@ -77,18 +102,13 @@ static ROUTES: &[Route] = &[
         ],
     )
     .exists(exists),
-    Route::new(
-        "crls",
-        "Lists the certificate revocation lists.",
-        &[],
-        &[Method::list(list_crls)],
-    ),
+    Route::new("crls", "Lists the CRLs.", &[], &[Method::list(list_crls)]),
     Route::new(
         "crls/{name}",
-        "A certificate revocation list. It stays in force until it is replaced or deleted.",
+        "A CRL. It applies until it is replaced or deleted.",
         &[
             CRL_NAME,
-            Field::new("crl", FieldKind::Text, "The list in PEM form.").public(),
+            text("crl", "The CRL in PEM format."),
             Field::refused(
                 "url",
                 FieldKind::Text,
@@ -111,13 +131,12 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "login",
-        "Logs in with the certificate of the TLS connection.",
-        &[Field::new(
+        "Logs in with the TLS client certificate.",
+        &[public(
             "name",
             FieldKind::Name,
             "Use only this role. By default, the first that accepts the certificate.",
-        )
-        .public()],
+        )],
         &[Method::write(login)],
     )
     .guard(Guard::Open),
@@ -145,9 +164,7 @@ impl Stored for Crl {
 
 /// The names below a directory of the mount, sorted.
 fn names(ctx: &mut Context<'_>, directory: &str) -> Result<Vec<String>, Refusal> {
-    let directory = ctx.root().with(directory);
-    let found = ctx.txn.list(&directory)?;
-    Ok(found.into_iter().map(|child| child.segment).collect())
+    names_below(ctx, &ctx.root().with(directory))
 }
 
 fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
@@ -158,10 +175,6 @@ fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal>
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
     let name = ctx.root().with("role").with(call.param("name"));
     Ok(ctx.txn.contains(&name)?)
-}
-
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    Reply::keys(names(ctx, "role")?)
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -5,6 +5,7 @@
 //! choose where this node connects to.
 
 use super::certificate::Certificate;
+use crate::fields::{flag, list, public, text};
 use der::asn1::GeneralizedTime;
 use der::{Decode, Encode};
 use holdfast_connectors::http::Request;
@@ -16,66 +17,55 @@ use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 use webpki::EndEntityCert;
 
-/// Maximum number of servers that are asked about a certificate.
+/// Maximum number of OCSP servers that are queried per client certificate.
 const SERVERS_MAX: usize = 8;
-/// Maximum number of repeated requests to a server.
+/// Maximum number of retries per OCSP server (`ocsp_max_retries`).
 const RETRIES_MAX: u32 = 10;
-/// Maximum length of an answer in bytes.
+/// Maximum size of an OCSP response in bytes.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
-/// Time for all servers together. Clients wait for it.
+/// Maximum time that a login waits for all OCSP servers of a certificate together.
 const TIME_MAX: Duration = Duration::from_secs(15);
-/// Time for one request, so that a dead server leaves time for the next.
+/// Maximum time per OCSP request. An unreachable server thus leaves time for the next one.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(4);
-/// Maximum age of an answer that does not say when there will be a newer one.
+/// Maximum age in seconds of an OCSP response without `nextUpdate`, unless the role sets
+/// `ocsp_this_update_max_age`.
 const AGE_MAX_S: u64 = 3600;
 /// How far a server's clock may be ahead.
 const SKEW_S: u64 = 300;
-/// Maximum number of certificates in an answer.
+/// Maximum number of responder certificates per OCSP response. Further ones are ignored.
 const RESPONDERS_MAX: usize = 4;
 
 pub(super) const FIELDS: [Field; 7] = [
-    Field::new(
+    flag(
         "ocsp_enabled",
-        FieldKind::Boolean,
         "Ask OCSP servers whether a certificate was revoked.",
-    )
-    .public(),
-    Field::new(
+    ),
+    text(
         "ocsp_ca_certificates",
-        FieldKind::Text,
-        "Certificates of further trusted OCSP responders in PEM form.",
-    )
-    .public(),
-    Field::new(
+        "Certificates of additional trusted OCSP responders in PEM format.",
+    ),
+    list(
         "ocsp_servers_override",
-        FieldKind::TextList,
-        "Addresses of the OCSP servers; by default those in the certificate.",
-    )
-    .public(),
-    Field::new(
+        "URLs of the OCSP servers; by default those in the certificate.",
+    ),
+    flag(
         "ocsp_fail_open",
-        FieldKind::Boolean,
         "Accept a certificate if no server knows whether it was revoked.",
-    )
-    .public(),
-    Field::new(
+    ),
+    flag(
         "ocsp_query_all_servers",
-        FieldKind::Boolean,
-        "Accept a certificate only if all servers agree. By default, the first valid answer decides.",
-    )
-    .public(),
-    Field::new(
+        "Accept a certificate only if all servers agree. By default, the first valid response decides.",
+    ),
+    public(
         "ocsp_this_update_max_age",
         FieldKind::Duration,
-        "Maximum age of an answer. By default, the answer says how long it is valid, or it is at most one hour old.",
-    )
-    .public(),
-    Field::new(
+        "Maximum age of an OCSP response. By default its `nextUpdate` applies, or one hour if it has none.",
+    ),
+    public(
         "ocsp_max_retries",
         FieldKind::Integer,
-        "How often a failed request to a server is repeated; 4 by default.",
-    )
-    .public(),
+        "Number of retries per OCSP server; 4 by default.",
+    ),
 ];
 
 /// The settings of a role.
@@ -277,7 +267,7 @@ impl Ask {
                 Ok(Status::Good) if !self.all => return Status::Good,
                 Ok(Status::Good) => good += 1,
                 Ok(Status::Unknown) => {
-                    tracing::warn!(server, "OCSP server does not know the certificate");
+                    tracing::warn!(server, "OCSP status of certificate is unknown");
                 }
                 Err(error) => tracing::warn!(server, error, "OCSP request failed"),
             }

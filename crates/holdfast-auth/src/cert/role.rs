@@ -2,18 +2,17 @@
 
 use super::certificate::Certificate;
 use super::ocsp;
-use crate::fields::CustomMetadata;
+use crate::fields::{CustomMetadata, list, text};
+use crate::requests::texts;
 use holdfast_barrier::{Appended, Stored};
-use holdfast_contract::{Field, FieldKind, Fields, Object, Refusal, TokenSettings, join, pattern};
+use holdfast_contract::{Field, Fields, Object, Refusal, TokenSettings, join, pattern};
 use holdfast_keys::{PemKind, pem_blocks};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 
-/// Maximum number of trusted certificates in a role.
+/// Maximum number of trusted certificates per role of the cert auth method.
 const TRUSTED_MAX: usize = 32;
-/// Maximum number of entries in each list.
-const LIST_MAX: usize = 256;
 
 type Names = fn(&Certificate<'_>) -> Vec<String>;
 
@@ -35,25 +34,17 @@ fn owned(names: Vec<&str>) -> Vec<String> {
     names.into_iter().map(str::to_owned).collect()
 }
 
-const fn list(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::TextList, help).public()
-}
-
 pub(super) const FIELDS: [Field; OWN.len() + ocsp::FIELDS.len()] = join(OWN, ocsp::FIELDS);
 
 const OWN: [Field; 11] = [
-    Field::new(
+    text(
         "certificate",
-        FieldKind::Text,
-        "Trusted certificates in PEM form: authorities, or those of single clients.",
-    )
-    .public(),
-    Field::new(
+        "Trusted CA certificates or client certificates in PEM format.",
+    ),
+    text(
         "display_name",
-        FieldKind::Text,
         "Display name of issued tokens. The role's name by default.",
-    )
-    .public(),
+    ),
     list(
         "allowed_names",
         "Patterns, one of which the common name, a DNS name or an email address must match.",
@@ -61,15 +52,15 @@ const OWN: [Field; 11] = [
     list("allowed_common_names", "Patterns for the common name."),
     list(
         "allowed_dns_sans",
-        "Patterns, one of which a DNS name must match.",
+        "Patterns, one of which a DNS SAN must match.",
     ),
     list(
         "allowed_email_sans",
-        "Patterns, one of which an email address must match.",
+        "Patterns, one of which an email SAN must match.",
     ),
     list(
         "allowed_uri_sans",
-        "Patterns, one of which a URI must match.",
+        "Patterns, one of which a URI SAN must match.",
     ),
     list(
         "allowed_organizational_units",
@@ -224,16 +215,6 @@ fn required(rule: &str) -> Option<(bool, &str, &str)> {
     let (oid, wanted) = rule.split_once(':')?;
     let is_oid = oid.contains('.') && oid.split('.').all(|part| part.parse::<u128>().is_ok());
     is_oid.then_some((hex, oid, wanted))
-}
-
-fn texts(fields: &Fields, name: &str) -> Result<Option<Vec<String>>, Refusal> {
-    match fields.texts(name) {
-        Some(given) if given.len() > LIST_MAX => Err(Refusal::field(
-            name,
-            &format!("has more than {LIST_MAX} entries"),
-        )),
-        given => Ok(given.map(<[String]>::to_vec)),
-    }
 }
 
 /// The certificates in a field, as DER.

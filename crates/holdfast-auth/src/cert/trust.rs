@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 
-/// Longest chain that a client may send. Limits the signatures that a login checks.
+/// Maximum number of certificates in the chain of a client that logs in. It bounds the signatures
+/// that a login verifies.
 const CHAIN_MAX: usize = 8;
 
 /// A certificate revocation list. An operator uploaded it, so its signature does not matter.

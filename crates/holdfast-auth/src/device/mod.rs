@@ -14,6 +14,8 @@ mod code;
 mod record;
 mod tpm;
 
+use crate::fields::{public, text};
+use crate::requests::display_name;
 use authority::{Authority, Subject};
 use code::Code;
 use holdfast_access::tokens;
@@ -38,20 +40,24 @@ use x509_parser::prelude::FromDer;
 pub(crate) static DEVICE: Kind = Kind::new(
     "device",
     Class::Auth,
-    "Laptops and machines log in with keys of their own.",
+    "Log in with the key of an enrolled laptop or machine.",
     &[ROUTES],
 )
 .renew_login(renew_login)
 .resume_login(resume_login)
 .without_lockout();
 
-/// Default, minimum and maximum time in which a code can be used.
+/// Default TTL of an invitation code.
 const CODE_TIME: Duration = Duration::from_hours(1);
+/// Minimum TTL of a device's invitation code (`code_ttl`).
 const CODE_TIME_MIN: Duration = Duration::from_mins(1);
+/// Maximum TTL of a device's invitation code (`code_ttl`).
 const CODE_TIME_MAX: Duration = Duration::from_hours(7 * 24);
-/// Default, minimum and maximum validity of a certificate. A device that is off for longer has to be invited again.
+/// Default TTL of a certificate. A device that is off for longer has to be invited again.
 const VALIDITY_S: u64 = 30 * 24 * 3600;
+/// Minimum TTL of a device certificate in seconds (`certificate_ttl`).
 const VALIDITY_S_MIN: u64 = 3600;
+/// Maximum TTL of a device certificate in seconds (`certificate_ttl`).
 const VALIDITY_S_MAX: u64 = 366 * 24 * 3600;
 /// Default time to live of tokens. They are easily replaced, and a stolen one is useless soon.
 const TOKEN_TTL_S: u64 = 3600;
@@ -60,32 +66,20 @@ const RECORDED_EVERY_MS: u64 = 60 * 1000;
 /// Time in which a certificate is not renewed again. Each renewal writes the device's record, so many could delay its revocation.
 const RENEWED_EVERY_MS: u64 = 60 * 1000;
 
-const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
 const NAME: Field = public("name", FieldKind::Name, "Name of the device.").in_path();
-const CODE: Field = Field::new("code", FieldKind::Text, "The code of the invitation.").required();
-const OWN: [Field; 2] = [
-    NAME,
-    public(
-        "owner",
-        FieldKind::Text,
-        "Who is responsible for the device.",
-    ),
-];
+const CODE: Field = Field::new("code", FieldKind::Text, "The invitation code.").required();
+const OWN: [Field; 2] = [NAME, text("owner", "Owner of the device.")];
 static SETTINGS: [Field; OWN.len() + TOKEN_FIELDS.len()] = join(OWN, TOKEN_FIELDS);
 static INVITATION: [Field; 2 + SETTINGS.len()] = join(
     [
         public(
             "code_ttl",
             FieldKind::Duration,
-            "Time in which the code can be used: 1 minute to 7 days, by default 1 hour.",
+            "TTL of the invitation code: 1 minute to 7 days, by default 1 hour.",
         ),
-        public(
+        text(
             "server_authority",
-            FieldKind::Text,
-            "Certificates (PEM) by which the device shall recognise the cluster. The code contains their fingerprint.",
+            "CA certificates (PEM) with which the device verifies the cluster. The code contains their fingerprint.",
         ),
     ],
     join::<{ OWN.len() }, { TOKEN_FIELDS.len() }, { OWN.len() + TOKEN_FIELDS.len() }>(
@@ -99,7 +93,7 @@ static ROUTES: &[Route] = &[
         "devices",
         "Lists the devices.",
         &[
-            public("after", FieldKind::Text, "Continue after this name."),
+            text("after", "Continue after this name."),
             public("limit", FieldKind::Integer, "Maximum number of devices."),
         ],
         &[Method::list(list)],
@@ -116,19 +110,19 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "invite/{name}",
-        "Invites a device: returns a code that works once. Replaces an earlier invitation.",
+        "Invites a device: returns a single-use code. Replaces the previous invitation.",
         &INVITATION,
         &[Method::write(invite)],
     ),
     Route::new(
         "enroll",
-        "Exchanges a code for a certificate for the key of the TLS connection.",
+        "Exchanges an invitation code for a certificate for the TLS client key.",
         &[
             CODE,
             Field::new(
                 "tpm_secret",
                 FieldKind::Text,
-                "What the TPM found in the credential of the route `tpm`, hexadecimal.",
+                "The secret that the TPM decrypted from the credential of the route `tpm`, in hexadecimal.",
             ),
         ],
         &[Method::write(enroll)],
@@ -136,13 +130,11 @@ static ROUTES: &[Route] = &[
     .guard(Guard::Open),
     Route::new(
         "tpm",
-        "Returns a credential that only a TPM with the key of the TLS connection can open, for tpm2_activatecredential.",
+        "Returns a credential that only a TPM with the TLS client key can decrypt, for tpm2_activatecredential.",
         &[
             CODE,
-            public(
-                "endorsement_certificate",
-                FieldKind::Text,
-                "The TPM's certificate from its maker, DER in base 64.",
+            text("endorsement_certificate",
+                "The TPM's endorsement key certificate, as base64-encoded DER.",
             )
             .required(),
         ],
@@ -151,31 +143,29 @@ static ROUTES: &[Route] = &[
     .guard(Guard::Open),
     Route::new(
         "renew",
-        "Renews the certificate of the TLS connection, for the same key.",
+        "Renews the TLS client certificate, for the same key.",
         &[],
         &[Method::write(renew)],
     )
     .guard(Guard::Open),
     Route::new(
         "login",
-        "Logs in with the key of the TLS connection.",
+        "Logs in with the TLS client key.",
         &[],
         &[Method::write(login)],
     )
     .guard(Guard::Open),
     Route::new(
         "ca",
-        "Shows the certificate of the authority that issues the certificates of devices.",
+        "Returns the certificate of the CA that issues device certificates.",
         &[],
         &[Method::read(authority::show)],
     )
     .guard(Guard::Open),
     Route::new(
         "server/{fingerprint}",
-        "Shows the certificates by which a new device recognises the cluster.",
-        &[public(
-            "fingerprint",
-            FieldKind::Text,
+        "Returns the CA certificates with which a new device verifies the cluster.",
+        &[text("fingerprint",
             "The last part of the device's code.",
         )
         .in_path()],
@@ -189,12 +179,10 @@ static ROUTES: &[Route] = &[
             public(
                 "certificate_ttl",
                 FieldKind::Duration,
-                "Validity of certificates: 1 hour to 366 days, by default 30 days.",
+                "TTL of device certificates: 1 hour to 366 days, by default 30 days.",
             ),
-            public(
-                "tpm_authorities",
-                FieldKind::Text,
-                "Certificates of makers of TPMs (PEM). Keys in their TPMs are marked as hardware-bound.",
+            text("tpm_authorities",
+                "CA certificates of TPM manufacturers (PEM). Keys in their TPMs are marked as hardware-bound.",
             ),
         ],
         &[Method::read(read_config), Method::write(write_config)],
@@ -464,7 +452,7 @@ fn login(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ];
     let metadata = metadata.map(|(key, value)| (key.to_owned(), value.to_owned()));
     Ok(Reply::login(Login {
-        display_name: crate::display_name(ctx, &name),
+        display_name: display_name(ctx, &name),
         metadata: metadata.into(),
         proof: device.key.clone(),
         settings: device.settings.clone(),

@@ -1,15 +1,16 @@
 //! The stored records of devices, and the routes that show and change them.
 
 use super::code;
+use crate::requests::names_below;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{Call, Context, LastRead, Object, Refusal, Reply, TokenSettings};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::sync::Arc;
 
-/// Longest name: that of a host.
+/// Maximum size of a device name in bytes, as for a host name.
 const NAME_BYTES_MAX: usize = 63;
-/// Largest number of devices that a list describes.
+/// Maximum number of devices per list response with details. Longer lists contain only names.
 const DETAILED_MAX: usize = 500;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -140,9 +141,7 @@ fn show(ctx: &mut Context<'_>, name: &str, device: &Device) -> Result<Object, Re
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let devices = devices(ctx);
-    let found = ctx.txn.list(&devices)?;
-    let mut names: Vec<String> = found.into_iter().map(|child| child.segment).collect();
+    let mut names = names_below(ctx, &devices(ctx))?;
     if let Some(after) = call.fields.text("after") {
         names.drain(..names.partition_point(|name| name.as_str() <= after));
     }

@@ -16,7 +16,8 @@ use super::claims::{self, Reason, User, check_bounds, check_strictly, check_time
 use super::config::Config;
 use super::lookups::{Discover, Exchange, StartDevice};
 use super::role::{self, Mode, Role};
-use super::{ROLE, admitted, field, now_s, refused, role_name};
+use super::{ROLE, admitted, now_s, refused, role_name};
+use crate::fields::{flag, text};
 use crate::requests::log_refused;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -37,27 +38,28 @@ use zeroize::Zeroizing;
 
 /// Validity of a state in milliseconds.
 const STATE_MS: u64 = 10 * 60 * 1000;
-/// Longest accepted state, in bytes. It contains the code of a device flow.
+/// Maximum size of the `state` of an OIDC login in bytes. In the device flow, the state contains
+/// the device code.
 const STATE_BYTES_MAX: usize = 4096;
-/// Longest redirect address and client nonce, in bytes.
+/// Maximum size of the redirect URI or client nonce of an OIDC login in bytes.
 const INPUT_BYTES_MAX: usize = 1024;
 /// Default time between polls in seconds.
 const POLL_S: u64 = 5;
 /// Maximum number of records that one run of the job deletes.
 const DELETED_AT_ONCE: usize = 1000;
 
-const STATE: Field = Field::new("state", FieldKind::Text, "The state of the login.");
+const STATE: Field = Field::new("state", FieldKind::Text, "The OAuth state of the login.");
 const CLIENT_NONCE: Field = Field::new(
     "client_nonce",
     FieldKind::Text,
-    "A random text of the client. The login can only be continued with the same one.",
+    "A nonce that the client chooses. Later requests of the login must repeat it.",
 );
 
 static CALLBACK: [Field; 8] = [
     STATE,
-    Field::new("code", FieldKind::Text, "The provider's code."),
+    Field::new("code", FieldKind::Text, "The authorization code."),
     CLIENT_NONCE,
-    field("error", FieldKind::Text, "The provider's error code."),
+    text("error", "The provider's error code."),
     Field::inert(
         "error_description",
         FieldKind::Text,
@@ -76,23 +78,18 @@ static CALLBACK: [Field; 8] = [
         "\"\"",
         "Only the authorization code flow is supported.",
     ),
-    field(
-        "confirm",
-        FieldKind::Boolean,
-        "The user confirms the login.",
-    ),
+    flag("confirm", "The user confirms the login."),
 ];
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "oidc/auth_url",
-        "Starts a login with a browser.",
+        "Starts an OIDC login.",
         &[
             ROLE,
-            field(
+            text(
                 "redirect_uri",
-                FieldKind::Text,
-                "Where the provider sends the browser after the login.",
+                "The URI to which the provider redirects the browser after the login.",
             ),
             CLIENT_NONCE,
         ],
@@ -101,7 +98,7 @@ pub(super) static ROUTES: &[Route] = &[
     .guard(Guard::Open),
     Route::new(
         "oidc/callback",
-        "Continues a login after the provider has sent the browser back.",
+        "Continues an OIDC login after the provider's redirect.",
         &CALLBACK,
         &[Method::generate(callback), Method::write(callback)],
     )

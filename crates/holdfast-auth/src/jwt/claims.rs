@@ -12,9 +12,9 @@ use std::mem::discriminant;
 const SKEW_S: i64 = 60;
 /// Default validity of tokens without `exp`, and of tokens with nothing else, in seconds.
 const UNSTATED_S: i64 = 150;
-/// Maximum number of groups of a user. All are looked up at every login.
+/// Maximum number of groups in the groups claim of a JWT. Every login looks up all of them.
 const GROUPS_MAX: usize = 500;
-/// Longest name of a user or group, in bytes.
+/// Maximum size of a user or group name in a JWT claim in bytes.
 const NAME_BYTES_MAX: usize = 512;
 
 /// Why a token is refused.

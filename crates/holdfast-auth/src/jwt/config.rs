@@ -1,7 +1,7 @@
 //! The configuration: whose tokens are accepted, and this server's registration at the identity provider.
 
-use super::field;
 use super::lookups::{Check, Discover, Source};
+use crate::fields::{flag, list, public, text};
 use crate::requests::texts;
 use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::documents::Document;
@@ -42,61 +42,40 @@ const REFUSED: [Field; 3] = [
 ];
 
 const OWN: [Field; 14] = [
-    field(
+    text(
         "oidc_discovery_url",
-        FieldKind::Text,
         "Issuer: the provider's URL without .well-known/openid-configuration.",
     ),
-    field(
+    text(
         "oidc_discovery_ca_pem",
-        FieldKind::Text,
         "CA certificates of the provider (PEM). By default those of the operating system.",
     ),
-    field(
-        "oidc_client_id",
-        FieldKind::Text,
-        "Client id for logins with a browser.",
-    ),
+    text("oidc_client_id", "OAuth client ID for OIDC logins."),
     Field::new(
         "oidc_client_secret",
         FieldKind::Text,
-        "Client secret for logins with a browser.",
+        "OAuth client secret for OIDC logins.",
     ),
-    field(
-        "oidc_response_mode",
-        FieldKind::Text,
-        "query (default) or form_post.",
-    ),
-    field(
-        "oidc_response_types",
-        FieldKind::TextList,
-        "Only code is supported.",
-    ),
-    field("jwks_url", FieldKind::Text, "URL of a JSON Web Key Set."),
-    field(
-        "jwks_ca_pem",
-        FieldKind::Text,
-        "CA certificates for jwks_url (PEM).",
-    ),
-    field(
+    text("oidc_response_mode", "query (default) or form_post."),
+    list("oidc_response_types", "Only code is supported."),
+    text("jwks_url", "URL of a JSON Web Key Set."),
+    text("jwks_ca_pem", "CA certificates for jwks_url (PEM)."),
+    list(
         "jwt_validation_pubkeys",
-        FieldKind::TextList,
         "Public keys or certificates (PEM).",
     ),
-    field(
+    text(
         "bound_issuer",
-        FieldKind::Text,
         "Required issuer of tokens. By default oidc_discovery_url.",
     ),
-    field(
+    list(
         "jwt_supported_algs",
-        FieldKind::TextList,
         "Accepted signature algorithms. By default all that the keys allow.",
     ),
-    field(
+    public(
         "default_role",
         FieldKind::Name,
-        "Role for logins that name none.",
+        "Role for logins that do not specify one.",
     ),
     Field::inert(
         "namespace_in_state",
@@ -104,16 +83,15 @@ const OWN: [Field; 14] = [
         "true",
         "The state always belongs to its namespace.",
     ),
-    field(
+    flag(
         "skip_jwks_validation",
-        FieldKind::Boolean,
         "Save the configuration even if the provider does not answer.",
     ),
 ];
 
 pub(super) static ROUTES: &[Route] = &[Route::new(
     "config",
-    "The keys of accepted tokens, and the identity provider.",
+    "The keys that verify JWTs, and the OIDC provider.",
     &FIELDS,
     &[Method::read(read), Method::write(write)],
 )];
@@ -194,7 +172,7 @@ impl Config {
 
     fn of(call: &Call) -> Result<Self, Refusal> {
         let text = |name| call.fields.text(name).unwrap_or_default().trim().to_owned();
-        let list = |name| Ok::<_, Refusal>(texts(call, name)?.unwrap_or_default());
+        let list = |name| Ok::<_, Refusal>(texts(&call.fields, name)?.unwrap_or_default());
         let config = Self {
             discovery_url: text("oidc_discovery_url"),
             discovery_ca_pem: text("oidc_discovery_ca_pem"),

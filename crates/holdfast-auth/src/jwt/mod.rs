@@ -10,7 +10,7 @@ mod config;
 mod lookups;
 mod role;
 
-use crate::fields::inert_secret;
+use crate::fields::{inert_secret, public};
 use crate::requests::{display_name, log_refused};
 use crate::short;
 use claims::{Reason, User, check_bounds, check_strictly, check_times};
@@ -28,7 +28,7 @@ use zeroize::Zeroizing;
 pub(crate) static JWT: Kind = Kind::new(
     "jwt",
     Class::Auth,
-    "Log in with a signed token (JWT), or with a browser at an identity provider (OIDC).",
+    "Log in with a JWT, or in a browser with OIDC.",
     TABLES,
 )
 .renew_login(renew)
@@ -38,7 +38,7 @@ pub(crate) static JWT: Kind = Kind::new(
 pub(crate) static OIDC: Kind = Kind::new(
     "oidc",
     Class::Auth,
-    "Log in with a browser at an identity provider (OIDC), or with a signed token (JWT).",
+    "Log in with OIDC in a browser, or with a JWT.",
     TABLES,
 )
 .renew_login(renew)
@@ -48,10 +48,10 @@ static TABLES: &[&[Route]] = &[config::ROUTES, role::ROUTES, browser::ROUTES, RO
 
 static ROUTES: &[Route] = &[Route::new(
     "login",
-    "Logs in with a signed token.",
+    "Logs in with a JWT.",
     &[
         ROLE,
-        Field::new("jwt", FieldKind::Text, "The signed token."),
+        Field::new("jwt", FieldKind::Text, "The JWT."),
         inert_secret(
             "distributed_claim_access_token",
             "Only `provider_config` uses it, which is not supported.",
@@ -61,15 +61,11 @@ static ROUTES: &[Route] = &[Route::new(
 )
 .guard(Guard::Open)];
 
-const ROLE: Field = field(
+const ROLE: Field = public(
     "role",
     FieldKind::Name,
     "Name of the role. By default that of the configuration.",
 );
-
-const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
 
 /// The answer to every token that is not accepted.
 const REFUSED: &str = "error validating token: the token is not valid for this role";

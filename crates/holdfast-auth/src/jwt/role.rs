@@ -1,8 +1,7 @@
 //! Roles: whose tokens are accepted, and the settings of the tokens that they get.
 
-use super::field;
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, login_fields_with};
-use crate::requests::texts;
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text};
+use crate::requests::{list_roles, texts};
 use crate::short;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::pattern::matches;
@@ -18,98 +17,69 @@ use std::sync::Arc;
 /// The cluster format from which roles store the JSON types of `bound_claims`.
 const TYPED_CLAIMS: u32 = 3;
 
-const NAME: Field = field("name", FieldKind::Name, "Name of the role.").in_path();
+const NAME: Field = public("name", FieldKind::Name, "Name of the role.").in_path();
 
 static FIELDS: [Field; 22 + LOGIN_FIELDS.len()] = join(
     [
         NAME,
-        field(
+        text(
             "role_type",
-            FieldKind::Text,
             "oidc (default): users log in with a browser. jwt: clients send a token.",
         ),
-        field(
-            "bound_audiences",
-            FieldKind::TextList,
-            "Accepted audiences of tokens.",
-        ),
-        field("bound_subject", FieldKind::Text, "Required subject."),
-        field(
+        list("bound_audiences", "Accepted audiences of tokens."),
+        text("bound_subject", "Required subject."),
+        public(
             "bound_claims",
             FieldKind::Object,
             "Required claims, each with a value or a list of accepted values.",
         ),
-        field(
+        text(
             "bound_claims_type",
-            FieldKind::Text,
             "string (default) or glob: * in bound_claims matches any characters.",
         ),
-        field(
+        flag(
             "bound_claims_as_text",
-            FieldKind::Boolean,
             "Compare bound_claims without regard to JSON types, so that \"true\" matches true.",
         ),
-        field(
+        public(
             "claim_mappings",
             FieldKind::TextMap,
             "Claims to copy into the token's metadata, with the metadata's names.",
         ),
-        field(
-            "user_claim",
-            FieldKind::Text,
-            "Claim that identifies the user.",
-        ),
-        field(
-            "user_claim_json_pointer",
-            FieldKind::Boolean,
-            "user_claim is a JSON pointer.",
-        ),
-        field(
-            "groups_claim",
-            FieldKind::Text,
-            "Claim with the user's groups.",
-        ),
-        field(
+        text("user_claim", "Claim that identifies the user."),
+        flag("user_claim_json_pointer", "user_claim is a JSON pointer."),
+        text("groups_claim", "Claim with the user's groups."),
+        flag(
             "groups_claim_optional",
-            FieldKind::Boolean,
             "Accept tokens without groups_claim. Some providers omit it for users without groups.",
         ),
-        field(
+        text(
             "clock_skew_leeway",
-            FieldKind::Text,
-            "Tolerated difference of clocks. 0 means 60 s, -1 none.",
+            "Allowed clock skew. 0 means 60 s, -1 none.",
         ),
-        field(
+        text(
             "expiration_leeway",
-            FieldKind::Text,
             "Validity of tokens without exp. 0 means 150 s, -1 none.",
         ),
-        field(
+        text(
             "not_before_leeway",
-            FieldKind::Text,
             "Validity before exp of tokens without nbf and iat. 0 means 150 s, -1 none.",
         ),
-        field(
+        public(
             "max_age",
             FieldKind::Duration,
             "Maximum time since the user logged in at the provider.",
         ),
-        field(
-            "oidc_scopes",
-            FieldKind::TextList,
-            "Scopes to request in addition to openid.",
-        ),
-        field(
+        list("oidc_scopes", "Scopes to request in addition to openid."),
+        list(
             "allowed_redirect_uris",
-            FieldKind::TextList,
-            "Addresses to which the provider may send users. The port of a loopback address is not compared.",
+            "Allowed redirect URIs. The port of a loopback address is not compared.",
         ),
-        field(
+        text(
             "callback_mode",
-            FieldKind::Text,
             "client (default), direct to this server, or device for a login without a callback.",
         ),
-        field(
+        public(
             "poll_interval",
             FieldKind::Duration,
             "Time between polls in the modes direct and device.",
@@ -120,9 +90,8 @@ static FIELDS: [Field; 22 + LOGIN_FIELDS.len()] = join(
             "false",
             "Claims are never logged.",
         ),
-        field(
+        flag(
             "oidc_disable_confirmation",
-            FieldKind::Boolean,
             "In the mode direct, do not ask users whether they started the login.",
         ),
     ],
@@ -130,7 +99,7 @@ static FIELDS: [Field; 22 + LOGIN_FIELDS.len()] = join(
 );
 
 pub(super) static ROUTES: &[Route] = &[
-    Route::new("role", "Lists the roles.", &[], &[Method::list(list)]),
+    Route::new("role", "Lists the roles.", &[], &[Method::list(list_roles)]),
     Route::new(
         "role/{name}",
         "A role: accepted claims and settings of issued tokens.",
@@ -321,7 +290,7 @@ impl Role {
             (&mut self.scopes, "oidc_scopes"),
             (&mut self.redirect_uris, "allowed_redirect_uris"),
         ] {
-            *list = texts(call, name)?.unwrap_or_else(|| std::mem::take(list));
+            *list = texts(&call.fields, name)?.unwrap_or_else(|| std::mem::take(list));
         }
         for (text, name) in [
             (&mut self.bound_subject, "bound_subject"),
@@ -413,12 +382,6 @@ pub(super) fn load(ctx: &mut Context<'_>, role: &str) -> Result<Option<Arc<Role>
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
     let name = stored_name(ctx, call.param("name"));
     Ok(ctx.txn.contains(&name)?)
-}
-
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let roles = ctx.root().with("role");
-    let found = ctx.txn.list(&roles)?;
-    Reply::keys(found.into_iter().map(|child| child.segment).collect())
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

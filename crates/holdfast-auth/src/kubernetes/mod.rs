@@ -5,8 +5,8 @@
 
 mod annotations;
 
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, login_fields_with};
-use crate::requests::{display_name, log_refused, texts};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text};
+use crate::requests::{display_name, list_roles, log_refused, texts};
 use crate::short;
 use annotations::Annotations;
 use holdfast_barrier::{Appended, Name, Stored};
@@ -33,17 +33,12 @@ pub(crate) static KUBERNETES: Kind = Kind::new(
 )
 .renew_login(renew);
 
-const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
-const ROLE: Field = field("name", FieldKind::Name, "Name of the role.").in_path();
+const ROLE: Field = public("name", FieldKind::Name, "Name of the role.").in_path();
 
 static CONFIG: [Field; 8] = [
-    field("kubernetes_host", FieldKind::Text, "URL of the API server."),
-    field(
+    text("kubernetes_host", "URL of the API server."),
+    text(
         "kubernetes_ca_cert",
-        FieldKind::Text,
         "CA certificates of the API server (PEM). By default those of the pod in which this server runs.",
     ),
     Field::new(
@@ -51,29 +46,24 @@ static CONFIG: [Field; 8] = [
         FieldKind::Text,
         "Token for TokenReview requests. By default that of this server's pod, or else the token to review.",
     ),
-    field(
+    list(
         "pem_keys",
-        FieldKind::TextList,
         "Public keys or certificates (PEM) that must have signed the tokens.",
     ),
-    field(
+    text(
         "issuer",
-        FieldKind::Text,
         "Required issuer of the tokens, if disable_iss_validation is false.",
     ),
-    field(
+    flag(
         "disable_iss_validation",
-        FieldKind::Boolean,
         "Do not check the issuer. Default: true.",
     ),
-    field(
+    flag(
         "disable_local_ca_jwt",
-        FieldKind::Boolean,
         "Do not use the CA certificate and token of this server's pod.",
     ),
-    field(
+    flag(
         "use_annotations_as_alias_metadata",
-        FieldKind::Boolean,
         "Add the service account's annotations vault.hashicorp.com/alias-metadata-KEY to the metadata of its entity alias.",
     ),
 ];
@@ -81,30 +71,23 @@ static CONFIG: [Field; 8] = [
 static ROLE_FIELDS: [Field; 6 + LOGIN_FIELDS.len()] = join(
     [
         ROLE,
-        field(
+        list(
             "bound_service_account_names",
-            FieldKind::TextList,
             "Allowed service accounts; * matches any characters.",
         ),
-        field(
+        list(
             "bound_service_account_namespaces",
-            FieldKind::TextList,
             "Allowed namespaces; * matches any characters.",
         ),
-        field(
+        public(
             "bound_service_account_namespace_selector",
             FieldKind::Any,
             "Label selector (JSON or YAML) for more allowed namespaces.",
         ),
-        field(
-            "audience",
-            FieldKind::Text,
-            "Audience for which the tokens must be valid.",
-        ),
-        field(
+        text("audience", "Audience for which the tokens must be valid."),
+        text(
             "alias_name_source",
-            FieldKind::Text,
-            "Name of the identity's alias: serviceaccount_uid (default) or serviceaccount_name.",
+            "Name of the entity alias: serviceaccount_uid (default) or serviceaccount_name.",
         ),
     ],
     login_fields_with("token_num_uses", &["num_uses"]),
@@ -117,7 +100,7 @@ static ROUTES: &[Route] = &[
         &CONFIG,
         &[Method::read(read_config), Method::write(write_config)],
     ),
-    Route::new("role", "Lists the roles.", &[], &[Method::list(list)]),
+    Route::new("role", "Lists the roles.", &[], &[Method::list(list_roles)]),
     Route::new(
         "role/{name}",
         "A role: allowed service accounts and settings of issued tokens.",
@@ -133,7 +116,7 @@ static ROUTES: &[Route] = &[
         "login",
         "Logs in.",
         &[
-            field("role", FieldKind::Name, "Name of the role."),
+            public("role", FieldKind::Name, "Name of the role."),
             Field::new("jwt", FieldKind::Text, "Token of the service account."),
         ],
         &[Method::write(login)],
@@ -226,7 +209,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         host: text("kubernetes_host"),
         ca_pem: text("kubernetes_ca_cert"),
         reviewer: text("token_reviewer_jwt").trim().to_owned(),
-        pem_keys: texts(call, "pem_keys")?.unwrap_or_default(),
+        pem_keys: texts(&call.fields, "pem_keys")?.unwrap_or_default(),
         issuer: text("issuer"),
         any_issuer: call
             .fields
@@ -262,12 +245,6 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Ok(Reply::none().warn(text));
     }
     Ok(Reply::none())
-}
-
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let roles = ctx.root().with("role");
-    let found = ctx.txn.list(&roles)?;
-    Reply::keys(found.into_iter().map(|child| child.segment).collect())
 }
 
 fn role_exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
@@ -309,7 +286,7 @@ fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         (&mut role.names, "bound_service_account_names"),
         (&mut role.namespaces, "bound_service_account_namespaces"),
     ] {
-        if let Some(given) = texts(call, field)? {
+        if let Some(given) = texts(&call.fields, field)? {
             *list = given;
         }
     }

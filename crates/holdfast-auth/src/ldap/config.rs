@@ -1,7 +1,9 @@
 //! Settings of the method. The names are Vault's.
 
 use super::template::render;
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, ROTATION_FIELDS, show_inert};
+use crate::fields::{
+    CustomMetadata, LOGIN_FIELDS, ROTATION_FIELDS, flag, public, show_inert, text,
+};
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::ldap::{Server, is_url};
 use holdfast_contract::{
@@ -10,29 +12,21 @@ use holdfast_contract::{
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Longest text in a setting, in bytes.
+/// Maximum size of a text setting of the LDAP auth method in bytes.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
-
-const fn text(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Text, help).public()
-}
-
-const fn flag(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Boolean, help).public()
-}
 
 const OWN: [Field; 28] = [
     text(
         "url",
-        "URLs of the directory's servers, with commas. They are tried in order.",
+        "Comma-separated URLs of the LDAP servers. They are tried in order.",
     ),
-    text("binddn", "Name of the account that searches for users."),
+    text("binddn", "Bind DN of the account that searches for users."),
     Field::new(
         "bindpass",
         FieldKind::Text,
-        "Password of that account. It is never shown.",
+        "Password of the bind DN. It is never returned.",
     ),
-    text("userdn", "Where to search for users."),
+    text("userdn", "Base DN of user searches."),
     text(
         "userattr",
         "Attribute with the user's name; `cn` by default.",
@@ -41,7 +35,7 @@ const OWN: [Field; 28] = [
         "userfilter",
         "Filter that finds a user, with `{{.UserAttr}}` and `{{.Username}}`.",
     ),
-    text("groupdn", "Where to search for groups."),
+    text("groupdn", "Base DN of group searches."),
     text(
         "groupfilter",
         "Filter that finds a user's groups, with `{{.UserDN}}` and `{{.Username}}`.",
@@ -58,11 +52,11 @@ const OWN: [Field; 28] = [
         "certificate",
         "CA certificates of the servers (PEM); by default those of the operating system.",
     ),
-    text("client_tls_cert", "Certificate of this client (PEM)."),
+    text("client_tls_cert", "TLS client certificate (PEM)."),
     Field::new(
         "client_tls_key",
         FieldKind::Text,
-        "Key of that certificate. It is never shown.",
+        "Private key of the TLS client certificate. It is never returned.",
     ),
     text(
         "tls_min_version",
@@ -73,15 +67,12 @@ const OWN: [Field; 28] = [
         "dereference_aliases",
         "`never`, `finding`, `searching` or `always`.",
     ),
-    flag(
-        "starttls",
-        "Switch to TLS on connections to `ldap://` URLs.",
-    ),
+    flag("starttls", "Use StartTLS on connections to `ldap://` URLs."),
     flag(
         "insecure_tls",
         "Do not verify the servers' certificates. Do not use this.",
     ),
-    flag("discoverdn", "Search for users without an account."),
+    flag("discoverdn", "Search for users with an anonymous bind."),
     Field::inert(
         "deny_null_bind",
         FieldKind::Boolean,
@@ -98,7 +89,7 @@ const OWN: [Field; 28] = [
     ),
     flag(
         "anonymous_group_search",
-        "Search for groups without an account.",
+        "Search for groups with an anonymous bind.",
     ),
     flag(
         "use_token_groups",
@@ -106,26 +97,23 @@ const OWN: [Field; 28] = [
     ),
     flag(
         "username_as_alias",
-        "Name the identity as the user typed it, not as the directory does.",
+        "Name the entity alias after the username of the login, not after the directory's attribute.",
     ),
-    Field::new(
+    public(
         "request_timeout",
         FieldKind::Duration,
-        "Time limit of each request.",
-    )
-    .public(),
-    Field::new(
+        "Timeout of each request.",
+    ),
+    public(
         "connection_timeout",
         FieldKind::Duration,
-        "Time limit of a connection; at most 5 seconds are used.",
-    )
-    .public(),
-    Field::new(
+        "Connection timeout; at most 5 seconds are used.",
+    ),
+    public(
         "max_page_size",
         FieldKind::Integer,
         "Number of entries to request at a time; 0 for all.",
-    )
-    .public(),
+    ),
 ];
 
 /// The inert and refused fields that have no member of their own in [`Config`].

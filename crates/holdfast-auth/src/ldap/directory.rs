@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Maximum number of a user's groups.
+/// Maximum number of LDAP groups that a login reads per user.
 const GROUPS_MAX: usize = 1000;
 
 /// Checks a user's password and finds the user's groups.

@@ -7,7 +7,9 @@ mod config;
 mod directory;
 mod template;
 
+use crate::fields::public;
 use crate::password::PASSWORD_BYTES_MAX;
+use crate::requests::{display_name, names_below, texts};
 use crate::short;
 use config::Config;
 use directory::{Ask, Found};
@@ -25,21 +27,14 @@ use zeroize::Zeroizing;
 pub(crate) static LDAP: Kind = Kind::new(
     "ldap",
     Class::Auth,
-    "Log in with a name and password of an LDAP directory.",
+    "Log in with an LDAP username and password.",
     &[ROUTES],
 )
 .renew_login(renew);
 
-/// Maximum number of policies and groups of a user or group.
-const LIST_MAX: usize = 256;
-
-const USERNAME: Field = Field::new("username", FieldKind::Name, "Name of the user.")
-    .public()
-    .in_path();
-const GROUP: Field = Field::new("name", FieldKind::Name, "Name of the group.")
-    .public()
-    .in_path();
-const POLICIES: Field = Field::new("policies", FieldKind::NameList, "Policies.").public();
+const USERNAME: Field = public("username", FieldKind::Name, "Name of the user.").in_path();
+const GROUP: Field = public("name", FieldKind::Name, "Name of the group.").in_path();
+const POLICIES: Field = public("policies", FieldKind::NameList, "Policies.");
 const PASSWORD: Field = Field::new("password", FieldKind::Text, "The user's password.");
 
 static ROUTES: &[Route] = &[
@@ -51,7 +46,7 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "users",
-        "Lists the users with own policies or groups.",
+        "Lists the users that have their own policies or groups.",
         &[],
         &[Method::list(list_users)],
     ),
@@ -61,7 +56,7 @@ static ROUTES: &[Route] = &[
         &[
             USERNAME,
             POLICIES,
-            Field::new("groups", FieldKind::TextList, "Additional groups.").public(),
+            public("groups", FieldKind::TextList, "Additional groups."),
         ],
         &[
             Method::read(read_user),
@@ -130,9 +125,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn list(ctx: &mut Context<'_>, class: &str) -> Result<Reply, Refusal> {
-    let directory = ctx.root().with(class);
-    let found = ctx.txn.list(&directory)?;
-    Reply::keys(found.into_iter().map(|child| child.segment).collect())
+    Reply::keys(names_below(ctx, &ctx.root().with(class))?)
 }
 
 fn grant(ctx: &mut Context<'_>, class: &str, name: &str) -> Result<Option<Arc<Grant>>, Refusal> {
@@ -157,14 +150,9 @@ fn write_grant(
         ("policies", &mut grant.policies),
         ("groups", &mut grant.groups),
     ] {
-        let Some(given) = call.fields.texts(field) else {
-            continue;
-        };
-        if given.len() > LIST_MAX {
-            let text = format!("has more than {LIST_MAX} entries");
-            return Err(Refusal::field(field, &text));
+        if let Some(given) = texts(&call.fields, field)? {
+            *target = given;
         }
-        *target = given.to_vec();
     }
     if grant.policies.iter().any(|name| name == "root") {
         let text = "must not contain root: auth methods cannot issue root tokens";
@@ -255,7 +243,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::login(Login {
         alias: found.alias.clone(),
         groups,
-        display_name: crate::display_name(ctx, &username),
+        display_name: display_name(ctx, &username),
         metadata: vec![("username".to_owned(), username.clone())],
         proof: username,
         settings,

@@ -1,6 +1,7 @@
 //! Login enforcements: which logins need which MFA methods.
 
 use super::Settings;
+use crate::input::{limited, public};
 use crate::store::new_id;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Identity, Method, MountEntry, Refusal, Reply, Route,
@@ -9,17 +10,17 @@ use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// Maximum number of enforcements in a namespace. Every login checks all of them.
+/// Maximum number of MFA login enforcements per namespace. Every login checks all of them.
 const ENFORCEMENTS_MAX: usize = 100;
-/// Maximum number of entries in a list.
+/// Maximum number of entries per list in an MFA login enforcement.
 const LIST_MAX: usize = 100;
 
 const NAME: Field = Field::new("name", FieldKind::Text, "Name of the enforcement.")
     .public()
     .in_path();
 
-const fn field(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::TextList, help).public()
+const fn texts(name: &'static str, help: &'static str) -> Field {
+    public(name, FieldKind::TextList, help)
 }
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -31,23 +32,23 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "mfa/login-enforcement/{name}",
-        "Requires an MFA code for logins that meet any of the conditions.",
+        "Requires MFA for logins that meet any of the conditions.",
         &[
             NAME,
-            field(
+            texts(
                 "mfa_method_ids",
-                "MFA methods. A code of one of them is enough.",
+                "IDs of the MFA methods. A passcode of any of them is sufficient.",
             ),
-            field(
+            texts(
                 "auth_method_accessors",
                 "Logins to these auth methods, by accessor.",
             ),
-            field(
+            texts(
                 "auth_method_types",
                 "Logins to auth methods of these types.",
             ),
-            field("identity_group_ids", "Logins of entities in these groups."),
-            field("identity_entity_ids", "Logins of these entities."),
+            texts("identity_group_ids", "Logins of entities in these groups."),
+            texts("identity_entity_ids", "Logins of these entities."),
         ],
         &[
             Method::read(read),
@@ -150,16 +151,9 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         ("identity_group_ids", &mut changed.groups),
         ("identity_entity_ids", &mut changed.entities),
     ] {
-        let Some(given) = call.fields.texts(field) else {
-            continue;
-        };
-        if given.len() > LIST_MAX {
-            return Err(Refusal::field(
-                field,
-                &format!("has more than {LIST_MAX} entries"),
-            ));
+        if let Some(given) = limited(call, field, LIST_MAX)? {
+            *target = given.to_vec();
         }
-        *target = given.to_vec();
     }
     for method in &mut changed.methods {
         let found = settings.method(method);

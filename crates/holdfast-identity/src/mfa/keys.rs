@@ -13,7 +13,7 @@ use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-const ENTITY_ID: Field = Field::new("entity_id", FieldKind::Text, "Id of the entity.")
+const ENTITY_ID: Field = Field::new("entity_id", FieldKind::Text, "ID of the entity.")
     .public()
     .required();
 

@@ -1,6 +1,7 @@
 //! MFA methods: settings of the TOTP keys that are created for entities.
 
 use super::{ATTEMPTS, Settings, keys};
+use crate::input::public;
 use crate::store::new_id;
 use holdfast_barrier::Txn;
 use holdfast_contract::{
@@ -10,60 +11,56 @@ use holdfast_totp::{Algorithm, KEY_BYTES, Key, PERIOD_S_MAX, QR_SIZE_MAX};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-/// Maximum number of methods in a namespace.
+/// Maximum number of MFA methods per namespace.
 const METHODS_MAX: usize = 20;
-/// Maximum length of issuer and name in bytes.
+/// Maximum size of the name or issuer of an MFA method in bytes.
 const TEXT_BYTES_MAX: usize = 128;
 
 pub(super) const METHOD_ID: Field = Field::new(
     "method_id",
     FieldKind::Text,
-    "Id or name of the MFA method.",
+    "ID or name of the MFA method.",
 )
 .public();
 
-const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
 const SETTINGS: [Field; 10] = [
-    field("method_name", FieldKind::Text, "A unique name."),
-    field(
+    public("method_name", FieldKind::Text, "A unique name."),
+    public(
         "issuer",
         FieldKind::Text,
         "Name of the service in authenticator apps.",
     ),
-    field(
+    public(
         "period",
         FieldKind::Duration,
         "How long a code is valid; 30 seconds by default.",
     ),
-    field(
+    public(
         "key_size",
         FieldKind::Integer,
         "Size of new keys in bytes; 20 by default.",
     ),
-    field(
+    public(
         "qr_size",
         FieldKind::Integer,
         "Width of QR codes in pixels; 200 by default, 0 for none.",
     ),
-    field(
+    public(
         "algorithm",
         FieldKind::Text,
         "`SHA1` (default), `SHA256` or `SHA512`.",
     ),
-    field(
+    public(
         "digits",
         FieldKind::Integer,
         "Number of digits of a code: 6 (default) or 8.",
     ),
-    field(
+    public(
         "skew",
         FieldKind::Integer,
         "Number of codes before and after the current one that are accepted: 0 or 1 (default).",
     ),
-    field(
+    public(
         "max_validation_attempts",
         FieldKind::Integer,
         "Number of wrong codes after which an entity is locked out; 5 by default. The lowest of an entity's methods applies.",

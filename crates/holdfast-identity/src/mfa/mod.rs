@@ -37,7 +37,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Maximum number of codes in a request.
+/// Maximum number of MFA passcodes per request. Further ones are ignored.
 const CODES_MAX: usize = 16;
 /// Default number of wrong codes after which an entity is locked out.
 const ATTEMPTS: u32 = 5;

@@ -23,9 +23,10 @@ use subtle::ConstantTimeEq;
 
 /// How long a code is valid, in milliseconds.
 const CODE_MS: u64 = 5 * 60 * 1000;
-/// Most codes that a client can have for one user. Older ones become invalid.
+/// Maximum number of unused authorization codes per OIDC client and user. A further code
+/// invalidates the oldest.
 const CODES_MAX: usize = 8;
-/// Longest parameter of an authorization request, in bytes.
+/// Maximum size of a parameter of an OIDC authorization request in bytes.
 const PARAMETER_BYTES_MAX: usize = 2048;
 /// Most codes deleted with their client in one transaction.
 const DELETED_AT_ONCE: usize = 1000;
@@ -42,18 +43,22 @@ const AUTHORIZATION: Field = Field::new(
 const REQUEST: &[Field] = &[
     NAME,
     public("response_type", FieldKind::Text, "Must be `code`."),
-    public("client_id", FieldKind::Text, "The client's id."),
+    public("client_id", FieldKind::Text, "The client's ID."),
     public(
         "redirect_uri",
         FieldKind::Text,
-        "Where the user returns to the client.",
+        "The client's redirect URI.",
     ),
     public(
         "scope",
         FieldKind::Text,
         "Requested scopes, separated by spaces; must contain `openid`.",
     ),
-    public("state", FieldKind::Text, "Is returned as it is."),
+    public(
+        "state",
+        FieldKind::Text,
+        "Opaque value that is returned unchanged.",
+    ),
     public("nonce", FieldKind::Text, "Becomes a claim of the ID token."),
     Field::refused(
         "max_age",
@@ -74,20 +79,20 @@ const REQUEST: &[Field] = &[
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "oidc/provider/{name}/authorize",
-        "Gives the caller a code, with which a client learns who the caller is.",
+        "Authorization endpoint: issues an authorization code for the caller.",
         REQUEST,
         &[Method::generate(authorize), Method::write(authorize)],
     ),
     Route::new(
         "oidc/provider/{name}/client",
-        "Shows whose redirect_uri it is, for the page on which users continue, and whether the caller has a valid token.",
+        "For the login page: returns the client of a redirect URI, and whether the caller has a valid token.",
         &[
             NAME,
-            public("client_id", FieldKind::Text, "The client's id."),
+            public("client_id", FieldKind::Text, "The client's ID."),
             public(
                 "redirect_uri",
                 FieldKind::Text,
-                "Where the user returns to the client.",
+                "The client's redirect URI.",
             ),
         ],
         &[Method::read(check_client)],
@@ -95,7 +100,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::OptionalToken),
     Route::new(
         "oidc/provider/{name}/token",
-        "Exchanges a code for an ID token and an access token.",
+        "Token endpoint: exchanges an authorization code for an ID token and an access token.",
         &[
             NAME,
             AUTHORIZATION,
@@ -104,13 +109,13 @@ pub(crate) static ROUTES: &[Route] = &[
                 FieldKind::Text,
                 "Must be `authorization_code`.",
             ),
-            Field::new("code", FieldKind::Text, "The code."),
+            Field::new("code", FieldKind::Text, "The authorization code."),
             public(
                 "redirect_uri",
                 FieldKind::Text,
                 "As in the authorization request.",
             ),
-            public("client_id", FieldKind::Text, "The client's id."),
+            public("client_id", FieldKind::Text, "The client's ID."),
             Field::new("client_secret", FieldKind::Text, "The client's secret."),
             Field::new("code_verifier", FieldKind::Text, "The PKCE verifier."),
         ],
@@ -119,21 +124,21 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Open),
     Route::new(
         "oidc/provider/{name}/userinfo",
-        "The claims about the user of an access token.",
+        "UserInfo endpoint: returns the claims about the user of an access token.",
         &[NAME, AUTHORIZATION],
         &[Method::read(user_info), Method::query(user_info)],
     )
     .guard(Guard::Open),
     Route::new(
         "oidc/provider/{name}/.well-known/openid-configuration",
-        "Describes the provider to clients.",
+        "The provider's OIDC discovery document.",
         &[NAME],
         &[Method::read(describe)],
     )
     .guard(Guard::Open),
     Route::new(
         "oidc/provider/{name}/.well-known/keys",
-        "The public keys that verify the provider's tokens.",
+        "The public keys (JWKS) that verify the provider's tokens.",
         &[NAME],
         &[Method::read(keys)],
     )

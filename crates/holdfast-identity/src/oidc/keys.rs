@@ -16,11 +16,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
-/// Shortest rotation period in seconds.
+/// Minimum rotation period of an OIDC signing key in seconds.
 const PERIOD_S_MIN: u64 = 60;
-/// Longest verification time, as a multiple of the rotation period.
+/// Maximum `verification_ttl` of an OIDC signing key, as a multiple of its rotation period.
 const VERIFICATION_PERIODS_MAX: u64 = 10;
-/// Most retired keys that still verify.
+/// Maximum number of previous versions per OIDC signing key that still verify tokens. Beyond it, a
+/// manual rotation fails and an automatic one waits.
 const RETIRED_MAX: usize = 32;
 const DAY_S: u64 = 24 * 3600;
 /// The key that exists without being created.
@@ -37,7 +38,7 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "oidc/key/{name}",
-        "A key, which signs tokens.",
+        "A signing key.",
         &[
             NAME,
             public(
@@ -58,7 +59,7 @@ pub(crate) static ROUTES: &[Route] = &[
             public(
                 "allowed_client_ids",
                 FieldKind::TextList,
-                "The client ids whose tokens the key may sign; `*` for all.",
+                "The client IDs whose tokens the key may sign; `*` for all.",
             ),
         ],
         &[
@@ -75,7 +76,7 @@ pub(crate) static ROUTES: &[Route] = &[
             public(
                 "verification_ttl",
                 FieldKind::Duration,
-                "A new verification time.",
+                "A new verification TTL.",
             ),
         ],
         &[Method::write(rotate_now)],
@@ -109,6 +110,7 @@ impl Stored for NamedKey {
 
 impl Setting for NamedKey {
     const KIND: &'static str = "key";
+    /// Maximum number of OIDC signing keys per namespace.
     const COUNT_MAX: usize = 100;
 
     fn show(&self, _: bool) -> Object {

@@ -32,8 +32,8 @@ pub(crate) static ROUTES: &[Route] = &[
         "An assignment: entities and groups that may use a client.",
         &[
             NAME,
-            public("entity_ids", FieldKind::TextList, "Ids of entities."),
-            public("group_ids", FieldKind::TextList, "Ids of groups."),
+            public("entity_ids", FieldKind::TextList, "IDs of entities."),
+            public("group_ids", FieldKind::TextList, "IDs of groups."),
         ],
         &[
             Method::read(settings::read::<Assignment>),
@@ -75,17 +75,17 @@ pub(crate) static ROUTES: &[Route] = &[
             public(
                 "key",
                 FieldKind::Text,
-                "Name of the key that signs; cannot be changed.",
+                "Name of the signing key; cannot be changed.",
             ),
             public(
                 "redirect_uris",
                 FieldKind::TextList,
-                "Where users may be sent after the login.",
+                "Allowed redirect URIs.",
             ),
             public(
                 "assignments",
                 FieldKind::TextList,
-                "Who may use the client; `allow_all` for everybody.",
+                "Assignments whose entities and groups may use the client; `allow_all` for all.",
             ),
             public(
                 "client_type",
@@ -95,12 +95,12 @@ pub(crate) static ROUTES: &[Route] = &[
             public(
                 "id_token_ttl",
                 FieldKind::Duration,
-                "Time to live of ID tokens; 24 hours by default.",
+                "TTL of ID tokens; 24 hours by default.",
             ),
             public(
                 "access_token_ttl",
                 FieldKind::Duration,
-                "Time to live of access tokens; 24 hours by default.",
+                "TTL of access tokens; 24 hours by default.",
             ),
         ],
         &[
@@ -136,7 +136,7 @@ pub(crate) static ROUTES: &[Route] = &[
             public(
                 "allowed_client_ids",
                 FieldKind::TextList,
-                "Ids of the clients that may use it; `*` for all.",
+                "IDs of the clients that may use it; `*` for all.",
             ),
             public(
                 "scopes_supported",
@@ -212,6 +212,7 @@ impl Stored for ClientName {
 
 impl Setting for Assignment {
     const KIND: &'static str = "assignment";
+    /// Maximum number of OIDC assignments per namespace.
     const COUNT_MAX: usize = 1000;
 
     fn show(&self, _: bool) -> Object {
@@ -240,6 +241,7 @@ impl Assignment {
 
 impl Setting for Scope {
     const KIND: &'static str = "scope";
+    /// Maximum number of OIDC scopes per namespace.
     const COUNT_MAX: usize = 1000;
 
     fn show(&self, _: bool) -> Object {
@@ -252,6 +254,7 @@ impl Setting for Scope {
 
 impl Setting for Client {
     const KIND: &'static str = "client";
+    /// Maximum number of OIDC clients per namespace.
     const COUNT_MAX: usize = 1000;
 
     fn show(&self, list: bool) -> Object {
@@ -302,6 +305,7 @@ impl Client {
 
 impl Setting for Provider {
     const KIND: &'static str = "provider";
+    /// Maximum number of OIDC providers per namespace.
     const COUNT_MAX: usize = 1000;
 
     fn show(&self, _: bool) -> Object {

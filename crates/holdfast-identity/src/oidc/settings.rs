@@ -14,7 +14,7 @@ pub(crate) const LIST: &[Field] = &[AFTER, LIMIT];
 pub(crate) trait Setting: Stored + Clone {
     /// Part of the records' names.
     const KIND: &'static str;
-    /// Maximum number. Some requests read all.
+    /// Maximum number of settings of one kind per namespace. Some requests read all of them.
     const COUNT_MAX: usize;
 
     /// For responses. Lists contain it without secrets.
@@ -81,15 +81,9 @@ pub(crate) fn list<T: Setting>(ctx: &mut Context<'_>, call: &Call) -> Result<Rep
 
 /// A list of texts with a limited length.
 pub(crate) fn texts(call: &Call, field: &str) -> Result<Option<Vec<String>>, Refusal> {
-    /// Most entries.
+    /// Maximum number of entries per list in an OIDC key, assignment, client or provider.
     const ENTRIES_MAX: usize = 1000;
-    match call.fields.texts(field) {
-        Some(given) if given.len() > ENTRIES_MAX => {
-            let text = format!("has more than {ENTRIES_MAX} entries");
-            Err(Refusal::field(field, &text))
-        }
-        given => Ok(given.map(<[String]>::to_vec)),
-    }
+    Ok(crate::input::limited(call, field, ENTRIES_MAX)?.map(<[String]>::to_vec))
 }
 
 /// A duration in seconds.

@@ -9,9 +9,9 @@ use holdfast_contract::{Alias, Identity, Object, Refusal};
 use holdfast_types::parse_duration;
 use serde_json::{Value as Json, json};
 
-/// Longest template, in bytes.
+/// Maximum size of the claims template of an OIDC role or scope in bytes.
 const TEMPLATE_BYTES_MAX: usize = 16 * 1024;
-/// Most bytes that the templates of one token produce.
+/// Maximum size of the claims that templates produce per OIDC token, in bytes.
 pub(crate) const CLAIMS_BYTES_MAX: usize = 1024 * 1024;
 /// Claims that templates cannot set.
 const RESERVED: [&str; 15] = [

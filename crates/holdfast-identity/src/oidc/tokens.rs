@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 const DAY_S: u64 = 24 * 3600;
-/// Longest client id and issuer, in bytes.
+/// Maximum size of an OIDC issuer or of a role's client ID in bytes.
 const TEXT_BYTES_MAX: usize = 512;
 /// The `typ` of identity tokens.
 pub(crate) const ID_TOKEN: &str = "JWT";
@@ -41,7 +41,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "A role: settings of identity tokens.",
         &[
             NAME,
-            public("key", FieldKind::Text, "Name of the key that signs."),
+            public("key", FieldKind::Text, "Name of the signing key."),
             TEMPLATE,
             public(
                 "client_id",
@@ -51,7 +51,7 @@ pub(crate) static ROUTES: &[Route] = &[
             public(
                 "ttl",
                 FieldKind::Duration,
-                "Time to live of the tokens; 24 hours by default.",
+                "TTL of the tokens; 24 hours by default.",
             ),
         ],
         &[
@@ -77,14 +77,14 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "oidc/.well-known/openid-configuration",
-        "Describes the issuer of identity tokens.",
+        "The OIDC discovery document for identity tokens.",
         &[],
         &[Method::read(describe)],
     )
     .guard(Guard::Open),
     Route::new(
         "oidc/.well-known/keys",
-        "The public keys that verify identity tokens.",
+        "The public keys (JWKS) that verify identity tokens.",
         &[],
         &[Method::read(keys)],
     )
@@ -95,7 +95,7 @@ pub(crate) static ROUTES: &[Route] = &[
 pub(crate) const TEMPLATE: Field = public(
     "template",
     FieldKind::Text,
-    "A JSON object with more claims, as text or in base 64. Parameters such as {{identity.entity.name}} are replaced.",
+    "A JSON object with more claims, as text or base64. Parameters such as {{identity.entity.name}} are replaced.",
 );
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -130,6 +130,7 @@ impl Stored for Role {
 
 impl Setting for Role {
     const KIND: &'static str = "role";
+    /// Maximum number of identity token roles per namespace.
     const COUNT_MAX: usize = 1000;
 
     fn show(&self, _: bool) -> Object {

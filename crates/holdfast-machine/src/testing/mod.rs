@@ -1,7 +1,8 @@
-//! In-memory implementations for tests: a table, and a single-node replica with fault injection.
+//! In-memory implementations for tests: a table, and replicas with fault injection.
 
+mod cluster;
 mod replica;
 mod table;
 
-pub use replica::MemoryReplica;
+pub use replica::{MemoryReplica, Step};
 pub use table::MemoryTable;

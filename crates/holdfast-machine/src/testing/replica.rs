@@ -1,116 +1,85 @@
-//! A single-node replica in memory. Proposals are applied immediately.
+//! A replica in memory, with fault injection. Proposals are applied immediately.
 
+use super::cluster::{Cluster, MemoryView};
 use super::table::MemoryTable;
-use crate::batch::{Batch, Table as _};
-use crate::command::{Command, Key, Outcome, Transaction};
-use crate::format::{Formats, cluster_format};
-use crate::machine::Machine;
+use crate::command::{Command, Outcome};
 use crate::replica::{
-    AppliedLog, BoxFuture, MemberStatus, Position, ProposeError, Replica, ReplicaStatus, Role,
-    StorageFault, Unavailable, View,
+    AppliedLog, BoxFuture, MemberChange, MemberChangeError, MemberStatus, PeerHandler,
+    ProposeError, Replica, ReplicaStatus, Role, StorageFault, Unavailable, View,
 };
-use crate::row::{Row, SystemKey};
 use holdfast_types::NodeId;
-use std::future::{poll_fn, ready};
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::{Poll, Waker};
+use std::future::{pending, poll_fn, ready};
+use std::mem::take;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::task::Poll;
 use std::time::Duration;
+use tokio::sync::oneshot;
 
-/// A consistent snapshot of a [`MemoryReplica`].
-#[derive(Clone, Default)]
-struct MemoryView {
-    table: Arc<MemoryTable>,
-    position: Position,
+/// A call of a replica that a test can interrupt with [`MemoryReplica::before_next`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    /// [`Replica::propose`].
+    Propose,
+    /// [`Replica::read_index`].
+    ReadIndex,
+    /// [`Replica::ask_peer`].
+    AskPeer,
 }
 
-impl View for MemoryView {
-    fn position(&self) -> Position {
-        self.position
-    }
+/// An event, and the number of calls that precede it.
+type Countdown<T> = Option<(usize, T)>;
+type StatusEdit = Box<dyn Fn(&mut ReplicaStatus) + Send>;
 
-    fn get(&self, key: &[u8]) -> Result<Option<Row>, StorageFault> {
-        self.table
-            .get(key)?
-            .map(|row| Row::decode(&row))
-            .transpose()
+/// Counts one call. Returns the event if it happens at this call.
+fn count<T>(countdown: &mut Countdown<T>) -> Option<T> {
+    let (calls, event) = countdown.take()?;
+    if calls == 0 {
+        return Some(event);
     }
-
-    /// The newest, as in a new cluster, unless a test has written the row.
-    fn format(&self) -> Result<u32, StorageFault> {
-        match self.get(&SystemKey::Format.to_bytes())? {
-            Some(_) => cluster_format(self),
-            None => Ok(Formats::SUPPORTED.newest),
-        }
-    }
-
-    fn scan(
-        &self,
-        prefix: &[u8],
-        from: &[u8],
-        limit: usize,
-    ) -> Result<Vec<(Key, Row)>, StorageFault> {
-        self.table
-            .rows_from(from.max(prefix))
-            .take_while(|(key, _)| key.starts_with(prefix))
-            .take(limit)
-            .map(|(key, row)| Ok((key.to_vec(), Row::decode(row)?)))
-            .collect()
-    }
+    *countdown = Some((calls - 1, event));
+    None
 }
 
-struct Inner {
-    machine: Machine,
-    /// The state of the cluster.
-    head: MemoryView,
-    /// The state that this node has applied. Older than `head` while it lags.
-    local: MemoryView,
-    now_ms: u64,
-    available: bool,
-    lagging: bool,
+/// The state and the faults of one node.
+#[derive(Default)]
+struct Node {
+    /// The state that the node has applied, while it lags.
+    lagging: Option<MemoryView>,
+    age_ms: u64,
+    full_disk: bool,
+    keys_only: bool,
+    changes_members: bool,
     lose_next_answer: bool,
     refuse_next: bool,
     proposals: u64,
     read_rounds: u64,
     unsealed: bool,
-    watchers: Vec<Waker>,
-    /// All transactions with their indexes.
-    log: Vec<(u64, Transaction)>,
-    /// Entries up to this index were removed from the log.
-    purged: u64,
+    hooks: Vec<(Step, BoxFuture<'static, ()>)>,
+    after_view: Countdown<Box<dyn FnOnce() + Send>>,
+    /// Whether the last proposal is committed, and who waits for the crash.
+    crash: Countdown<(bool, oneshot::Sender<()>)>,
+    edit_status: Option<StatusEdit>,
 }
 
-impl Inner {
-    fn commit(&mut self, mut command: Command) -> Result<Outcome, StorageFault> {
-        self.now_ms = self.now_ms.max(self.machine.time_ms());
-        command.stamp(self.now_ms);
-        let index = self.head.position.index + 1;
-        let mut batch = Batch::new();
-        let outcome = self
-            .machine
-            .apply(&*self.head.table, &mut batch, index, &command)?;
-        if let Command::Transaction(transaction) = command {
-            self.log.push((index, transaction));
-        }
-        self.machine.save(&mut batch);
-        Arc::make_mut(&mut self.head.table).write(&batch);
-        self.head.position = Position {
-            index,
-            time_ms: self.machine.time_ms(),
-        };
-        Ok(outcome)
+impl Node {
+    fn applied<'a>(&'a self, cluster: &'a Cluster) -> &'a MemoryView {
+        self.lagging.as_ref().unwrap_or(&cluster.head)
     }
 
-    fn catch_up(&mut self) {
-        self.local = self.head.clone();
-        for waker in self.watchers.drain(..) {
-            waker.wake();
+    fn catch_up(&mut self, cluster: &mut Cluster) {
+        if let Some(applied) = &mut self.lagging {
+            applied.clone_from(&cluster.head);
+            cluster.wake_watchers();
         }
     }
 }
 
-/// A cluster of one node.
+/// One node of a cluster in memory. [`MemoryReplica::node`] starts further nodes on the same log.
 pub struct MemoryReplica {
-    inner: Mutex<Inner>,
+    id: NodeId,
+    cluster: Arc<Mutex<Cluster>>,
+    /// Locked after `cluster`.
+    own: Mutex<Node>,
 }
 
 impl Default for MemoryReplica {
@@ -120,257 +89,370 @@ impl Default for MemoryReplica {
 }
 
 impl MemoryReplica {
-    /// An empty cluster with clock 1. It is available and does not lag.
+    /// Node 1 of an empty cluster with clock 1. It is available and does not lag.
     #[must_use]
     pub fn new() -> Self {
-        let machine = Machine::load(&MemoryTable::default()).expect("an empty table loads");
         Self {
-            inner: Mutex::new(Inner {
-                machine,
-                head: MemoryView::default(),
-                local: MemoryView::default(),
-                now_ms: 1,
-                available: true,
-                lagging: false,
-                lose_next_answer: false,
-                refuse_next: false,
-                proposals: 0,
-                read_rounds: 0,
-                unsealed: false,
-                watchers: Vec::new(),
-                log: Vec::new(),
-                purged: 0,
-            }),
+            id: NodeId(1),
+            cluster: Arc::new(Mutex::new(Cluster::new())),
+            own: Mutex::default(),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner
-            .lock()
-            .expect("no test panics while holding the lock")
+    /// A replica of the same log with its own lag, faults and counters. A new `id` adds a member.
+    #[must_use]
+    pub fn node(&self, id: u64) -> Arc<Self> {
+        self.cluster().members.insert(NodeId(id));
+        Arc::new(Self {
+            id: NodeId(id),
+            cluster: Arc::clone(&self.cluster),
+            own: Mutex::default(),
+        })
+    }
+
+    fn cluster(&self) -> MutexGuard<'_, Cluster> {
+        self.cluster.lock().expect("no test panics with the lock")
+    }
+
+    fn own(&self) -> MutexGuard<'_, Node> {
+        self.own.lock().expect("no test panics with the lock")
     }
 
     /// Sets the leader's time for the next commands, milliseconds since the Unix epoch.
     pub fn set_time_ms(&self, now_ms: u64) {
-        self.lock().now_ms = now_ms;
+        self.cluster().now_ms = now_ms;
     }
 
-    /// Sets whether there is a leader. Without one, proposals and read indexes fail.
+    /// Sets whether the cluster has a leader. Without one, proposals and read indexes fail.
     pub fn set_available(&self, available: bool) {
-        self.lock().available = available;
+        self.cluster().available = available;
     }
 
-    /// Sets whether views lag. While they do, only a read index, a wait or a proposal of this node updates them.
+    /// Sets whether a node can exchange messages with its peers.
+    pub fn set_connected(&self, id: u64, connected: bool) {
+        let disconnected = &mut self.cluster().disconnected;
+        disconnected.retain(|other| other.0 != id);
+        disconnected.extend((!connected).then_some(NodeId(id)));
+    }
+
+    /// Sets whether views lag. While they do, only a read index, a wait or a proposal of this node
+    /// updates them.
     pub fn set_lagging(&self, lagging: bool) {
-        let mut inner = self.lock();
-        inner.lagging = lagging;
-        if !lagging {
-            inner.catch_up();
-        }
+        let (mut cluster, mut own) = (self.cluster(), self.own());
+        own.lagging = lagging.then(|| own.applied(&cluster).clone());
+        cluster.wake_watchers();
+    }
+
+    /// Sets the age that this node reports for its state, until its next read index.
+    pub fn set_age_ms(&self, age_ms: u64) {
+        self.own().age_ms = age_ms;
+    }
+
+    /// Sets whether this node reports that its disk is full.
+    pub fn set_full_disk(&self, full: bool) {
+        self.own().full_disk = full;
+    }
+
+    /// Makes scans of values fail in later views. Scans of keys still succeed.
+    pub fn forbid_value_scans(&self) {
+        self.own().keys_only = true;
+    }
+
+    /// Reports success for membership changes instead of refusing them. The members stay the same.
+    pub fn accept_member_changes(&self) {
+        self.own().changes_members = true;
+    }
+
+    /// Applies `edit` to every status of this node. Replaces the previous edit.
+    pub fn edit_status(&self, edit: impl Fn(&mut ReplicaStatus) + Send + 'static) {
+        self.own().edit_status = Some(Box::new(edit));
     }
 
     /// Removes all present entries from the log.
     pub fn purge_log(&self) {
-        let mut inner = self.lock();
-        inner.purged = inner.head.position.index;
-        inner.log.clear();
+        let mut cluster = self.cluster();
+        cluster.purged = cluster.head.position.index;
+        cluster.log.clear();
     }
 
     /// Applies the next proposal, but returns `Unknown` for it.
     pub fn lose_next_answer(&self) {
-        self.lock().lose_next_answer = true;
+        self.own().lose_next_answer = true;
     }
 
     /// Refuses the next proposal without applying it.
     pub fn refuse_next_proposal(&self) {
-        self.lock().refuse_next = true;
+        self.own().refuse_next = true;
+    }
+
+    /// Runs `hook` at the start of the next `step`. Each call of that step runs one waiting hook.
+    pub fn before_next(&self, step: Step, hook: impl Future<Output = ()> + Send + 'static) {
+        self.own().hooks.push((step, Box::pin(hook)));
+    }
+
+    /// Runs `hook` at the start of the next proposal.
+    pub fn before_next_proposal(&self, hook: impl Future<Output = ()> + Send + 'static) {
+        self.before_next(Step::Propose, hook);
+    }
+
+    /// Skips `views` views, and runs `hook` after the next one was taken.
+    pub fn after_view(&self, views: usize, hook: impl FnOnce() + Send + 'static) {
+        self.own().after_view = Some((views, Box::new(hook)));
+    }
+
+    /// Simulates a crash: after `proposals` proposals, the next one never returns. The receiver
+    /// gets a message when this happens.
+    pub fn crash_at(&self, proposals: usize, committed: bool) -> oneshot::Receiver<()> {
+        let (reached, receiver) = oneshot::channel();
+        self.own().crash = Some((proposals, (committed, reached)));
+        receiver
     }
 
     /// Number of calls of [`Replica::propose`].
     #[must_use]
     pub fn proposals(&self) -> u64 {
-        self.lock().proposals
+        self.own().proposals
     }
 
     /// Number of successful read indexes.
     #[must_use]
     pub fn read_rounds(&self) -> u64 {
-        self.lock().read_rounds
+        self.own().read_rounds
     }
 
     /// What [`Replica::set_unsealed`] last reported.
     #[must_use]
     pub fn is_unsealed(&self) -> bool {
-        self.lock().unsealed
+        self.own().unsealed
     }
 
-    /// Commits a command as if another node had proposed it. This node's view is updated unless it lags.
+    /// All messages and answers that the nodes have exchanged.
+    #[must_use]
+    pub fn messages(&self) -> Vec<Vec<u8>> {
+        self.cluster().messages.clone()
+    }
+
+    /// Commits a command as if another node had proposed it.
     ///
     /// # Panics
     /// If a stored row is corrupt.
     pub fn commit_elsewhere(&self, command: Command) -> Outcome {
-        let mut inner = self.lock();
-        let outcome = inner
-            .commit(command)
-            .expect("the in-memory table is not corrupt");
-        if !inner.lagging {
-            inner.catch_up();
-        }
-        outcome
+        let outcome = self.cluster().commit(command);
+        outcome.expect("the in-memory table is not corrupt")
     }
 
     /// All stored rows of the cluster.
     #[must_use]
     pub fn table(&self) -> MemoryTable {
-        (*self.lock().head.table).clone()
+        (*self.cluster().head.table).clone()
+    }
+
+    async fn run_hook(&self, step: Step) {
+        let hook = {
+            let hooks = &mut self.own().hooks;
+            let first = hooks.iter().position(|hook| hook.0 == step);
+            first.map(|first| hooks.remove(first).1)
+        };
+        if let Some(hook) = hook {
+            hook.await;
+        }
+    }
+
+    fn check_leader(&self) -> Result<(), Unavailable> {
+        let available = self.cluster().available;
+        available.then_some(()).ok_or(Unavailable::NoLeader)
     }
 
     fn propose_now(&self, command: Command) -> Result<Outcome, ProposeError> {
-        let mut inner = self.lock();
-        inner.proposals += 1;
-        if !inner.available {
-            return Err(ProposeError::NotProposed(Unavailable::NoLeader));
-        }
-        if std::mem::take(&mut inner.refuse_next) {
+        self.own().proposals += 1;
+        self.check_leader().map_err(ProposeError::NotProposed)?;
+        let (mut cluster, mut own) = (self.cluster(), self.own());
+        if take(&mut own.refuse_next) {
             return Err(ProposeError::NotProposed(Unavailable::NoQuorum));
         }
-        let outcome = inner
+        let outcome = cluster
             .commit(command)
             .map_err(|fault| ProposeError::Unknown(Unavailable::Stopped(fault.to_string())))?;
-        if std::mem::take(&mut inner.lose_next_answer) {
-            if !inner.lagging {
-                inner.catch_up();
-            }
+        if take(&mut own.lose_next_answer) {
             return Err(ProposeError::Unknown(Unavailable::NoQuorum));
         }
-        inner.catch_up();
+        own.catch_up(&mut cluster);
         Ok(outcome)
     }
 
-    fn read_index_now(&self) -> Result<u64, Unavailable> {
-        let mut inner = self.lock();
-        if !inner.available {
-            return Err(Unavailable::NoLeader);
-        }
-        inner.read_rounds += 1;
-        inner.catch_up();
-        Ok(inner.local.position.index)
-    }
-
     fn wait_now(&self, index: u64) -> Result<u64, Unavailable> {
-        let mut inner = self.lock();
-        if inner.head.position.index < index {
+        let (mut cluster, mut own) = (self.cluster(), self.own());
+        if cluster.head.position.index < index {
             return Err(Unavailable::Behind);
         }
-        if inner.local.position.index < index {
-            inner.catch_up();
+        if own.applied(&cluster).position.index < index {
+            own.catch_up(&mut cluster);
         }
-        Ok(inner.local.position.index)
+        Ok(own.applied(&cluster).position.index)
+    }
+
+    fn handler_of(&self, peer: NodeId) -> Option<Arc<dyn PeerHandler>> {
+        let cluster = self.cluster();
+        let is_cut = |id| cluster.disconnected.contains(&id);
+        let handler = cluster.handlers.get(&peer)?.upgrade();
+        handler.filter(|_| !is_cut(self.id) && !is_cut(peer))
     }
 }
 
 impl Replica for MemoryReplica {
     fn view(&self) -> Result<Box<dyn View>, StorageFault> {
-        Ok(Box::new(self.lock().local.clone()))
+        let (cluster, mut own) = (self.cluster(), self.own());
+        let mut view = own.applied(&cluster).clone();
+        view.keys_only = own.keys_only;
+        let hook = count(&mut own.after_view);
+        drop((cluster, own));
+        if let Some(hook) = hook {
+            hook();
+        }
+        Ok(Box::new(view))
     }
 
-    fn read_index(&self, _deadline: Duration) -> BoxFuture<'_, Result<u64, Unavailable>> {
-        Box::pin(ready(self.read_index_now()))
+    fn read_index(&self, _: Duration) -> BoxFuture<'_, Result<u64, Unavailable>> {
+        Box::pin(async move {
+            self.run_hook(Step::ReadIndex).await;
+            self.check_leader()?;
+            let (mut cluster, mut own) = (self.cluster(), self.own());
+            own.read_rounds += 1;
+            own.age_ms = 0;
+            own.catch_up(&mut cluster);
+            Ok(cluster.head.position.index)
+        })
     }
 
-    fn wait_applied(
-        &self,
-        index: u64,
-        _deadline: Duration,
-    ) -> BoxFuture<'_, Result<u64, Unavailable>> {
+    fn wait_applied(&self, index: u64, _: Duration) -> BoxFuture<'_, Result<u64, Unavailable>> {
         Box::pin(ready(self.wait_now(index)))
     }
 
     fn propose(
         &self,
         command: Command,
-        _deadline: Duration,
+        _: Duration,
     ) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
-        Box::pin(async move { self.propose_now(command) })
+        Box::pin(async move {
+            self.run_hook(Step::Propose).await;
+            let Some((committed, reached)) = count(&mut self.own().crash) else {
+                return self.propose_now(command);
+            };
+            if committed {
+                drop(self.propose_now(command));
+            }
+            let _test_gave_up = reached.send(());
+            pending().await
+        })
     }
 
     fn status(&self) -> ReplicaStatus {
-        let inner = self.lock();
-        let node = NodeId(1);
-        ReplicaStatus {
-            node,
-            role: if inner.available {
+        let (cluster, own) = (self.cluster(), self.own());
+        let (available, committed) = (cluster.available, cluster.head.position.index);
+        let member = |id: &NodeId| MemberStatus {
+            id: *id,
+            peer_addr: "127.0.0.1:1".to_owned(),
+            api_addr: "http://127.0.0.1:2".to_owned(),
+            region: String::new(),
+            zone: String::new(),
+            voter: true,
+            sealed: None,
+            quarantined: false,
+            version: String::new(),
+            last_index: Some(committed),
+            last_contact_ms: Some(0),
+            matched: Some(committed),
+            rtt_us: None,
+            clock_skew_ms: None,
+        };
+        let mut status = ReplicaStatus {
+            node: self.id,
+            role: if available {
                 Role::Leader
             } else {
                 Role::Follower
             },
-            leader: inner.available.then_some(node),
+            leader: available.then_some(NodeId(1)),
             term: 1,
-            last_index: inner.head.position.index,
-            committed: inner.head.position.index,
-            applied: inner.local.position.index,
-            quorum_age_ms: inner.available.then_some(0),
-            members: vec![MemberStatus {
-                id: node,
-                peer_addr: "127.0.0.1:1".to_owned(),
-                api_addr: "http://127.0.0.1:2".to_owned(),
-                region: String::new(),
-                zone: String::new(),
-                voter: true,
-                sealed: None,
-                quarantined: false,
-                version: String::new(),
-                last_index: Some(inner.head.position.index),
-                last_contact_ms: Some(0),
-                matched: Some(inner.head.position.index),
-                rtt_us: None,
-                clock_skew_ms: None,
-            }],
+            last_index: committed,
+            committed,
+            applied: own.applied(&cluster).position.index,
+            quorum_age_ms: available.then_some(0),
+            members: cluster.members.iter().map(member).collect(),
             trouble: None,
+        };
+        if let Some(edit) = &own.edit_status {
+            edit(&mut status);
         }
+        status
     }
 
     fn staleness_ms(&self) -> Option<u64> {
-        self.lock().available.then_some(0)
+        self.check_leader().ok().map(|()| self.own().age_ms)
     }
 
     fn applied_past(&self, seen: u64) -> BoxFuture<'_, u64> {
         Box::pin(poll_fn(move |context| {
-            let mut inner = self.lock();
-            let applied = inner.local.position.index;
+            let mut cluster = self.cluster();
+            let applied = self.own().applied(&cluster).position.index;
             if applied > seen {
                 return Poll::Ready(applied);
             }
-            inner.watchers.push(context.waker().clone());
+            cluster.watchers.push(context.waker().clone());
             Poll::Pending
         }))
     }
 
     fn read_log(&self, after: u64, _bytes: usize) -> Result<Option<AppliedLog>, StorageFault> {
-        let inner = self.lock();
-        let upto = inner.local.position.index.max(after);
+        let cluster = self.cluster();
+        let upto = self.own().applied(&cluster).position.index.max(after);
         let part = after + 1..=upto;
-        let transactions = inner.log.iter().filter(|(index, _)| part.contains(index));
-        Ok((after >= inner.purged).then(|| AppliedLog {
+        let transactions = cluster.log.iter().filter(|(index, _)| part.contains(index));
+        Ok((after >= cluster.purged).then(|| AppliedLog {
             transactions: transactions.cloned().collect(),
             upto,
         }))
     }
 
-    fn set_unsealed(&self, unsealed: bool) {
-        self.lock().unsealed = unsealed;
+    fn full_disks(&self) -> Vec<NodeId> {
+        Vec::from_iter(self.own().full_disk.then_some(self.id))
     }
 
-    fn step_down(
+    fn set_unsealed(&self, unsealed: bool) {
+        self.own().unsealed = unsealed;
+    }
+
+    fn step_down(&self, _: Option<NodeId>, _: Duration) -> BoxFuture<'_, Result<(), Unavailable>> {
+        Box::pin(ready(self.check_leader()))
+    }
+
+    fn change_members(
         &self,
-        _to: Option<NodeId>,
-        _deadline: Duration,
-    ) -> BoxFuture<'_, Result<(), Unavailable>> {
-        let available = self.lock().available;
-        Box::pin(ready(if available {
-            Ok(())
-        } else {
-            Err(Unavailable::NoLeader)
-        }))
+        _: MemberChange,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<(), MemberChangeError>> {
+        let alone = MemberChangeError::Refused("this cluster has one fixed node".to_owned());
+        Box::pin(ready(self.own().changes_members.then_some(()).ok_or(alone)))
+    }
+
+    fn ask_peer(
+        &self,
+        to: NodeId,
+        message: Vec<u8>,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<Vec<u8>, Unavailable>> {
+        Box::pin(async move {
+            self.run_hook(Step::AskPeer).await;
+            let unreachable = || Unavailable::Stopped("unreachable".to_owned());
+            let handler = self.handler_of(to).ok_or_else(unreachable)?;
+            self.cluster().messages.push(message.clone());
+            let answer = handler.handle(self.id, message).await;
+            self.cluster().messages.push(answer.clone());
+            Ok(answer)
+        })
+    }
+
+    fn set_peer_handler(&self, handler: Weak<dyn PeerHandler>) {
+        self.cluster().handlers.insert(self.id, handler);
     }
 }

@@ -1,6 +1,5 @@
 //! An unsealed cluster of two nodes, and helpers to send requests.
 
-use crate::doubles::replicas::{ControlledReplica, CurrentReplica};
 use holdfast_barrier::{Barrier, Freshness, SystemEnvironment};
 use holdfast_contract::{Incoming, Operation, Refusal, Reply};
 use holdfast_machine::Replica;
@@ -10,7 +9,7 @@ use holdfast_types::CanonPath;
 use serde_json::{Map, Value as Json, json};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use tempfile::TempDir;
 
 pub(crate) use Operation::{Delete, List, Patch, Read, Write};
 
@@ -129,6 +128,27 @@ impl Node {
             .result
     }
 
+    pub(crate) async fn read(&self, token: &str, path: &str) -> Result<Reply, Refusal> {
+        self.call(token, Read, path, json!({})).await
+    }
+
+    pub(crate) async fn list(&self, token: &str, path: &str) -> Result<Reply, Refusal> {
+        self.call(token, List, path, json!({})).await
+    }
+
+    pub(crate) async fn delete(&self, token: &str, path: &str) -> Result<Reply, Refusal> {
+        self.call(token, Delete, path, json!({})).await
+    }
+
+    pub(crate) async fn write(
+        &self,
+        token: &str,
+        path: &str,
+        body: Json,
+    ) -> Result<Reply, Refusal> {
+        self.call(token, Write, path, body).await
+    }
+
     /// Returns the data of a GET.
     pub(crate) async fn data(&self, token: &str, path: &str) -> Map<String, Json> {
         expect_ok(self.call(token, Read, path, json!({})).await)
@@ -144,9 +164,10 @@ impl Node {
 
 /// A cluster of two nodes.
 pub(crate) struct TestCluster {
+    /// The replica of `node`. Its lag and faults do not affect `other`.
     pub(crate) replica: Arc<MemoryReplica>,
-    pub(crate) node_replica: Arc<ControlledReplica>,
-    other_replica: Arc<CurrentReplica>,
+    /// The same as `replica`.
+    pub(crate) node_replica: Arc<MemoryReplica>,
     pub(crate) node: Node,
     pub(crate) other: Arc<Node>,
     pub(crate) root: String,
@@ -157,18 +178,17 @@ impl TestCluster {
     /// Initialises a cluster, unseals both nodes and mounts KV v1 at `kv`.
     pub(crate) async fn open() -> Self {
         let replica = Arc::new(MemoryReplica::new());
-        let node_replica = ControlledReplica::over(&replica);
-        let other_replica = CurrentReplica::over(&replica);
-        let node = Node::over(Arc::clone(&node_replica) as _);
-        let other = Arc::new(Node::over(Arc::clone(&other_replica) as _));
+        let other = replica.node(1);
+        other.accept_member_changes();
+        let node = Node::over(Arc::clone(&replica) as _);
+        let other = Arc::new(Node::over(other));
         let request = json!({ "secret_shares": 1, "secret_threshold": 1 });
         let made = node.post("", "sys/init", request).await.data.unwrap();
         let root = made["root_token"].as_str().unwrap().to_owned();
         let share = made["keys"][0].as_str().unwrap().to_owned();
         let cluster = Self {
+            node_replica: Arc::clone(&replica),
             replica,
-            node_replica,
-            other_replica,
             node,
             other,
             root,
@@ -182,11 +202,17 @@ impl TestCluster {
         cluster
     }
 
+    /// Starts and unseals another node, with a directory for audit devices and snapshots.
+    pub(crate) async fn node_in(&self, dir: &TempDir) -> Node {
+        let node = Node::auditing(self.replica.node(1), Some(dir.path().to_owned()));
+        let share = json!({ "key": self.share });
+        node.post("", "sys/unseal", share).await;
+        node
+    }
+
     pub(crate) async fn mount(&self, path: &str, version: &str) {
         let body = json!({ "type": "kv", "options": { "version": version } });
-        self.node
-            .post(&self.root, &format!("sys/mounts/{path}"), body)
-            .await;
+        self.post(&format!("sys/mounts/{path}"), body).await;
     }
 
     /// Writes a policy.
@@ -212,7 +238,6 @@ impl TestCluster {
     /// Sets the replicated clock.
     pub(crate) async fn set_time_ms(&self, now_ms: u64) {
         self.replica.set_time_ms(now_ms);
-        self.other_replica.now_ms.store(now_ms, Ordering::SeqCst);
         self.other
             .post(&self.root, "kv/clock", json!({ "now": now_ms }))
             .await;
@@ -226,6 +251,29 @@ impl TestCluster {
             .rows()
             .filter(|(key, _)| key.first() == Some(&record))
             .count()
+    }
+}
+
+/// Requests to `node` with the root token.
+impl TestCluster {
+    pub(crate) async fn read(&self, path: &str) -> Result<Reply, Refusal> {
+        self.node.read(&self.root, path).await
+    }
+
+    pub(crate) async fn delete(&self, path: &str) -> Result<Reply, Refusal> {
+        self.node.delete(&self.root, path).await
+    }
+
+    pub(crate) async fn write(&self, path: &str, body: Json) -> Result<Reply, Refusal> {
+        self.node.write(&self.root, path, body).await
+    }
+
+    pub(crate) async fn data(&self, path: &str) -> Map<String, Json> {
+        self.node.data(&self.root, path).await
+    }
+
+    pub(crate) async fn post(&self, path: &str, body: Json) -> Reply {
+        self.node.post(&self.root, path, body).await
     }
 }
 

@@ -5,7 +5,6 @@
 )]
 
 mod auth;
-mod database_servers;
 mod doubles;
 mod engines;
 mod features;
@@ -13,3 +12,5 @@ mod fixture;
 mod pipeline;
 mod sys;
 mod vault_fields;
+
+use holdfast_databases as database_servers;

@@ -86,7 +86,7 @@ async fn inert_and_refused_fields_have_a_reason_and_a_default_of_their_kind() {
 async fn openapi_document_shows_the_support_of_fields() {
     let cluster = TestCluster::open().await;
     let path = "sys/internal/specs/openapi?generic_mount_paths=true";
-    let document = cluster.node.data(&cluster.root, path).await;
+    let document = cluster.data(path).await;
     let write = &document["paths"]["/auth/{ldap_mount_path}/config"]["post"];
     let fields = &write["requestBody"]["content"]["application/json"]["schema"]["properties"];
     for (name, support) in [

@@ -25,7 +25,8 @@ pub enum ClusterNameError {
 }
 
 impl ClusterName {
-    /// Longest name, in bytes. With the prefix `node-<20 digits>.`, it stays within DNS's limit of 253.
+    /// Maximum size of a cluster name in bytes. With the prefix `node-<20 digits>.`, it stays
+    /// within the DNS limit of 253.
     pub const BYTES_MAX: usize = 200;
 
     /// The name as text.

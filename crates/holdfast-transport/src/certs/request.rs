@@ -7,7 +7,7 @@ use rcgen::{
 };
 use zeroize::Zeroizing;
 
-/// Largest accepted request, in bytes.
+/// Maximum size of a node's certificate signing request in bytes.
 const REQUEST_BYTES_MAX: usize = 4 * 1024;
 
 /// A new key. There is no `Debug`, so that it is never logged.

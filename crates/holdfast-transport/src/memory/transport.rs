@@ -384,7 +384,7 @@ impl Transport for MemoryTransport {
                 .await
                 .is_err()
             {
-                tracing::warn!(node = %self.node.id, "cancelled handlers that were still running at close");
+                tracing::warn!(node = %self.node.id, "canceled running handlers at shutdown");
             }
             self.node.stop();
             self.node.tasks.wait().await;

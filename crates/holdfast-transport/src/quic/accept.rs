@@ -160,7 +160,7 @@ impl Inbound {
             }
             Some(false) => {
                 let (node, address) = (self.peer.id, self.connection.remote_address());
-                tracing::debug!(%node, %address, "refused a second process of a node");
+                tracing::debug!(%node, %address, "refused connection from duplicate node");
                 self.connection.close(
                     codes::SECOND_PROCESS,
                     b"another process runs at the node's address",

@@ -18,7 +18,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Most connections of one peer to this node: for calls, for streams, and some that the peer lost in a crash.
+/// Maximum number of inbound connections per peer. Beyond it, the oldest is closed. A peer needs
+/// connections for calls and streams, and may have lost some in a crash.
 const INBOUND_CONNECTIONS_MAX: usize = 16;
 /// A node that joins the cluster is refused until its peers know it. Only after this time is that worth a warning.
 pub(super) const JOIN_TIME: Duration = Duration::from_secs(30);

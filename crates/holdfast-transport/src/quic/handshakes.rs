@@ -10,13 +10,16 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
-/// Handshakes from unverified addresses. Enough for a few peers to reconnect without the round trip that a Retry costs.
+/// Maximum number of concurrent peer handshakes from unverified addresses. Further clients must
+/// first answer a QUIC Retry, which costs a round trip.
 const UNVERIFIED_MAX: usize = 8;
-/// Handshakes from one member's address: for calls, for snapshots, and some that the member abandoned in a crash.
+/// Maximum number of concurrent peer handshakes per member address. A member dials for calls and
+/// snapshots, and may have abandoned some handshakes in a crash.
 const MEMBER_MAX: usize = 8;
-/// Handshakes from one other host. Several nodes may share it, behind a NAT or a relay.
+/// Maximum number of concurrent peer handshakes per host that is not a member. Several nodes may
+/// share a host behind a NAT or a relay.
 const HOST_MAX: usize = 32;
-/// Handshakes from all other hosts together.
+/// Maximum number of concurrent peer handshakes from all hosts that are not members.
 const HOSTS_MAX: usize = 128;
 
 /// Where a handshake comes from.

@@ -152,9 +152,9 @@ async fn dial_repeatedly(core: &Core, peer: &Peer, link: &Link) {
         link.state.send_replace(State::Down);
         let may_be_joining = why == dial::NOT_A_MEMBER && started.elapsed() < JOIN_TIME;
         if warned || may_be_joining {
-            tracing::debug!(peer = %peer.id, error = %why, "still no connection to peer");
+            tracing::debug!(peer = %peer.id, error = %why, "peer still unreachable");
         } else {
-            tracing::warn!(peer = %peer.id, address = %link.address, error = %why, "no connection to peer");
+            tracing::warn!(peer = %peer.id, address = %link.address, error = %why, "peer unreachable");
             warned = true;
         }
         link.history.lock().last_error = Some(why);

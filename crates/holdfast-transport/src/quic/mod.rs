@@ -244,7 +244,7 @@ impl QuicTransport {
         {
             tracing::warn!(
                 running = core.handlers.len(),
-                "cancelled handlers that were still running at close"
+                "canceled running handlers at shutdown"
             );
         }
         core.stopped.cancel();

@@ -18,7 +18,8 @@ use std::time::Duration;
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
-/// Most open streams on one connection: enough for the default limit of calls on every channel.
+/// Maximum number of open QUIC streams per peer connection. It suffices for the default limit of
+/// calls on every channel.
 const STREAMS_MAX: u32 = 2048;
 /// Unacknowledged bytes of one stream: a frame of the largest size. Allows more than 1 Gbit/s at a round trip of 100
 /// ms.
@@ -29,9 +30,10 @@ const CONNECTION_WINDOW: u32 = 64 * 1024 * 1024;
 const SEND_WINDOW: u64 = 32 * 1024 * 1024;
 /// Assumed round trip before the first measurement. With quinn's default of 333 ms, the first loss would cost a second.
 const INITIAL_RTT: Duration = Duration::from_millis(50);
-/// A packet counts as lost when this many later ones have arrived. QUIC's default of 3 treats reordered packets as
-/// lost and slows down: to 40 KB/s on a link of 190 ms with 2 ms of jitter. With this value, only time decides: an
-/// eighth of a round trip (RFC 9002, 6.1.2).
+/// Maximum number of later packets that can overtake a QUIC packet before it counts as lost. QUIC's
+/// default of 3 treats reordered packets as lost and slows down to 40 KB/s on a link of 190 ms with
+/// 2 ms of jitter. The value is so high that only the time threshold applies, an eighth of a round
+/// trip (RFC 9002, 6.1.2).
 const REORDERED_MAX: u32 = 1 << 20;
 
 pub(super) fn server_config(

@@ -2,7 +2,7 @@
 
 use crate::fabric::Fabric;
 use crate::for_both;
-use crate::node::{Node, PATIENCE, eventually, introduce, set_peers, two};
+use crate::node::{DEADLINE, Node, eventually, introduce, set_peers, two};
 use bytes::Bytes;
 use holdfast_transport::{CallError, Channel, Part, Refused, Settings};
 use holdfast_types::NodeId;
@@ -26,11 +26,11 @@ async fn every_channel_delivers_messages_and_answers<F: Fabric>() {
     let fabric = F::new(Settings::default());
     let (one, two) = two(&fabric).await;
     for channel in Channel::ALL {
-        let there = one.call(2, channel, "who", PATIENCE).await.unwrap();
+        let there = one.call(2, channel, "who", DEADLINE).await.unwrap();
         assert_eq!(there, format!("2<1:{channel:?}"));
-        let back = two.call(1, channel, "who", PATIENCE).await.unwrap();
+        let back = two.call(1, channel, "who", DEADLINE).await.unwrap();
         assert_eq!(back, format!("1<2:{channel:?}"));
-        let empty = one.call(2, channel, "", PATIENCE).await.unwrap();
+        let empty = one.call(2, channel, "", DEADLINE).await.unwrap();
         assert!(empty.is_empty());
     }
     assert_eq!(one.transport.local_id(), NodeId(1));
@@ -44,15 +44,15 @@ async fn messages_above_size_limit_are_rejected<F: Fabric>() {
         let mut body = vec![7; PEER_FRAME_BYTES_MAX];
         body[PEER_FRAME_BYTES_MAX / 2] = 8;
         let body = Bytes::from(body);
-        let answer = one.call(2, channel, body.clone(), PATIENCE).await.unwrap();
+        let answer = one.call(2, channel, body.clone(), DEADLINE).await.unwrap();
         assert!(answer == body, "the largest message is echoed unchanged");
     }
     let over = vec![0; PEER_FRAME_BYTES_MAX + 1];
-    let error = one.call(2, Channel::Log, over, PATIENCE).await.unwrap_err();
+    let error = one.call(2, Channel::Log, over, DEADLINE).await.unwrap_err();
     let what = Part::Message;
     assert_eq!(error, CallError::TooLarge { what });
     let error = one
-        .call(2, Channel::Log, "long", PATIENCE)
+        .call(2, Channel::Log, "long", DEADLINE)
         .await
         .unwrap_err();
     let what = Part::Answer;
@@ -83,7 +83,7 @@ async fn call_to_stuck_handler_times_out<F: Fabric>() {
 async fn caller_gets_reason_of_refusal<F: Fabric>() {
     let fabric = F::new(Settings::default());
     let (one, _two) = two(&fabric).await;
-    let error = one.call(2, Channel::Forward, "refuse", PATIENCE).await;
+    let error = one.call(2, Channel::Forward, "refuse", DEADLINE).await;
     let refused = Refused::new("refused by the test");
     assert_eq!(error.unwrap_err(), CallError::Refused(refused));
 }
@@ -98,7 +98,7 @@ async fn messages_before_serve_are_refused<F: Fabric>() {
         one.transport.rtt(NodeId(2)).is_some()
     })
     .await;
-    let error = one.call(2, Channel::Log, "x", PATIENCE).await.unwrap_err();
+    let error = one.call(2, Channel::Log, "x", DEADLINE).await.unwrap_err();
     assert!(matches!(error, CallError::Refused(_)), "{error}");
     without_handler.close().await;
 }
@@ -109,13 +109,13 @@ async fn message_limit_applies_per_channel<F: Fabric>() {
         ..Settings::default()
     });
     let (one, two) = two(&fabric).await;
-    let hold = || one.call(2, Channel::Log, "hold", PATIENCE);
+    let hold = || one.call(2, Channel::Log, "hold", DEADLINE);
     let third = async {
         eventually("two handlers run", || {
             two.handler.running.load(Ordering::SeqCst) == 2
         })
         .await;
-        let error = one.call(2, Channel::Log, "x", PATIENCE).await.unwrap_err();
+        let error = one.call(2, Channel::Log, "x", DEADLINE).await.unwrap_err();
         assert!(matches!(error, CallError::Refused(_)), "{error}");
         one.ping(2).await;
         two.handler.release.notify_waiters();
@@ -125,11 +125,11 @@ async fn message_limit_applies_per_channel<F: Fabric>() {
         (first.unwrap(), second.unwrap()),
         ("hold".into(), "hold".into())
     );
-    let mut last = one.call(2, Channel::Log, "x", PATIENCE).await;
-    let deadline = Instant::now() + PATIENCE;
+    let mut last = one.call(2, Channel::Log, "x", DEADLINE).await;
+    let deadline = Instant::now() + DEADLINE;
     // The permit is released when the handler's task ends, which can be shortly after its answer.
     while matches!(last, Err(CallError::Refused(_))) && Instant::now() < deadline {
-        last = one.call(2, Channel::Log, "x", PATIENCE).await;
+        last = one.call(2, Channel::Log, "x", DEADLINE).await;
     }
     assert_eq!(last.unwrap(), "x");
 }
@@ -137,7 +137,7 @@ async fn message_limit_applies_per_channel<F: Fabric>() {
 async fn call_is_lost_when_handler_panics<F: Fabric>() {
     let fabric = F::new(Settings::default());
     let (one, _two) = two(&fabric).await;
-    let error = one.call(2, Channel::Forward, "panic", PATIENCE).await;
+    let error = one.call(2, Channel::Forward, "panic", DEADLINE).await;
     assert_eq!(error.unwrap_err(), CallError::Lost(NodeId(2)));
     one.ping(2).await;
 }
@@ -148,7 +148,7 @@ async fn call_to_absent_peer_fails_fast<F: Fabric>() {
     set_peers(&fabric, &one, &[1, 2]);
     for _ in 0..5 {
         let begun = Instant::now();
-        let error = one.call(2, Channel::Heartbeat, "x", PATIENCE).await;
+        let error = one.call(2, Channel::Heartbeat, "x", DEADLINE).await;
         assert_eq!(error.unwrap_err(), CallError::Unreachable(NodeId(2)));
         assert!(
             begun.elapsed() < Duration::from_secs(1),
@@ -156,7 +156,7 @@ async fn call_to_absent_peer_fails_fast<F: Fabric>() {
             begun.elapsed()
         );
     }
-    let error = one.call(9, Channel::Log, "x", PATIENCE).await.unwrap_err();
+    let error = one.call(9, Channel::Log, "x", DEADLINE).await.unwrap_err();
     assert_eq!(error, CallError::Unreachable(NodeId(9)), "not a peer");
 }
 
@@ -170,7 +170,7 @@ async fn concurrent_calls_are_all_answered<F: Fabric>() {
         let body = i.to_string();
         let node = &nodes[from];
         async move {
-            let answer = node.call(to, channel, body.clone(), PATIENCE).await;
+            let answer = node.call(to, channel, body.clone(), DEADLINE).await;
             assert_eq!(answer.unwrap(), body);
         }
     });

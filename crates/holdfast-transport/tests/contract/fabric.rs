@@ -1,8 +1,7 @@
 //! The two networks that the tests run on. Nodes can be started, crashed and restarted at the same address.
 
-use holdfast_transport::{
-    ClusterAuthority, Identity, MemoryNetwork, QuicTransport, Settings, Transport,
-};
+use holdfast_transport::testing::identity;
+use holdfast_transport::{ClusterAuthority, MemoryNetwork, QuicTransport, Settings, Transport};
 use holdfast_types::NodeId;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -105,20 +104,6 @@ impl Drop for Quic {
             }
         }
     }
-}
-
-/// Issues and loads a node's identity.
-pub(crate) fn identity(authority: &ClusterAuthority, id: u64, cluster: &str) -> Identity {
-    let issued = authority.issue_node(NodeId(id), &[]).unwrap();
-    Identity::load(
-        authority.cert_pem().as_bytes(),
-        issued.cert_pem.as_bytes(),
-        issued.key_pem.as_bytes(),
-        NodeId(id),
-        cluster,
-    )
-    .ok()
-    .unwrap()
 }
 
 /// Binds the address. Waits until the port of a node that has just crashed is free.

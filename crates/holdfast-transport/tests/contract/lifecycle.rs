@@ -2,7 +2,7 @@
 
 use crate::fabric::Fabric;
 use crate::for_both;
-use crate::node::{Node, PATIENCE, eventually, set_peers, two};
+use crate::node::{DEADLINE, Node, eventually, set_peers, two};
 use holdfast_transport::{CallError, Channel, OpenError, PeerState, Settings};
 use holdfast_types::NodeId;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ async fn crash_and_restart<F: Fabric>(fabric: &F, one: &Node, two: Node) -> Node
 }
 
 async fn answered(one: &Node, to: u64) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + DEADLINE;
     let short = Duration::from_millis(200);
     while let Err(error) = one.call(to, Channel::Heartbeat, "x", short).await {
         assert!(Instant::now() < deadline, "still {error}");
@@ -71,7 +71,7 @@ async fn calls_to_crashed_peer_fail_within_deadline<F: Fabric>() {
     drop(two);
     fabric.crash(2);
     let deadline = Duration::from_millis(150);
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + DEADLINE;
     loop {
         let begun = Instant::now();
         let error = one.call(2, Channel::Log, "x", deadline).await.unwrap_err();
@@ -83,7 +83,7 @@ async fn calls_to_crashed_peer_fail_within_deadline<F: Fabric>() {
     }
     // From now on, calls fail without waiting for the deadline.
     let begun = Instant::now();
-    let error = one.call(2, Channel::Log, "x", PATIENCE).await.unwrap_err();
+    let error = one.call(2, Channel::Log, "x", DEADLINE).await.unwrap_err();
     assert_eq!(error, CallError::Unreachable(NodeId(2)));
     assert!(begun.elapsed() < Duration::from_secs(1));
 }
@@ -91,7 +91,7 @@ async fn calls_to_crashed_peer_fail_within_deadline<F: Fabric>() {
 async fn close_waits_for_handlers_and_drops_them<F: Fabric>() {
     let fabric = F::new(Settings::default());
     let (one, two) = two(&fabric).await;
-    let held = one.call(2, Channel::Log, "hold", PATIENCE);
+    let held = one.call(2, Channel::Log, "hold", DEADLINE);
     let closing = async {
         eventually("the handler runs", || {
             two.handler.running.load(Ordering::SeqCst) == 1
@@ -99,7 +99,7 @@ async fn close_waits_for_handlers_and_drops_them<F: Fabric>() {
         .await;
         let release = async {
             let error = loop {
-                match two.call(1, Channel::Log, "x", PATIENCE).await {
+                match two.call(1, Channel::Log, "x", DEADLINE).await {
                     Ok(_) => tokio::task::yield_now().await,
                     Err(error) => break error,
                 }
@@ -137,7 +137,7 @@ async fn close_cancels_stuck_handlers<F: Fabric>() {
         ..Settings::default()
     });
     let (one, two) = two(&fabric).await;
-    let stuck = one.call(2, Channel::Log, "stuck", PATIENCE);
+    let stuck = one.call(2, Channel::Log, "stuck", DEADLINE);
     let closing = async {
         eventually("the handler runs", || {
             two.handler.running.load(Ordering::SeqCst) == 1
@@ -149,6 +149,6 @@ async fn close_cancels_stuck_handlers<F: Fabric>() {
     let begun = Instant::now();
     let (answer, ()) = tokio::join!(stuck, closing);
     assert_eq!(answer.unwrap_err(), CallError::Lost(NodeId(2)));
-    assert!(begun.elapsed() < PATIENCE / 4, "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < DEADLINE / 4, "{:?}", begun.elapsed());
     assert_eq!(Arc::strong_count(&two.handler), 1);
 }

@@ -2,7 +2,7 @@
 
 use crate::fabric::Fabric;
 use crate::for_both;
-use crate::node::{Node, PATIENCE, eventually, introduce, set_peers, two};
+use crate::node::{DEADLINE, Node, eventually, introduce, set_peers, two};
 use holdfast_transport::{CallError, Channel, OpenError, PeerState, Settings, StreamError};
 use holdfast_types::NodeId;
 use std::sync::atomic::Ordering;
@@ -24,12 +24,12 @@ async fn unknown_node_is_refused_in_both_directions<F: Fabric>() {
     let begun = Instant::now();
     // Long enough for several dials.
     while begun.elapsed() < Duration::from_millis(300) {
-        let error = unknown.call(1, Channel::Heartbeat, "x", PATIENCE).await;
+        let error = unknown.call(1, Channel::Heartbeat, "x", DEADLINE).await;
         assert_eq!(error.unwrap_err(), CallError::Unreachable(NodeId(1)));
     }
     let error = unknown.transport.open_stream(NodeId(1)).await.err();
     assert_eq!(error, Some(OpenError::Unreachable(NodeId(1))));
-    let error = one.call(3, Channel::Heartbeat, "x", PATIENCE).await;
+    let error = one.call(3, Channel::Heartbeat, "x", DEADLINE).await;
     assert_eq!(error.unwrap_err(), CallError::Unreachable(NodeId(3)));
     two.ping(1).await;
 }
@@ -45,8 +45,8 @@ async fn handler_is_notified_of_unknown_node<F: Fabric>() {
     };
     let begun = Instant::now();
     while !notified() {
-        assert!(begun.elapsed() < PATIENCE, "the handler was not notified");
-        let error = unknown.call(1, Channel::Heartbeat, "x", PATIENCE).await;
+        assert!(begun.elapsed() < DEADLINE, "the handler was not notified");
+        let error = unknown.call(1, Channel::Heartbeat, "x", DEADLINE).await;
         assert_eq!(error.unwrap_err(), CallError::Unreachable(NodeId(1)));
     }
     assert!(
@@ -67,7 +67,7 @@ async fn removing_a_peer_closes_its_connections<F: Fabric>() {
     let (_sink, mut source) = one.open(2).await;
     let (_two_sink, mut two_source) = two.accepted().await;
     let begun = Instant::now();
-    let hanging = one.call(2, Channel::Log, "stuck", PATIENCE);
+    let hanging = one.call(2, Channel::Log, "stuck", DEADLINE);
     let removal = async {
         eventually("the call has arrived", || {
             two.handler.running.load(Ordering::SeqCst) == 1
@@ -77,9 +77,9 @@ async fn removing_a_peer_closes_its_connections<F: Fabric>() {
     };
     let (hung, ()) = tokio::join!(hanging, removal);
     assert_eq!(hung.unwrap_err(), CallError::Lost(NodeId(2)));
-    assert!(begun.elapsed() < PATIENCE / 4, "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < DEADLINE / 4, "{:?}", begun.elapsed());
 
-    let (far, near) = tokio::join!(source.recv(PATIENCE), two_source.recv(PATIENCE));
+    let (far, near) = tokio::join!(source.recv(DEADLINE), two_source.recv(DEADLINE));
     assert_eq!(far, Err(StreamError::Lost));
     assert_eq!(near, Err(StreamError::Lost));
     eventually("the stream's handler ends", || {
@@ -87,13 +87,13 @@ async fn removing_a_peer_closes_its_connections<F: Fabric>() {
     })
     .await;
     assert_eq!(two.state(1), None);
-    let error = two.call(1, Channel::Log, "x", PATIENCE).await;
+    let error = two.call(1, Channel::Log, "x", DEADLINE).await;
     assert_eq!(error.unwrap_err(), CallError::Unreachable(NodeId(1)));
     eventually("the removed node notices", || {
         one.state(2) != Some(PeerState::Connected)
     })
     .await;
-    let error = one.call(2, Channel::Log, "x", PATIENCE).await;
+    let error = one.call(2, Channel::Log, "x", DEADLINE).await;
     assert_eq!(error.unwrap_err(), CallError::Unreachable(NodeId(2)));
 
     introduce(&fabric, &[&one, &two]).await;

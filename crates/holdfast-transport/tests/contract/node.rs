@@ -15,8 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc};
 
-/// Longer than any step takes on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) use holdfast_transport::testing::{DEADLINE, eventually};
 
 /// Follows the command in the message, and echoes everything else.
 pub(crate) struct CommandHandler {
@@ -146,7 +145,7 @@ impl Node {
     /// Sends a heartbeat and requires an answer. Returns the time it took.
     pub(crate) async fn ping(&self, to: u64) -> Duration {
         let begun = Instant::now();
-        let answer = self.call(to, Channel::Heartbeat, "ping", PATIENCE).await;
+        let answer = self.call(to, Channel::Heartbeat, "ping", DEADLINE).await;
         assert_eq!(answer.unwrap(), "ping");
         begun.elapsed()
     }
@@ -157,7 +156,7 @@ impl Node {
 
     /// The next stream opened by a peer.
     pub(crate) async fn accepted(&mut self) -> Frames {
-        let next = tokio::time::timeout(PATIENCE, self.streams.recv()).await;
+        let next = tokio::time::timeout(DEADLINE, self.streams.recv()).await;
         next.expect("a stream is opened in time").unwrap()
     }
 
@@ -195,13 +194,4 @@ pub(crate) async fn two(fabric: &impl Fabric) -> (Node, Node) {
     let (one, two) = (Node::start(fabric, 1), Node::start(fabric, 2));
     introduce(fabric, &[&one, &two]).await;
     (one, two)
-}
-
-/// Waits until a condition holds.
-pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
 }

@@ -2,7 +2,7 @@
 
 use crate::fabric::Fabric;
 use crate::for_both;
-use crate::node::{PATIENCE, two};
+use crate::node::{DEADLINE, two};
 use bytes::Bytes;
 use holdfast_transport::{Channel, FrameSource, OpenError, Settings, StreamError};
 use holdfast_types::NodeId;
@@ -25,7 +25,7 @@ for_both!(
 const CHUNK: usize = 1024 * 1024;
 
 async fn next(source: &mut Box<dyn FrameSource>) -> Bytes {
-    let frame = source.recv(PATIENCE).await.unwrap();
+    let frame = source.recv(DEADLINE).await.unwrap();
     frame.expect("another frame")
 }
 
@@ -42,9 +42,9 @@ async fn both_ends_exchange_frames<F: Fabric>() {
         sink.send(Bytes::new()).await.unwrap();
         sink.finish().await.unwrap();
         assert_eq!(next(&mut source).await, "installed");
-        assert_eq!(source.recv(PATIENCE).await, Ok(None));
+        assert_eq!(source.recv(DEADLINE).await, Ok(None));
         assert_eq!(
-            source.recv(PATIENCE).await,
+            source.recv(DEADLINE).await,
             Ok(None),
             "the end is reported again"
         );
@@ -60,7 +60,7 @@ async fn both_ends_exchange_frames<F: Fabric>() {
             next(&mut source).await.is_empty(),
             "an empty frame is not the end"
         );
-        assert_eq!(source.recv(PATIENCE).await, Ok(None));
+        assert_eq!(source.recv(DEADLINE).await, Ok(None));
         sink.send("installed".into()).await.unwrap();
         sink.finish().await.unwrap();
     };
@@ -83,7 +83,7 @@ async fn heartbeats_are_answered_during_bulk_transfer<F: Fabric>() {
     let (resume, mut halfway) = tokio::sync::mpsc::channel(1);
     let receiving = async move {
         let mut total = 0;
-        while let Some(frame) = source.recv(PATIENCE).await.unwrap() {
+        while let Some(frame) = source.recv(DEADLINE).await.unwrap() {
             total += frame.len();
             if total == 32 * CHUNK {
                 halfway.recv().await.unwrap();
@@ -142,7 +142,7 @@ async fn slow_reader_blocks_only_its_stream<F: Fabric>() {
     let (error, mut sink) = loop {
         tokio::select! {
             ended = &mut filling => break ended,
-            answer = one.call(2, Channel::Log, body.clone(), PATIENCE) => {
+            answer = one.call(2, Channel::Log, body.clone(), DEADLINE) => {
                 assert_eq!(answer.unwrap().len(), CHUNK);
                 calls += 1;
             }
@@ -167,7 +167,7 @@ async fn dropped_sink_aborts_the_stream<F: Fabric>() {
     sink.send("part".into()).await.unwrap();
     drop((sink, source));
     let end = loop {
-        match two_source.recv(PATIENCE).await {
+        match two_source.recv(DEADLINE).await {
             Ok(Some(frame)) => assert_eq!(frame, "part"),
             other => break other,
         }
@@ -177,7 +177,7 @@ async fn dropped_sink_aborts_the_stream<F: Fabric>() {
     let (_sink, mut source) = one.open(2).await;
     let (two_sink, _two_source) = two.accepted().await;
     drop(two_sink);
-    assert_eq!(source.recv(PATIENCE).await, Err(StreamError::Abandoned));
+    assert_eq!(source.recv(DEADLINE).await, Err(StreamError::Abandoned));
 }
 
 async fn dropped_source_stops_the_sender<F: Fabric>() {
@@ -188,7 +188,7 @@ async fn dropped_source_stops_the_sender<F: Fabric>() {
     drop(two_source);
     let begun = Instant::now();
     let error = loop {
-        assert!(begun.elapsed() < PATIENCE);
+        assert!(begun.elapsed() < DEADLINE);
         if let Err(error) = sink.send(Bytes::from(vec![0; 1000])).await {
             break error;
         }
@@ -204,7 +204,7 @@ async fn frames_above_size_limit_are_rejected<F: Fabric>() {
     let over = Bytes::from(vec![0; PEER_FRAME_BYTES_MAX + 1]);
     assert_eq!(sink.send(over).await, Err(StreamError::TooLarge));
     let full = Bytes::from(vec![3; PEER_FRAME_BYTES_MAX]);
-    let (sent, got) = tokio::join!(sink.send(full.clone()), two_source.recv(PATIENCE));
+    let (sent, got) = tokio::join!(sink.send(full.clone()), two_source.recv(DEADLINE));
     assert_eq!(sent, Ok(()), "a rejected frame does not break the stream");
     assert!(got.unwrap().unwrap() == full);
 }
@@ -229,7 +229,7 @@ async fn streams_above_the_limit_are_refused<F: Fabric>() {
     let _first = one.open(2).await;
     let _accepted = two.accepted().await;
     let (_sink, mut source) = one.open(2).await;
-    let error = source.recv(PATIENCE).await;
+    let error = source.recv(DEADLINE).await;
     assert!(matches!(error, Err(StreamError::Refused(_))), "{error:?}");
     one.ping(2).await;
 }

@@ -1,90 +1,23 @@
 //! Certificate checks, malformed input, and release of the port.
 
-use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use holdfast_transport::testing::{
+    ANY_PORT, DEADLINE, Echo, eventually, identity, start, start_with,
+};
 use holdfast_transport::{
-    CallError, Channel, ClusterAuthority, FrameSink, FrameSource, Handler, Identity,
-    IssuedCertificate, PeerState, QuicTransport, Refused, Settings, Transport,
+    CallError, Channel, ClusterAuthority, IssuedCertificate, PeerState, QuicTransport, Settings,
+    Transport,
 };
 use holdfast_types::NodeId;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-
-/// Longer than any step takes on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(20);
-pub(crate) const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-
-#[derive(Default)]
-struct Echo {
-    /// Number of messages that it got.
-    handled: AtomicUsize,
-}
-
-impl Handler for Echo {
-    fn handle(
-        &self,
-        _from: NodeId,
-        _channel: Channel,
-        body: Bytes,
-    ) -> BoxFuture<'_, Result<Bytes, Refused>> {
-        self.handled.fetch_add(1, Ordering::SeqCst);
-        async { Ok(body) }.boxed()
-    }
-
-    fn accept_stream(
-        &self,
-        _from: NodeId,
-        _sink: Box<dyn FrameSink>,
-        _source: Box<dyn FrameSource>,
-    ) -> BoxFuture<'_, ()> {
-        async {}.boxed()
-    }
-
-    fn on_unknown_peer(&self, _from: NodeId, _address: SocketAddr) -> BoxFuture<'_, ()> {
-        futures::future::ready(()).boxed()
-    }
-}
-
-pub(crate) fn identity(authority: &ClusterAuthority, node: u64, cluster: &str) -> Identity {
-    let issued = authority.issue_node(NodeId(node), &[]).unwrap();
-    let loaded = Identity::load(
-        authority.cert_pem().as_bytes(),
-        issued.cert_pem.as_bytes(),
-        issued.key_pem.as_bytes(),
-        NodeId(node),
-        cluster,
-    );
-    loaded.ok().unwrap()
-}
-
-pub(crate) fn start(identity: &Identity) -> Arc<QuicTransport> {
-    start_with(identity, Settings::default())
-}
-
-pub(crate) fn start_with(identity: &Identity, settings: Settings) -> Arc<QuicTransport> {
-    let transport = QuicTransport::bind(identity, ANY_PORT, settings)
-        .ok()
-        .unwrap();
-    transport.serve(Arc::new(Echo::default()));
-    transport
-}
 
 pub(crate) fn introduce(one: &QuicTransport, other: NodeId, address: SocketAddr) {
     one.set_peers([(other, address)].into());
-}
-
-pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
 }
 
 /// Waits for the first failed dial and returns its reason.
@@ -115,7 +48,7 @@ pub(crate) async fn ping(from: &QuicTransport, to: u64) {
     })
     .await;
     let answer = from
-        .call(NodeId(to), Channel::Heartbeat, "ping".into(), PATIENCE)
+        .call(NodeId(to), Channel::Heartbeat, "ping".into(), DEADLINE)
         .await;
     assert_eq!(answer.unwrap(), "ping");
 }
@@ -214,9 +147,9 @@ async fn copied_certificate_is_refused_while_the_node_runs() {
     // The node may have moved, so its certificate counts when nobody answers at its address.
     genuine.close().await;
     let begun = Instant::now();
-    let call = || copy.call(NodeId(1), Channel::Heartbeat, "ping".into(), PATIENCE);
+    let call = || copy.call(NodeId(1), Channel::Heartbeat, "ping".into(), DEADLINE);
     while call().await.is_err() {
-        assert!(begun.elapsed() < PATIENCE);
+        assert!(begun.elapsed() < DEADLINE);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -323,7 +256,7 @@ async fn malformed_streams_are_rejected() {
     let without_greeting = connect().await.unwrap();
     let (mut send, _recv) = without_greeting.open_bi().await.unwrap();
     send.write_all(&[2, 0, 0, 1, 0, 0, 0, 0, 0]).await.unwrap();
-    let closed = tokio::time::timeout(PATIENCE, without_greeting.closed()).await;
+    let closed = tokio::time::timeout(DEADLINE, without_greeting.closed()).await;
     assert!(closed.is_ok());
 
     let peer = connect().await.unwrap();
@@ -332,7 +265,7 @@ async fn malformed_streams_are_rejected() {
         send.write_all(bytes).await.unwrap();
         send.finish().unwrap();
         let read = recv.read_to_end(64);
-        tokio::time::timeout(PATIENCE, read).await.expect("an end")
+        tokio::time::timeout(DEADLINE, read).await.expect("an end")
     };
     assert_eq!(exchange(&[0; 9]).await.unwrap().len(), 8, "admitted");
     let seconds = [0, 0, 0x27, 0x10];
@@ -360,7 +293,7 @@ async fn malformed_streams_are_rejected() {
 async fn message_is_refused_after_removal_during_the_check() {
     let authority = ClusterAuthority::generate("prod").unwrap();
     let settings = Settings {
-        idle_timeout: PATIENCE,
+        idle_timeout: DEADLINE,
         ..Settings::default()
     };
     let one = start_with(&identity(&authority, 1, "prod"), settings);
@@ -382,10 +315,10 @@ async fn message_is_refused_after_removal_during_the_check() {
     let message = [2, 0, 0, 0x27, 0x10, 0, 0, 0, 0];
     send.write_all(&message).await.unwrap();
     send.finish().unwrap();
-    let arrived = tokio::time::timeout(PATIENCE, send.stopped()).await;
+    let arrived = tokio::time::timeout(DEADLINE, send.stopped()).await;
     assert!(matches!(arrived, Ok(Ok(None))), "{arrived:?}");
     one.set_peers(BTreeMap::new());
-    let closed = tokio::time::timeout(PATIENCE, peer.closed()).await;
+    let closed = tokio::time::timeout(DEADLINE, peer.closed()).await;
     let why = closed.unwrap().to_string();
     assert!(why.contains("removed"), "{why}");
     one.close().await;

@@ -1,8 +1,7 @@
 //! Clients that start handshakes and never finish them, to use up the server's handshake slots.
 
-use crate::connections::{
-    ANY_PORT, client_config, eventually, identity, introduce, ping, start, start_with,
-};
+use crate::connections::{client_config, introduce, ping};
+use holdfast_transport::testing::{ANY_PORT, eventually, identity, start, start_with};
 use holdfast_transport::{ClusterAuthority, Settings};
 use holdfast_types::NodeId;
 use quinn::udp::{RecvMeta, Transmit};

@@ -3,12 +3,8 @@
 use super::*;
 use crate::faults::until;
 use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::BoxFuture;
-use holdfast_transport::{
-    Channel, ClusterAuthority, FrameSink, FrameSource, Handler, Identity, QuicTransport, Refused,
-    Settings, Transport,
-};
+use holdfast_transport::testing::{identity, start};
+use holdfast_transport::{Channel, ClusterAuthority, QuicTransport, Transport};
 use holdfast_types::NodeId;
 use std::net::UdpSocket as Socket;
 use tempfile::NamedTempFile;
@@ -125,47 +121,10 @@ fn rules_affect_packets_as_their_counters_say() {
     }
 }
 
-struct Echo;
-
-impl Handler for Echo {
-    fn handle(&self, _: NodeId, _: Channel, body: Bytes) -> BoxFuture<'_, Result<Bytes, Refused>> {
-        async { Ok(body) }.boxed()
-    }
-
-    fn accept_stream(
-        &self,
-        _: NodeId,
-        _: Box<dyn FrameSink>,
-        _: Box<dyn FrameSource>,
-    ) -> BoxFuture<'_, ()> {
-        async {}.boxed()
-    }
-
-    fn on_unknown_peer(&self, _: NodeId, _: SocketAddr) -> BoxFuture<'_, ()> {
-        async {}.boxed()
-    }
-}
-
-fn peer(authority: &ClusterAuthority, id: u64) -> Arc<QuicTransport> {
-    let issued = authority.issue_node(NodeId(id), &[]).unwrap();
-    let identity = Identity::load(
-        authority.cert_pem().as_bytes(),
-        issued.cert_pem.as_bytes(),
-        issued.key_pem.as_bytes(),
-        NodeId(id),
-        "relayed",
-    );
-    let any = "127.0.0.1:0".parse().unwrap();
-    let transport = QuicTransport::bind(&identity.ok().unwrap(), any, Settings::default());
-    let transport = transport.ok().unwrap();
-    transport.serve(Arc::new(Echo));
-    transport
-}
-
 /// Two peers that are connected only by the relay.
 fn peers(distance: Rule) -> ([Arc<QuicTransport>; 2], Relay, NamedTempFile) {
     let authority = ClusterAuthority::generate("relayed").unwrap();
-    let peers = [peer(&authority, 1), peer(&authority, 2)];
+    let peers = [1, 2].map(|id| start(&identity(&authority, id, "relayed")));
     let (relay, packets) = relay(peers.each_ref().map(|peer| peer.local_address()), distance);
     peers[0].set_peers([(NodeId(2), relay.address(2).unwrap())].into());
     peers[1].set_peers([(NodeId(1), relay.address(1).unwrap())].into());

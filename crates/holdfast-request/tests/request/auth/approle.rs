@@ -1,8 +1,6 @@
 //! Tests of AppRole on two nodes.
 
-use crate::fixture::{
-    Delete, List, Node, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal,
-};
+use crate::fixture::{Node, TestCluster, Write, expect_not_found, expect_ok, expect_refusal};
 use bytes::Bytes;
 use holdfast_contract::{Refusal, Reply, Upload};
 use serde_json::{Value as Json, json};
@@ -14,24 +12,21 @@ const ROLE: &str = "auth/approle/role/web";
 async fn cluster_with_role(settings: Json) -> TestCluster {
     let cluster = TestCluster::open().await;
     let method = json!({ "type": "approle" });
-    cluster
-        .node
-        .post(&cluster.root, "sys/auth/approle", method)
-        .await;
-    cluster.node.post(&cluster.root, ROLE, settings).await;
+    cluster.post("sys/auth/approle", method).await;
+    cluster.post(ROLE, settings).await;
     cluster
 }
 
 async fn role_id(cluster: &TestCluster) -> String {
     let path = format!("{ROLE}/role-id");
-    let data = cluster.node.data(&cluster.root, &path).await;
+    let data = cluster.data(&path).await;
     data["role_id"].as_str().unwrap().to_owned()
 }
 
 /// Creates a secret ID. Returns it and its accessor.
 async fn secret_id(cluster: &TestCluster, settings: Json) -> (String, String) {
     let path = format!("{ROLE}/secret-id");
-    let made = cluster.node.post(&cluster.root, &path, settings).await;
+    let made = cluster.post(&path, settings).await;
     let data = made.data.unwrap();
     let text = |name: &str| data[name].as_str().unwrap().to_owned();
     (text("secret_id"), text("secret_id_accessor"))
@@ -39,7 +34,7 @@ async fn secret_id(cluster: &TestCluster, settings: Json) -> (String, String) {
 
 async fn login(node: &Node, role_id: &str, secret_id: &str) -> Result<Reply, Refusal> {
     let body = json!({ "role_id": role_id, "secret_id": secret_id });
-    node.call("", Write, "auth/approle/login", body).await
+    node.write("", "auth/approle/login", body).await
 }
 
 #[tokio::test]
@@ -62,7 +57,7 @@ async fn login_returns_token_with_role_and_metadata() {
     // Names of roles ignore case.
     let path = "auth/approle/role/WEB/secret-id-accessor/lookup";
     let body = json!({ "secret_id_accessor": accessor });
-    let shown = cluster.node.post(&cluster.root, path, body).await;
+    let shown = cluster.post(path, body).await;
     assert_eq!(shown.data.unwrap()["secret_id_num_uses"], json!(1));
 }
 
@@ -96,18 +91,13 @@ async fn one_use_allows_one_of_two_concurrent_logins() {
     let (secret, _) = secret_id(&cluster, json!({ "ttl": "1h" })).await;
     let id = role_id(&cluster).await;
     let (other, theirs) = (Arc::clone(&cluster.other), (id.clone(), secret.clone()));
-    cluster.node_replica.before_next_proposal(async move {
+    cluster.replica.before_next_proposal(async move {
         expect_ok(login(&other, &theirs.0, &theirs.1).await);
     });
     let refusal = expect_refusal(login(&cluster.node, &id, &secret).await);
     assert!(matches!(refusal, Refusal::LoginFailed { .. }), "{refusal}");
     let path = format!("{ROLE}/secret-id");
-    expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, List, &path, json!({}))
-            .await,
-    );
+    expect_not_found(cluster.node.list(&cluster.root, &path).await);
 }
 
 #[tokio::test]
@@ -125,15 +115,10 @@ async fn expired_secret_ids_fail_and_are_deleted() {
     expect_ok(login(&cluster.other, &id, &secret).await);
     let path = format!("{ROLE}/secret-id-accessor/lookup");
     let body = json!({ "secret_id_accessor": accessor });
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Write, &path, body.clone())
-            .await,
-    );
+    expect_ok(cluster.write(&path, body.clone()).await);
     cluster.set_time_ms(9_000_000_000).await;
     expect_refusal(login(&cluster.other, &id, &secret).await);
-    expect_not_found(cluster.node.call(&cluster.root, Write, &path, body).await);
+    expect_not_found(cluster.write(&path, body).await);
     while cluster.other.0.leader_round().await.unwrap() {}
     assert_eq!(cluster.records(), before);
 }
@@ -147,21 +132,16 @@ async fn deleted_role_ends_secret_ids_and_renewals() {
     let renew = || {
         cluster
             .node
-            .call(&token, Write, "auth/token/renew-self", json!({}))
+            .write(&token, "auth/token/renew-self", json!({}))
     };
     expect_ok(renew().await);
     let before = cluster.records();
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, ROLE, json!({}))
-            .await,
-    );
+    expect_ok(cluster.delete(ROLE).await);
     let refusal = expect_refusal(renew().await);
     assert!(refusal.to_string().contains("no longer exists"));
     // The same name and role ID, but none of the old secret IDs.
     let settings = json!({ "role_id": "web-id" });
-    cluster.node.post(&cluster.root, ROLE, settings).await;
+    cluster.post(ROLE, settings).await;
     expect_refusal(login(&cluster.other, "web-id", &secret).await);
     while cluster.other.0.leader_round().await.unwrap() {}
     assert_eq!(cluster.records(), before - 1);
@@ -199,12 +179,12 @@ async fn single_settings_are_shown_changed_and_reset() {
     ] {
         let path = format!("{ROLE}/{segment}");
         let body = json!({ name: value });
-        cluster.node.post(&cluster.root, &path, body).await;
-        let shown = cluster.node.data(&cluster.root, &path).await;
+        cluster.post(&path, body).await;
+        let shown = cluster.data(&path).await;
         assert_eq!(shown[name], value, "{segment}");
-        let reset = cluster.node.call(&cluster.root, Delete, &path, json!({}));
+        let reset = cluster.delete(&path);
         expect_ok(reset.await);
-        let shown = cluster.node.data(&cluster.root, &path).await;
+        let shown = cluster.data(&path).await;
         assert_eq!(shown[name], fresh, "{segment}");
     }
 }
@@ -234,25 +214,18 @@ async fn secret_ids_cannot_exceed_their_role() {
         ),
     ] {
         let path = format!("{ROLE}{path}");
-        let refused = cluster.node.call(&cluster.root, Write, &path, body).await;
+        let refused = cluster.write(&path, body).await;
         let text = expect_refusal(refused).to_string();
         assert!(text.contains(field) && !text.contains("canary"), "{text}");
     }
     let custom = json!({ "secret_id": "chosen by the client" });
     let path = format!("{ROLE}/custom-secret-id");
-    cluster
-        .node
-        .post(&cluster.root, &path, custom.clone())
-        .await;
-    let again = cluster.node.call(&cluster.root, Write, &path, custom).await;
+    cluster.post(&path, custom.clone()).await;
+    let again = cluster.write(&path, custom).await;
     assert!(expect_refusal(again).to_string().contains("exists"));
-    let roles = cluster
-        .node
-        .call(&cluster.root, List, "auth/approle/role", json!({}));
+    let roles = cluster.node.list(&cluster.root, "auth/approle/role");
     assert_eq!(expect_ok(roles.await).data.unwrap()["keys"], json!(["web"]));
-    let missing = cluster
-        .node
-        .call(&cluster.root, Read, "auth/approle/role/x", json!({}));
+    let missing = cluster.read("auth/approle/role/x");
     expect_not_found(missing.await);
 }
 
@@ -284,10 +257,7 @@ path \"{END}\" {{ capabilities = [\"delete\", \"sudo\"] }}"
     );
     cluster.policy(&cluster.node, "ops", &policy).await;
     let dir = tempfile::tempdir().unwrap();
-    let replica = Arc::clone(&cluster.replica);
-    let node = Node::auditing(replica, Some(dir.path().to_owned()));
-    node.post("", "sys/unseal", json!({ "key": cluster.share }))
-        .await;
+    let node = cluster.node_in(&dir).await;
     cluster.set_time_ms(1_000_000).await;
     let id = role_id(&cluster).await;
     let (kept, _) = secret_id(&cluster, json!({})).await;
@@ -296,7 +266,7 @@ path \"{END}\" {{ capabilities = [\"delete\", \"sudo\"] }}"
     let snapshot = parts.flat_map(Result::unwrap).collect();
     let path = format!("{ROLE}/secret-id-accessor/destroy");
     let body = json!({ "secret_id_accessor": accessor });
-    cluster.node.post(&cluster.root, &path, body).await;
+    cluster.post(&path, body).await;
     cluster.set_time_ms(2_000_000).await;
     restore(&cluster, &node, snapshot).await;
 
@@ -304,7 +274,7 @@ path \"{END}\" {{ capabilities = [\"delete\", \"sudo\"] }}"
     let auth = expect_ok(login(&node, &id, &kept).await).auth.unwrap();
     // Who does not know what was destroyed can end all of them.
     let operator = &auth.client_token;
-    expect_ok(node.call(operator, Delete, END, json!({})).await);
+    expect_ok(node.delete(operator, END).await);
     expect_refusal(login(&node, &id, &kept).await);
     let path = format!("{ROLE}/secret-id");
     let made = node.post(operator, &path, json!({})).await.data.unwrap();

@@ -1,6 +1,6 @@
 //! Tests of logins with signed requests to AWS STS, with a double of STS that verifies the signatures.
 
-use crate::fixture::{TestCluster, Write, expect_ok, expect_refusal};
+use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
@@ -118,8 +118,7 @@ impl Aws {
             }
         });
         let cluster = TestCluster::open().await;
-        let post =
-            async |path: &str, body: Json| cluster.node.post(&cluster.root, path, body).await;
+        let post = async |path: &str, body: Json| cluster.post(path, body).await;
         post("sys/auth/aws", json!({ "type": "aws" })).await;
         let config = json!({ "sts_endpoint": format!("http://{host}"), "iam_server_id_header_value": "here" });
         post("auth/aws/config/client", config).await;
@@ -157,7 +156,7 @@ impl Aws {
     async fn login(&self, request: Json) -> Result<Reply, Refusal> {
         self.cluster
             .other
-            .call("", Write, "auth/aws/login", request)
+            .write("", "auth/aws/login", request)
             .await
     }
 }
@@ -276,11 +275,7 @@ async fn roles_with_unsupported_bounds_are_refused() {
         json!({}),
     ] {
         let root = &aws.cluster.root;
-        let made = aws
-            .cluster
-            .node
-            .call(root, Write, "auth/aws/role/x", body)
-            .await;
+        let made = aws.cluster.node.write(root, "auth/aws/role/x", body).await;
         assert!(matches!(expect_refusal(made), Refusal::Invalid(_)));
     }
 }
@@ -288,11 +283,7 @@ async fn roles_with_unsupported_bounds_are_refused() {
 #[tokio::test]
 async fn principal_that_was_created_again_is_refused_until_the_role_is_written() {
     let aws = Aws::open().await;
-    let write = |body: Json| {
-        aws.cluster
-            .node
-            .post(&aws.cluster.root, "auth/aws/role/web", body)
-    };
+    let write = |body: Json| aws.cluster.post("auth/aws/role/web", body);
     expect_ok(aws.login(aws.request("KEYWEB")).await);
     let refusal = expect_refusal(aws.login(aws.request("KEYNEW")).await);
     assert!(

@@ -4,9 +4,7 @@
 use crate::fixture::{Node, TestCluster, Write, expect_ok, expect_refusal};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::Freshness;
-use holdfast_contract::{Client, Incoming, Refusal, Reply};
-use holdfast_types::CanonPath;
+use holdfast_contract::{Incoming, Refusal, Reply};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
     ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,
@@ -60,17 +58,14 @@ async fn open() -> TestCluster {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(NOW_MS).await;
     let body = json!({ "type": "cert" });
-    cluster
-        .node
-        .post(&cluster.root, "sys/auth/cert", body)
-        .await;
+    cluster.post("sys/auth/cert", body).await;
     cluster
 }
 
 async fn role(cluster: &TestCluster, name: &str, mut body: Json, trusted: &str) {
     body["certificate"] = json!(trusted);
     let path = format!("auth/cert/certs/{name}");
-    cluster.node.post(&cluster.root, &path, body).await;
+    cluster.post(&path, body).await;
 }
 
 /// Sends a POST over a connection with client certificates.
@@ -81,25 +76,8 @@ async fn send(
     path: &str,
     body: Json,
 ) -> Result<Reply, Refusal> {
-    let Json::Object(body) = body else {
-        panic!("a body is an object")
-    };
-    let client = Client {
-        certificates: certificates.into(),
-        ..Client::default()
-    };
-    let request = Incoming {
-        request_id: "a-request".to_owned(),
-        operation: Write,
-        path: CanonPath::parse(path).unwrap(),
-        namespace: String::new(),
-        token: Some(token.to_owned()).filter(|token| !token.is_empty()),
-        body,
-        query: Vec::new(),
-        client,
-        freshness: Freshness::Linearizable,
-    };
-    node.0.handle(request).await.result
+    let adjust = |incoming: &mut Incoming| incoming.client.certificates = certificates.into();
+    node.adjusted(token, Write, path, body, adjust).await.result
 }
 
 async fn login(
@@ -202,10 +180,7 @@ async fn renewal_requires_same_certificate() {
         "{refusal}"
     );
     let body = json!({ "disable_binding": true });
-    cluster
-        .node
-        .post(&cluster.root, "auth/cert/config", body)
-        .await;
+    cluster.post("auth/cert/config", body).await;
     expect_ok(send(&cluster.node, &[], token, path, json!({})).await);
 }
 
@@ -226,10 +201,7 @@ async fn revoke(cluster: &TestCluster, authority: &Authority, serial: u64) {
     };
     let list = list.signed_by(authority).unwrap().pem().unwrap();
     let body = json!({ "crl": list });
-    cluster
-        .node
-        .post(&cluster.root, "auth/cert/crls/main", body)
-        .await;
+    cluster.post("auth/cert/crls/main", body).await;
 }
 
 /// CVE-2022-41316: a node that had not loaded the list accepted revoked certificates.
@@ -253,10 +225,7 @@ async fn revoked_certificates_are_rejected_on_all_nodes() {
     expect_ok(login(&cluster, &chain, "pinned").await);
     revoke(&cluster, &between, 200).await;
     expect_rejected(login(&cluster, &chain, "pinned").await);
-    let list = cluster
-        .node
-        .data(&cluster.root, "auth/cert/crls/main")
-        .await;
+    let list = cluster.data("auth/cert/crls/main").await;
     assert_eq!(list["serials"], json!({ "200": {} }));
 }
 
@@ -355,7 +324,7 @@ async fn ocsp_server_can_refuse_certificates() {
 
     server.forges.store(false, Ordering::SeqCst);
     let body = json!({ "serial_number": serial });
-    cluster.node.post(&cluster.root, "pki/revoke", body).await;
+    cluster.post("pki/revoke", body).await;
     expect_rejected(login(&cluster, &chain, "").await);
     // Of several servers, one may be dead; unless all must agree.
     let servers = json!(["http://127.0.0.1:1/", server.url]);
@@ -364,10 +333,7 @@ async fn ocsp_server_can_refuse_certificates() {
         role(&cluster, "web", settings, &authority).await;
         expect_rejected(login(&cluster, &chain, "").await);
     }
-    let shown = cluster
-        .node
-        .data(&cluster.root, "auth/cert/certs/web")
-        .await;
+    let shown = cluster.data("auth/cert/certs/web").await;
     assert_eq!(shown["ocsp_max_retries"], json!(4));
 }
 
@@ -442,10 +408,7 @@ async fn role_restricts_organizations_and_alias_metadata_can_be_turned_off() {
     expect_rejected(login(&cluster, &of(Some("Other")), "").await);
     for enabled in [true, false] {
         let config = json!({ "enable_identity_alias_metadata": enabled });
-        cluster
-            .node
-            .post(&cluster.root, "auth/cert/config", config)
-            .await;
+        cluster.post("auth/cert/config", config).await;
         let auth = expect_ok(login(&cluster, &of(Some("Acme Inc")), "").await)
             .auth
             .unwrap();

@@ -3,15 +3,13 @@
 use crate::auth::approle::restore;
 use crate::features::leases::{accounts, cluster_with_accounts};
 use crate::fixture::{
-    Delete, List, Node, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok,
-    expect_refusal,
+    Node, TestCluster, Write, expect_denied, expect_not_found, expect_ok, expect_refusal,
 };
 use holdfast_contract::{Refusal, Reply};
 use rcgen::{CertificateParams, DnType, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::{Map, Value as Json, json};
-use std::sync::Arc;
 
 /// 2026-01-01.
 const NOW_MS: u64 = 1_767_225_600_000;
@@ -65,7 +63,7 @@ impl Shown {
 async fn enable(cluster: &TestCluster) {
     cluster.set_time_ms(NOW_MS).await;
     let body = json!({ "type": "device" });
-    let enabled = cluster.node.post(&cluster.root, "sys/auth/device", body);
+    let enabled = cluster.post("sys/auth/device", body);
     enabled.await;
 }
 
@@ -76,7 +74,7 @@ async fn open() -> TestCluster {
 }
 
 async fn invite(cluster: &TestCluster, body: Json) -> String {
-    let made = cluster.node.post(&cluster.root, INVITE, body).await;
+    let made = cluster.post(INVITE, body).await;
     made.data.unwrap()["code"].as_str().unwrap().to_owned()
 }
 
@@ -104,17 +102,10 @@ async fn revoked_device_loses_tokens_and_leases_everywhere() {
     let token = device.log_in(&cluster.other).await.unwrap();
     let other = device.log_in(&cluster.node).await.unwrap();
     for token in [&token, &other] {
-        expect_ok(
-            cluster
-                .node
-                .call(token, Read, "db/creds/a", json!({}))
-                .await,
-        );
+        expect_ok(cluster.node.read(token, "db/creds/a").await);
     }
     assert_eq!(accounts("device"), 2);
-    let listed = cluster
-        .node
-        .call(&cluster.root, List, "auth/device/devices", json!({}));
+    let listed = cluster.node.list(&cluster.root, "auth/device/devices");
     let listed = expect_ok(listed.await).data.unwrap();
     let shown = &listed["key_info"]["laptop-anna"];
     assert_eq!(
@@ -128,15 +119,10 @@ async fn revoked_device_loses_tokens_and_leases_everywhere() {
             .starts_with("2026-01-01T")
     );
 
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, DEVICE, json!({}))
-            .await,
-    );
+    expect_ok(cluster.delete(DEVICE).await);
     for token in [&token, &other] {
         let path = "auth/token/lookup-self";
-        expect_denied(cluster.other.call(token, Read, path, json!({})).await);
+        expect_denied(cluster.other.read(token, path).await);
     }
     expect_text(device.log_in(&cluster.other).await, "it was revoked");
     let renewed = device.send(&cluster.other, "auth/device/renew", json!({}));
@@ -144,12 +130,7 @@ async fn revoked_device_loses_tokens_and_leases_everywhere() {
     while cluster.other.0.leader_round().await.unwrap() {}
     assert_eq!(accounts("device"), 0);
     // A misspelt name is not reported as success.
-    expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, Delete, DEVICE, json!({}))
-            .await,
-    );
+    expect_not_found(cluster.delete(DEVICE).await);
 
     let next = enrolled(&cluster, json!({})).await;
     expect_text(device.log_in(&cluster.node).await, "not enrolled");
@@ -163,14 +144,9 @@ async fn revoked_device_loses_batch_tokens() {
     let token = device.log_in(&cluster.node).await.unwrap();
     assert!(token.starts_with("hfb."));
     let own = "auth/token/lookup-self";
-    expect_ok(cluster.other.call(&token, Read, own, json!({})).await);
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, DEVICE, json!({}))
-            .await,
-    );
-    expect_denied(cluster.other.call(&token, Read, own, json!({})).await);
+    expect_ok(cluster.other.read(&token, own).await);
+    expect_ok(cluster.delete(DEVICE).await);
+    expect_denied(cluster.other.read(&token, own).await);
 }
 
 #[tokio::test]
@@ -182,7 +158,7 @@ async fn code_works_for_one_key_and_an_hour() {
     expect_text(second.enroll(&cluster.node, &code).await, "was used");
     // The answer may have been lost.
     first.enroll(&cluster.node, &code).await.unwrap();
-    let again = cluster.node.call(&cluster.root, Write, INVITE, json!({}));
+    let again = cluster.write(INVITE, json!({}));
     expect_text(again.await, "revoke it first");
     cluster.set_time_ms(NOW_MS + DAY_MS / 24 + 10_000).await;
     expect_text(first.enroll(&cluster.node, &code).await, "has expired");
@@ -221,7 +197,7 @@ async fn key_belongs_to_one_device() {
     let other = Shown::by(&key, "other");
     expect_text(other.enroll(node, &code).await, "another device");
     expect_text(other.log_in(node).await, "not enrolled");
-    expect_ok(node.call(root, Delete, DEVICE, json!({})).await);
+    expect_ok(node.delete(root, DEVICE).await);
     other.enroll(node, &code).await.unwrap();
 }
 
@@ -243,9 +219,7 @@ async fn wrong_codes_are_refused_and_change_nothing() {
         expect_text(device.enroll(&cluster.node, wrong).await, "code");
     }
     let without_key = json!({ "code": code });
-    let without_key = cluster
-        .node
-        .call("", Write, "auth/device/enroll", without_key);
+    let without_key = cluster.node.write("", "auth/device/enroll", without_key);
     expect_text(without_key.await, "https://");
     assert_eq!(cluster.records(), before);
     device.enroll(&cluster.node, &code).await.unwrap();
@@ -269,12 +243,7 @@ async fn one_of_two_racing_enrolments_wins() {
         };
         winner.log_in(&cluster.node).await.unwrap();
         expect_text(loser.log_in(&cluster.node).await, "not enrolled");
-        expect_ok(
-            cluster
-                .node
-                .call(&cluster.root, Delete, DEVICE, json!({}))
-                .await,
-        );
+        expect_ok(cluster.delete(DEVICE).await);
     }
 }
 
@@ -295,7 +264,7 @@ async fn only_the_key_renews_certificate_and_token() {
             .with_token(&cluster.node, &token, renewal, json!({}))
             .await,
     );
-    expect_refusal(cluster.node.call(&token, Write, renewal, json!({})).await);
+    expect_refusal(cluster.node.write(&token, renewal, json!({})).await);
 
     cluster.set_time_ms(NOW_MS + 20 * DAY_MS).await;
     expect_refusal(
@@ -359,28 +328,15 @@ async fn other_services_can_verify_certificates() {
 async fn restore_keeps_devices_revoked() {
     let cluster = open().await;
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::auditing(
-        Arc::clone(&cluster.replica) as _,
-        Some(dir.path().to_owned()),
-    );
-    node.post("", "sys/unseal", json!({ "key": cluster.share }))
-        .await;
+    let node = cluster.node_in(&dir).await;
     let lost = enrolled(&cluster, json!({})).await;
     let kept = Shown::by(&KeyPair::generate().unwrap(), "kept");
-    let made = cluster
-        .node
-        .post(&cluster.root, "auth/device/invite/kept", json!({}))
-        .await;
+    let made = cluster.post("auth/device/invite/kept", json!({})).await;
     let code = made.data.unwrap()["code"].as_str().unwrap().to_owned();
     kept.enroll(&cluster.node, &code).await.unwrap();
     let parts = node.0.barrier().snapshot().unwrap();
     let snapshot = parts.flat_map(Result::unwrap).collect();
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, DEVICE, json!({}))
-            .await,
-    );
+    expect_ok(cluster.delete(DEVICE).await);
     cluster.set_time_ms(NOW_MS + 60_000).await;
     restore(&cluster, &node, snapshot).await;
 

@@ -1,6 +1,6 @@
 //! Tests of fields of tokens, auth methods and identities: each is enforced, read back or refused.
 
-use crate::fixture::{Delete, List, TestCluster, Write, expect_ok, expect_refusal};
+use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use holdfast_contract::AuthReply;
 use serde_json::{Value as Json, json};
 
@@ -22,7 +22,7 @@ async fn cluster_with(methods: &[&str]) -> TestCluster {
 
 /// Sends a write that must succeed without warnings, and returns its data.
 async fn post(cluster: &TestCluster, path: &str, body: Json) -> Json {
-    let reply = cluster.node.post(&cluster.root, path, body).await;
+    let reply = cluster.post(path, body).await;
     assert_eq!(reply.warnings, [""; 0], "{path}");
     reply.data.unwrap_or_default().into()
 }
@@ -34,7 +34,7 @@ async fn auth(cluster: &TestCluster, token: &str, path: &str, body: Json) -> Aut
 /// The first alias of an entity.
 pub(crate) async fn alias_of(cluster: &TestCluster, entity: &str) -> Json {
     let path = format!("identity/entity/id/{entity}");
-    cluster.node.data(&cluster.root, &path).await["aliases"][0].clone()
+    cluster.data(&path).await["aliases"][0].clone()
 }
 
 #[tokio::test]
@@ -109,8 +109,8 @@ async fn renewal_follows_the_token_role_and_ends_with_it() {
         let renewed = auth(&cluster, &token, renew, json!({})).await;
         assert!((1..=at_most).contains(&renewed.lease_duration_s));
     }
-    expect_ok(node.call(root, Delete, role, json!({})).await);
-    let refusal = expect_refusal(node.call(&token, Write, renew, json!({})).await);
+    expect_ok(node.delete(root, role).await);
+    let refusal = expect_refusal(node.write(&token, renew, json!({})).await);
     assert!(refusal.to_string().contains("token role"), "{refusal}");
 }
 
@@ -130,7 +130,7 @@ async fn secret_id_ttl_is_limited_by_the_mount() {
     )
     .await;
     let path = "auth/approle/role/r/secret-id";
-    let reply = cluster.node.post(&cluster.root, path, json!({})).await;
+    let reply = cluster.post(path, json!({})).await;
     assert!(reply.warnings[0].contains("max_lease_ttl"));
     assert_eq!(reply.data.unwrap()["secret_id_ttl"], 600);
 }
@@ -184,7 +184,7 @@ async fn written_fields_are_read_back() {
     }
     for path in ["auth/jwt/role/r", "auth/kubernetes/role/r"] {
         post(&cluster, path, json!({ "num_uses": 3 })).await;
-        let shown = cluster.node.data(&cluster.root, path).await;
+        let shown = cluster.data(path).await;
         assert_eq!(shown["token_num_uses"], 3, "{path}");
     }
 }
@@ -212,9 +212,7 @@ async fn unsupported_settings_are_refused_by_name() {
         ("sys/leases/revoke/kv/a", "lease_id", json!("kv/b")),
         ("sys/rotate/config", "max_operations", json!(1_000_000)),
     ] {
-        let result = cluster
-            .node
-            .call(&cluster.root, Write, path, json!({ name: value }));
+        let result = cluster.write(path, json!({ name: value }));
         let text = expect_refusal(result.await).to_string();
         assert!(text.contains(&format!("\"{name}\"")), "{path}: {text}");
     }
@@ -223,7 +221,7 @@ async fn unsupported_settings_are_refused_by_name() {
 #[tokio::test]
 async fn inert_fields_of_an_alias_follow_it_to_another_entity() {
     let cluster = cluster_with(&["userpass"]).await;
-    let mount = cluster.node.data(&cluster.root, "sys/auth/userpass").await;
+    let mount = cluster.data("sys/auth/userpass").await;
     let alias = json!({ "name": "u", "mount_accessor": mount["accessor"], "issuer": "i", "external_id": "x" });
     let alias = post(&cluster, "identity/entity-alias", alias).await;
     let second = post(&cluster, "identity/entity", json!({})).await;
@@ -251,7 +249,7 @@ async fn providers_show_their_issuer_url_and_are_listed_by_client() {
             json!({ "issuer": issuer, "allowed_client_ids": "one" }),
         )
         .await;
-        assert_eq!(cluster.node.data(&cluster.root, path).await["issuer"], url);
+        assert_eq!(cluster.data(path).await["issuer"], url);
     }
     post(
         &cluster,
@@ -260,11 +258,6 @@ async fn providers_show_their_issuer_url_and_are_listed_by_client() {
     )
     .await;
     let path = "identity/oidc/provider?allowed_client_id=two";
-    let listed = expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, List, path, json!({}))
-            .await,
-    );
+    let listed = expect_ok(cluster.node.list(&cluster.root, path).await);
     assert_eq!(listed.data.unwrap()["keys"], json!(["b"]));
 }

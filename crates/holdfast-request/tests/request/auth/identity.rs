@@ -1,8 +1,6 @@
 //! Tests of entities, aliases and groups on two nodes.
 
-use crate::fixture::{
-    Delete, List, Node, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
-};
+use crate::fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal};
 use holdfast_contract::{
     AuthReply, Call, Class, Context, Field, FieldKind, Guard, Kind, Login, Method, Refusal, Reply,
     Route, TokenSettings,
@@ -64,20 +62,20 @@ async fn log_in(node: &Node, name: &str, groups: &[&str]) -> AuthReply {
 
 impl TestCluster {
     /// Writes below `identity/`.
-    async fn write(&self, path: &str, body: Json) -> Map<String, Json> {
+    async fn write_identity(&self, path: &str, body: Json) -> Map<String, Json> {
         let path = format!("identity/{path}");
         let reply = self.node.post(&self.root, &path, body).await;
         reply.data.unwrap_or_default()
     }
 
-    async fn read(&self, path: &str) -> Map<String, Json> {
+    async fn read_identity(&self, path: &str) -> Map<String, Json> {
         let path = format!("identity/{path}");
         self.other.data(&self.root, &path).await
     }
 
     async fn refused(&self, path: &str, body: Json) -> String {
         let path = format!("identity/{path}");
-        let refused = self.node.call(&self.root, Write, &path, body).await;
+        let refused = self.node.write(&self.root, &path, body).await;
         expect_refusal(refused).to_string()
     }
 }
@@ -86,18 +84,15 @@ impl TestCluster {
 async fn concurrent_first_logins_create_one_entity() {
     let (cluster, _) = cluster().await;
     let other = std::sync::Arc::clone(&cluster.other);
-    cluster.node_replica.before_next_proposal(async move {
+    cluster.replica.before_next_proposal(async move {
         log_in(&other, "ann", &[]).await;
     });
     let first = log_in(&cluster.node, "ann", &[]).await;
-    let entities = cluster
-        .node
-        .call(&cluster.root, List, "identity/entity/id", json!({}))
-        .await;
+    let entities = cluster.node.list(&cluster.root, "identity/entity/id").await;
     let keys = &expect_ok(entities).data.unwrap()["keys"];
     assert_eq!(*keys, json!([first.entity_id]));
     let before = cluster
-        .read(&format!("entity/id/{}", first.entity_id))
+        .read_identity(&format!("entity/id/{}", first.entity_id))
         .await;
     cluster.set_time_ms(60_000).await;
     assert_eq!(
@@ -105,7 +100,7 @@ async fn concurrent_first_logins_create_one_entity() {
         first.entity_id
     );
     let after = cluster
-        .read(&format!("entity/id/{}", first.entity_id))
+        .read_identity(&format!("entity/id/{}", first.entity_id))
         .await;
     assert_eq!(before, after, "a repeated login writes nothing");
     assert_ne!(
@@ -120,40 +115,19 @@ async fn disabled_and_deleted_entities_are_refused() {
     let auth = log_in(&cluster.node, "ann", &[]).await;
     let path = format!("entity/id/{}", auth.entity_id);
     let own = "auth/token/lookup-self";
-    cluster.write(&path, json!({ "disabled": true })).await;
-    expect_denied(
-        cluster
-            .other
-            .call(&auth.client_token, Read, own, json!({}))
-            .await,
-    );
+    cluster
+        .write_identity(&path, json!({ "disabled": true }))
+        .await;
+    expect_denied(cluster.other.read(&auth.client_token, own).await);
     let body = json!({ "name": "ann" });
-    expect_denied(
-        cluster
-            .other
-            .call("", Write, "auth/directory/login", body)
-            .await,
-    );
-    cluster.write(&path, json!({ "disabled": false })).await;
-    expect_ok(
-        cluster
-            .other
-            .call(&auth.client_token, Read, own, json!({}))
-            .await,
-    );
+    expect_denied(cluster.other.write("", "auth/directory/login", body).await);
+    cluster
+        .write_identity(&path, json!({ "disabled": false }))
+        .await;
+    expect_ok(cluster.other.read(&auth.client_token, own).await);
     let path = format!("identity/{path}");
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, &path, json!({}))
-            .await,
-    );
-    expect_denied(
-        cluster
-            .other
-            .call(&auth.client_token, Read, own, json!({}))
-            .await,
-    );
+    expect_ok(cluster.delete(&path).await);
+    expect_denied(cluster.other.read(&auth.client_token, own).await);
 }
 
 #[tokio::test]
@@ -162,9 +136,9 @@ async fn members_get_policies_of_group_and_its_parents() {
     let auth = log_in(&cluster.node, "ann", &[]).await;
     let token = &auth.client_token;
     let body = json!({ "name": "Inner", "member_entity_ids": [auth.entity_id], "policies": "one" });
-    let inner = cluster.write("group", body).await["id"].clone();
+    let inner = cluster.write_identity("group", body).await["id"].clone();
     let body = json!({ "member_group_ids": [inner], "policies": ["TWO "] });
-    let outer = cluster.write("group/name/outer", body).await["id"].clone();
+    let outer = cluster.write_identity("group/name/outer", body).await["id"].clone();
     for path in ["kv/one", "kv/two"] {
         cluster.other.post(token, path, json!({ "v": 1 })).await;
     }
@@ -178,7 +152,9 @@ async fn members_get_policies_of_group_and_its_parents() {
         renewed.await.auth.unwrap().identity_policies,
         ["one", "two"]
     );
-    let entity = cluster.read(&format!("entity/id/{}", auth.entity_id)).await;
+    let entity = cluster
+        .read_identity(&format!("entity/id/{}", auth.entity_id))
+        .await;
     assert_eq!(entity["direct_group_ids"], json!([inner]));
     assert_eq!(entity["inherited_group_ids"], json!([outer]));
 
@@ -186,10 +162,8 @@ async fn members_get_policies_of_group_and_its_parents() {
     let text = cluster.refused("group/name/inner", cycle).await;
     assert!(text.contains("cycle"), "{text}");
     let nobody = json!({ "member_entity_ids": [] });
-    cluster.write("group/name/inner", nobody).await;
-    let denied = cluster
-        .other
-        .call(token, Write, "kv/two", json!({ "v": 2 }));
+    cluster.write_identity("group/name/inner", nobody).await;
+    let denied = cluster.other.write(token, "kv/two", json!({ "v": 2 }));
     expect_denied(denied.await);
 }
 
@@ -197,14 +171,14 @@ async fn members_get_policies_of_group_and_its_parents() {
 async fn external_groups_follow_login_and_renewal() {
     let (cluster, accessor) = cluster().await;
     let body = json!({ "name": "staff", "type": "external", "policies": "one" });
-    let group = cluster.write("group", body).await["id"].clone();
+    let group = cluster.write_identity("group", body).await["id"].clone();
     let alias = json!({ "name": "cn=staff", "mount_accessor": accessor, "canonical_id": group });
-    let alias = cluster.write("group-alias", alias).await["id"].clone();
+    let alias = cluster.write_identity("group-alias", alias).await["id"].clone();
     let log_in = |groups| log_in(&cluster.node, "ann", groups);
 
     let auth = log_in(&["cn=staff", "cn=other"]).await;
     assert_eq!(auth.identity_policies, ["one"]);
-    let members = cluster.read("group/name/staff").await;
+    let members = cluster.read_identity("group/name/staff").await;
     assert_eq!(members["member_entity_ids"], json!([auth.entity_id]));
     assert!(log_in(&[]).await.identity_policies.is_empty());
     assert_eq!(log_in(&["cn=staff"]).await.identity_policies, ["one"]);
@@ -221,7 +195,9 @@ async fn external_groups_follow_login_and_renewal() {
     // Who was in the old group of the directory is not in the new one.
     assert_eq!(log_in(&["cn=staff"]).await.identity_policies, ["one"]);
     let path = format!("group-alias/id/{}", alias.as_str().unwrap());
-    cluster.write(&path, json!({ "name": "cn=admins" })).await;
+    cluster
+        .write_identity(&path, json!({ "name": "cn=admins" }))
+        .await;
     let own = cluster
         .other
         .data(&auth.client_token, "auth/token/lookup-self");
@@ -250,12 +226,12 @@ async fn identities_never_get_root_policy() {
 async fn names_that_differ_in_case_are_one_entity() {
     let (cluster, _) = cluster().await;
     let id = cluster
-        .write("entity", json!({ "name": "Jos\u{e9}" }))
+        .write_identity("entity", json!({ "name": "Jos\u{e9}" }))
         .await["id"]
         .clone();
     let again = json!({ "name": " jose\u{301}", "policies": "one" });
-    assert!(cluster.write("entity", again).await.is_empty());
-    let found = cluster.read("entity/name/JOS\u{c9}").await;
+    assert!(cluster.write_identity("entity", again).await.is_empty());
+    let found = cluster.read_identity("entity/name/JOS\u{c9}").await;
     assert_eq!((&found["id"], &found["policies"]), (&id, &json!(["one"])));
 }
 
@@ -264,31 +240,26 @@ async fn alias_moves_and_ends_with_its_mount() {
     let (cluster, accessor) = cluster().await;
     let first = log_in(&cluster.node, "ann", &[]).await;
     let id = cluster
-        .write("entity", json!({ "name": "a", "policies": "two" }))
+        .write_identity("entity", json!({ "name": "a", "policies": "two" }))
         .await["id"]
         .clone();
     let alias = json!({ "name": "ann", "mount_accessor": accessor, "canonical_id": id });
-    cluster.write("entity-alias", alias.clone()).await;
+    cluster.write_identity("entity-alias", alias.clone()).await;
     let auth = log_in(&cluster.other, "ann", &[]).await;
     assert_eq!(json!(auth.entity_id), id);
     assert_eq!(auth.identity_policies, ["two"]);
 
     // The token of a merged entity has the remaining one's identity.
     let body = json!({ "from_entity_ids": [first.entity_id], "to_entity_id": id });
-    cluster.write("entity/merge", body).await;
+    cluster.write_identity("entity/merge", body).await;
     let own = "auth/token/lookup-self";
     let own = cluster.other.data(&first.client_token, own).await;
     assert_eq!(own["identity_policies"], json!(["two"]));
 
     let path = "sys/auth/directory";
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, path, json!({}))
-            .await,
-    );
+    expect_ok(cluster.delete(path).await);
     while cluster.other.0.leader_round().await.unwrap() {}
-    let entity = cluster.read("entity/name/a").await;
+    let entity = cluster.read_identity("entity/name/a").await;
     assert_eq!(entity["aliases"], json!([]));
     assert_eq!(
         cluster.refused("entity-alias", alias).await,

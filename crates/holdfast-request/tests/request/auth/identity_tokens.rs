@@ -94,7 +94,7 @@ impl Fixture {
     async fn user_info(&self, token: &Json) -> (u16, Map<String, Json>) {
         let token = token.as_str().unwrap();
         let path = format!("{PROVIDER}/userinfo");
-        let reply = self.cluster.other.call(token, Read, &path, json!({})).await;
+        let reply = self.cluster.other.read(token, &path).await;
         let reply = reply.unwrap_or_else(|why| panic!("{why}"));
         (reply.status.unwrap_or(200), reply.data.unwrap())
     }
@@ -205,8 +205,8 @@ async fn identity_token_verifies_until_its_key_is_retired() {
     let keys = node.data("", "identity/oidc/.well-known/keys").await;
     assert_eq!(ids(&keys).len(), 2);
     // The token of an operator belongs to nobody.
-    expect_refusal(node.call(root, Read, path, json!({})).await);
-    expect_refusal(node.call("", Write, path, json!({})).await);
+    expect_refusal(node.read(root, path).await);
+    expect_refusal(node.write("", path, json!({})).await);
 }
 
 #[tokio::test]
@@ -250,7 +250,7 @@ async fn client_is_named_only_with_its_own_address() {
     ] {
         let path = format!("{PROVIDER}/client?client_id={id}&redirect_uri={address}");
         for token in ["", fixture.token.as_str()] {
-            let answer = node.call(token, Read, &path, json!({})).await;
+            let answer = node.read(token, &path).await;
             if known {
                 let expected = json!({ "name": "app", "authenticated": !token.is_empty() });
                 assert_eq!(Json::from(expect_ok(answer).data.unwrap()), expected);

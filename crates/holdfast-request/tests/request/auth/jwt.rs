@@ -1,7 +1,7 @@
 //! Tests of the auth methods `jwt` and `oidc` with a double of an identity provider.
 
 use crate::doubles::https::{Double, serve};
-use crate::fixture::{Delete, Node, Read, TestCluster, Write, expect_ok, expect_refusal};
+use crate::fixture::{Node, TestCluster, expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{Refusal, Reply};
@@ -73,7 +73,7 @@ fn jwt_role() -> Json {
 
 async fn login(cluster: &TestCluster, role: &str, token: &str) -> Result<Reply, Refusal> {
     let body = json!({ "role": role, "jwt": token });
-    cluster.other.call("", Write, "auth/jwt/login", body).await
+    cluster.other.write("", "auth/jwt/login", body).await
 }
 
 #[tokio::test]
@@ -93,16 +93,11 @@ async fn signed_token_logs_in_until_the_role_is_deleted() {
     let renew = || {
         cluster
             .node
-            .call(&token, Write, "auth/token/renew-self", json!({}))
+            .write(&token, "auth/token/renew-self", json!({}))
     };
     expect_ok(renew().await);
     let role = "auth/jwt/role/dev";
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, role, json!({}))
-            .await,
-    );
+    expect_ok(cluster.delete(role).await);
     assert!(expect_refusal(renew().await).to_string().contains("role"));
 }
 
@@ -242,7 +237,7 @@ async fn browser_login_works_once_and_only_for_its_client() {
             } else {
                 &cluster.node
             };
-            node.call("", Read, &path, json!({})).await
+            node.read("", &path).await
         }
     };
     let stolen = expect_refusal(call("other", "canary").await).to_string();
@@ -257,7 +252,7 @@ async fn browser_login_works_once_and_only_for_its_client() {
     let late = start(&cluster.node).await;
     cluster.set_time_ms((NOW_S + 601) * 1000).await;
     let path = format!("auth/oidc/oidc/callback?{late}&client_nonce=own");
-    let expired = cluster.other.call("", Read, &path, json!({})).await;
+    let expired = cluster.other.read("", &path).await;
     assert_eq!(expect_refusal(expired).to_string(), again);
 }
 
@@ -288,11 +283,7 @@ async fn direct_login_needs_a_confirmation() {
     let back = start(&cluster.node).await;
     let state = back.split(['=', '&']).nth(1).unwrap();
     let body = json!({ "state": state, "client_nonce": "own" });
-    let poll = || {
-        cluster
-            .node
-            .call("", Write, "auth/oidc/oidc/poll", body.clone())
-    };
+    let poll = || cluster.node.write("", "auth/oidc/oidc/poll", body.clone());
     let path = format!("auth/oidc/oidc/callback?{back}");
     let page = cluster.other.data("", &path).await;
     assert!(page["text"].as_str().unwrap().contains("confirm=true"));
@@ -319,11 +310,7 @@ async fn device_login_waits_for_the_user() {
     let started = started.data.unwrap();
     assert_eq!(started["user_code"], json!("ABC"));
     let body = json!({ "state": started["state"] });
-    let poll = || {
-        cluster
-            .other
-            .call("", Write, "auth/oidc/oidc/poll", body.clone())
-    };
+    let poll = || cluster.other.write("", "auth/oidc/oidc/poll", body.clone());
     assert_eq!(
         expect_refusal(poll().await).to_string(),
         "authorization_pending"
@@ -365,11 +352,7 @@ async fn missing_groups_and_other_claim_types_need_a_setting_of_the_role() {
         let token = signer.sign(&changed.into());
         let refusal = expect_refusal(login(&cluster, "dev", &token).await);
         assert!(refusal.to_string().contains(setting), "{refusal}");
-        let set = |on: bool| {
-            cluster
-                .node
-                .post(&cluster.root, "auth/jwt/role/dev", json!({ setting: on }))
-        };
+        let set = |on: bool| cluster.post("auth/jwt/role/dev", json!({ setting: on }));
         set(true).await;
         expect_ok(login(&cluster, "dev", &token).await);
         set(false).await;

@@ -1,7 +1,7 @@
 //! Tests of the auth method `kubernetes` with a double of the API server.
 
 use crate::doubles::https::{Received, serve};
-use crate::fixture::{Delete, TestCluster, Write, expect_ok, expect_refusal};
+use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{Refusal, Reply};
@@ -78,7 +78,7 @@ async fn cluster_with_kubernetes() -> TestCluster {
 async fn login(cluster: &TestCluster, role: &str, token: &str) -> Result<Reply, Refusal> {
     let body = json!({ "role": role, "jwt": token });
     let path = "auth/kubernetes/login";
-    cluster.other.call("", Write, path, body).await
+    cluster.other.write("", path, body).await
 }
 
 #[tokio::test]
@@ -103,16 +103,11 @@ async fn service_account_logs_in_until_its_role_is_deleted() {
     let renew = || {
         cluster
             .node
-            .call(&token, Write, "auth/token/renew-self", json!({}))
+            .write(&token, "auth/token/renew-self", json!({}))
     };
     expect_ok(renew().await);
     let role = "auth/kubernetes/role/app";
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, role, json!({}))
-            .await,
-    );
+    expect_ok(cluster.delete(role).await);
     assert!(expect_refusal(renew().await).to_string().contains("role"));
 }
 

@@ -1,7 +1,7 @@
 //! Tests of LDAP with OpenLDAP's server.
 
 use crate::database_servers::certificates;
-use crate::fixture::{TestCluster, Write, expect_denied, expect_ok, expect_refusal};
+use crate::fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
 use holdfast_contract::{Refusal, Reply};
 use serde_json::{Value as Json, json};
 use std::net::{TcpListener, TcpStream};
@@ -138,7 +138,7 @@ async fn open(settings: Json) -> TestCluster {
 async fn login(cluster: &TestCluster, user: &str, password: &str) -> Result<Reply, Refusal> {
     let path = format!("auth/ldap/login/{user}");
     let body = json!({ "password": password });
-    cluster.other.call("", Write, &path, body).await
+    cluster.other.write("", &path, body).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -243,9 +243,9 @@ async fn renewal_requires_user_and_same_policies() {
         .unwrap()
         .client_token;
     let renew = async |path: &str, change: Json| {
-        cluster.node.post(&cluster.root, path, change).await;
+        cluster.post(path, change).await;
         let path = "auth/token/renew-self";
-        cluster.other.call(&token, Write, path, json!({})).await
+        cluster.other.write(&token, path, json!({})).await
     };
     let config = "auth/ldap/config";
     expect_ok(renew(config, json!({})).await);
@@ -270,7 +270,7 @@ async fn password_of_the_account_stays_with_its_directory() {
     let cluster = open(account).await;
     let change = |body| {
         let root = &cluster.root;
-        cluster.node.call(root, Write, "auth/ldap/config", body)
+        cluster.node.write(root, "auth/ldap/config", body)
     };
     let moved = change(json!({ "url": "ldaps://evil.example" })).await;
     assert!(expect_refusal(moved).to_string().contains("given again"));
@@ -312,11 +312,7 @@ async fn user_of_upndomain_needs_an_entry_below_userdn() {
     let refusal = expect_refusal(login(&cluster, "cn=ann", "wrong").await);
     assert_eq!(refusal.to_string(), "invalid username or password");
     for setting in ["enable_samaccountname_login", "allow_missing_user_entry"] {
-        let set = |on: bool| {
-            cluster
-                .node
-                .post(&cluster.root, "auth/ldap/config", json!({ setting: on }))
-        };
+        let set = |on: bool| cluster.post("auth/ldap/config", json!({ setting: on }));
         set(true).await;
         expect_ok(login(&cluster, "cn=ann", "correct").await);
         set(false).await;

@@ -3,9 +3,7 @@
 use crate::fixture::{
     Node, Read, TestCluster, Write, expect_denied, expect_not_found, expect_ok, expect_refusal,
 };
-use holdfast_barrier::Freshness;
 use holdfast_contract::{AuthReply, Client, Incoming, Operation, Refusal, Reply};
-use holdfast_types::CanonPath;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
@@ -67,11 +65,7 @@ impl Fixture {
     }
 
     async fn code(&self) -> String {
-        let shown = self
-            .cluster
-            .node
-            .data(&self.cluster.root, "totp/code/phone")
-            .await;
+        let shown = self.cluster.data("totp/code/phone").await;
         shown["code"].as_str().unwrap().to_owned()
     }
 
@@ -91,7 +85,7 @@ impl Fixture {
 
     async fn validate(&self, node: &Node, id: &str, code: &str) -> Result<Reply, Refusal> {
         let body = json!({ "mfa_request_id": id, "mfa_payload": { &self.method: [code] } });
-        node.call("", Write, "sys/mfa/validate", body).await
+        node.write("", "sys/mfa/validate", body).await
     }
 }
 
@@ -107,21 +101,9 @@ async fn send(
     for code in codes {
         client.headers.append("x-vault-mfa", code.parse().unwrap());
     }
-    let Json::Object(body) = body else {
-        panic!("a body is an object")
-    };
-    let incoming = Incoming {
-        request_id: "a-request".to_owned(),
-        operation,
-        path: CanonPath::parse(path).unwrap(),
-        namespace: String::new(),
-        token: Some(token.to_owned()).filter(|token| !token.is_empty()),
-        body,
-        query: Vec::new(),
-        client,
-        freshness: Freshness::Linearizable,
-    };
-    Box::pin(node.0.handle(incoming)).await.result
+    let adjust = |incoming: &mut Incoming| incoming.client = client;
+    let answer = node.adjusted(token, operation, path, body, adjust).await;
+    answer.result
 }
 
 async fn login(node: &Node, user: &str, codes: &[&str]) -> Result<Reply, Refusal> {
@@ -151,7 +133,7 @@ async fn token_is_created_only_after_the_code() {
     assert_eq!((name.as_str(), &factors[0].id), ("all", &fixture.method));
 
     let missing = json!({ "mfa_request_id": mfa.request_id, "mfa_payload": {} });
-    let missing = node.call("", Write, "sys/mfa/validate", missing).await;
+    let missing = node.write("", "sys/mfa/validate", missing).await;
     assert!(matches!(expect_refusal(missing), Refusal::Invalid(_)));
     let code = fixture.code().await;
     let done = expect_ok(fixture.validate(node, &mfa.request_id, &code).await);
@@ -209,8 +191,8 @@ async fn one_of_two_concurrent_logins_gets_the_code() {
     let code = fixture.code().await;
     let body = json!({ "mfa_request_id": theirs, "mfa_payload": { &fixture.method: [&code] } });
     let other = Arc::clone(&cluster.other);
-    cluster.node_replica.before_next_proposal(async move {
-        expect_ok(other.call("", Write, "sys/mfa/validate", body).await);
+    cluster.replica.before_next_proposal(async move {
+        expect_ok(other.write("", "sys/mfa/validate", body).await);
     });
     expect_wrong_code(fixture.validate(&cluster.node, &mine, &code).await);
 }
@@ -282,7 +264,7 @@ async fn policy_demands_fresh_code_for_a_path() {
         .client_token;
     let body = json!({ "a": 1 });
     node.post(&token, "kv/open", body.clone()).await;
-    let missing = expect_refusal(node.call(&token, Write, "kv/guarded", body.clone()).await);
+    let missing = expect_refusal(node.write(&token, "kv/guarded", body.clone()).await);
     assert!(missing.to_string().contains("phone:CODE"), "{missing}");
     expect_wrong_code(
         send(
@@ -326,7 +308,7 @@ async fn keys_and_methods_can_be_removed() {
 
     expect_ok(delete("identity/mfa/login-enforcement/all").await);
     expect_ok(delete(&path).await);
-    expect_not_found(node.call(root, Read, &path, json!({})).await);
+    expect_not_found(node.read(root, &path).await);
     assert!(
         expect_ok(login(node, "alice", &[]).await)
             .auth
@@ -428,7 +410,7 @@ async fn merge_drops_a_key_only_with_force() {
         .await;
     let mut merge = json!({ "from_entity_ids": [fixture.entity], "to_entity_id": other });
     let path = "identity/entity/merge";
-    let refusal = expect_refusal(node.call(root, Write, path, merge.clone()).await);
+    let refusal = expect_refusal(node.write(root, path, merge.clone()).await);
     assert!(refusal.to_string().contains("force=true"), "{refusal}");
     merge["force"] = json!(true);
     node.post(root, path, merge).await;

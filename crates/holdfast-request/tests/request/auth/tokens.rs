@@ -27,10 +27,7 @@ async fn batch_tokens_end_with_their_parent() {
         "auth/token/revoke-self",
         "cubbyhole/a",
     ] {
-        let refused = cluster
-            .node
-            .call(&token, Write, path, json!({ "a": 1 }))
-            .await;
+        let refused = cluster.node.write(&token, path, json!({ "a": 1 })).await;
         let text = expect_refusal(refused).to_string();
         assert!(
             text.contains("batch") || text.contains("service tokens"),
@@ -41,22 +38,12 @@ async fn batch_tokens_end_with_their_parent() {
     let last = forged.len() - 5;
     forged[last] = if forged[last] == b'A' { b'B' } else { b'A' };
     let forged = String::from_utf8(forged).unwrap();
-    expect_denied(
-        cluster
-            .node
-            .call(&forged, Read, "auth/token/lookup-self", json!({}))
-            .await,
-    );
+    expect_denied(cluster.node.read(&forged, "auth/token/lookup-self").await);
     cluster
         .node
         .post(&parent, "auth/token/revoke-self", json!({}))
         .await;
-    expect_denied(
-        cluster
-            .other
-            .call(&token, Read, "auth/token/lookup-self", json!({}))
-            .await,
-    );
+    expect_denied(cluster.other.read(&token, "auth/token/lookup-self").await);
 }
 
 #[tokio::test]
@@ -78,9 +65,7 @@ async fn token_role_limits_policies_and_lifetime() {
     let maker = cluster.token(node, json!({ "policies": ["maker"] })).await;
     let create = |policy: &str| {
         let body = json!({ "policies": [policy], "ttl": "100h" });
-        cluster
-            .other
-            .call(&maker, Write, "auth/token/create/CI", body)
+        cluster.other.write(&maker, "auth/token/create/CI", body)
     };
     let made = expect_ok(create("ci-build").await).auth.unwrap();
     assert_eq!(made.policies, ["ci-build", "default"]);
@@ -114,9 +99,7 @@ async fn role_creates_tokens_for_allowed_entities() {
     node.post(root, "auth/token/roles/ci", role).await;
     let create = |alias: &str| {
         let body = json!({ "entity_alias": alias });
-        cluster
-            .other
-            .call(root, Write, "auth/token/create/ci", body)
+        cluster.other.write(root, "auth/token/create/ci", body)
     };
     let first = expect_ok(create("build-1").await).auth.unwrap();
     assert!(!first.entity_id.is_empty());

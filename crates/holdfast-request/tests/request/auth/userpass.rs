@@ -1,8 +1,6 @@
 //! Tests of userpass on two nodes.
 
-use crate::fixture::{
-    Delete, List, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
-};
+use crate::fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
 use holdfast_contract::{Refusal, Reply};
 use serde_json::json;
 
@@ -27,7 +25,7 @@ async fn cluster_with_userpass() -> TestCluster {
 async fn login(cluster: &TestCluster, user: &str, password: &str) -> Result<Reply, Refusal> {
     let path = format!("auth/userpass/login/{user}");
     let body = json!({ "password": password });
-    cluster.other.call("", Write, &path, body).await
+    cluster.other.write("", &path, body).await
 }
 
 #[tokio::test]
@@ -40,12 +38,7 @@ async fn login_returns_token_with_users_policies() {
     assert_eq!((auth.lease_duration_s, auth.orphan), (3600, true));
     let token = auth.client_token;
     cluster.node.post(&token, "kv/a", json!({ "v": 1 })).await;
-    expect_denied(
-        cluster
-            .node
-            .call(&token, Read, "sys/mounts", json!({}))
-            .await,
-    );
+    expect_denied(cluster.node.read(&token, "sys/mounts").await);
     let own = cluster.node.data(&token, "auth/token/lookup-self").await;
     assert_eq!(own["path"], json!("auth/userpass/login/ALICE"));
     assert_eq!(own["display_name"], json!("userpass-alice"));
@@ -82,9 +75,8 @@ async fn failed_logins_lock_user_out_on_all_nodes() {
         expect_denied(login(&cluster, name, "wrong").await);
         expect_denied(login(&cluster, name, "correct").await);
     }
-    let node = cluster.node.call(
+    let node = cluster.node.write(
         "",
-        Write,
         "auth/userpass/login/alice",
         json!({ "password": "correct" }),
     );
@@ -130,9 +122,9 @@ async fn policies_route_changes_only_policies() {
     let cluster = cluster_with_userpass().await;
     let path = "auth/userpass/users/alice/policies";
     let body = json!({ "policies": ["ops", "dev", "ops"], "token_ttl": "9h" });
-    cluster.node.post(&cluster.root, path, body).await;
+    cluster.post(path, body).await;
     let path = "auth/userpass/users/alice";
-    let user = cluster.node.data(&cluster.root, path).await;
+    let user = cluster.data(path).await;
     assert_eq!(user["token_policies"], json!(["dev", "ops"]));
     assert_eq!(user["token_ttl"], json!(3600));
 }
@@ -147,14 +139,11 @@ async fn renewal_fails_after_policies_of_user_changed() {
     let renew = || {
         cluster
             .node
-            .call(&token, Write, "auth/token/renew-self", json!({}))
+            .write(&token, "auth/token/renew-self", json!({}))
     };
     expect_ok(renew().await);
     let path = "auth/userpass/users/alice/policies";
-    cluster
-        .node
-        .post(&cluster.root, path, json!({ "token_policies": "ops" }))
-        .await;
+    cluster.post(path, json!({ "token_policies": "ops" })).await;
     assert!(
         expect_refusal(renew().await)
             .to_string()
@@ -175,23 +164,13 @@ async fn disabling_auth_method_revokes_its_tokens() {
         .post(&token, "auth/token/create", json!({}))
         .await;
     let child = child.auth.unwrap().client_token;
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, "sys/auth/userpass", json!({}))
-            .await,
-    );
+    expect_ok(cluster.delete("sys/auth/userpass").await);
     for token in [&token, &child] {
-        expect_denied(
-            cluster
-                .other
-                .call(token, Read, "auth/token/lookup-self", json!({}))
-                .await,
-        );
+        expect_denied(cluster.other.read(token, "auth/token/lookup-self").await);
     }
     while cluster.other.0.leader_round().await.unwrap() {}
     assert!(cluster.records() < before);
-    let all = cluster.node.data(&cluster.root, "sys/auth").await;
+    let all = cluster.data("sys/auth").await;
     assert!(all.contains_key("token/") && !all.contains_key("userpass/"));
 }
 
@@ -210,15 +189,10 @@ async fn bound_networks_apply_and_root_policy_is_rejected() {
     let refusal = expect_refusal(
         cluster
             .node
-            .call(root, Write, "auth/userpass/users/eve", body)
+            .write(root, "auth/userpass/users/eve", body)
             .await,
     );
     assert!(refusal.to_string().contains("root"), "{refusal}");
-    let users = expect_ok(
-        cluster
-            .node
-            .call(root, List, "auth/userpass/users", json!({}))
-            .await,
-    );
+    let users = expect_ok(cluster.node.list(root, "auth/userpass/users").await);
     assert_eq!(users.data.unwrap()["keys"], json!(["alice", "bob"]));
 }

@@ -18,7 +18,7 @@ async fn with_methods() -> TestCluster {
 }
 
 async fn post(cluster: &TestCluster, path: &str, body: Json) {
-    cluster.node.post(&cluster.root, path, body).await;
+    cluster.post(path, body).await;
 }
 
 fn paths(data: &Map<String, Json>) -> Vec<&str> {
@@ -113,7 +113,7 @@ async fn more_roles_than_the_read_set_holds_are_a_gap() {
         let path = format!("auth/ldap/groups/g{number}");
         post(&cluster, &path, json!({ "policies": "app" })).await;
     }
-    let data = cluster.node.data(&cluster.root, ACCESS).await;
+    let data = cluster.data(ACCESS).await;
     assert!(paths(&data).len() > 1_000);
     assert_eq!(data["complete"], false);
     assert!(data["gaps"][0].as_str().unwrap().contains("auth/ldap/"));

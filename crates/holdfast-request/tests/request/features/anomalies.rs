@@ -1,6 +1,6 @@
 //! Tests of unusual access to secrets.
 
-use crate::fixture::{Delete, Node, Read, TestCluster, Write, expect_denied, expect_ok};
+use crate::fixture::{Node, Read, TestCluster, Write, expect_denied, expect_ok};
 use holdfast_contract::{Incoming, News, Operation};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
@@ -18,7 +18,7 @@ async fn open(secrets: usize) -> (TestCluster, String) {
     for number in 0..secrets {
         let path = format!("secret/data/pay/{number}");
         let body = json!({ "data": { "k": number } });
-        cluster.node.post(&cluster.root, &path, body).await;
+        cluster.post(&path, body).await;
     }
     let token = token(&cluster, "payments").await;
     (cluster, token)
@@ -126,7 +126,7 @@ async fn new_network_and_sudden_rate_are_reported() {
     // Dealt with, but not expected.
     let path_of =
         |found: &[Json]| format!("sys/unusual-access/{}", found[0]["id"].as_str().unwrap());
-    expect_ok(node.call(root, Delete, &path_of(&found), json!({})).await);
+    expect_ok(node.delete(root, &path_of(&found)).await);
     assert!(findings(&cluster, root).await.is_empty());
 
     for _ in 0..1_100 {
@@ -180,7 +180,7 @@ async fn findings_are_shown_only_to_those_who_may_know() {
     assert_eq!(seen.len(), 1);
     assert_eq!(seen[0]["secrets"], json!(["secret/pay/1"]));
     assert!(!seen[0].to_string().contains("pay/0"));
-    let list = node.call(&payments, Read, "sys/unusual-access", json!({}));
+    let list = node.read(&payments, "sys/unusual-access");
     expect_denied(list.await);
 }
 
@@ -191,7 +191,7 @@ async fn event_about_a_finding_names_no_secret() {
     let config = json!({ "learning_time": 0 });
     node.post(root, "sys/unusual-access/config", config).await;
     let path = "sys/events/subscribe/unusual-access/*?json=true";
-    let subscribed = node.call(root, Read, path, json!({})).await;
+    let subscribed = node.read(root, path).await;
     let mut notices = expect_ok(subscribed).notices.unwrap();
     read(node, &payments, OFFICE, "secret/data/pay/0").await;
     read(node, root, OFFICE, "secret/data/pay/0").await;

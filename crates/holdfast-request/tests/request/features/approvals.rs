@@ -86,15 +86,12 @@ impl Office {
         let policies = if group == "staff" { "staff" } else { "" };
         let body = json!({ "member_entity_ids": ids, "policies": policies });
         let path = format!("identity/group/name/{group}");
-        self.cluster
-            .node
-            .post(&self.cluster.root, &path, body)
-            .await;
+        self.cluster.post(&path, body).await;
     }
 
     async fn put(&self, path: &str, value: &str) {
         let body = json!({ "value": value });
-        self.cluster.node.post(&self.cluster.root, path, body).await;
+        self.cluster.post(path, body).await;
     }
 
     /// Makes a request that must wait. Returns the wrapping token and its accessor.
@@ -107,13 +104,13 @@ impl Office {
         let body = json!({ "accessor": accessor });
         let path = "sys/control-group/authorize";
         let other = &self.cluster.other;
-        let answer = other.call(&self.tokens[person], Write, path, body).await?;
+        let answer = other.write(&self.tokens[person], path, body).await?;
         Ok(answer.data.unwrap()["approved"].as_bool().unwrap())
     }
 
     async fn unwrap(&self, node: &Node, person: usize, asked: &Asked) -> Result<Reply, Refusal> {
         let body = json!({ "token": asked.token });
-        node.call(&self.tokens[person], Write, "sys/wrapping/unwrap", body)
+        node.write(&self.tokens[person], "sys/wrapping/unwrap", body)
             .await
     }
 }
@@ -151,24 +148,14 @@ async fn request_is_carried_out_after_its_approval() {
         "further authorization: 1 approval by \"leads\"",
     );
 
-    let listed = other.call(
-        &office.tokens[BOB],
-        List,
-        "sys/control-group/request",
-        json!({}),
-    );
+    let listed = other.list(&office.tokens[BOB], "sys/control-group/request");
     let listed = expect_ok(listed.await).data.unwrap();
     assert_eq!(listed["keys"], json!([asked.accessor]));
     let shown = &listed["key_info"][&asked.accessor];
     assert_eq!(shown["request_path"], "kv/one");
     assert_eq!(shown["request_operation"], "read");
     assert_eq!(shown["request_entity"]["id"], json!(office.entities[ANN]));
-    let own = node.call(
-        &office.tokens[ANN],
-        List,
-        "sys/control-group/request",
-        json!({}),
-    );
+    let own = node.list(&office.tokens[ANN], "sys/control-group/request");
     expect_not_found(own.await);
 
     assert!(office.approve(BOB, &asked.accessor).await.unwrap());
@@ -304,7 +291,7 @@ async fn changed_rights_end_the_request() {
     // The rights end while the request is carried out.
     let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
     let weaker = json!({ "policy": "path \"kv/x\" { policy = \"read\" }" });
-    cluster.node_replica.before_next_proposal(async move {
+    cluster.replica.before_next_proposal(async move {
         other.post(&root, "sys/policies/acl/staff", weaker).await;
     });
     expect_denied(office.unwrap(node, ANN, &asked[0]).await);
@@ -327,24 +314,18 @@ async fn wrapping_token_alone_gets_nothing() {
     assert!(office.approve(BOB, &asked.accessor).await.unwrap());
     let reason = "unwrap it with the token that made the request";
     refused(office.unwrap(node, CID, &asked).await, reason);
-    let alone = node.call(&asked.token, Write, "sys/wrapping/unwrap", json!({}));
+    let alone = node.write(&asked.token, "sys/wrapping/unwrap", json!({}));
     refused(alone.await, reason);
     let body = json!({ "token": asked.token });
-    let rewrapped = node.call(&office.cluster.root, Write, "sys/wrapping/rewrap", body);
+    let rewrapped = node.write(&office.cluster.root, "sys/wrapping/rewrap", body);
     refused(rewrapped.await, "no response yet");
-    expect_denied(
-        node.call(&asked.token, Read, "cubbyhole/response", json!({}))
-            .await,
-    );
+    expect_denied(node.read(&asked.token, "cubbyhole/response").await);
     // A login without an identity could belong to an approver.
     let nobody = office
         .cluster
         .token(node, json!({ "policies": ["staff"] }))
         .await;
-    refused(
-        node.call(&nobody, Read, "kv/one", json!({})).await,
-        "no identity",
-    );
+    refused(node.read(&nobody, "kv/one").await, "no identity");
 }
 
 #[tokio::test]
@@ -384,7 +365,7 @@ async fn approver_or_requester_can_end_a_request() {
     let reject = async |person: usize, asked: &Asked| {
         let body = json!({ "accessor": asked.accessor });
         let path = "sys/control-group/reject";
-        other.call(&office.tokens[person], Write, path, body).await
+        other.write(&office.tokens[person], path, body).await
     };
     for person in [CID, BOB] {
         let asked = office.ask(BOB, Read, "kv/one", json!({})).await;
@@ -408,11 +389,11 @@ async fn root_of_a_namespace_sees_no_requests_above_it() {
     let made = node.call_in("team", root, Write, "auth/token/create", body);
     let tenant = expect_ok(made.await).auth.unwrap().client_token;
     let path = "sys/control-group/request";
-    let listed = expect_ok(node.call(root, List, path, json!({})).await);
+    let listed = expect_ok(node.list(root, path).await);
     assert_eq!(listed.data.unwrap()["keys"], json!([asked.accessor]));
-    expect_not_found(node.call(&tenant, List, path, json!({})).await);
+    expect_not_found(node.list(&tenant, path).await);
     let body = json!({ "accessor": asked.accessor });
-    expect_denied(node.call(&tenant, Write, path, body).await);
+    expect_denied(node.write(&tenant, path, body).await);
 }
 
 #[tokio::test]
@@ -425,7 +406,7 @@ async fn crash_carries_a_write_out_once_or_not() {
         let body = json!({ "data": { "a": "canary" } });
         let asked = office.ask(ANN, Write, "secret/data/one", body).await;
         assert!(office.approve(BOB, &asked.accessor).await.unwrap());
-        let reached = cluster.node_replica.crash_at(0, committed);
+        let reached = cluster.replica.crash_at(0, committed);
         tokio::select! {
             biased;
             _ = office.unwrap(&cluster.node, ANN, &asked) => panic!("the node has crashed"),
@@ -481,7 +462,7 @@ async fn old_snapshot_brings_back_no_approval() {
     let token = login.await.auth.unwrap().client_token;
     let body = json!({ "token": asked.token });
     refused(
-        node.call(&token, Write, "sys/wrapping/unwrap", body).await,
+        node.write(&token, "sys/wrapping/unwrap", body).await,
         "not valid",
     );
 }
@@ -565,7 +546,7 @@ async fn revoked_requests_do_not_count_as_waiting() {
         office.ask(ANN, Read, &path, json!({})).await;
     }
     let token = &office.tokens[ANN];
-    let more = node.call(token, Read, "kv/one?number=50", json!({})).await;
+    let more = node.read(token, "kv/one?number=50").await;
     refused(more, "too many requests wait");
     let body = json!({ "token": first.token });
     node.post(&cluster.root, "auth/token/revoke", body).await;
@@ -590,7 +571,7 @@ async fn role_gives_more_rights_for_a_limited_time() {
         let body = json!({ "meta": meta });
         for role in ["prod", "break-glass"] {
             let path = format!("auth/token/create/{role}");
-            expect_denied(node.call(token, Write, &path, body.clone()).await);
+            expect_denied(node.write(token, &path, body.clone()).await);
         }
     }
     let at_once = node
@@ -613,7 +594,7 @@ async fn role_gives_more_rights_for_a_limited_time() {
         assert_eq!((auth.lease_duration_s, auth.renewable), (3600, false));
         node.post(&auth.client_token, "kv/prod", json!({ "a": 1 }))
             .await;
-        expect_denied(node.call(token, Read, "kv/prod", json!({})).await);
+        expect_denied(node.read(token, "kv/prod").await);
     }
 }
 
@@ -633,12 +614,10 @@ async fn webhook_learns_what_waits() {
     let mut settings =
         json!({ "webhook_url": format!("{}/canary", double.url), "webhook_ca": double.ca_pem });
     let path = "sys/config/control-group";
-    let unsigned = cluster
-        .node
-        .call(&cluster.root, Write, path, settings.clone());
+    let unsigned = cluster.write(path, settings.clone());
     refused(unsigned.await, "\"webhook_key\"");
     settings["webhook_key"] = json!("canary-0123456789");
-    cluster.node.post(&cluster.root, path, settings).await;
+    cluster.post(path, settings).await;
     let shown = Json::from(cluster.other.data(&cluster.root, path).await);
     assert!(!shown.to_string().contains("canary"), "{shown}");
 

@@ -1,9 +1,6 @@
 //! Audit devices: what their records contain, and what happens when they fail.
 
-use crate::doubles::replicas::CurrentReplica;
-use crate::fixture::{
-    Delete, List, Node, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
-};
+use crate::fixture::{Node, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal};
 use holdfast_audit::testing::{Fault, set};
 use holdfast_barrier::{CommitError, Freshness};
 use holdfast_contract::{
@@ -29,10 +26,7 @@ impl Audited {
     async fn open() -> Self {
         let cluster = TestCluster::open().await;
         let dir = tempfile::tempdir().unwrap();
-        let replica = CurrentReplica::over(&cluster.replica);
-        let node = Node::auditing(replica, Some(dir.path().to_owned()));
-        node.post("", "sys/unseal", json!({ "key": cluster.share }))
-            .await;
+        let node = cluster.node_in(&dir).await;
         let body = json!({ "type": "file", "options": { "file_path": "audit.log" } });
         node.post(&cluster.root, "sys/audit/file", body).await;
         Self {
@@ -57,9 +51,7 @@ impl Audited {
     }
 
     async fn tokens(&self) -> usize {
-        let listed = self
-            .node
-            .call(self.root(), List, "auth/token/accessors", json!({}));
+        let listed = self.node.list(self.root(), "auth/token/accessors");
         expect_ok(listed.await).data.unwrap()["keys"]
             .as_array()
             .unwrap()
@@ -101,7 +93,7 @@ async fn record_has_vaults_format_with_hashed_values() {
     // Who enabled the device is in its first record.
     assert_eq!(records[0]["request"]["path"], "sys/audit/file");
 
-    let refused = node.call("wrong", Read, "kv/app/db", json!({})).await;
+    let refused = node.read("wrong", "kv/app/db").await;
     assert!(matches!(expect_refusal(refused), Refusal::Denied));
     let last = audited.records().pop().unwrap();
     assert_eq!(last["error"], "permission denied");
@@ -117,7 +109,7 @@ async fn records_without_a_valid_token_are_short() {
         ("kv/a", Json::Object(members.collect())),
         (&*format!("kv/a?{query}"), json!({})),
     ] {
-        expect_denied(audited.node.call("", Write, path, body).await);
+        expect_denied(audited.node.write("", path, body).await);
         let last = audited.records().pop().unwrap().to_string();
         assert!(last.len() < 2000, "{last}");
     }
@@ -141,7 +133,7 @@ async fn canaries_are_in_no_record() {
             let body = json!({ "type": kind.name, "options": { "version": kind.version } });
             let route = format!("sys/{class}/{path}");
             // Some kinds cannot be mounted.
-            if node.call(root, Write, &route, body).await.is_ok() {
+            if node.write(root, &route, body).await.is_ok() {
                 let prefix = if class == "auth" { "auth/" } else { "" };
                 tables.push((format!("{prefix}{path}/"), kind.routes));
             }
@@ -170,8 +162,8 @@ async fn canaries_are_in_no_record() {
         "auth/c4n4ry/login/x",
     ] {
         if CanonPath::parse(path).is_ok() {
-            drop(node.call(root, Read, path, json!({})).await);
-            drop(node.call(CANARY, Read, path, json!({})).await);
+            drop(node.read(root, path).await);
+            drop(node.read(CANARY, path).await);
         }
     }
     assert!(sent > 100 && audited.records().len() > sent);
@@ -246,14 +238,14 @@ async fn nothing_commits_without_a_record() {
     let audited = Audited::open().await;
     let (node, root) = (&audited.node, audited.root());
     set(&audited.file, Some(Fault::Full));
-    let refused = node.call(root, Write, "kv/a", json!({ "a": 1 })).await;
+    let refused = node.write(root, "kv/a", json!({ "a": 1 })).await;
     assert!(matches!(expect_refusal(refused), Refusal::Unavailable(_)));
     // Alerts about this need the metrics.
     let metrics = node.data(root, "sys/metrics").await;
     let text = metrics["text"].as_str().unwrap();
     assert!(text.contains("holdfast_audit_failures_total{"), "{text}");
     set(&audited.file, None);
-    let found = node.call(root, Read, "kv/a", json!({})).await;
+    let found = node.read(root, "kv/a").await;
     assert!(matches!(expect_refusal(found), Refusal::NotFound));
 
     // Another device that works suffices, and a broken one can be disabled.
@@ -261,9 +253,9 @@ async fn nothing_commits_without_a_record() {
     node.post(root, "sys/audit/second", body).await;
     set(&audited.file, Some(Fault::Full));
     node.post(root, "kv/a", json!({ "a": 1 })).await;
-    expect_ok(node.call(root, Delete, "sys/audit/second", json!({})).await);
-    expect_refusal(node.call(root, Read, "kv/a", json!({})).await);
-    expect_ok(node.call(root, Delete, "sys/audit/file", json!({})).await);
+    expect_ok(node.delete(root, "sys/audit/second").await);
+    expect_refusal(node.read(root, "kv/a").await);
+    expect_ok(node.delete(root, "sys/audit/file").await);
     node.data(root, "kv/a").await;
     set(&audited.file, None);
 }
@@ -275,7 +267,7 @@ async fn optional_device_refuses_nothing() {
     let options = json!({ "file_path": "optional.log", "required": "false" });
     let body = json!({ "type": "file", "options": options });
     node.post(root, "sys/audit/optional", body).await;
-    expect_ok(node.call(root, Delete, "sys/audit/file", json!({})).await);
+    expect_ok(node.delete(root, "sys/audit/file").await);
     set(
         &audited.file.with_file_name("optional.log"),
         Some(Fault::Hang),
@@ -294,18 +286,14 @@ async fn hanging_device_delays_only_until_its_deadline() {
     tokio::time::pause();
     let start = tokio::time::Instant::now();
     for _ in 0..10 {
-        expect_refusal(node.call(root, Write, "kv/a", json!({ "a": 1 })).await);
+        expect_refusal(node.write(root, "kv/a", json!({ "a": 1 })).await);
     }
     assert!(start.elapsed() < Duration::from_secs(10));
     tokio::time::resume();
 
     set(&audited.file, None);
     let deadline = Instant::now() + Duration::from_secs(20);
-    while node
-        .call(root, Write, "kv/a", json!({ "a": 1 }))
-        .await
-        .is_err()
-    {
+    while node.write(root, "kv/a", json!({ "a": 1 })).await.is_err() {
         assert!(Instant::now() < deadline, "the device was not used again");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -325,9 +313,8 @@ async fn withheld_response_revokes_its_token() {
     .await;
     let before = audited.tokens().await;
     let login = || {
-        node.call(
+        node.write(
             "",
-            Write,
             "auth/userpass/login/ann",
             json!({ "password": "a-password" }),
         )
@@ -350,15 +337,9 @@ async fn withheld_response_revokes_its_token() {
         .token(node, json!({ "policies": ["default"] }))
         .await;
     set(&audited.file, Some(Fault::FullAfterOne));
-    expect_refusal(
-        node.call(&own, Write, "auth/token/renew-self", json!({}))
-            .await,
-    );
+    expect_refusal(node.write(&own, "auth/token/renew-self", json!({})).await);
     set(&audited.file, None);
-    expect_ok(
-        node.call(&own, Read, "auth/token/lookup-self", json!({}))
-            .await,
-    );
+    expect_ok(node.read(&own, "auth/token/lookup-self").await);
 }
 
 #[tokio::test]
@@ -368,7 +349,7 @@ async fn device_that_does_not_work_is_not_enabled() {
     std::fs::create_dir(audited.file.with_file_name("folder")).unwrap();
     for name in ["folder", "../a.log", "/etc/cron.d/a"] {
         let body = json!({ "type": "file", "options": { "file_path": name } });
-        let refused = node.call(root, Write, "sys/audit/b", body).await;
+        let refused = node.write(root, "sys/audit/b", body).await;
         assert!(
             matches!(expect_refusal(refused), Refusal::Invalid(_)),
             "{name}"
@@ -390,10 +371,7 @@ async fn search_finds_requests_by_caller_and_result() {
         .await
         .auth
         .unwrap();
-    expect_refusal(
-        node.call(&made.client_token, Read, "kv/app/db", json!({}))
-            .await,
-    );
+    expect_refusal(node.read(&made.client_token, "kv/app/db").await);
     node.data(root, "kv/app/db").await;
 
     let search = async |query: &str| {
@@ -427,7 +405,7 @@ async fn search_finds_requests_by_caller_and_result() {
     assert_eq!((found, complete), (all[..2].join(", "), false));
     for invalid in ["limit=0", "limit=1001", "since=canary", "operation=canary"] {
         let path = format!("sys/audit-search?{invalid}");
-        let refused = expect_refusal(node.call(root, Read, &path, json!({})).await);
+        let refused = expect_refusal(node.read(root, &path).await);
         let text = refused.to_string();
         assert!(matches!(refused, Refusal::Invalid(_)) && !text.contains("canary"));
     }
@@ -442,7 +420,7 @@ async fn search_needs_sudo_in_the_root_namespace() {
     let request = json!({ "policies": ["auditor"] });
     let auditor = cluster.token(node, request.clone()).await;
     cluster.policy(node, "auditor", &rule("\"read\"")).await;
-    expect_denied(node.call(&auditor, Read, path, json!({})).await);
+    expect_denied(node.read(&auditor, path).await);
     let sudo = rule("\"read\", \"sudo\"");
     cluster.policy(node, "auditor", &sudo).await;
     node.data(&auditor, path).await;

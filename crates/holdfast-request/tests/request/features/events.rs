@@ -15,7 +15,7 @@ type Stream = Box<dyn Notices>;
 
 async fn try_subscribe(node: &Node, token: &str, query: &str) -> Result<Stream, Refusal> {
     let path = format!("sys/events/subscribe/kv*?{query}");
-    let reply = node.call(token, Read, &path, json!({})).await?;
+    let reply = node.read(token, &path).await?;
     Ok(reply.notices.expect("messages"))
 }
 
@@ -181,7 +181,7 @@ async fn events_stay_in_their_namespace() {
     let token = expect_ok(made.await).auth.expect("a token").client_token;
 
     let path = "team/sys/events/subscribe/*?json=true";
-    let reply = expect_ok(node.call(&token, Read, path, json!({})).await);
+    let reply = expect_ok(node.read(&token, path).await);
     let mut own = reply.notices.expect("messages");
     let mut all = subscribe(&cluster.other, root, "namespaces=te*").await;
     for path in ["rival/kv/app", "kv/app", "team/kv/app"] {
@@ -189,10 +189,7 @@ async fn events_stay_in_their_namespace() {
     }
     expect(&mut own, &["kv-v1/write kv/app"]).await;
     expect(&mut all, &["kv-v1/write kv/app", "kv-v1/write kv/app"]).await;
-    expect_denied(
-        node.call(&token, Read, "sys/events/subscribe/*?json=true", json!({}))
-            .await,
-    );
+    expect_denied(node.read(&token, "sys/events/subscribe/*?json=true").await);
 }
 
 #[tokio::test]

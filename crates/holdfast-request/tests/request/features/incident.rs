@@ -105,7 +105,7 @@ async fn plan_outlives_the_revoked_token() {
     assert_eq!(changed().await, json!(true));
     let left = cluster.other.data(root, &open).await;
     assert_eq!(left["by_hand"][1]["changed"], json!(true));
-    expect_ok(node.call(root, Delete, &open, json!({})).await);
+    expect_ok(node.delete(root, &open).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,9 +2,7 @@
 //! crashes.
 
 use crate::doubles::external::with_system;
-use crate::fixture::{
-    Delete, List, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal,
-};
+use crate::fixture::{Read, TestCluster, expect_denied, expect_ok, expect_refusal};
 use crate::pipeline::consistency::metrics;
 use holdfast_contract::{Incoming, Refusal, Reply};
 use serde_json::json;
@@ -26,14 +24,11 @@ pub(crate) async fn cluster_with_accounts(system: &str) -> TestCluster {
 pub(crate) async fn mount_accounts(cluster: &TestCluster, path: &str, system: &str) {
     let path = format!("sys/mounts/{path}");
     let body = json!({ "type": "accounts", "options": { "system": system } });
-    cluster.node.post(&cluster.root, &path, body).await;
+    cluster.post(&path, body).await;
 }
 
 async fn credentials(cluster: &TestCluster, token: &str) -> Result<Reply, Refusal> {
-    cluster
-        .node
-        .call(token, Read, "db/creds/dev", json!({}))
-        .await
+    cluster.node.read(token, "db/creds/dev").await
 }
 
 pub(crate) fn accounts(system: &str) -> usize {
@@ -87,11 +82,11 @@ async fn leases_can_be_looked_up_renewed_and_revoked() {
         .post(&cluster.root, "sys/leases/renew", body)
         .await;
     assert_eq!(renewed.lease.unwrap().duration_s, 3600);
-    let count = cluster.node.data(&cluster.root, "sys/leases/count").await;
+    let count = cluster.data("sys/leases/count").await;
     assert_eq!(count["counts"], json!({ "db/": 1 }));
     let listed = cluster
         .node
-        .call(&cluster.root, List, "sys/leases/lookup/db/creds", json!({}));
+        .list(&cluster.root, "sys/leases/lookup/db/creds");
     assert_eq!(
         expect_ok(listed.await).data.unwrap()["keys"],
         json!(["dev/"])
@@ -102,9 +97,7 @@ async fn leases_can_be_looked_up_renewed_and_revoked() {
         .post(&cluster.root, "sys/leases/revoke", id.clone())
         .await;
     assert_eq!(accounts("usual"), 0);
-    let gone = cluster
-        .node
-        .call(&cluster.root, Write, "sys/leases/lookup", id);
+    let gone = cluster.write("sys/leases/lookup", id);
     assert!(matches!(expect_refusal(gone.await), Refusal::Invalid(_)));
 }
 
@@ -116,11 +109,7 @@ async fn revoked_token_cannot_renew_on_a_lagging_node() {
     let token = cluster
         .token_with("path \"sys/leases/renew\" { capabilities = [\"update\"] }")
         .await;
-    let renew = || {
-        cluster
-            .node
-            .call(&token, Write, "sys/leases/renew", id.clone())
-    };
+    let renew = || cluster.node.write(&token, "sys/leases/renew", id.clone());
     let extended = || with_system("revoked", |system| system.extended);
     expect_ok(renew().await);
     assert_eq!(extended(), 1);
@@ -144,12 +133,7 @@ async fn leases_are_revoked_with_token_mount_or_on_expiry() {
         .await;
     expect_ok(credentials(&cluster, &token).await);
     cluster
-        .node
-        .post(
-            &cluster.root,
-            "auth/token/revoke",
-            json!({ "token": token }),
-        )
+        .post("auth/token/revoke", json!({ "token": token }))
         .await;
     while cluster.other.0.leader_round().await.unwrap() {}
     assert_eq!(accounts("ends"), 0);
@@ -161,9 +145,7 @@ async fn leases_are_revoked_with_token_mount_or_on_expiry() {
     assert_eq!(cluster.records(), before + 1);
 
     expect_ok(credentials(&cluster, &cluster.root).await);
-    let disabled = cluster
-        .node
-        .call(&cluster.root, Delete, "sys/mounts/db", json!({}));
+    let disabled = cluster.delete("sys/mounts/db");
     expect_ok(disabled.await);
     assert_eq!(accounts("ends"), 0);
 }
@@ -173,10 +155,10 @@ async fn account_is_removed_at_once_when_its_lease_fails() {
     let cluster = cluster_with_accounts("fails").await;
     let rights = "path \"db/*\" { capabilities = [\"read\"] }";
     let token = cluster.token_with(rights).await;
-    let replica = Arc::clone(&cluster.node_replica);
+    let replica = Arc::clone(&cluster.replica);
     let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
     let revoked = json!({ "token": token });
-    cluster.node_replica.before_next_proposal(async move {
+    cluster.replica.before_next_proposal(async move {
         // After this proposal, the account is created. The next one makes its lease active.
         replica.before_next_proposal(async move {
             other.post(&root, "auth/token/revoke", revoked).await;
@@ -231,12 +213,7 @@ async fn failed_revocation_is_reported_and_retried() {
         .unwrap();
     with_system("down", |system| system.down = true);
     let id = json!({ "lease_id": lease.lease_id });
-    let refusal = expect_refusal(
-        cluster
-            .node
-            .call(&cluster.root, Write, "sys/leases/revoke", id)
-            .await,
-    );
+    let refusal = expect_refusal(cluster.write("sys/leases/revoke", id).await);
     assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
     assert_eq!(accounts("down"), 1);
     let text = metrics(&cluster).await;
@@ -304,7 +281,7 @@ async fn revoke_prefix_revokes_many_leases() {
         .await;
     // A forced revocation does not remove the accounts.
     assert_eq!(accounts("prefix"), 3);
-    let count = cluster.node.data(&cluster.root, "sys/leases/count").await;
+    let count = cluster.data("sys/leases/count").await;
     assert_eq!(count["lease_count"], json!(0));
 }
 
@@ -313,9 +290,7 @@ async fn remove_with_lost_system(cluster: &TestCluster, system: &str) {
     mount_accounts(cluster, "db", system).await;
     expect_ok(credentials(cluster, &cluster.root).await);
     with_system(system, |system| system.down = true);
-    let removed = cluster
-        .node
-        .call(&cluster.root, Delete, "sys/mounts/db", json!({}));
+    let removed = cluster.delete("sys/mounts/db");
     let refusal = expect_refusal(removed.await);
     assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
     let text = refusal.to_string();
@@ -368,7 +343,7 @@ async fn all_leases_end_although_their_system_is_down() {
     }
     with_system("all end", |system| system.down = true);
     let revoke = "sys/leases/revoke-prefix/db";
-    let refusal = expect_refusal(node.call(root, Write, revoke, json!({})).await);
+    let refusal = expect_refusal(node.write(root, revoke, json!({})).await);
     assert!(matches!(refusal, Refusal::Upstream(_)), "{refusal}");
     with_system("all end", |system| system.down = false);
     hours_pass(&cluster, 10 * MINUTE_MS).await;
@@ -382,7 +357,7 @@ async fn revoke_prefix_retries_what_the_cluster_gave_up() {
     expect_ok(credentials(&cluster, root).await);
     with_system("given up", |system| system.down = true);
     let revoke = "sys/leases/revoke-prefix/db";
-    expect_refusal(node.call(root, Write, revoke, json!({})).await);
+    expect_refusal(node.write(root, revoke, json!({})).await);
     // Twenty hours are enough for all attempts.
     for part in 0..5 {
         hours_pass(&cluster, part * 240 * MINUTE_MS).await;
@@ -399,7 +374,7 @@ async fn forced_revocation_completes_removal_of_mounts() {
     let before = cluster.records();
     remove_with_lost_system(&cluster, "lost").await;
     let force = "sys/leases/revoke-force/db/creds";
-    cluster.node.post(&cluster.root, force, json!({})).await;
+    cluster.post(force, json!({})).await;
     while cluster.other.0.leader_round().await.unwrap() {}
     assert_eq!(cluster.records(), before);
 }
@@ -419,7 +394,7 @@ async fn forced_revocation_can_spare_the_new_mount() {
     let count = node.data(root, "sys/leases/count").await;
     assert_eq!(count["counts"], json!({ "db/": 1 }));
 
-    expect_ok(node.call(root, Delete, "sys/mounts/db", json!({})).await);
+    expect_ok(node.delete(root, "sys/mounts/db").await);
     while cluster.other.0.leader_round().await.unwrap() {}
     assert_eq!(accounts("replacement"), 0);
     assert_eq!(cluster.records(), before);
@@ -432,7 +407,7 @@ async fn crash_at_any_commit_leaves_no_account() {
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, false), (0, true), (1, false), (1, true)] {
         let created = with_system("crash", |system| system.created.len());
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         tokio::select! {
             _ = credentials(&cluster, &cluster.root) => panic!("the node did not crash"),
             crashed = &mut reached => crashed.unwrap(),
@@ -473,8 +448,8 @@ async fn lease_quota_gives_last_place_to_one_request() {
     let quota = json!({ "path": "db", "max_leases": 2 });
     cluster.node.post(root, path, quota).await;
     let (other, token) = (Arc::clone(&cluster.other), root.clone());
-    cluster.node_replica.before_next_proposal(async move {
-        expect_ok(other.call(&token, Read, "db/creds/dev", json!({})).await);
+    cluster.replica.before_next_proposal(async move {
+        expect_ok(other.read(&token, "db/creds/dev").await);
     });
     let refusal = expect_refusal(credentials(&cluster, root).await);
     assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");

@@ -62,10 +62,7 @@ async fn capabilities_and_tests_agree_with_requests() {
             // Writes change what exists.
             kv.post(&cluster.root, "kv/dir/old", json!({ "v": 0 }))
                 .await;
-            expect_ok(
-                kv.call(&cluster.root, Delete, "kv/dir/new", json!({}))
-                    .await,
-            );
+            expect_ok(kv.delete(&cluster.root, "kv/dir/new").await);
         }
     }
 }
@@ -98,10 +95,7 @@ async fn capabilities_are_reported_for_every_requested_path() {
         path \"sys/capabilities*\" { policy = \"write\" }";
     cluster.policy(&cluster.node, "p", text).await;
     let request = json!({ "policies": ["p"] });
-    let made = cluster
-        .node
-        .post(&cluster.root, "auth/token/create", request)
-        .await;
+    let made = cluster.post("auth/token/create", request).await;
     let made = made.auth.unwrap();
     let paths = json!(["secret/a", "/secret/x", "other"]);
     let expected = json!({"capabilities": ["read", "update"], "secret/a": ["read", "update"], "/secret/x": ["deny"], "other": ["deny"]});
@@ -145,7 +139,7 @@ async fn capabilities_are_reported_for_every_requested_path() {
             "invalid accessor",
         ),
     ] {
-        let refusal = expect_refusal(cluster.node.call(root, Write, path, body).await);
+        let refusal = expect_refusal(cluster.node.write(root, path, body).await);
         assert_eq!(refusal.to_string(), error);
     }
 }
@@ -179,10 +173,7 @@ async fn test_names_the_deciding_rule() {
         .await;
     let told = ask(node, &token, json!({ "path": "kv/a" })).await;
     assert_eq!(told["missing"], "no rule matches the path");
-    expect_denied(
-        node.call(&token, Write, "sys/policies/test", question)
-            .await,
-    );
+    expect_denied(node.write(&token, "sys/policies/test", question).await);
     let stored = node.data(&cluster.root, "sys/policies/acl/team").await;
     assert_eq!(stored["policy"], text);
 }
@@ -202,10 +193,7 @@ async fn access_shows_policies_and_tokens_of_a_path() {
     let request = json!({ "policies": ["own", "no"], "display_name": "ann" });
     cluster.token(&cluster.node, request).await;
     let group = json!({ "name": "ops", "policies": ["own"] });
-    cluster
-        .node
-        .post(&cluster.root, "identity/group", group)
-        .await;
+    cluster.post("identity/group", group).await;
     let data = cluster.other.data(&cluster.root, "sys/access/kv/x/y").await;
     assert_eq!(data["identities"][0]["name"], "ops");
     let names: Vec<&Json> = data["policies"].as_array().unwrap().iter().collect();
@@ -230,15 +218,12 @@ async fn listing_hides_keys_that_the_rule_filters() {
     let cluster = TestCluster::open().await;
     for key in ["a", "b"] {
         let path = format!("kv/dir/{key}");
-        cluster
-            .node
-            .post(&cluster.root, &path, json!({ "v": 1 }))
-            .await;
+        cluster.post(&path, json!({ "v": 1 })).await;
     }
     let text = "path \"kv/dir\" { capabilities = [\"list\"] list_scan_response_keys_filter_path = \"{{ .path }}{{ .key }}\" }
         path \"kv/dir/b\" { capabilities = [\"read\"] }";
     let token = cluster.token_with(text).await;
-    let listed = expect_ok(cluster.other.call(&token, List, "kv/dir", json!({})).await);
+    let listed = expect_ok(cluster.other.list(&token, "kv/dir").await);
     assert_eq!(listed.data.unwrap()["keys"], json!(["b"]));
 }
 
@@ -269,10 +254,7 @@ async fn templates_give_each_user_their_own_paths() {
         for path in ["kv/ann/x", "kv/bob/x", "kv/ann/locked", "kv/+/x", "kv/x"] {
             let allowed = path == format!("kv/{user}/x");
             let body = json!({ "v": 1 });
-            let answer = cluster
-                .other
-                .call(&auth.client_token, Write, path, body)
-                .await;
+            let answer = cluster.other.write(&auth.client_token, path, body).await;
             assert_eq!(answer.is_ok(), allowed, "{user}: {path}");
             let question = json!({ "path": path, "accessor": auth.accessor });
             let shown = node.post(root, "sys/capabilities-accessor", question).await;
@@ -281,9 +263,7 @@ async fn templates_give_each_user_their_own_paths() {
         }
         for owner in ["ann", "bob"] {
             let body = json!({ "owner": owner });
-            let answer = node
-                .call(&auth.client_token, Write, "kv/shared", body)
-                .await;
+            let answer = node.write(&auth.client_token, "kv/shared", body).await;
             assert_eq!(answer.is_ok(), owner == user, "{user}: {owner}");
         }
     }
@@ -297,7 +277,7 @@ async fn kv2_policy_without_data_gives_a_warning() {
     for (rule, warnings) in [("secret/app/*", 1), ("secret/data/app/*", 0), ("kv/app", 0)] {
         let text = format!("path \"{rule}\" {{ policy = \"read\" }}");
         let body = json!({ "policy": text });
-        let reply = cluster.node.post(&cluster.root, path, body).await;
+        let reply = cluster.post(path, body).await;
         assert_eq!(reply.warnings.len(), warnings, "{:?}", reply.warnings);
     }
 }

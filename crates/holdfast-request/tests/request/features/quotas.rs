@@ -1,7 +1,7 @@
 //! Tests of quotas on two nodes.
 
 use crate::fixture::{
-    Delete, List, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal,
+    Delete, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal,
 };
 use holdfast_barrier::Freshness;
 use holdfast_contract::Refusal;
@@ -14,7 +14,7 @@ const PERMITS: &str = "path \"kv/*\" { capabilities = [\"read\", \"create\", \"u
 async fn until_limited(cluster: &TestCluster, token: &str, path: &str) {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
-        let result = cluster.node.call(token, Read, path, json!({})).await;
+        let result = cluster.node.read(token, path).await;
         if matches!(result, Err(Refusal::RateLimited(_))) {
             return;
         }
@@ -55,11 +55,9 @@ async fn rate_limit_spares_operators_and_other_paths() {
         (&shown["path"], &shown["rate"]),
         (&json!("moved/"), &json!(2.5))
     );
-    let disabled = cluster
-        .node
-        .call(root, Delete, "sys/mounts/moved", json!({}));
+    let disabled = cluster.node.delete(root, "sys/mounts/moved");
     expect_ok(disabled.await);
-    expect_not_found(cluster.node.call(root, Read, path, json!({})).await);
+    expect_not_found(cluster.node.read(root, path).await);
 }
 
 #[tokio::test]
@@ -67,7 +65,7 @@ async fn global_limit_never_affects_unseal_and_health() {
     let cluster = TestCluster::open().await;
     let quota = json!({ "rate": 1, "interval": "1h" });
     let path = "sys/quotas/rate-limit/all";
-    cluster.node.post(&cluster.root, path, quota).await;
+    cluster.post(path, quota).await;
     until_limited(&cluster, "", "kv/a").await;
     for path in ["sys/health", "sys/seal-status", "sys/leader"] {
         cluster.node.data("", path).await;
@@ -75,13 +73,8 @@ async fn global_limit_never_affects_unseal_and_health() {
     let key = json!({ "key": cluster.share });
     cluster.node.post("", "sys/unseal", key).await;
     let exempt = json!({ "rate_limit_exempt_paths": ["kv/a"] });
-    cluster
-        .node
-        .post(&cluster.root, "sys/quotas/config", exempt)
-        .await;
-    let listed = cluster
-        .node
-        .call(&cluster.root, List, "sys/quotas/rate-limit", json!({}));
+    cluster.post("sys/quotas/config", exempt).await;
+    let listed = cluster.node.list(&cluster.root, "sys/quotas/rate-limit");
     assert_eq!(
         expect_ok(listed.await).data.unwrap()["keys"],
         json!(["all"])
@@ -106,7 +99,7 @@ async fn role_limit_counts_only_logins_with_that_role() {
         .await;
     let login = |id: &str| {
         let body = json!({ "role_id": id });
-        cluster.node.call("", Write, "auth/approle/login", body)
+        cluster.node.write("", "auth/approle/login", body)
     };
     let deadline = Instant::now() + Duration::from_secs(20);
     while !matches!(login("web-id").await, Err(Refusal::RateLimited(_))) {
@@ -123,7 +116,7 @@ async fn role_limit_counts_only_logins_with_that_role() {
         (json!({ "path": "kv" }), "rate"),
     ] {
         let path = "sys/quotas/rate-limit/x";
-        let refused = cluster.node.call(root, Write, path, body).await;
+        let refused = cluster.node.write(root, path, body).await;
         let text = expect_refusal(refused).to_string();
         assert!(text.contains(field), "{text}");
     }
@@ -263,7 +256,7 @@ async fn lease_limits_apply_to_paths_and_roles() {
     node.post(root, "sys/mounts/accounts", mount).await;
     let lease = |role: &str| {
         let path = format!("accounts/creds/{role}");
-        async move { node.call(root, Read, &path, json!({})).await }
+        async move { node.read(root, &path).await }
     };
     let expect_limited = |result| {
         let refusal = expect_refusal(result);
@@ -295,7 +288,7 @@ async fn lease_limits_apply_to_paths_and_roles() {
         let secret_id = made.data.unwrap()["secret_id"].clone();
         logins.push(json!({ "role_id": role, "secret_id": secret_id }));
     }
-    let login = |at: usize| node.call("", Write, "auth/approle/login", logins[at].clone());
+    let login = |at: usize| node.write("", "auth/approle/login", logins[at].clone());
     let first = expect_ok(login(0).await).auth.unwrap();
     let path = "sys/quotas/lease-count/logins";
     let quota = json!({ "path": "auth/approle", "role": "WEB", "max_leases": 1 });
@@ -331,7 +324,7 @@ async fn group_by_decides_which_requests_share_a_counter() {
     }
     let path = "sys/quotas/rate-limit/kv";
     let mut quota = json!({ "path": "kv", "rate": 1, "interval": "1h", "secondary_rate": 3 });
-    expect_refusal(node.call(root, Write, path, quota.clone()).await);
+    expect_refusal(node.write(root, path, quota.clone()).await);
     quota["group_by"] = json!("entity_then_none");
     node.post(root, path, quota).await;
     assert_eq!(node.data(root, path).await["group_by"], "entity_then_none");

@@ -18,29 +18,21 @@ async fn wrapped_response_is_returned_once() {
         .await;
     assert_eq!(looked.data.unwrap()["creation_path"], json!("kv/a"));
     // The token can do nothing else.
-    expect_denied(node.call(&token, Read, "kv/a", json!({})).await);
-    expect_denied(
-        node.call(&token, Read, "cubbyhole/response", json!({}))
-            .await,
-    );
+    expect_denied(node.read(&token, "kv/a").await);
+    expect_denied(node.read(&token, "cubbyhole/response").await);
     // Both nodes unwrap at the same time: by body and by header.
     let body = json!({ "token": token });
     let (one, two) = tokio::join!(
-        node.call(root, Write, "sys/wrapping/unwrap", body),
+        node.write(root, "sys/wrapping/unwrap", body),
         cluster
             .other
-            .call(&token, Write, "sys/wrapping/unwrap", json!({}))
+            .write(&token, "sys/wrapping/unwrap", json!({}))
     );
     assert_ne!(one.is_ok(), two.is_ok(), "exactly one succeeds");
     let reply = expect_ok(one.or(two));
     assert_eq!(reply.data.unwrap()["password"], json!("canary"));
     let again = node
-        .call(
-            root,
-            Write,
-            "sys/wrapping/unwrap",
-            json!({ "token": token }),
-        )
+        .write(root, "sys/wrapping/unwrap", json!({ "token": token }))
         .await;
     let text = expect_refusal(again).to_string();
     assert_eq!(text, "wrapping token is not valid or does not exist");
@@ -70,7 +62,7 @@ async fn invalid_wrapping_tokens_all_give_the_same_error() {
             (invalid, body.clone()),
             (root.as_str(), body),
         ] {
-            let refusal = expect_refusal(node.call(caller, Write, path, body).await);
+            let refusal = expect_refusal(node.write(caller, path, body).await);
             assert!(matches!(refusal, Refusal::Invalid(_)), "{refusal}");
             let expected = "wrapping token is not valid or does not exist";
             assert_eq!(refusal.to_string(), expected);
@@ -78,7 +70,7 @@ async fn invalid_wrapping_tokens_all_give_the_same_error() {
     }
     // The caller needs a valid token all the same. The refusal does not use up the wrapping token.
     let body = json!({ "token": valid });
-    expect_denied(node.call("hfs.unknown", Write, path, body).await);
+    expect_denied(node.write("hfs.unknown", path, body).await);
     node.post(&valid, path, json!({})).await;
 }
 
@@ -95,10 +87,7 @@ async fn tokens_and_leased_secrets_can_be_wrapped() {
     let moved = rewrapped.wrap.unwrap().token;
     let unwrapped = node.post(&moved, "sys/wrapping/unwrap", json!({})).await;
     let made = unwrapped.auth.unwrap().client_token;
-    expect_ok(
-        node.call(&made, Read, "auth/token/lookup-self", json!({}))
-            .await,
-    );
+    expect_ok(node.read(&made, "auth/token/lookup-self").await);
 
     let mount = json!({ "type": "accounts", "options": { "system": "wrapping" } });
     node.post(root, "sys/mounts/accounts", mount).await;

@@ -91,10 +91,7 @@ const OPEN: &[&str] = &[
 #[tokio::test]
 async fn only_open_routes_work_without_a_token() {
     let cluster = TestCluster::open().await;
-    let document = cluster
-        .node
-        .data(&cluster.root, "sys/internal/specs/openapi")
-        .await;
+    let document = cluster.data("sys/internal/specs/openapi").await;
     let mut open = Vec::new();
     for (path, item) in document["paths"].as_object().unwrap() {
         if item["x-vault-unauthenticated"] == json!(true) {
@@ -148,7 +145,7 @@ async fn default_policy_grants_only_access_to_own_token() {
     expect_ok(
         cluster
             .node
-            .call(&token, Write, "cubbyhole/mine", json!({ "v": 1 }))
+            .write(&token, "cubbyhole/mine", json!({ "v": 1 }))
             .await,
     );
     for (operation, path) in [
@@ -169,12 +166,7 @@ async fn default_policy_grants_only_access_to_own_token() {
         let body = json!({ "policy": "path \"*\" { capabilities = [\"sudo\"] }", "token": "x" });
         expect_denied(cluster.node.call(&token, operation, path, body).await);
     }
-    expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, Read, "cubbyhole/mine", json!({}))
-            .await,
-    );
+    expect_not_found(cluster.read("cubbyhole/mine").await);
 }
 
 #[tokio::test]
@@ -188,10 +180,7 @@ async fn each_operation_requires_its_capability() {
     ];
     for (granted, _) in &cases {
         let cluster = TestCluster::open().await;
-        cluster
-            .node
-            .post(&cluster.root, "kv/old", json!({ "v": 0 }))
-            .await;
+        cluster.post("kv/old", json!({ "v": 0 })).await;
         let policy = format!(r#"path "kv/*" {{ capabilities = ["{granted}"] }}"#);
         let token = cluster.token_with(&policy).await;
         for (needed, request) in &cases {
@@ -233,19 +222,9 @@ async fn tokens_without_rights_cannot_detect_mounts() {
         .await;
     let refusal = expect_refusal(cluster.node.call(&allowed, Patch, "kv/a", json!({})).await);
     assert!(matches!(refusal, Refusal::Unsupported), "{refusal}");
-    let refusal = expect_refusal(
-        cluster
-            .node
-            .call(&cluster.root, Write, "kv", json!({}))
-            .await,
-    );
+    let refusal = expect_refusal(cluster.write("kv", json!({})).await);
     assert!(matches!(refusal, Refusal::Invalid(_)), "{refusal}");
-    expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, Read, "nothing/a", json!({}))
-            .await,
-    );
+    expect_not_found(cluster.read("nothing/a").await);
 }
 
 #[tokio::test]
@@ -258,21 +237,16 @@ async fn invalid_input_is_reported_only_to_authorised_callers() {
     expect_denied(
         cluster
             .node
-            .call(&token, Write, "sys/mounts/a", odd.clone())
+            .write(&token, "sys/mounts/a", odd.clone())
             .await,
     );
     expect_denied(
         cluster
             .node
-            .call(&token, Write, "auth/token/create", odd.clone())
+            .write(&token, "auth/token/create", odd.clone())
             .await,
     );
-    let refusal = expect_refusal(
-        cluster
-            .node
-            .call(&cluster.root, Write, "auth/token/create", odd)
-            .await,
-    );
+    let refusal = expect_refusal(cluster.write("auth/token/create", odd).await);
     assert!(!refusal.to_string().contains("canary"), "{refusal}");
 }
 
@@ -282,19 +256,9 @@ async fn sudo_routes_require_sudo() {
     let text =
         |sudo: &str| format!(r#"path "sys/step-down" {{ capabilities = ["update"{sudo}] }}"#);
     let plain = cluster.token_with(&text("")).await;
-    expect_denied(
-        cluster
-            .node
-            .call(&plain, Write, "sys/step-down", json!({}))
-            .await,
-    );
+    expect_denied(cluster.node.write(&plain, "sys/step-down", json!({})).await);
     let sudo = cluster.token_with(&text(r#", "sudo""#)).await;
-    expect_ok(
-        cluster
-            .node
-            .call(&sudo, Write, "sys/step-down", json!({}))
-            .await,
-    );
+    expect_ok(cluster.node.write(&sudo, "sys/step-down", json!({})).await);
 }
 
 #[tokio::test]
@@ -309,7 +273,7 @@ path "kv/secret/*" { capabilities = ["deny"] }"#;
             expect_denied(cluster.node.call(&token, operation, path, json!({})).await);
         }
     }
-    expect_not_found(cluster.node.call(&token, List, "kv/other", json!({})).await);
+    expect_not_found(cluster.node.list(&token, "kv/other").await);
 }
 
 #[tokio::test]
@@ -330,7 +294,7 @@ async fn tokens_see_only_mounts_with_rights() {
     assert_eq!(one["path"], Json::from("kv/"));
     for path in ["hidden/a", "nothing/a"] {
         let path = format!("sys/internal/ui/mounts/{path}");
-        expect_denied(cluster.node.call(&token, Read, &path, json!({})).await);
+        expect_denied(cluster.node.read(&token, &path).await);
     }
 }
 
@@ -353,7 +317,7 @@ async fn denied_policy_name_is_denied_in_any_case() {
     for name in ["admin", "ADMIN", " admin", " Admin", "\u{a0}admin"] {
         for route in ["policies/acl", "policy"] {
             let path = format!("sys/{route}/{name}");
-            expect_denied(cluster.node.call(&token, Write, &path, body.clone()).await);
+            expect_denied(cluster.node.write(&token, &path, body.clone()).await);
         }
     }
     cluster
@@ -383,12 +347,7 @@ async fn denied_parameters_are_denied_in_every_notation() {
         json!({ "policies": ["default"], "no_parent": "1" }),
         json!({ "policies": ["default"], "no_parent": 1 }),
     ] {
-        expect_denied(
-            cluster
-                .node
-                .call(&token, Write, "auth/token/create", body)
-                .await,
-        );
+        expect_denied(cluster.node.write(&token, "auth/token/create", body).await);
     }
     let body = json!({ "policies": ["default"], "no_parent": false });
     cluster.node.post(&token, "auth/token/create", body).await;
@@ -400,14 +359,8 @@ async fn recursive_lists_omit_denied_paths() {
     cluster.mount("two", "2").await;
     for path in ["team/a", "team/secret/b", "team/c/d"] {
         let body = json!({ "data": { "v": 1 } });
-        cluster
-            .node
-            .post(&cluster.root, &format!("two/data/{path}"), body)
-            .await;
-        cluster
-            .node
-            .post(&cluster.root, &format!("kv/{path}"), json!({ "v": 1 }))
-            .await;
+        cluster.post(&format!("two/data/{path}"), body).await;
+        cluster.post(&format!("kv/{path}"), json!({ "v": 1 })).await;
     }
     let text = r#"path "two/*" { capabilities = ["list", "scan"] }
         path "two/metadata/team/secret/*" { capabilities = ["deny"] }
@@ -449,16 +402,16 @@ async fn auth_methods_need_rights_on_sys_auth() {
         }
     }
     let tune = "sys/mounts/auth/people/tune";
-    expect_denied(node.call(&token, Read, tune, json!({})).await);
-    expect_denied(node.call(&token, Write, tune, json!({})).await);
+    expect_denied(node.read(&token, tune).await);
+    expect_denied(node.write(&token, tune, json!({})).await);
     // Clients use this path to change the settings of auth methods.
     node.post(root, tune, json!({ "description": "x" })).await;
 
     let without_sudo = "path \"sys/auth/*\" { capabilities = [\"create\", \"update\"] }";
     let token = cluster.token_with(without_sudo).await;
-    expect_denied(node.call(&token, Write, "sys/auth/more", kind).await);
+    expect_denied(node.write(&token, "sys/auth/more", kind).await);
 
     let path = "sys/leases/revoke-prefix/auth/people";
-    let refusal = expect_refusal(node.call(root, Write, path, json!({})).await);
+    let refusal = expect_refusal(node.write(root, path, json!({})).await);
     assert!(refusal.to_string().contains("auth method"), "{refusal}");
 }

@@ -8,7 +8,6 @@ use holdfast_barrier::{CommitError, Environment, Freshness, SystemEnvironment};
 use holdfast_contract::Refusal;
 use serde_json::json;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 const ALL_OF_KV: &str = r#"path "kv/*" { capabilities = ["create", "read", "update", "delete", "list"] }
@@ -25,12 +24,7 @@ async fn lagging_node_accepts_newly_created_token() {
     cluster.policy(&cluster.other, "kv", ALL_OF_KV).await;
     let request = json!({ "policies": ["kv"] });
     let token = cluster.token(&cluster.other, request).await;
-    expect_ok(
-        cluster
-            .node
-            .call(&token, Write, "kv/a", json!({ "v": 1 }))
-            .await,
-    );
+    expect_ok(cluster.node.write(&token, "kv/a", json!({ "v": 1 })).await);
     cluster
         .other
         .post(&cluster.root, "kv/b", json!({ "v": 2 }))
@@ -41,25 +35,15 @@ async fn lagging_node_accepts_newly_created_token() {
         .other
         .post(&cluster.root, "kv/c", json!({ "v": 3 }))
         .await;
-    expect_ok(cluster.node.call(&token, Delete, "kv/c", json!({})).await);
-    expect_not_found(
-        cluster
-            .other
-            .call(&cluster.root, Read, "kv/c", json!({}))
-            .await,
-    );
+    expect_ok(cluster.node.delete(&token, "kv/c").await);
+    expect_not_found(cluster.other.read(&cluster.root, "kv/c").await);
 }
 
 #[tokio::test]
 async fn lagging_node_rejects_revoked_token() {
     let cluster = TestCluster::open().await;
     let token = cluster.token_with(ALL_OF_KV).await;
-    expect_ok(
-        cluster
-            .node
-            .call(&token, Write, "kv/a", json!({ "v": 1 }))
-            .await,
-    );
+    expect_ok(cluster.node.write(&token, "kv/a", json!({ "v": 1 })).await);
     for body in [json!({ "token": token })] {
         cluster.replica.set_lagging(true);
         cluster
@@ -67,17 +51,9 @@ async fn lagging_node_rejects_revoked_token() {
             .post(&cluster.root, "auth/token/revoke", body)
             .await;
     }
-    expect_denied(
-        cluster
-            .node
-            .call(&token, Write, "kv/a", json!({ "v": 2 }))
-            .await,
-    );
-    expect_denied(cluster.node.call(&token, Read, "kv/a", json!({})).await);
-    assert_eq!(
-        cluster.node.data(&cluster.root, "kv/a").await["v"],
-        json!(1)
-    );
+    expect_denied(cluster.node.write(&token, "kv/a", json!({ "v": 2 })).await);
+    expect_denied(cluster.node.read(&token, "kv/a").await);
+    assert_eq!(cluster.data("kv/a").await["v"], json!(1));
 }
 
 #[tokio::test]
@@ -87,12 +63,7 @@ async fn lagging_node_applies_changed_policy_to_writes() {
     cluster.replica.set_lagging(true);
     let nothing = r#"path "other/*" { capabilities = ["read"] }"#;
     cluster.policy(&cluster.other, "only", nothing).await;
-    expect_denied(
-        cluster
-            .node
-            .call(&token, Write, "kv/a", json!({ "v": 2 }))
-            .await,
-    );
+    expect_denied(cluster.node.write(&token, "kv/a", json!({ "v": 2 })).await);
 }
 
 #[tokio::test]
@@ -106,12 +77,7 @@ async fn lagging_node_rejects_revoked_token_for_node_actions() {
     ] {
         let cluster = TestCluster::open().await;
         let token = cluster.token_with(ALL_OF_KV).await;
-        expect_ok(
-            cluster
-                .node
-                .call(&token, Read, "sys/metrics", json!({}))
-                .await,
-        );
+        expect_ok(cluster.node.read(&token, "sys/metrics").await);
         cluster.replica.set_lagging(true);
         let body = json!({ "token": token });
         cluster
@@ -130,27 +96,20 @@ async fn status_routes_work_without_a_leader() {
     let token = cluster.token_with(ALL_OF_KV).await;
     cluster.replica.set_available(false);
     for path in ["sys/metrics", "sys/ha-status"] {
-        expect_ok(cluster.node.call(&token, Read, path, json!({})).await);
+        expect_ok(cluster.node.read(&token, path).await);
     }
     for path in ["sys/metrics", "sys/ha-status"] {
-        expect_denied(cluster.node.call("unknown", Read, path, json!({})).await);
+        expect_denied(cluster.node.read("unknown", path).await);
     }
-    let refusal = expect_refusal(
-        cluster
-            .node
-            .call(&token, Write, "sys/seal", json!({}))
-            .await,
-    );
+    let refusal = expect_refusal(cluster.node.write(&token, "sys/seal", json!({})).await);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
     assert!(!cluster.node.0.barrier().is_sealed());
-    let snapshot = cluster
-        .node
-        .call(&cluster.root, Read, "sys/storage/raft/snapshot", json!({}));
+    let snapshot = cluster.read("sys/storage/raft/snapshot");
     let refusal = expect_refusal(snapshot.await);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
 
     // The metrics count what failed before its mount was found.
-    expect_refusal(cluster.node.call(&token, Read, "kv/a", json!({})).await);
+    expect_refusal(cluster.node.read(&token, "kv/a").await);
     let text = metrics(&cluster).await;
     let failed = r#"class="unknown",mount_type="none",operation="read",outcome="unavailable""#;
     assert!(text.contains(failed), "{text}");
@@ -161,15 +120,12 @@ async fn request_is_evaluated_again_after_a_conflict() {
     let cluster = TestCluster::open().await;
     cluster.mount("versions", "2").await;
     let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-    cluster.node_replica.before_next_proposal(async move {
+    cluster.replica.before_next_proposal(async move {
         let body = json!({ "data": { "by": "other" } });
         other.post(&root, "versions/data/a", body).await;
     });
     let body = json!({ "data": { "by": "node" } });
-    let reply = cluster
-        .node
-        .post(&cluster.root, "versions/data/a", body)
-        .await;
+    let reply = cluster.post("versions/data/a", body).await;
     assert_eq!(reply.data.unwrap()["version"], json!(2));
     let text = metrics(&cluster).await;
     assert!(text.contains("holdfast_conflicts_total 1"), "{text}");
@@ -184,21 +140,11 @@ async fn token_revoked_before_commit_is_rejected() {
         cluster.root.clone(),
         json!({ "token": token }),
     );
-    cluster.node_replica.before_next_proposal(async move {
+    cluster.replica.before_next_proposal(async move {
         other.post(&root, "auth/token/revoke", body).await;
     });
-    expect_denied(
-        cluster
-            .node
-            .call(&token, Write, "kv/a", json!({ "v": 1 }))
-            .await,
-    );
-    expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, Read, "kv/a", json!({}))
-            .await,
-    );
+    expect_denied(cluster.node.write(&token, "kv/a", json!({ "v": 1 })).await);
+    expect_not_found(cluster.read("kv/a").await);
 }
 
 #[tokio::test]
@@ -208,22 +154,17 @@ async fn expired_token_cannot_write_on_a_lagging_node() {
     let request = json!({ "policies": ["kv"], "ttl": "60s" });
     let token = cluster.token(&cluster.node, request).await;
     cluster.replica.set_lagging(true);
-    cluster.node_replica.age_ms.store(120_000, Ordering::SeqCst);
+    cluster.replica.set_age_ms(120_000);
     cluster.set_time_ms(120_000).await;
     // The token's records still exist, so the commit alone would not detect the expiry.
-    expect_denied(
-        cluster
-            .node
-            .call(&token, Write, "kv/a", json!({ "v": 1 }))
-            .await,
-    );
+    expect_denied(cluster.node.write(&token, "kv/a", json!({ "v": 1 })).await);
 }
 
 #[tokio::test]
 async fn responses_report_maximum_age_of_state() {
     let cluster = TestCluster::open().await;
     let read = async |freshness| {
-        cluster.node_replica.age_ms.store(120_000, Ordering::SeqCst);
+        cluster.replica.set_age_ms(120_000);
         let path = "kv/absent";
         let answer = cluster
             .node
@@ -243,16 +184,8 @@ async fn response_for_deleted_version_has_an_index() {
     let cluster = TestCluster::open().await;
     cluster.mount("versions", "2").await;
     let path = "versions/data/a";
-    cluster
-        .node
-        .post(&cluster.root, path, json!({ "data": { "v": 1 } }))
-        .await;
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, path, json!({}))
-            .await,
-    );
+    cluster.post(path, json!({ "data": { "v": 1 } })).await;
+    expect_ok(cluster.delete(path).await);
     let answer = cluster
         .node
         .answer(
@@ -271,21 +204,13 @@ async fn response_for_deleted_version_has_an_index() {
 async fn seal_that_was_not_committed_reports_unknown_outcome() {
     let cluster = TestCluster::open().await;
     cluster.replica.refuse_next_proposal();
-    let refusal = expect_refusal(
-        cluster
-            .node
-            .call(&cluster.root, Write, "sys/seal", json!({}))
-            .await,
-    );
+    let refusal = expect_refusal(cluster.write("sys/seal", json!({})).await);
     assert!(
         matches!(refusal, Refusal::Commit(CommitError::Unknown(_))),
         "{refusal}"
     );
     // The node itself is sealed anyway.
-    let answer = cluster
-        .node
-        .call(&cluster.root, Read, "kv/a", json!({}))
-        .await;
+    let answer = cluster.read("kv/a").await;
     assert!(matches!(answer, Err(Refusal::Sealed)));
 }
 
@@ -293,41 +218,26 @@ async fn seal_that_was_not_committed_reports_unknown_outcome() {
 async fn lost_commit_response_reports_unknown_outcome() {
     let cluster = TestCluster::open().await;
     cluster.replica.lose_next_answer();
-    let answer = cluster
-        .node
-        .call(&cluster.root, Write, "kv/a", json!({ "v": 1 }))
-        .await;
+    let answer = cluster.write("kv/a", json!({ "v": 1 })).await;
     let refusal = expect_refusal(answer);
     assert!(
         matches!(refusal, Refusal::Commit(CommitError::Unknown(_))),
         "{refusal}"
     );
-    assert_eq!(
-        cluster.node.data(&cluster.root, "kv/a").await["v"],
-        json!(1)
-    );
+    assert_eq!(cluster.data("kv/a").await["v"], json!(1));
 }
 
 #[tokio::test]
 async fn write_that_was_not_proposed_can_be_retried() {
     let cluster = TestCluster::open().await;
     cluster.replica.refuse_next_proposal();
-    let call = || {
-        cluster
-            .node
-            .call(&cluster.root, Write, "kv/a", json!({ "v": 1 }))
-    };
+    let call = || cluster.write("kv/a", json!({ "v": 1 }));
     let refusal = expect_refusal(call().await);
     assert!(
         matches!(refusal, Refusal::Commit(CommitError::Unavailable(_))),
         "{refusal}"
     );
-    expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, Read, "kv/a", json!({}))
-            .await,
-    );
+    expect_not_found(cluster.read("kv/a").await);
     expect_ok(call().await);
 }
 
@@ -338,9 +248,7 @@ async fn status_routes_need_a_leader_after_an_hour() {
     let time_ms = SystemEnvironment.wall_ms() - two_hours_ms;
     cluster.set_time_ms(time_ms).await;
     cluster.replica.set_available(false);
-    let status = cluster
-        .node
-        .call(&cluster.root, Read, "sys/ha-status", json!({}));
+    let status = cluster.read("sys/ha-status");
     let refusal = expect_refusal(status.await);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
 }
@@ -348,10 +256,7 @@ async fn status_routes_need_a_leader_after_an_hour() {
 #[tokio::test]
 async fn without_a_leader_only_stale_reads_succeed() {
     let cluster = TestCluster::open().await;
-    cluster
-        .node
-        .post(&cluster.root, "kv/a", json!({ "v": 1 }))
-        .await;
+    cluster.post("kv/a", json!({ "v": 1 })).await;
     cluster.set_time_ms(SystemEnvironment.wall_ms()).await;
     cluster.replica.set_available(false);
     let started = Instant::now();
@@ -421,10 +326,7 @@ async fn read_at_index_of_a_write_sees_the_write() {
 #[tokio::test]
 async fn sealed_nodes_reject_requests_until_unsealed() {
     let cluster = TestCluster::open().await;
-    cluster
-        .node
-        .post(&cluster.root, "sys/seal", json!({}))
-        .await;
+    cluster.post("sys/seal", json!({})).await;
     for node in [&cluster.node, &*cluster.other] {
         for operation in [Read, Write, List, Delete] {
             let refusal =
@@ -436,12 +338,7 @@ async fn sealed_nodes_reject_requests_until_unsealed() {
         .node
         .post("", "sys/unseal", json!({ "key": cluster.share }))
         .await;
-    expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, Read, "kv/a", json!({}))
-            .await,
-    );
+    expect_not_found(cluster.read("kv/a").await);
 }
 
 #[tokio::test]
@@ -460,12 +357,7 @@ async fn failed_requests_consume_token_uses() {
         for _ in 0..2 {
             let _answer = cluster.node.call(&token, operation, path, json!({})).await;
         }
-        expect_denied(
-            cluster
-                .node
-                .call(&token, Read, "sys/metrics", json!({}))
-                .await,
-        );
+        expect_denied(cluster.node.read(&token, "sys/metrics").await);
         missing_token(&cluster, &token).await;
     }
 }
@@ -473,12 +365,7 @@ async fn failed_requests_consume_token_uses() {
 /// Checks that a lookup of the token fails.
 async fn missing_token(cluster: &TestCluster, token: &str) {
     let body = json!({ "token": token });
-    expect_denied(
-        cluster
-            .node
-            .call(&cluster.root, Write, "auth/token/lookup", body)
-            .await,
-    );
+    expect_denied(cluster.write("auth/token/lookup", body).await);
 }
 
 #[tokio::test]
@@ -488,20 +375,20 @@ async fn conflict_consumes_only_one_token_use() {
     let request = json!({ "policies": ["kv"], "num_uses": 2 });
     let token = cluster.token(&cluster.node, request).await;
     let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-    cluster.node_replica.before_next_proposal(async move {
+    cluster.replica.before_next_proposal(async move {
         other.post(&root, "kv/a", json!({ "by": "other" })).await;
     });
     expect_ok(
         cluster
             .node
-            .call(&token, Write, "kv/a", json!({ "by": "node" }))
+            .write(&token, "kv/a", json!({ "by": "node" }))
             .await,
     );
     assert_eq!(cluster.node.data(&token, "kv/a").await["by"], json!("node"));
-    expect_denied(cluster.node.call(&token, Read, "kv/a", json!({})).await);
+    expect_denied(cluster.node.read(&token, "kv/a").await);
 }
 
 pub(crate) async fn metrics(cluster: &TestCluster) -> String {
-    let data = cluster.node.data(&cluster.root, "sys/metrics").await;
+    let data = cluster.data("sys/metrics").await;
     data["text"].as_str().unwrap().to_owned()
 }

@@ -3,7 +3,6 @@
 use crate::fixture::{Delete, Read, TestCluster, Write, expect_ok, expect_refusal};
 use holdfast_contract::{Incoming, Refusal};
 use serde_json::json;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 #[tokio::test]
@@ -22,7 +21,7 @@ async fn full_disks_stop_new_secrets_only() {
         .token(node, json!({ "policies": ["default"] }))
         .await;
 
-    cluster.node_replica.full_disk.store(true, Ordering::SeqCst);
+    cluster.replica.set_full_disk(true);
     for (path, body) in [
         ("kv/new", small.clone()),
         ("kv/old", large),
@@ -30,7 +29,7 @@ async fn full_disks_stop_new_secrets_only() {
         ("kv2/data/new", json!({ "data": small })),
         ("cubbyhole/new", small.clone()),
     ] {
-        let refusal = expect_refusal(node.call(root, Write, path, body).await);
+        let refusal = expect_refusal(node.write(root, path, body).await);
         let text = refusal.to_string();
         assert!(matches!(refusal, Refusal::Unavailable(_)), "{path}: {text}");
         assert!(text.contains("disks are full (nodes: 1)"), "{text}");
@@ -52,14 +51,8 @@ async fn full_disks_stop_new_secrets_only() {
     ] {
         expect_ok(node.call(root, operation, path, body).await);
     }
-    expect_refusal(
-        node.call(&user, Read, "auth/token/lookup-self", json!({}))
-            .await,
-    );
+    expect_refusal(node.read(&user, "auth/token/lookup-self").await);
 
-    cluster
-        .node_replica
-        .full_disk
-        .store(false, Ordering::SeqCst);
+    cluster.replica.set_full_disk(false);
     node.post(root, "kv/new", small).await;
 }

@@ -73,7 +73,7 @@ async fn attempts_at_the_same_time_take_effect_once() {
     // While the first attempt is on its way, another client writes and the second attempt arrives at another node.
     let (other, token, second) = (Arc::clone(&cluster.other), root.clone(), key.clone());
     let body = write();
-    cluster.node_replica.before_next_proposal(async move {
+    cluster.replica.before_next_proposal(async move {
         let path = "secret/data/a";
         other
             .post(&token, path, json!({ "data": { "b": 2 } }))

@@ -178,7 +178,7 @@ async fn deny_list_applies_to_the_root_namespace() {
     node.post(root, "sys/auth/jwt", json!({ "type": "jwt" }))
         .await;
     let keys = json!({ "jwks_url": double.url, "jwks_ca_pem": double.ca_pem });
-    let refusal = expect_refusal(node.call(root, Write, "auth/jwt/config", keys).await);
+    let refusal = expect_refusal(node.write(root, "auth/jwt/config", keys).await);
     assert!(refusal.to_string().contains("outbound.allow"), "{refusal}");
     assert!(requests.lock().unwrap().is_empty());
 }

@@ -1,7 +1,7 @@
 //! Tests of background work that fails or panics: it is parked, visible, delays nothing, and recovers.
 
 use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts, hours_pass};
-use crate::fixture::{Read, TestCluster, expect_denied, expect_ok};
+use crate::fixture::{TestCluster, expect_denied, expect_ok};
 use holdfast_contract::{
     BoxFuture, Call, Class, Context, Job, Kind, Lease, LeaseHandlers, Lookup, LookupError, Method,
     NewLease, Object, Refusal, Reply, Route, Work,
@@ -76,7 +76,7 @@ fn fail(ctx: &mut Context<'_>) -> Result<(), Refusal> {
 async fn mount(cluster: &TestCluster, fault: &str) {
     let body = json!({ "type": "faulty", "options": { "fault": fault } });
     let path = format!("sys/mounts/{fault}");
-    cluster.node.post(&cluster.root, &path, body).await;
+    cluster.post(&path, body).await;
 }
 
 /// Does all work that is due at this time. Fails if some of it stays due.
@@ -132,7 +132,7 @@ async fn failing_jobs_are_parked_until_they_recover() {
     let token = cluster
         .token(&cluster.node, json!({ "policies": ["default"] }))
         .await;
-    expect_denied(cluster.node.call(&token, Read, "sys/jobs", json!({})).await);
+    expect_denied(cluster.node.read(&token, "sys/jobs").await);
     work_at(&cluster, REPAIRED_MS).await;
     assert!(parked(&cluster).await.is_empty());
 }
@@ -144,9 +144,7 @@ async fn failing_revocations_are_parked_and_delay_no_other() {
     let mut ids = Vec::new();
     for fault in ["panic", "lookup", "size"] {
         mount(&cluster, fault).await;
-        let reply = node
-            .call(root, Read, &format!("{fault}/creds"), json!({}))
-            .await;
+        let reply = node.read(root, &format!("{fault}/creds")).await;
         ids.push(expect_ok(reply).lease.unwrap().lease_id);
     }
     node.data(root, "db/creds/dev").await;

@@ -1,11 +1,10 @@
 //! Tests of root tokens created by key holders, and of replacing their shares.
 
-use crate::doubles::replicas::ControlledReplica;
-use crate::fixture::{Delete, Node, Read, Write, expect_denied, expect_ok, expect_refusal};
+use crate::fixture::{Delete, Node, expect_denied, expect_ok, expect_refusal};
 use holdfast_audit::SignedTranscripts;
 use holdfast_contract::Form;
 use holdfast_machine::Replica;
-use holdfast_machine::testing::MemoryReplica;
+use holdfast_machine::testing::{MemoryReplica, Step};
 use holdfast_recipients::HolderKey;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -50,7 +49,7 @@ impl Holders {
     }
 
     async fn refusal(&self, path: &str, body: Json) -> String {
-        expect_refusal(self.node.call("", Write, path, body).await).to_string()
+        expect_refusal(self.node.write("", path, body).await).to_string()
     }
 
     /// Whether these shares unseal a restarted node, or why not.
@@ -59,7 +58,7 @@ impl Holders {
         let restarted = Node::over(replica);
         for share in shares {
             let body = json!({ "key": share });
-            let answer = restarted.call("", Write, "sys/unseal", body).await;
+            let answer = restarted.write("", "sys/unseal", body).await;
             if answer.map_err(|why| why.to_string())?.data.unwrap()["sealed"] == json!(false) {
                 return Ok(());
             }
@@ -84,9 +83,9 @@ impl Holders {
 async fn quorum_creates_an_expiring_root_token() {
     let holders = Holders::open().await;
     let attempt = "sys/generate-root/attempt";
-    expect_denied(holders.node.call("", Write, attempt, json!({})).await);
+    expect_denied(holders.node.write("", attempt, json!({})).await);
     let wrong = json!({ "key": "00".repeat(33) });
-    expect_denied(holders.node.call("", Write, attempt, wrong).await);
+    expect_denied(holders.node.write("", attempt, wrong).await);
     let short = json!({ "key": holders.shares[0], "otp": "short" });
     assert!(holders.refusal(attempt, short).await.contains("\"otp\""));
 
@@ -152,12 +151,12 @@ async fn ceremony_is_cancelled_with_a_share_or_sudo() {
         ("", json!({ "key": holders.shares[2] })),
         (holders.root.as_str(), json!({})),
     ] {
-        let start = holders.node.call(&holders.root, Write, attempt, json!({}));
+        let start = holders.node.write(&holders.root, attempt, json!({}));
         expect_ok(start.await);
-        expect_denied(holders.node.call("", Delete, attempt, json!({})).await);
+        expect_denied(holders.node.delete("", attempt).await);
         let (token, body) = cancel;
         expect_ok(holders.node.call(token, Delete, attempt, body).await);
-        let status = expect_ok(holders.node.call("", Read, attempt, json!({})).await);
+        let status = expect_ok(holders.node.read("", attempt).await);
         assert_eq!(status.data.unwrap()["started"], json!(false));
     }
 }
@@ -165,7 +164,7 @@ async fn ceremony_is_cancelled_with_a_share_or_sudo() {
 #[tokio::test]
 async fn share_that_comes_too_late_is_told_so() {
     let holders = Arc::new(Holders::open().await);
-    let replica = ControlledReplica::over(&holders.replica);
+    let replica = holders.replica.node(2);
     let other = Node::over(Arc::clone(&replica) as _);
     for share in &holders.shares[..2] {
         let key = json!({ "key": share });
@@ -184,12 +183,12 @@ async fn share_that_comes_too_late_is_told_so() {
         first["key"] = json!(holders.shares[0]);
         holders.put(start, first).await;
         let faster = Arc::clone(&holders);
-        replica.while_asking_peer(async move {
+        replica.before_next(Step::AskPeer, async move {
             let last = json!({ "key": faster.shares[1] });
             assert_eq!(faster.put(update, last).await["complete"], json!(true));
         });
         let late = json!({ "key": holders.shares[2] });
-        let refusal = expect_refusal(other.call("", Write, update, late).await);
+        let refusal = expect_refusal(other.write("", update, late).await);
         assert!(refusal.to_string().contains("another holder"), "{refusal}");
     }
 }
@@ -318,13 +317,8 @@ async fn new_shares_are_encrypted_to_their_holders() {
     let backup = holders.node.data(&holders.root, "sys/rekey/backup").await;
     assert_eq!(backup["keys"][&recipients[0]][0], done["keys"][0]);
     let root = holders.root.as_str();
-    expect_ok(
-        holders
-            .node
-            .call(root, Delete, "sys/rekey/backup", json!({}))
-            .await,
-    );
-    let gone = holders.node.call(root, Read, "sys/rekey/backup", json!({}));
+    expect_ok(holders.node.delete(root, "sys/rekey/backup").await);
+    let gone = holders.node.read(root, "sys/rekey/backup");
     assert!(
         expect_refusal(gone.await)
             .to_string()
@@ -350,9 +344,9 @@ async fn transcripts(holders: &Holders) -> Vec<Json> {
 async fn completed_ceremonies_leave_signed_transcripts() {
     let mut holders = Holders::open().await;
     let path = "sys/ceremonies/transcripts";
-    expect_denied(holders.node.call("", Write, path, json!({})).await);
+    expect_denied(holders.node.write("", path, json!({})).await);
     let wrong = json!({ "key": "00".repeat(33) });
-    expect_denied(holders.node.call("", Write, path, wrong).await);
+    expect_denied(holders.node.write("", path, wrong).await);
 
     let cancelled = json!({ "key": holders.shares[2] });
     holders
@@ -395,7 +389,7 @@ async fn completed_ceremonies_leave_signed_transcripts() {
 }
 
 async fn pending(node: &Node) -> Json {
-    let seen = node.call("", Read, "sys/ceremonies", json!({})).await;
+    let seen = node.read("", "sys/ceremonies").await;
     Json::Object(expect_ok(seen).data.unwrap())
 }
 

@@ -1,6 +1,6 @@
 //! Tests of the metrics about old and unused secrets.
 
-use crate::fixture::{Delete, Read, TestCluster, expect_ok};
+use crate::fixture::{TestCluster, expect_ok};
 use serde_json::json;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -20,9 +20,9 @@ async fn old_and_unused_secrets_are_counted_by_class() {
         let path = format!("secret/metadata/{name}");
         node.post(root, &path, metadata).await;
     }
-    expect_ok(node.call(root, Delete, "secret/data/gone", json!({})).await);
+    expect_ok(node.delete(root, "secret/data/gone").await);
     cluster.set_time_ms(START_MS + 91 * DAY_MS).await;
-    expect_ok(node.call(root, Read, "secret/data/b/c", json!({})).await);
+    expect_ok(node.read(root, "secret/data/b/c").await);
     node.0.write_read_times().await.unwrap();
     node.post(root, "secret/data/new", json!({ "data": {} }))
         .await;

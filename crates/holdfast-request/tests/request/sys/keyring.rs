@@ -1,6 +1,6 @@
 //! Tests of the rotation of keys through the API.
 
-use crate::fixture::{List, Read, TestCluster, Write, expect_ok};
+use crate::fixture::{TestCluster, Write, expect_ok};
 use holdfast_contract::Refusal;
 use serde_json::json;
 
@@ -45,11 +45,8 @@ async fn rotation_keeps_secrets_tokens_and_namespaces() {
             node.data(root, "team/kv/app").await["password"],
             json!("three")
         );
-        expect_ok(node.call(root, List, "versions/metadata", json!({})).await);
-        expect_ok(
-            node.call(&batch, Read, "auth/token/lookup-self", json!({}))
-                .await,
-        );
+        expect_ok(node.list(root, "versions/metadata").await);
+        expect_ok(node.read(&batch, "auth/token/lookup-self").await);
     }
 }
 
@@ -66,7 +63,7 @@ async fn only_the_root_namespace_rotates_keys() {
     ] {
         let refused = node.call_in("team", root, Write, path, json!({})).await;
         assert!(matches!(refused, Err(Refusal::Invalid(_))), "{path}");
-        let refused = node.call("", Write, path, json!({})).await;
+        let refused = node.write("", path, json!({})).await;
         assert!(matches!(refused, Err(Refusal::Denied)), "{path}");
     }
     assert_eq!(node.data(root, "sys/key-status").await["term"], json!(1));
@@ -78,7 +75,7 @@ async fn key_ring_is_rotated_on_schedule() {
     let (root, node) = (&cluster.root, &cluster.node);
     let config = "sys/rotate/keyring/config";
     for body in [json!({ "interval": "1h" }), json!({ "max_operations": 5 })] {
-        let refused = node.call(root, Write, config, body).await;
+        let refused = node.write(root, config, body).await;
         assert!(matches!(refused, Err(Refusal::Invalid(_))));
     }
     node.post(root, config, json!({ "interval": "48h" })).await;

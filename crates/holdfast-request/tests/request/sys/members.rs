@@ -1,6 +1,6 @@
 //! Tests of invitations and of the settings for members.
 
-use crate::fixture::{Node, Read, TestCluster, Write, expect_denied, expect_ok, expect_refusal};
+use crate::fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal};
 use holdfast_request::Authority;
 use holdfast_transport::{ClusterAuthority, Invitation, NodeKey};
 use serde_json::{Value as Json, json};
@@ -16,12 +16,7 @@ pub(crate) async fn cluster() -> TestCluster {
         cert_pem: made.cert_pem().to_owned(),
         key_pem: made.key_pem().to_string(),
     };
-    let refusal = expect_refusal(
-        cluster
-            .node
-            .call(&cluster.root, Write, "sys/cluster/invite", json!({}))
-            .await,
-    );
+    let refusal = expect_refusal(cluster.write("sys/cluster/invite", json!({})).await);
     assert!(refusal.to_string().contains("ca_key_file"), "{refusal}");
     for _ in 0..2 {
         let stored = cluster.node.0.store_authority(&authority).await;
@@ -31,10 +26,7 @@ pub(crate) async fn cluster() -> TestCluster {
 }
 
 async fn invite(cluster: &TestCluster) -> String {
-    let made = cluster
-        .node
-        .post(&cluster.root, "sys/cluster/invite", json!({}))
-        .await;
+    let made = cluster.post("sys/cluster/invite", json!({})).await;
     made.data.unwrap()["token"].as_str().unwrap().to_owned()
 }
 
@@ -54,10 +46,7 @@ async fn invitation_is_for_one_machine() {
     let (first, second) = (NodeKey::generate().unwrap(), NodeKey::generate().unwrap());
     let join = async |key: &NodeKey| {
         let request = request(&token, key);
-        cluster
-            .other
-            .call("", Write, "sys/cluster/join", request)
-            .await
+        cluster.other.write("", "sys/cluster/join", request).await
     };
     let identity = expect_ok(join(&first).await).data.unwrap();
     assert_eq!(identity["node_id"], json!(2));
@@ -88,7 +77,7 @@ async fn certificate_names_the_address_only_after_it_was_confirmed() {
     let identity = request(&token, &key);
     // The leader reaches new nodes through `other`, and never through `node`.
     let join = async |node: &Node, body: &Json| {
-        expect_ok(node.call("", Write, "sys/cluster/join", body.clone()).await).data
+        expect_ok(node.write("", "sys/cluster/join", body.clone()).await).data
     };
     let issued = join(&cluster.node, &identity).await.unwrap();
     assert!(!names_the_address(&issued["certificate"]));
@@ -102,16 +91,11 @@ async fn certificate_names_the_address_only_after_it_was_confirmed() {
     let added = join(&cluster.other, &admission).await.unwrap();
     assert!(names_the_address(&added["certificate"]));
     // One invitation is for one member.
-    let again = cluster.other.call("", Write, "sys/cluster/join", identity);
+    let again = cluster.other.write("", "sys/cluster/join", identity);
     expect_denied(again.await);
 
     admission["certificate_request"] = json!(NodeKey::generate().unwrap().request().unwrap());
-    expect_denied(
-        cluster
-            .other
-            .call("", Write, "sys/cluster/join", admission)
-            .await,
-    );
+    expect_denied(cluster.other.write("", "sys/cluster/join", admission).await);
 }
 
 #[tokio::test]
@@ -124,11 +108,11 @@ async fn invalid_invitations_get_the_same_answer_and_cost_nothing() {
     for token in ["", "x", &invented.to_text()] {
         let joining = request(token, &key);
         let path = "sys/cluster/join";
-        expect_denied(cluster.node.call("", Write, path, joining).await);
+        expect_denied(cluster.node.write("", path, joining).await);
         expect_denied(
             cluster
                 .node
-                .call("", Write, path, json!({ "token": token }))
+                .write("", path, json!({ "token": token }))
                 .await,
         );
     }
@@ -138,15 +122,10 @@ async fn invalid_invitations_get_the_same_answer_and_cost_nothing() {
     let expiring = invite(&cluster).await;
     // Nobody has used it yet, so there is nobody to admit.
     let admission = json!({ "token": expiring });
-    expect_denied(
-        cluster
-            .node
-            .call("", Write, "sys/cluster/join", admission)
-            .await,
-    );
+    expect_denied(cluster.node.write("", "sys/cluster/join", admission).await);
     cluster.set_time_ms(2 * 60 * 60 * 1000).await;
     let late = request(&expiring, &key);
-    expect_denied(cluster.node.call("", Write, "sys/cluster/join", late).await);
+    expect_denied(cluster.node.write("", "sys/cluster/join", late).await);
 }
 
 #[tokio::test]
@@ -162,10 +141,7 @@ async fn join_refuses_other_nodes_names_and_invalid_fields() {
     ] {
         let mut request = request(&invite(&cluster).await, &key);
         request[field] = json!(value);
-        let answer = cluster
-            .node
-            .call("", Write, "sys/cluster/join", request)
-            .await;
+        let answer = cluster.node.write("", "sys/cluster/join", request).await;
         let refusal = expect_refusal(answer).to_string();
         assert!(
             refusal.contains(field) && !refusal.contains(value),
@@ -185,22 +161,12 @@ async fn dead_nodes_are_removed_only_with_safe_settings() {
             "dead_server_last_contact_threshold",
         ),
     ] {
-        let refusal = expect_refusal(
-            cluster
-                .node
-                .call(&cluster.root, Write, path, settings)
-                .await,
-        );
+        let refusal = expect_refusal(cluster.write(path, settings).await);
         assert!(refusal.to_string().contains(field), "{refusal}");
     }
     let settings = json!({ "cleanup_dead_servers": true, "min_quorum": 3 });
-    cluster.node.post(&cluster.root, path, settings).await;
-    let shown = expect_ok(
-        cluster
-            .other
-            .call(&cluster.root, Read, path, json!({}))
-            .await,
-    );
+    cluster.post(path, settings).await;
+    let shown = expect_ok(cluster.other.read(&cluster.root, path).await);
     let shown = shown.data.unwrap();
     assert_eq!(shown["cleanup_dead_servers"], json!(true));
     assert_eq!(

@@ -1,10 +1,10 @@
 //! Mounts read back as they were written. Terraform replaces one that does not, which deletes its secrets.
 
-use crate::fixture::{Delete, TestCluster, Write, expect_ok, expect_refusal};
+use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 
 async fn enabled(cluster: &TestCluster, path: &str, body: Json) -> Json {
-    let reply = cluster.node.post(&cluster.root, path, body).await;
+    let reply = cluster.post(path, body).await;
     assert_eq!(reply.warnings, [""; 0]);
     cluster.other.data(&cluster.root, path).await.into()
 }
@@ -35,7 +35,7 @@ async fn inert_settings_survive_tune_and_remount() {
             assert_eq!(shown["config"][name], *value, "{table} {name}");
         }
         let path = format!("sys/{table}/b");
-        expect_ok(node.call(root, Delete, &path, json!({})).await);
+        expect_ok(node.delete(root, &path).await);
         let again = enabled(&cluster, &path, json!({ "type": kind })).await;
         assert_eq!(again["seal_wrap"], false);
     }
@@ -60,7 +60,7 @@ async fn type_and_options_read_back_as_in_vault() {
             (&json!(kind), &expected)
         );
         let path = format!("sys/internal/ui/mounts/m{at}");
-        let shown = cluster.node.data(&cluster.root, &path).await;
+        let shown = cluster.data(&path).await;
         assert_eq!((&shown["type"], &shown["options"]), (&json!("kv"), version));
     }
 }
@@ -70,16 +70,14 @@ async fn tune_sets_what_earlier_releases_did_not_store() {
     let cluster = TestCluster::open().await;
     let repair = json!({ "type": "generic", "seal_wrap": true, "options": { "version": "" } });
     enabled(&cluster, "sys/mounts/kv/tune", repair).await;
-    let shown = cluster.node.data(&cluster.root, "sys/mounts/kv").await;
+    let shown = cluster.data("sys/mounts/kv").await;
     assert_eq!(shown["options"], json!({}));
     assert_eq!(
         (&shown["type"], &shown["seal_wrap"]),
         (&json!("generic"), &json!(true))
     );
     let other = json!({ "type": "pki" });
-    let tuned = cluster
-        .node
-        .post(&cluster.root, "sys/mounts/kv/tune", other);
+    let tuned = cluster.post("sys/mounts/kv/tune", other);
     assert!(tuned.await.warnings[0].contains("type was ignored"));
 }
 
@@ -88,7 +86,7 @@ async fn unknown_and_invalid_members_of_nested_settings_are_named() {
     let cluster = TestCluster::open().await;
     let enable = |config: Json| {
         let body = json!({ "type": "userpass", "config": config });
-        cluster.node.call(&cluster.root, Write, "sys/auth/a", body)
+        cluster.write("sys/auth/a", body)
     };
     let refusal = expect_refusal(enable(json!({ "max_lease_ttl": "soon" })).await);
     assert!(

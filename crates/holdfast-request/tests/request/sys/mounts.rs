@@ -2,16 +2,14 @@
 
 use crate::doubles::external::with_system;
 use crate::features::leases::{cluster_with_accounts, lead_until, mount_accounts};
-use crate::fixture::{
-    Delete, List, Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal,
-};
+use crate::fixture::{TestCluster, expect_not_found, expect_ok, expect_refusal};
 use holdfast_contract::Refusal;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
 async fn enable(cluster: &TestCluster, path: &str, body: Json) -> Result<(), String> {
     let path = format!("sys/mounts/{path}");
-    let answer = cluster.node.call(&cluster.root, Write, &path, body).await;
+    let answer = cluster.write(&path, body).await;
     answer.map(drop).map_err(|refusal| refusal.to_string())
 }
 
@@ -57,13 +55,13 @@ async fn nested_and_reserved_mount_paths_are_rejected() {
 async fn concurrent_nested_mounts_do_not_both_succeed() {
     let cluster = TestCluster::open().await;
     let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-    cluster.node_replica.before_next_proposal(async move {
+    cluster.replica.before_next_proposal(async move {
         other.post(&root, "sys/mounts/x/y", kv()).await;
     });
     let text = enable(&cluster, "x", kv()).await.unwrap_err();
     assert!(text.contains("existing mount"), "{text}");
     let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-    cluster.node_replica.before_next_proposal(async move {
+    cluster.replica.before_next_proposal(async move {
         other.post(&root, "sys/mounts/z", kv()).await;
     });
     let text = enable(&cluster, "z/y", kv()).await.unwrap_err();
@@ -78,43 +76,18 @@ async fn disabling_a_mount_deletes_all_its_records() {
     for at in 0..9 {
         let body = json!({ "data": { "v": at } });
         let path = format!("gone/data/{at}/deep");
-        cluster.node.post(&cluster.root, &path, body).await;
+        cluster.post(&path, body).await;
     }
     assert!(cluster.records() > before + 18);
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, "sys/mounts/gone", json!({}))
-            .await,
-    );
-    expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, Read, "gone/data/1/deep", json!({}))
-            .await,
-    );
+    expect_ok(cluster.delete("sys/mounts/gone").await);
+    expect_not_found(cluster.read("gone/data/1/deep").await);
     while cluster.node.0.leader_round().await.unwrap() {}
     assert_eq!(cluster.records(), before);
     // Disabling again succeeds, and a new mount at the path is empty.
-    expect_ok(
-        cluster
-            .node
-            .call(&cluster.root, Delete, "sys/mounts/gone", json!({}))
-            .await,
-    );
+    expect_ok(cluster.delete("sys/mounts/gone").await);
     cluster.mount("gone", "2").await;
-    expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, List, "gone/metadata", json!({}))
-            .await,
-    );
-    let refusal = expect_refusal(
-        cluster
-            .node
-            .call(&cluster.root, Delete, "sys/mounts/cubbyhole", json!({}))
-            .await,
-    );
+    expect_not_found(cluster.node.list(&cluster.root, "gone/metadata").await);
+    let refusal = expect_refusal(cluster.delete("sys/mounts/cubbyhole").await);
     assert!(refusal.to_string().contains("built-in"));
 }
 
@@ -124,7 +97,7 @@ async fn stuck_leases_delay_no_removal_of_other_mounts() {
     let (node, root) = (&cluster.node, &cluster.root);
     let disable = async |mount: &str| {
         let path = format!("sys/mounts/{mount}");
-        node.call(root, Delete, &path, json!({})).await
+        node.delete(root, &path).await
     };
     for at in 0..60 {
         let mount = format!("stuck{at}");
@@ -153,35 +126,22 @@ async fn concurrent_write_to_removed_mount_fails() {
     let before = cluster.records();
     cluster.mount("gone", "1").await;
     let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-    cluster.node_replica.before_next_proposal(async move {
-        expect_ok(
-            other
-                .call(&root, Delete, "sys/mounts/gone", json!({}))
-                .await,
-        );
+    cluster.replica.before_next_proposal(async move {
+        expect_ok(other.delete(&root, "sys/mounts/gone").await);
         while other.0.leader_round().await.unwrap() {}
     });
-    expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, Write, "gone/a", json!({ "v": 1 }))
-            .await,
-    );
+    expect_not_found(cluster.write("gone/a", json!({ "v": 1 })).await);
     assert_eq!(cluster.records(), before);
 }
 
 #[tokio::test]
 async fn mount_settings_are_validated_and_returned() {
     let cluster = TestCluster::open().await;
-    let tune = |body: Json| {
-        cluster
-            .node
-            .call(&cluster.root, Write, "sys/mounts/kv/tune", body)
-    };
+    let tune = |body: Json| cluster.write("sys/mounts/kv/tune", body);
     expect_ok(
         tune(json!({ "default_lease_ttl": "1h", "max_lease_ttl": "2h", "description": "d" })).await,
     );
-    let shown_now = cluster.node.data(&cluster.root, "sys/mounts/kv/tune").await;
+    let shown_now = cluster.data("sys/mounts/kv/tune").await;
     assert_eq!(shown_now["default_lease_ttl"], json!(3600));
     for body in [
         json!({ "default_lease_ttl": "3h" }),
@@ -194,11 +154,8 @@ async fn mount_settings_are_validated_and_returned() {
         assert!(matches!(refusal, Refusal::Invalid(_)), "{refusal}");
         assert!(!refusal.to_string().contains("canary"), "{refusal}");
     }
-    assert_eq!(
-        cluster.node.data(&cluster.root, "sys/mounts/kv/tune").await,
-        shown_now
-    );
-    let all = cluster.node.data(&cluster.root, "sys/mounts").await;
+    assert_eq!(cluster.data("sys/mounts/kv/tune").await, shown_now);
+    let all = cluster.data("sys/mounts").await;
     for path in ["kv/", "cubbyhole/", "sys/"] {
         assert!(all.contains_key(path), "{path}");
     }
@@ -232,7 +189,7 @@ async fn moved_mounts_keep_id_data_and_tokens() {
     }
     let read = cluster.node.data(root, "kv/deeper/a").await;
     assert_eq!(read["v"], json!(1));
-    expect_not_found(cluster.node.call(root, Read, "kv/a", json!({})).await);
+    expect_not_found(cluster.node.read(root, "kv/a").await);
     cluster
         .node
         .post(&token, "auth/token/renew-self", json!({}))
@@ -247,7 +204,7 @@ async fn moved_mounts_keep_id_data_and_tokens() {
         ("auth/staff", "auth/token", "in use"),
     ] {
         let body = json!({ "from": from, "to": to });
-        let refused = cluster.node.call(root, Write, "sys/remount", body).await;
+        let refused = cluster.node.write(root, "sys/remount", body).await;
         let text = expect_refusal(refused).to_string();
         assert!(text.contains(why), "{from} to {to}: {text}");
     }
@@ -272,11 +229,7 @@ async fn auth_settings_are_stored_and_lockout_follows_them() {
         .post(root, "auth/people/users/alice", user.clone())
         .await;
     cluster.set_time_ms(1_000_000).await;
-    let login = |body: Json| {
-        cluster
-            .node
-            .call("", Write, "auth/people/login/alice", body)
-    };
+    let login = |body: Json| cluster.node.write("", "auth/people/login/alice", body);
     for _ in 0..2 {
         expect_refusal(login(json!({ "password": "wrong" })).await);
     }
@@ -293,7 +246,7 @@ async fn auth_settings_are_stored_and_lockout_follows_them() {
     }
     expect_ok(login(user).await);
     let body = json!({ "token_type": "batch" });
-    let refused = cluster.node.call(root, Write, "sys/mounts/kv/tune", body);
+    let refused = cluster.node.write(root, "sys/mounts/kv/tune", body);
     assert!(
         expect_refusal(refused.await)
             .to_string()

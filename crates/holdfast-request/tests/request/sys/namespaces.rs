@@ -41,7 +41,7 @@ async fn create_with_account(cluster: &TestCluster, name: &str, system: &str) {
 /// Deletes a namespace, and waits for what the leader can do at once.
 async fn delete(cluster: &TestCluster, name: &str) {
     let path = format!("sys/namespaces/{name}");
-    let deleted = cluster.node.call(&cluster.root, Delete, &path, json!({}));
+    let deleted = cluster.delete(&path);
     expect_ok(deleted.await);
     while cluster.other.0.leader_round().await.unwrap() {}
 }
@@ -75,14 +75,9 @@ async fn namespaces_have_their_own_mounts_and_data() {
         let data = expect_ok(read.await).data.unwrap();
         assert_eq!(data["from"], json!(found), "{header} {path}");
     }
-    expect_not_found(
-        cluster
-            .node
-            .call(&cluster.root, Read, "kv/a", json!({}))
-            .await,
-    );
+    expect_not_found(cluster.read("kv/a").await);
     let path = "sys/internal/ui/mounts/team/kv/a";
-    let mount = cluster.node.data(&cluster.root, path).await;
+    let mount = cluster.data(path).await;
     assert_eq!(mount["path"], json!("team/kv/"));
     expect_denied(
         cluster
@@ -118,11 +113,8 @@ async fn tokens_work_only_in_their_namespace_and_below() {
         node.call_in("team/dev", &token, Write, "kv/a", json!({ "a": 1 }))
             .await,
     );
-    expect_ok(node.call(&token, Read, "team/dev/kv/a", json!({})).await);
-    expect_denied(
-        node.call(&token, Read, "auth/token/lookup-self", json!({}))
-            .await,
-    );
+    expect_ok(node.read(&token, "team/dev/kv/a").await);
+    expect_denied(node.read(&token, "auth/token/lookup-self").await);
     expect_denied(
         node.call_in("other", &token, Read, "auth/token/lookup-self", json!({}))
             .await,
@@ -139,8 +131,8 @@ async fn tokens_work_only_in_their_namespace_and_below() {
         node.call_in("team/dev", &root, Read, "kv/a", json!({}))
             .await,
     );
-    expect_denied(node.call(&root, Read, "sys/mounts", json!({})).await);
-    expect_denied(node.call(&root, List, "sys/namespaces", json!({})).await);
+    expect_denied(node.read(&root, "sys/mounts").await);
+    expect_denied(node.list(&root, "sys/namespaces").await);
 }
 
 #[tokio::test]
@@ -166,10 +158,7 @@ async fn deleting_a_namespace_revokes_tokens_and_erases_data() {
         node.call_in("team", &token, Read, "auth/token/lookup-self", json!({}))
             .await,
     );
-    expect_ok(
-        node.call(root, Delete, "sys/namespaces/team", json!({}))
-            .await,
-    );
+    expect_ok(node.delete(root, "sys/namespaces/team").await);
     expect_denied(
         node.call_in("team", &token, Read, "auth/token/lookup-self", json!({}))
             .await,
@@ -252,7 +241,7 @@ async fn locked_namespace_rejects_requests_until_unlocked() {
     }
     // The path of a secret cannot look like the request that unlocks.
     let path = "team/cubbyhole/sys/namespaces/api-lock/unlock";
-    let refusal = expect_refusal(node.call(root, Read, path, json!({})).await);
+    let refusal = expect_refusal(node.read(root, path).await);
     assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
     let body = json!({ "unlock_key": key });
     node.post(root, "sys/namespaces/api-lock/unlock/team", body)
@@ -285,7 +274,7 @@ async fn mount_cannot_take_the_path_of_a_namespace() {
         );
     }
     let moved = json!({ "from": "mine", "to": "team/kv" });
-    expect_refusal(node.call(root, Write, "sys/remount", moved).await);
+    expect_refusal(node.write(root, "sys/remount", moved).await);
 }
 
 #[tokio::test]
@@ -294,10 +283,8 @@ async fn callers_learn_only_names_of_permitted_namespaces() {
     create(&cluster, "", "team").await;
     create(&cluster, "", "other").await;
     let node = &cluster.node;
-    let names = |token: String| async move {
-        node.call(&token, List, "sys/internal/ui/namespaces", json!({}))
-            .await
-    };
+    let names =
+        |token: String| async move { node.list(&token, "sys/internal/ui/namespaces").await };
     let weak = cluster
         .token(node, json!({ "policies": ["default"] }))
         .await;
@@ -318,7 +305,7 @@ async fn wrapped_responses_are_locked_with_their_namespace() {
         .await;
     for path in ["unwrap", "lookup", "rewrap"] {
         let path = format!("sys/wrapping/{path}");
-        let refused = node.call(root, Write, &path, json!({ "token": token }));
+        let refused = node.write(root, &path, json!({ "token": token }));
         let refusal = expect_refusal(refused.await);
         assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
     }

@@ -1,18 +1,29 @@
 //! Tests of node actions: initialisation, unsealing, health, metrics and the OpenAPI document.
 
-use crate::fixture::{Node, Read, TestCluster, Write, expect_ok, expect_refusal};
+use crate::fixture::{Node, TestCluster, expect_ok, expect_refusal};
 use crate::pipeline::consistency::metrics;
 use holdfast_contract::Refusal;
 use holdfast_machine::testing::MemoryReplica;
-use holdfast_machine::{MemberStatus, Replica as _};
+use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
 use holdfast_types::NodeId;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+
+/// Makes the node a follower of node 2.
+fn follow(status: &mut ReplicaStatus) {
+    status.role = Role::Follower;
+    status.leader = Some(NodeId(2));
+    status.members.push(MemberStatus {
+        id: NodeId(2),
+        clock_skew_ms: Some(-900),
+        rtt_us: Some(12_400),
+        ..status.members[0].clone()
+    });
+}
 
 async fn health(node: &Node, query: &str) -> Option<u16> {
     let path = format!("sys/health?{query}");
-    expect_ok(node.call("", Read, &path, json!({})).await).status
+    expect_ok(node.read("", &path).await).status
 }
 
 #[tokio::test]
@@ -24,24 +35,21 @@ async fn health_returns_configurable_status_codes() {
     let cluster = TestCluster::open().await;
     assert_eq!(health(&cluster.node, "").await, Some(200));
     assert_eq!(health(&cluster.node, "activecode=204").await, Some(204));
-    cluster.node_replica.follows.store(true, Ordering::SeqCst);
+    cluster.replica.edit_status(follow);
     assert_eq!(health(&cluster.node, "").await, Some(429));
     assert_eq!(health(&cluster.node, "standbyok=true").await, Some(200));
     assert_eq!(health(&cluster.node, "perfstandbyok=1").await, Some(200));
     assert_eq!(health(&cluster.node, "standbycode=206").await, Some(206));
-    cluster.node_replica.follows.store(false, Ordering::SeqCst);
+    cluster.replica.edit_status(|_| {});
     cluster.replica.set_available(false);
     assert_eq!(health(&cluster.node, "").await, Some(474));
     cluster.replica.set_available(true);
-    cluster
-        .node
-        .post(&cluster.root, "sys/seal", json!({}))
-        .await;
+    cluster.post("sys/seal", json!({})).await;
     assert_eq!(health(&cluster.node, "").await, Some(503));
     assert_eq!(health(&cluster.node, "sealedcode=200").await, Some(200));
     for bad in ["sealedcode=7", "sealedcode=70000", "sealedcode=canary"] {
         let path = format!("sys/health?{bad}");
-        let refusal = expect_refusal(cluster.node.call("", Read, &path, json!({})).await);
+        let refusal = expect_refusal(cluster.node.read("", &path).await);
         assert!(!refusal.to_string().contains("canary"), "{refusal}");
     }
 }
@@ -54,13 +62,7 @@ async fn health_reports_clock_skew_and_round_trip_to_the_leader() {
         json!([shown["clock_skew_ms"], shown["echo_duration_ms"]])
     };
     assert_eq!(measured().await, json!([0, 0]));
-    *cluster.node_replica.leader.lock().unwrap() = Some(MemberStatus {
-        id: NodeId(2),
-        clock_skew_ms: Some(-900),
-        rtt_us: Some(12_400),
-        ..cluster.replica.status().members.remove(0)
-    });
-    cluster.node_replica.follows.store(true, Ordering::SeqCst);
+    cluster.replica.edit_status(follow);
     assert_eq!(measured().await, json!([-900, 12]));
 }
 
@@ -69,7 +71,7 @@ async fn second_initialisation_is_rejected() {
     let cluster = TestCluster::open().await;
     for node in [&cluster.node, &*cluster.other] {
         let request = json!({ "secret_shares": 1, "secret_threshold": 1 });
-        let refusal = expect_refusal(node.call("", Write, "sys/init", request).await);
+        let refusal = expect_refusal(node.write("", "sys/init", request).await);
         assert!(matches!(refusal, Refusal::Invalid(_)));
         assert_eq!(refusal.to_string(), "Vault is already initialized");
     }
@@ -104,24 +106,18 @@ async fn invalid_share_options_are_rejected_without_side_effects() {
             "pgp_keys",
         ),
     ] {
-        let text = expect_refusal(node.call("", Write, "sys/init", request).await).to_string();
+        let text = expect_refusal(node.write("", "sys/init", request).await).to_string();
         assert!(text.contains(field) && !text.contains("canary"), "{text}");
     }
     assert_eq!(replica.proposals(), 0);
-    let refusal = expect_refusal(
-        node.call("", Write, "sys/unseal", json!({ "key": "00" }))
-            .await,
-    );
+    let refusal = expect_refusal(node.write("", "sys/unseal", json!({ "key": "00" })).await);
     assert!(matches!(refusal, Refusal::Invalid(_)), "{refusal}");
 }
 
 #[tokio::test]
 async fn wrong_share_is_rejected_without_echoing_it() {
     let cluster = TestCluster::open().await;
-    cluster
-        .node
-        .post(&cluster.root, "sys/seal", json!({}))
-        .await;
+    cluster.post("sys/seal", json!({})).await;
     let (first, rest) = cluster.share.split_at(2);
     let flipped = format!("{}{rest}", if first == "00" { "01" } else { "00" });
     for (key, part) in [
@@ -131,7 +127,7 @@ async fn wrong_share_is_rejected_without_echoing_it() {
     ] {
         let answer = cluster
             .node
-            .call("", Write, "sys/unseal", json!({ "key": key }))
+            .write("", "sys/unseal", json!({ "key": key }))
             .await;
         let text = expect_refusal(answer).to_string();
         assert!(text.contains("\"key\"") && text.contains(part), "{text}");
@@ -152,25 +148,14 @@ async fn wrong_share_is_rejected_without_echoing_it() {
 async fn metrics_contain_no_request_data() {
     let cluster = TestCluster::open().await;
     cluster
-        .node
-        .post(
-            &cluster.root,
-            "kv/canary-path",
-            json!({ "canary-key": "canary-value" }),
-        )
+        .post("kv/canary-path", json!({ "canary-key": "canary-value" }))
         .await;
     let _denied = cluster
         .node
-        .call("hfs.canary-token", Read, "canary-mount/a", json!({}))
+        .read("hfs.canary-token", "canary-mount/a")
         .await;
     let _refused = cluster
-        .node
-        .call(
-            &cluster.root,
-            Write,
-            "sys/mounts/a",
-            json!({ "type": "canary" }),
-        )
+        .write("sys/mounts/a", json!({ "type": "canary" }))
         .await;
     let text = metrics(&cluster).await;
     assert!(text.contains("holdfast_requests_total{"), "{text}");
@@ -183,10 +168,7 @@ async fn metrics_contain_no_request_data() {
 #[tokio::test]
 async fn openapi_document_contains_every_route() {
     let cluster = TestCluster::open().await;
-    let document = cluster
-        .node
-        .data(&cluster.root, "sys/internal/specs/openapi")
-        .await;
+    let document = cluster.data("sys/internal/specs/openapi").await;
     let paths = document["paths"].as_object().unwrap();
     let mut expected: Vec<String> = [
         "init",

@@ -1,6 +1,6 @@
 //! Tests of the recorded times of reads.
 
-use crate::fixture::{Delete, TestCluster, expect_ok};
+use crate::fixture::{TestCluster, expect_ok};
 use serde_json::json;
 
 #[tokio::test]
@@ -22,7 +22,7 @@ async fn reads_are_recorded_later_and_together() {
     assert!(!shown.contains_key("last_read_time"));
 
     // Nothing is left of a secret that is deleted in the meantime.
-    let removed = node.call(root, Delete, "secret/metadata/b", json!({}));
+    let removed = node.delete(root, "secret/metadata/b");
     expect_ok(removed.await);
     let before = cluster.records();
     node.0.write_read_times().await.unwrap();

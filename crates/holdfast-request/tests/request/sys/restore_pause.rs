@@ -101,11 +101,7 @@ async fn copy_changes_no_other_system_until_it_is_resumed() {
     copy.node
         .post(&copy.token, "sys/auth/jwt", json!({ "type": "jwt" }))
         .await;
-    drop(
-        copy.node
-            .call(&copy.token, Write, "auth/jwt/config", keys)
-            .await,
-    );
+    drop(copy.node.write(&copy.token, "auth/jwt/config", keys).await);
     assert_eq!(
         requests.lock().unwrap()[0],
         "GET /",

@@ -126,7 +126,7 @@ async fn only_the_same_snapshot_is_received_after_an_interrupted_restore() {
 
 /// Creates a user who may do everything, because all tokens end with a restore.
 async fn create_operator(cluster: &TestCluster) {
-    let post = async |path: &str, body| drop(cluster.node.post(&cluster.root, path, body).await);
+    let post = async |path: &str, body| drop(cluster.post(path, body).await);
     post("sys/auth/userpass", json!({ "type": "userpass" })).await;
     let policy = json!({ "policy": "path \"*\" { policy = \"sudo\" }" });
     post("sys/policies/acl/operator", policy).await;
@@ -145,9 +145,7 @@ impl Saved {
     pub(crate) async fn of(cluster: &TestCluster) -> Self {
         create_operator(cluster).await;
         let dir = tempfile::tempdir().unwrap();
-        let node = node(&cluster.replica, &dir);
-        node.post("", "sys/unseal", json!({ "key": cluster.share }))
-            .await;
+        let node = cluster.node_in(&dir).await;
         Self {
             state: save(&node),
             node,
@@ -185,9 +183,7 @@ async fn members_outlive_the_restore_of_other_states() {
     create_operator(&cluster).await;
     create_operator(&other).await;
     let dir = tempfile::tempdir().unwrap();
-    let node = node(&cluster.replica, &dir);
-    node.post("", "sys/unseal", json!({ "key": cluster.share }))
-        .await;
+    let node = cluster.node_in(&dir).await;
     let authority = node.data("", "sys/cluster/authority").await["certificate"].clone();
     let states = [
         (save(&node), &cluster.share),

@@ -24,7 +24,8 @@ pub fn certificate_expires_at(pem: &[u8]) -> Option<i64> {
     Some(leaf.validity().not_after.timestamp())
 }
 
-/// Most certificates read from one PEM file: a leaf with its intermediates, or several authorities.
+/// Maximum number of certificates per PEM file with a node's chain or the cluster CAs. Further ones
+/// are ignored.
 const CERTIFICATES_MAX: usize = 16;
 
 /// Why a node cannot use its certificate. Each text states how to solve the problem.

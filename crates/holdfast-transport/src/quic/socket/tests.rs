@@ -2,18 +2,15 @@
 
 use super::super::QuicTransport;
 use super::*;
-use crate::certs::{ClusterAuthority, Identity};
-use crate::contract::{Channel, Handler, PeerState, Refused, Transport};
-use crate::frames::{FrameSink, FrameSource};
+use crate::certs::ClusterAuthority;
+use crate::contract::{Channel, PeerState, Transport};
 use crate::settings::Settings;
-use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use crate::testing::{Echo, eventually, identity};
 use holdfast_types::NodeId;
 use quinn::{Runtime, TokioRuntime};
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A socket whose sends fail while `broken` is set, as with a firewall's output rule.
 #[derive(Debug)]
@@ -50,41 +47,7 @@ impl AsyncUdpSocket for Breakable {
     }
 }
 
-struct Echo;
-
-impl Handler for Echo {
-    fn handle(
-        &self,
-        _from: NodeId,
-        _channel: Channel,
-        body: Bytes,
-    ) -> BoxFuture<'_, Result<Bytes, Refused>> {
-        async { Ok(body) }.boxed()
-    }
-
-    fn accept_stream(
-        &self,
-        _from: NodeId,
-        _sink: Box<dyn FrameSink>,
-        _source: Box<dyn FrameSource>,
-    ) -> BoxFuture<'_, ()> {
-        async {}.boxed()
-    }
-
-    fn on_unknown_peer(&self, _from: NodeId, _address: SocketAddr) -> BoxFuture<'_, ()> {
-        futures::future::ready(()).boxed()
-    }
-}
-
 fn start(authority: &ClusterAuthority, id: u64) -> (Arc<QuicTransport>, Breaking) {
-    let issued = authority.issue_node(NodeId(id), &[]).unwrap();
-    let identity = Identity::load(
-        authority.cert_pem().as_bytes(),
-        issued.cert_pem.as_bytes(),
-        issued.key_pem.as_bytes(),
-        NodeId(id),
-        "test",
-    );
     let settings = Settings {
         idle_timeout: Duration::from_millis(400),
         keep_alive: Duration::from_millis(100),
@@ -97,9 +60,9 @@ fn start(authority: &ClusterAuthority, id: u64) -> (Arc<QuicTransport>, Breaking
         broken: breaking.broken.clone(),
         failed: breaking.failed.clone(),
     });
-    let identity = identity.ok().unwrap();
+    let identity = identity(authority, id, "test");
     let transport = QuicTransport::start(&identity, udp, settings).ok().unwrap();
-    transport.serve(Arc::new(Echo));
+    transport.serve(Arc::new(Echo::default()));
     (transport, breaking)
 }
 
@@ -107,14 +70,6 @@ fn start(authority: &ClusterAuthority, id: u64) -> (Arc<QuicTransport>, Breaking
 struct Breaking {
     broken: Arc<AtomicBool>,
     failed: Arc<AtomicU64>,
-}
-
-async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !holds() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
 }
 
 #[tokio::test]

@@ -1,77 +1,78 @@
-//! What the harness and the shim agree on. Both include this file.
+//! What the harness and the shim agree on. It is a separate crate because the harness must not
+//! link the shim.
 //!
 //! The harness writes a control file, which the shim maps. It consists of 64-bit words in native byte order; the numbers
 //! below are their indexes. To activate a part, the harness writes its `ACTIVE` word last; to deactivate it, the `ACTIVE`
 //! word first. Only the shim increases counters.
 
 /// Environment variable with the path of the control file.
-pub(crate) const CONTROL_ENV: &str = "HOLDFAST_SHIM_CONTROL";
+pub const CONTROL_ENV: &str = "HOLDFAST_SHIM_CONTROL";
 /// Environment variable with a directory: only calls on files in it are affected. Without it, those on all files.
-pub(crate) const DIR_ENV: &str = "HOLDFAST_SHIM_DIR";
+pub const DIR_ENV: &str = "HOLDFAST_SHIM_DIR";
 /// Environment variable with the mount point of an ext4 file system. The process only cuts its power and exits.
-pub(crate) const CUT_ENV: &str = "HOLDFAST_SHIM_CUT";
+pub const CUT_ENV: &str = "HOLDFAST_SHIM_CUT";
 /// Exit code after the power was cut. Not 0, which a process without the shim returns.
-pub(crate) const CUT: i32 = 99;
+pub const CUT: i32 = 99;
 
 /// Size of the file.
-pub(crate) const PAGE_BYTES: usize = 4096;
+pub const PAGE_BYTES: usize = 4096;
 /// Magic number and version.
-pub(crate) const MAGIC: u64 = 0x4846_5348_494d_0002;
+pub const MAGIC: u64 = 0x4846_5348_494d_0002;
 /// Place of the magic number.
-pub(crate) const MAGIC_AT: usize = 0;
+pub const MAGIC_AT: usize = 0;
 
 /// The wall clock.
-pub(crate) mod clock {
+pub mod clock {
     /// 0 or 1.
-    pub(crate) const ACTIVE: usize = 8;
+    pub const ACTIVE: usize = 8;
     /// Offset in nanoseconds, two's complement.
-    pub(crate) const OFFSET_NS: usize = 9;
+    pub const OFFSET_NS: usize = 9;
     /// Speed in parts per million; 1 000 000 is normal.
-    pub(crate) const SPEED_PPM: usize = 10;
+    pub const SPEED_PPM: usize = 10;
     /// Time since which the speed applies, nanoseconds since 1970.
-    pub(crate) const ANCHOR_NS: usize = 11;
+    pub const ANCHOR_NS: usize = 11;
     /// Counter of changed readings.
-    pub(crate) const HITS: usize = 12;
+    pub const HITS: usize = 12;
 }
 
 /// The rule for disk calls.
-pub(crate) mod rule {
+pub mod rule {
     /// 0 or 1.
-    pub(crate) const ACTIVE: usize = 16;
+    pub const ACTIVE: usize = 16;
     /// Affected calls: bits of [`super::calls`].
-    pub(crate) const CALLS: usize = 17;
+    pub const CALLS: usize = 17;
     /// Effect: one of [`super::effect`].
-    pub(crate) const EFFECT: usize = 18;
+    pub const EFFECT: usize = 18;
     /// Error number, or the delay in microseconds.
-    pub(crate) const VALUE: usize = 19;
+    pub const VALUE: usize = 19;
     /// Number of these calls that are not affected before the first one that is.
-    pub(crate) const SKIP: usize = 20;
+    pub const SKIP: usize = 20;
     /// Counter of these calls.
-    pub(crate) const SEEN: usize = 21;
+    pub const SEEN: usize = 21;
     /// Counter of affected calls.
-    pub(crate) const HITS: usize = 22;
+    pub const HITS: usize = 22;
 }
 
 /// Kinds of calls.
-pub(crate) mod calls {
+pub mod calls {
     /// `fsync`, `fdatasync`.
-    pub(crate) const SYNC: u64 = 1;
+    pub const SYNC: u64 = 1;
     /// `write` and its relatives.
-    pub(crate) const WRITE: u64 = 2;
+    pub const WRITE: u64 = 2;
     /// `fallocate`.
-    pub(crate) const ALLOCATE: u64 = 4;
+    pub const ALLOCATE: u64 = 4;
 }
 
 /// Effects on a call.
-pub(crate) mod effect {
+pub mod effect {
     /// It is delayed.
-    pub(crate) const DELAY: u64 = 1;
+    pub const DELAY: u64 = 1;
     /// It fails without doing anything.
-    pub(crate) const FAIL: u64 = 2;
+    pub const FAIL: u64 = 2;
     /// One write writes only its first half, then fails. Later ones are not affected.
-    pub(crate) const TEAR: u64 = 3;
+    pub const TEAR: u64 = 3;
     /// It does nothing and reports success. Only for syncs.
-    pub(crate) const IGNORE: u64 = 4;
+    pub const IGNORE: u64 = 4;
     /// The process is killed before the call.
-    pub(crate) const KILL: u64 = 5;
+    pub const KILL: u64 = 5;
 }

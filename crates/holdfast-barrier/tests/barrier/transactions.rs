@@ -1,70 +1,20 @@
 //! Tests of transactions, initialisation, sealing and encryption on the real state machine.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
+use crate::fixture::{SOON, THREE_OF_FIVE, begin, bytes, name, opened, sealed, unseal};
 use holdfast_barrier::{
     Barrier, BeginError, CommitError, Committed, Environment, Freshness, InitError, InitOptions,
     Name, Stored, SystemEnvironment, Txn, UnsealError,
 };
-use holdfast_machine::Replica;
-use holdfast_machine::testing::MemoryReplica;
+use holdfast_machine::Replica as _;
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use std::time::Duration;
-use zeroize::Zeroizing;
-
-const SOON: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize, PartialEq, Debug)]
 struct Thing(String);
 
 impl Stored for Thing {
     const VERSION: u8 = 1;
-}
-
-fn name(segments: &[&str]) -> Name {
-    Name::new(NamespaceId::ROOT, Class::Engine).with_all(segments.iter().copied())
-}
-
-fn bytes(text: &str) -> Zeroizing<Vec<u8>> {
-    Zeroizing::new(text.as_bytes().to_vec())
-}
-
-const THREE_OF_FIVE: InitOptions = InitOptions {
-    cluster_name: String::new(),
-    shares: 5,
-    threshold: 3,
-};
-
-async fn opened() -> (Arc<MemoryReplica>, Barrier, Vec<String>) {
-    let replica = Arc::new(MemoryReplica::new());
-    let below: Arc<dyn Replica> = Arc::clone(&replica) as _;
-    let barrier = Barrier::new(below, Arc::new(SystemEnvironment));
-    let made = barrier
-        .initialize(&THREE_OF_FIVE, SOON, |_| Ok(()))
-        .await
-        .unwrap();
-    let shares: Vec<String> = made
-        .shares
-        .iter()
-        .map(|share| share.to_hex().to_string())
-        .collect();
-    open(&barrier, &shares[..3]).await;
-    (replica, barrier, shares)
-}
-
-async fn open(barrier: &Barrier, shares: &[String]) {
-    for share in shares {
-        barrier.submit_share(share, None).await.unwrap();
-    }
-    assert!(!barrier.is_sealed());
-}
-
-async fn begin(barrier: &Barrier) -> Txn {
-    barrier.begin(Freshness::Linearizable, SOON).await.unwrap()
 }
 
 async fn put(barrier: &Barrier, segments: &[&str], text: &str) -> Result<Committed, CommitError> {
@@ -227,7 +177,7 @@ async fn only_one_initialisation_succeeds() {
     let (_, barrier, _) = opened().await;
     let again = barrier.initialize(&THREE_OF_FIVE, SOON, |_| Ok(())).await;
     assert_eq!(again.err(), Some(InitError::Already));
-    let fresh = Barrier::new(Arc::new(MemoryReplica::new()), Arc::new(SystemEnvironment));
+    let fresh = sealed(&Arc::default());
     for (shares, threshold) in [(0, 0), (3, 4), (3, 0), (3, 1)] {
         let options = InitOptions {
             cluster_name: String::new(),
@@ -247,8 +197,7 @@ async fn only_one_initialisation_succeeds() {
 
 #[tokio::test]
 async fn first_records_have_the_time_of_the_initialisation() {
-    let replica: Arc<dyn Replica> = Arc::new(MemoryReplica::new());
-    let barrier = Barrier::new(replica, Arc::new(SystemEnvironment));
+    let barrier = sealed(&Arc::default());
     let before_ms = SystemEnvironment.wall_ms();
     let mut stamp_ms = 0;
     let first = |txn: &mut Txn| {
@@ -265,7 +214,7 @@ async fn replica_is_told_whether_the_node_is_unsealed() {
     assert!(replica.is_unsealed());
     barrier.forget_keys();
     assert!(!replica.is_unsealed());
-    open(&barrier, &shares[..3]).await;
+    unseal(&barrier, &shares[..3]).await;
     barrier.seal_cluster(SOON).await.unwrap();
     assert!(!replica.is_unsealed());
 }
@@ -298,7 +247,7 @@ async fn wrong_shares_are_rejected_and_not_counted() {
         Err(UnsealError::Malformed)
     );
     assert_eq!(barrier.seal_status().unwrap().progress, 1);
-    open(&barrier, &shares[2..4]).await;
+    unseal(&barrier, &shares[2..4]).await;
 }
 
 #[tokio::test]
@@ -326,16 +275,15 @@ async fn reset_removes_only_shares_from_the_same_address() {
         .await
         .unwrap();
     assert_eq!(status.progress, 0);
-    open(&barrier, &shares[..3]).await;
+    unseal(&barrier, &shares[..3]).await;
 }
 
 #[tokio::test]
 async fn cluster_seal_aborts_transactions_on_other_nodes() {
     let (replica, barrier, shares) = opened().await;
     put(&barrier, &["a"], "1").await.unwrap();
-    let below: Arc<dyn Replica> = Arc::clone(&replica) as _;
-    let other = Barrier::new(below, Arc::new(SystemEnvironment));
-    open(&other, &shares[1..4]).await;
+    let other = sealed(&replica);
+    unseal(&other, &shares[1..4]).await;
 
     let mut began_before = begin(&other).await;
     began_before.put(&name(&["a"]), bytes("2")).unwrap();
@@ -352,7 +300,7 @@ async fn cluster_seal_aborts_transactions_on_other_nodes() {
     ));
     assert!(other.is_sealed());
 
-    open(&other, &shares[..3]).await;
+    unseal(&other, &shares[..3]).await;
     assert_eq!(
         begin(&other).await.get(&name(&["a"])).unwrap().as_deref(),
         Some(&b"1".to_vec())

@@ -1,13 +1,7 @@
 //! Tests of several nodes: shares given to one reach all, restarted nodes get the root key from others, and a probe finds
 //! nodes that changes do not reach.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
-mod cluster;
-
-use cluster::{Cluster, SOON};
+use crate::fixture::{Cluster, SOON};
 use holdfast_barrier::{
     Barrier, Ceremony, CeremonyError, CeremonyKind, Contribution, Freshness, ProbeStep, Probed,
     Task,
@@ -46,10 +40,7 @@ async fn enough_shares_on_any_nodes_unseal_every_node() {
     );
     for share in &cluster.shares {
         let bytes = hex::decode(share).unwrap();
-        assert!(
-            !cluster.network.has_sent(&bytes[..16]),
-            "a share was sent in clear"
-        );
+        assert!(!cluster.has_sent(&bytes[..16]), "a share was sent in clear");
     }
 }
 
@@ -68,17 +59,17 @@ async fn invalid_share_causes_no_traffic() {
         );
     }
     cluster.node(1).reset_attempt(None, None).await.unwrap();
-    assert_eq!(cluster.network.messages(), 0);
+    assert_eq!(cluster.replica.messages().len(), 0);
 }
 
 #[tokio::test]
 async fn node_that_missed_shares_gets_them_with_the_next() {
     let cluster = Cluster::sealed(3).await;
-    cluster.network.disconnect(3);
+    cluster.replica.set_connected(3, false);
     let first = cluster.submit(1, 0).await;
     assert!(first.nodes[0].state.is_ok() && first.nodes[1].state.is_err());
     cluster.submit(1, 1).await;
-    cluster.network.connect(3);
+    cluster.replica.set_connected(3, true);
     // Node 3 gets the first two shares from the others.
     cluster.submit(3, 2).await;
     assert!(cluster.nodes().all(|node| !node.is_sealed()));
@@ -149,12 +140,12 @@ async fn unsealed(node: &Barrier) {
 #[tokio::test(start_paused = true)]
 async fn node_that_connects_during_the_unsealing_gets_shares() {
     let cluster = Cluster::sealed(3).await;
-    cluster.network.disconnect(3);
+    cluster.replica.set_connected(3, false);
     cluster.submit(1, 0).await;
     cluster.submit(1, 1).await;
     let connects = async {
         unsealed(&cluster.node(1)).await;
-        cluster.network.connect(3);
+        cluster.replica.set_connected(3, true);
     };
     let (last, ()) = tokio::join!(cluster.submit(1, 2), connects);
     assert!(cluster.nodes().all(|node| !node.is_sealed()));
@@ -173,14 +164,14 @@ async fn node_that_was_away_during_the_unsealing_asks_peers() {
     tokio::spawn(async move { asks.unseal_from_peers().await });
     // It begins while the node is unsealed.
     tokio::task::yield_now().await;
-    cluster.network.disconnect(3);
+    cluster.replica.set_connected(3, false);
     cluster.node(1).seal_cluster(SOON).await.unwrap();
     cluster.nodes().for_each(|node| node.forget_keys());
     for share in 0..3 {
         cluster.submit(1, share).await;
     }
     assert!(away.is_sealed() && !cluster.node(2).is_sealed());
-    cluster.network.connect(3);
+    cluster.replica.set_connected(3, true);
     unsealed(&away).await;
 }
 
@@ -192,9 +183,9 @@ async fn node_sealed_without_quorum_asks_no_peers() {
         .nodes()
         .for_each(|node| node.allow_unseal_from_peers());
     let node = cluster.node(2);
-    cluster.below.set_available(false);
+    cluster.replica.set_available(false);
     assert!(node.seal_cluster(SOON).await.is_err());
-    cluster.below.set_available(true);
+    cluster.replica.set_available(true);
     let asked = tokio::time::timeout(SOON, node.unseal_from_peers()).await;
     assert!(asked.is_err() && node.is_sealed());
 }
@@ -284,7 +275,7 @@ async fn expired_ceremony_accepts_no_shares() {
     let cluster = Cluster::sealed(1).await;
     cluster.unseal().await;
     let ceremony = start(&cluster).await;
-    cluster.below.set_time_ms(ceremony.expires_ms);
+    cluster.replica.set_time_ms(ceremony.expires_ms);
     // Any commit advances the clock.
     let node = cluster.node(1);
     let mut txn = node.begin_local().unwrap();
@@ -313,10 +304,10 @@ async fn probe_reports_each_step_on_each_node() {
         assert_eq!(nodes(&results, step), (vec![1, 2, 3], vec![]), "{step:?}");
     }
 
-    cluster.network.disconnect(3);
+    cluster.replica.set_connected(3, false);
     let results = cluster.node(2).probe().await;
     assert_eq!(nodes(&results, ProbeStep::Revoke), (vec![1, 2], vec![3]));
-    cluster.network.connect(3);
+    cluster.replica.set_connected(3, true);
     cluster.restart(1);
     let results = cluster.node(2).probe().await;
     assert_eq!(nodes(&results, ProbeStep::Read), (vec![2, 3], vec![1]));
@@ -326,7 +317,7 @@ async fn probe_reports_each_step_on_each_node() {
 async fn probe_without_commits_ends_early() {
     let cluster = Cluster::sealed(1).await;
     cluster.unseal().await;
-    cluster.below.set_available(false);
+    cluster.replica.set_available(false);
     let results = cluster.node(1).probe().await;
     assert_eq!(results.len(), 1);
     assert_eq!(nodes(&results, ProbeStep::Write), (vec![], vec![1]));
@@ -356,7 +347,7 @@ async fn only_unsealed_nodes_exchange_questions() {
     let answer = ask(1, 2).await.unwrap();
     assert_eq!(answer.as_slice(), b"canary from 1 to 2");
     assert!(ask(1, 3).await.is_err(), "its pipeline has not started");
-    assert!(!cluster.network.has_sent(b"canary"));
+    assert!(!cluster.has_sent(b"canary"));
     cluster.restart(2).set_pipeline(Arc::downgrade(&echo));
     assert!(ask(1, 2).await.is_err() && ask(2, 1).await.is_err());
 }

@@ -1,21 +1,13 @@
 //! Tests of the rotation of keys, on nodes that share a replica. A node that begins no transaction for a while has been away.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
-use holdfast_barrier::{
-    Barrier, BeginError, CommitError, Committed, InitOptions, Name, SystemEnvironment, Txn,
-};
+use crate::fixture::{SOON, bytes, initialized, sealed, unseal};
+use holdfast_barrier::{Barrier, BeginError, CommitError, Committed, Name, Txn};
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_machine::{Replica, Space, SystemKey};
 use holdfast_types::{Class, NamespaceId, RecordHeader};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
-use zeroize::Zeroizing;
 
-const SOON: Duration = Duration::from_secs(5);
 const TENANT: NamespaceId = NamespaceId([7; 16]);
 
 struct Cluster {
@@ -25,33 +17,15 @@ struct Cluster {
 
 impl Cluster {
     async fn new() -> Self {
-        let replica = Arc::new(MemoryReplica::new());
-        let first = Barrier::new(Arc::clone(&replica) as _, Arc::new(SystemEnvironment));
-        let options = InitOptions {
-            cluster_name: String::new(),
-            shares: 3,
-            threshold: 2,
-        };
-        let made = first.initialize(&options, SOON, |_| Ok(())).await.unwrap();
-        let shares = made.shares.iter().map(|share| share.to_hex().to_string());
-        Self {
-            replica,
-            shares: shares.collect(),
-        }
+        let (replica, _, shares) = initialized().await;
+        Self { replica, shares }
     }
 
     /// An unsealed node.
-    async fn node(&self) -> Barrier {
-        let node = Barrier::new(Arc::clone(&self.replica) as _, Arc::new(SystemEnvironment));
-        self.unseal(&node).await;
+    async fn node(&self) -> Arc<Barrier> {
+        let node = sealed(&self.replica);
+        unseal(&node, &self.shares).await;
         node
-    }
-
-    async fn unseal(&self, node: &Barrier) {
-        for share in &self.shares[..2] {
-            node.submit_share(share, None).await.unwrap();
-        }
-        assert!(!node.is_sealed());
     }
 
     /// The encrypted key ring.
@@ -78,10 +52,6 @@ fn name(namespace: NamespaceId, segment: &str) -> Name {
     Name::new(namespace, Class::Engine)
         .with("mount")
         .with(segment)
-}
-
-fn bytes(text: &str) -> Zeroizing<Vec<u8>> {
-    Zeroizing::new(text.as_bytes().to_vec())
 }
 
 async fn change(node: &Barrier, change: impl FnOnce(&mut Txn)) -> Result<Committed, CommitError> {
@@ -137,7 +107,7 @@ async fn rotation_does_not_hide_a_seal() {
     let (one, away) = (cluster.node().await, cluster.node().await);
     rotate(&one).await;
     one.seal_cluster(SOON).await.unwrap();
-    cluster.unseal(&one).await;
+    unseal(&one, &cluster.shares).await;
     rotate(&one).await;
     assert!(matches!(away.begin_local(), Err(BeginError::Sealed)));
     assert!(away.is_sealed() && !one.is_sealed());
@@ -237,5 +207,5 @@ async fn shares_and_nodes_survive_new_root_keys() {
         .await
         .unwrap();
     assert!(matches!(late.begin_local(), Err(BeginError::Sealed)));
-    cluster.unseal(&late).await;
+    unseal(&late, &cluster.shares).await;
 }

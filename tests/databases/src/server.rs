@@ -1,9 +1,9 @@
-//! Starts the database systems of Debian's packages for tests.
+//! A database server in a temporary directory, and its command-line client.
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::net::{TcpListener, TcpStream};
-use std::os::unix::fs::chown;
+use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -14,10 +14,10 @@ use tempfile::TempDir;
 const NOBODY: u32 = 65534;
 
 /// A database server. It ends with this value.
-pub(crate) struct DatabaseServer {
+pub struct DatabaseServer {
     process: Child,
-    pub(crate) port: u16,
-    pub(crate) ca: String,
+    pub port: u16,
+    pub ca: String,
     files: TempDir,
 }
 
@@ -36,11 +36,11 @@ fn postgres_programs() -> Option<PathBuf> {
 }
 
 /// Whether a program is there. Tests without it are skipped, but not in CI.
-pub(crate) fn is_installed(program: &Path) -> bool {
+pub fn is_installed(program: &Path) -> bool {
     holdfast_skip::are_installed(&[program])
 }
 
-pub(crate) fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap().port()
 }
@@ -55,7 +55,7 @@ fn command(program: &Path, directory: &Path) -> Command {
     command
 }
 
-pub(crate) fn is_root() -> bool {
+pub fn is_root() -> bool {
     use std::os::unix::fs::MetadataExt as _;
     std::fs::metadata("/proc/self").unwrap().uid() == 0
 }
@@ -67,7 +67,7 @@ fn run(mut command: Command) {
 }
 
 /// Writes the server's certificate and key. Returns the authority's certificate.
-pub(crate) fn certificates(dir: &Path) -> String {
+pub fn certificates(dir: &Path) -> String {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
@@ -109,7 +109,7 @@ impl DatabaseServer {
     }
 
     /// PostgreSQL with TLS and the administrator `admin`, whose password is `canary-admin`. It logs all statements.
-    pub(crate) fn postgres() -> Option<Self> {
+    pub fn postgres() -> Option<Self> {
         let programs = postgres_programs().unwrap_or_else(|| "/usr/lib/postgresql".into());
         let server = programs.join("postgres");
         if !is_installed(&server) {
@@ -122,11 +122,7 @@ impl DatabaseServer {
         for file in ["", "server.key", "server.pem", "password"] {
             give_away(&home.join(file));
         }
-        run({
-            let mut chmod = Command::new("chmod");
-            chmod.arg("600").arg(home.join("server.key"));
-            chmod
-        });
+        std::fs::set_permissions(home.join("server.key"), Permissions::from_mode(0o600)).unwrap();
         let data = home.join("data");
         let mut init = command(&programs.join("initdb"), &home);
         init.arg("-D").arg(&data).args([
@@ -162,7 +158,7 @@ impl DatabaseServer {
     }
 
     /// MariaDB with the administrator `admin`, whose password is `canary-admin`.
-    pub(crate) fn mariadb() -> Option<Self> {
+    pub fn mariadb() -> Option<Self> {
         let server = Path::new("/usr/sbin/mariadbd");
         if !is_installed(server) {
             return None;
@@ -193,7 +189,7 @@ impl DatabaseServer {
     }
 
     /// Redis, in which the account `default` has the password `canary-admin`.
-    pub(crate) fn redis() -> Option<Self> {
+    pub fn redis() -> Option<Self> {
         let server = Path::new("/usr/bin/redis-server");
         if !is_installed(server) {
             return None;
@@ -210,7 +206,7 @@ impl DatabaseServer {
     }
 
     /// Redis with the file `redis.conf` in a directory that outlives it.
-    pub(crate) fn redis_in(dir: &Path) -> Option<Self> {
+    pub fn redis_in(dir: &Path) -> Option<Self> {
         let server = Path::new("/usr/bin/redis-server");
         if !is_installed(server) {
             return None;
@@ -226,18 +222,13 @@ impl DatabaseServer {
     }
 
     /// What the server has logged.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         let log = std::fs::read(self.files.path().join("log")).unwrap();
         String::from_utf8_lossy(&log).into_owned()
     }
 
     /// Runs a statement in PostgreSQL. Returns its rows, or the error.
-    pub(crate) fn sql(
-        &self,
-        user: &str,
-        password: &str,
-        statement: &str,
-    ) -> Result<String, String> {
+    pub fn sql(&self, user: &str, password: &str, statement: &str) -> Result<String, String> {
         let address = format!(
             "host=127.0.0.1 port={} user={user} dbname=postgres connect_timeout=10",
             self.port
@@ -256,12 +247,7 @@ impl DatabaseServer {
     }
 
     /// The same for MariaDB.
-    pub(crate) fn mysql(
-        &self,
-        user: &str,
-        password: &str,
-        statement: &str,
-    ) -> Result<String, String> {
+    pub fn mysql(&self, user: &str, password: &str, statement: &str) -> Result<String, String> {
         let mut client = Command::new("mariadb");
         client.args([
             "--no-defaults",
@@ -278,7 +264,7 @@ impl DatabaseServer {
     }
 
     /// The same for a command of Redis.
-    pub(crate) fn redis_command(
+    pub fn redis_command(
         &self,
         user: &str,
         password: &str,

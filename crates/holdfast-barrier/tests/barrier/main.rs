@@ -1,0 +1,12 @@
+//! Tests of barriers on in-memory replicas.
+#![expect(
+    clippy::unwrap_used,
+    reason = "helpers of tests fail the test that calls them"
+)]
+
+mod fixture;
+mod peers;
+mod races;
+mod replay;
+mod rotate;
+mod transactions;

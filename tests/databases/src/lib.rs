@@ -1,0 +1,9 @@
+//! Starts the database systems of Debian's packages for tests.
+#![expect(
+    clippy::unwrap_used,
+    reason = "helpers of tests fail the test that calls them"
+)]
+
+mod server;
+
+pub use server::{DatabaseServer, certificates, free_port, is_installed, is_root};
