@@ -59,27 +59,27 @@ impl Load {
     pub(super) fn register(&self, registry: &mut Registry) {
         registry.register(
             "connections",
-            "Number of open connections of clients",
+            "Number of open client connections",
             self.connections.clone(),
         );
         registry.register(
             "connections_max",
-            "Most connections at once",
+            "Maximum number of client connections",
             self.connections_max.clone(),
         );
         registry.register(
             "requests_running",
-            "Number of requests that are being answered",
+            "Number of requests in flight",
             self.requests.clone(),
         );
         registry.register(
             "requests_running_max",
-            "Most requests at once, apart from those for health and unsealing",
+            "Maximum number of requests in flight, excluding health checks and unsealing",
             self.requests_max.clone(),
         );
         registry.register(
             "turned_away",
-            "Number of requests and connections refused because there were too many",
+            "Number of requests and connections rejected because of overload",
             self.turned_away.clone(),
         );
     }

@@ -152,7 +152,7 @@ impl Metrics {
         let registry = &mut self.registry;
         registry.register(
             "requests",
-            "Number of answered requests",
+            "Number of completed requests",
             Always(self.requests.clone()),
         );
         registry.register_with_unit(
@@ -163,18 +163,18 @@ impl Metrics {
         );
         registry.register(
             "conflicts",
-            "Number of transactions repeated because of a conflict",
+            "Number of transactions retried after a conflict",
             self.conflicts.clone(),
         );
         registry.register("logins", "Number of logins", Always(self.logins.clone()));
         registry.register(
             "lease_revocations",
-            "Number of attempts to remove the secrets of ended leases from other systems",
+            "Number of attempts to revoke the credentials of expired or revoked leases",
             self.revocations.clone(),
         );
         registry.register_with_unit(
             "lease_revocation",
-            "Time from the end of a lease until its secret was removed",
+            "Time from the end of a lease until its credentials were revoked",
             Unit::Seconds,
             self.revocation_time.clone(),
         );

@@ -81,7 +81,7 @@ fn node(sheet: &mut Sheet, base: &Base, certificates: Certificates, status: &Rep
     });
     sheet.seconds(
         "certificate_expiry_timestamp",
-        "When this node's certificates end, since the Unix epoch",
+        "Expiry time of this node's certificates, since the Unix epoch",
         expiry,
     );
 }
@@ -109,11 +109,11 @@ fn raft(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
         status.applied,
     );
     let voters = status.members.iter().filter(|member| member.voter).count();
-    sheet.number("raft_voters", "Number of nodes with a vote", voters as u64);
+    sheet.number("raft_voters", "Number of voters", voters as u64);
     let age_ms = barrier.replica().staleness_ms();
     sheet.seconds(
         "raft_state_age",
-        "Age of this node's state at most",
+        "Upper bound on the staleness of this node's state",
         age_ms.map(|age_ms| (Labels::new(), seconds(age_ms))),
     );
 }
@@ -134,19 +134,19 @@ fn peers(sheet: &mut Sheet, status: &ReplicaStatus) {
     let reachable = || peers().filter(move |(_, one)| heard(one));
     sheet.numbers(
         "peer_reachable",
-        "1 if the other node has answered within ten seconds",
+        "1 if the peer has responded within ten seconds",
         None,
         peers().map(|(labels, one)| (labels, u64::from(heard(one)))),
     );
     sheet.numbers(
         "peer_sealed",
-        "1 if the other node is sealed",
+        "1 if the peer is sealed",
         None,
         reachable().filter_map(|(labels, one)| Some((labels, u64::from(one.sealed?)))),
     );
     sheet.numbers(
         "peer_quarantined",
-        "1 if the other node has lost data and takes no part",
+        "1 if the peer is quarantined because it lost data",
         None,
         peers().map(|(labels, one)| (labels, u64::from(one.quarantined))),
     );
@@ -154,13 +154,13 @@ fn peers(sheet: &mut Sheet, status: &ReplicaStatus) {
     let newest = newest.max().unwrap_or(0);
     sheet.numbers(
         "peer_lag_entries",
-        "Number of log entries that the other node lacks, by its last answer",
+        "Replication lag of the peer in log entries, as of its last response",
         None,
         peers().filter_map(|(labels, one)| Some((labels, newest - one.last_index?))),
     );
     sheet.seconds(
         "peer_round_trip",
-        "Time for a message to the other node and back",
+        "Round-trip time to the peer",
         reachable().filter_map(|(labels, one)| Some((labels, seconds(one.rtt_us?) / 1000.0))),
     );
     let skew = |(labels, one): (Labels, &MemberStatus)| {
@@ -170,7 +170,7 @@ fn peers(sheet: &mut Sheet, status: &ReplicaStatus) {
     };
     sheet.seconds(
         "peer_clock_skew",
-        "Clock of the other node minus that of this node",
+        "Clock skew: the peer's clock minus this node's",
         reachable().filter_map(skew),
     );
 }
@@ -191,7 +191,7 @@ fn storage(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
     );
     sheet.flag(
         "storing_refused",
-        "1 if secrets engines store nothing new, because disks are full",
+        "1 if secrets engines refuse new data because disks are full",
         !replica.full_disks().is_empty(),
     );
     let stored = replica.stored_bytes();
@@ -209,7 +209,7 @@ fn storage(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
     let (hits, misses) = barrier.cache_counts();
     sheet.counters(
         "cache_lookups",
-        "Number of values that were needed decoded, and whether they were in the cache",
+        "Number of lookups in the cache of decoded values",
         [
             (label("result", "hit"), hits),
             (label("result", "miss"), misses),
@@ -222,7 +222,7 @@ fn secrets(sheet: &mut Sheet, barrier: &Barrier, accesses: &Accesses) {
     let tally = |event| barrier.tally(event);
     sheet.counters(
         "credentials_expired",
-        "Number of tokens and leases that ended because their time had passed",
+        "Number of tokens and leases that expired",
         [
             (label("credential", "token"), tally(Tally::TokenExpired)),
             (label("credential", "lease"), tally(Tally::LeaseExpired)),
@@ -230,7 +230,7 @@ fn secrets(sheet: &mut Sheet, barrier: &Barrier, accesses: &Accesses) {
     );
     sheet.counters(
         "rotations",
-        "Number of attempts to replace a credential in another system",
+        "Number of attempts to rotate a credential in an external system",
         [
             (label("outcome", "ok"), tally(Tally::Rotated)),
             (label("outcome", "failed"), tally(Tally::RotationFailed)),
@@ -238,12 +238,12 @@ fn secrets(sheet: &mut Sheet, barrier: &Barrier, accesses: &Accesses) {
     );
     sheet.counters(
         "unusual_access",
-        "Number of causes of unusual access to secrets that this node has found",
+        "Number of findings of unusual access to secrets on this node",
         [(Labels::new(), tally(Tally::UnusualAccess))],
     );
     sheet.counters(
         "unusual_access_left_out",
-        "Number of reads that were not compared with what is usual, because there were too many",
+        "Number of reads that the detection of unusual access skipped because of overload",
         [(Labels::new(), accesses.left_out())],
     );
 }
@@ -284,7 +284,7 @@ fn stored(sheet: &mut Sheet, barrier: &Barrier) {
     );
     sheet.seconds(
         "expiry_overdue",
-        "How long the oldest expired item waits for the leader",
+        "How long the oldest expired item has waited for the leader to process it",
         read.map(|read| (Labels::new(), seconds(read.overdue_ms))),
     );
 }
@@ -307,7 +307,7 @@ fn audit(sheet: &mut Sheet, devices: &Devices) {
     );
     sheet.numbers(
         "audit_waiting",
-        "Size of the audit records that wait to be sent to another system",
+        "Size of the audit records that are queued for an external system",
         Some(Unit::Bytes),
         device(|one| one.waiting_bytes),
     );
