@@ -30,7 +30,7 @@ use tokio::time::{Instant, sleep};
 const DUE_AT_ONCE: usize = 100;
 /// Maximum number of expired records of mounts to delete in one transaction.
 const RECORDS_AT_ONCE: usize = 1_000;
-/// Maximum number of concurrent tasks.
+/// Maximum number of lease revocations and background jobs that the leader runs concurrently.
 const RUNNING_MAX: usize = 128;
 /// A mount can start a task only if this many places are free for each that it uses. It gets 32 if no other mount has
 /// tasks, and fewer otherwise, so even several systems that do not answer leave places for others.

@@ -15,7 +15,8 @@ use tokio::time::Instant;
 const INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// Interval at which a node checks whether it was sealed. It then forgets the names of secrets.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of secrets between two writes. Reads of further ones are not recorded.
+/// Maximum number of secrets whose last read time a node buffers between two writes. Reads of
+/// further secrets are not recorded.
 const SECRETS_MAX: usize = 10_000;
 /// Maximum number of times in one transaction.
 const WRITTEN_AT_ONCE: usize = 100;

@@ -17,15 +17,18 @@ use std::time::{Duration, Instant};
 
 /// Interval between two comparisons of versions.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Comparisons take at most this part of the time of a thread, however many secrets have copies.
+/// Minimum ratio of the pause after a secrets sync scan to the duration of the scan. It bounds the
+/// CPU use, however many secrets are synced.
 const LOAD_MAX: u32 = 20;
-/// Most destinations at the same time.
+/// Maximum number of destinations that are synced concurrently.
 const RUNNING_MAX: usize = 16;
-/// Most of these in one namespace, so that a tenant whose destinations do not answer delays no other.
+/// Maximum number of destinations per namespace that are synced concurrently, so that one tenant's
+/// unresponsive destinations delay no other tenant.
 const RUNNING_PER_NAMESPACE_MAX: usize = 4;
 /// Most secrets of a destination before others get their turn.
 const SECRETS_AT_ONCE: usize = 10;
-/// Most transactions for one secret in a row. It needs two, and more if it changes meanwhile.
+/// Maximum number of consecutive transactions to sync one secret. It takes two, or more if the
+/// secret changes meanwhile.
 const STEPS_MAX: usize = 8;
 
 /// A destination with its namespace.

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 const MARK: &str = "v1:hf:";
-/// Longest header value that is decoded.
+/// Maximum length in bytes of an `X-Vault-Index` value that is decoded.
 const BYTES_MAX: usize = 76;
 
 /// The header's value.

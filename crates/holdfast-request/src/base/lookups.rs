@@ -13,18 +13,19 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Maximum number of computations that wait or run. Others fail at once, so that many logins cannot occupy all request
-/// slots.
+/// Maximum number of queued or running slow computations, such as password hashes, per node.
+/// Further ones fail at once, so that logins cannot occupy all request slots.
 const CPU_QUEUE_MAX: usize = 64;
-/// Maximum number of these from one client.
+/// Maximum number of queued or running slow computations per client and node.
 const PER_CLIENT_MAX: usize = 8;
 /// Timeout of a request to another system.
 pub(crate) const NETWORK_TIME: Duration = Duration::from_secs(30);
-/// Maximum number of concurrent requests of a mount to another system.
+/// Maximum number of concurrent requests from a mount to one external system, per node.
 const PER_SYSTEM_MAX: usize = 32;
 /// Number of limits of a mount. Systems share them, so that a mount with many systems that hang cannot occupy all request slots.
 const LIMITS_PER_MOUNT: u64 = 8;
-/// Maximum number of a mount's requests for one client, except changes, which need a token.
+/// Maximum number of concurrent requests from a mount to external systems per client and node.
+/// Requests that change an external system are exempt, because they need a token.
 const PER_MOUNT_AND_CLIENT_MAX: usize = PER_SYSTEM_MAX / 2;
 
 /// A mount with its namespace. All namespaces have built-in mounts with the same ids, such as that of `sys/`.

@@ -12,13 +12,13 @@ use tokio::time::Instant;
 
 /// Timeout of reads and commits. After it, the client receives an error and should retry.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
-/// Maximum delay after a write conflict in milliseconds, multiplied by the number of attempts.
+/// Maximum backoff in milliseconds after a write conflict, multiplied by the number of attempts.
 const BACKOFF_MS_MAX: u64 = 4;
-/// Maximum number of lookups (calls to other systems, or slow computations) per request. One request
-/// can sign the CRLs of all issuers of a mount.
+/// Maximum number of calls to external systems and slow computations per request. One request can
+/// sign the CRLs of all issuers of a mount.
 const LOOKUPS_MAX: usize = 80;
-/// Maximum age in milliseconds of the state for any read. It also limits how long a revoked token
-/// can read from a node that is partitioned from the cluster.
+/// Maximum staleness in milliseconds of the state for any read. It also limits how long a revoked
+/// token can read from a node that is partitioned from the cluster.
 const STALE_MS_MAX: u64 = 60 * 60 * 1000;
 
 /// The state across the attempts of one transaction.

@@ -23,7 +23,7 @@ use zeroize::Zeroizing;
 const HEADER: &str = "idempotency-key";
 /// Length of the part that the client chooses.
 const KEY_LENGTHS: std::ops::RangeInclusive<usize> = 16..=128;
-/// Most evaluations of a request, on all nodes together.
+/// Maximum number of evaluations of a request with an `Idempotency-Key`, across all nodes.
 const EVALUATIONS_MAX: u32 = 64;
 
 /// The identity of a write that can be repeated.

@@ -55,8 +55,9 @@ impl<T: Into<Refusal>> From<T> for Stop {
     }
 }
 
-/// Maximum age in milliseconds of the local state on which writes are first evaluated. The commit verifies all reads
-/// except the clock, so an expired token whose records still exist can write for this long.
+/// Maximum staleness in milliseconds of the local state on which a write is first evaluated. The
+/// commit verifies all reads except the clock, so an expired token whose records still exist can
+/// write for that long.
 const WRITE_AGE_MS_MAX: u64 = 2_000;
 
 /// What an evaluation found out about a request, also if it was refused.

@@ -6,14 +6,16 @@ use holdfast_contract::{
 };
 use serde_json::{Map, Value as Json, json};
 
-/// Maximum number of options of a mount.
+/// Maximum number of options per mount.
 const OPTIONS_MAX: usize = 64;
 /// Maximum total length of a mount's options in bytes, keys and values together.
 const OPTIONS_BYTES_MAX: usize = 16 * 1024;
 /// Maximum length of a mount's description in bytes.
 const DESCRIPTION_BYTES_MAX: usize = 4 * 1024;
-/// Maximum number and total length in bytes of the names in one list.
+/// Maximum number of names per list in a mount's settings, such as `audit_non_hmac_request_keys`.
 const NAMES_MAX: usize = 64;
+/// Maximum size in bytes of a list of names in a mount's settings, and of a setting that is stored
+/// but has no effect.
 const NAMES_BYTES_MAX: usize = 4 * 1024;
 
 const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {

@@ -11,8 +11,9 @@ use holdfast_contract::{
 use serde_json::{Map, Value as Json, json};
 use std::sync::Arc;
 
-/// Limits of `custom_metadata`: members, and bytes of keys and values together.
+/// Maximum number of keys in the `custom_metadata` of a namespace.
 const METADATA_MAX: usize = 64;
+/// Maximum size in bytes of the `custom_metadata` of a namespace, keys and values together.
 const METADATA_BYTES_MAX: usize = 16 * 1024;
 
 const PATH: Field = Field::new("path", FieldKind::Text, "Path of the namespace.")

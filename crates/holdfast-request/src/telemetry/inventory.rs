@@ -18,8 +18,10 @@ const UNUSED_MS: u64 = 90 * DAY_MS;
 /// What ends within this time ends soon.
 const SOON_MS: u64 = 14 * DAY_MS;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-/// Most classes with a label of their own. People choose them, so there could be any number.
+/// Maximum number of secret classes with their own label in the inventory metrics. Further classes
+/// share one label.
 const CLASSES_MAX: usize = 20;
+/// Maximum length in bytes of a secret class that gets its own label in the inventory metrics.
 const CLASS_BYTES_MAX: usize = 32;
 const NO_CLASS: &str = "none";
 const OTHER_CLASSES: &str = "other";

@@ -26,8 +26,16 @@ pub(super) fn measure() -> Registry {
         .collect();
     let field = |at: usize| fields.get(at).copied();
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    sheet.bytes("resident_memory", "Resident memory size", resident_bytes(&status));
-    sheet.bytes("virtual_memory", "Virtual memory size", field(VIRTUAL_BYTES));
+    sheet.bytes(
+        "resident_memory",
+        "Resident memory size",
+        resident_bytes(&status),
+    );
+    sheet.bytes(
+        "virtual_memory",
+        "Virtual memory size",
+        field(VIRTUAL_BYTES),
+    );
     let ticks = field(UTIME).unwrap_or(0) + field(STIME).unwrap_or(0);
     sheet.0.register_with_unit(
         "cpu",
@@ -44,7 +52,11 @@ pub(super) fn measure() -> Registry {
     let files = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
     sheet.number("open_fds", "Number of open file descriptors", files as u64);
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-    sheet.number("max_fds", "Maximum number of open file descriptors", limit.unwrap_or(u64::MAX));
+    sheet.number(
+        "max_fds",
+        "Maximum number of open file descriptors",
+        limit.unwrap_or(u64::MAX),
+    );
     sheet.0
 }
 

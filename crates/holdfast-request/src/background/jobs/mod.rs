@@ -11,8 +11,10 @@ use std::time::Duration;
 
 /// Base delay after a failed run. It doubles with each consecutive failure, up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(10);
+/// Maximum backoff after a failed run of a mount's background job.
 const RETRY_MAX: Duration = Duration::from_secs(30 * 60);
-/// Longest error that is stored, in characters.
+/// Maximum length in characters of the stored error of a background job. Longer errors are
+/// truncated.
 const ERROR_CHARS_MAX: usize = 1024;
 
 /// Schedules a job's next run.

@@ -15,13 +15,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::time::Duration;
 
-/// Default, minimum and maximum lifetime.
+/// Default TTL of an invitation.
 const TTL: Duration = Duration::from_secs(60 * 60);
+/// Minimum TTL of an invitation to join the cluster.
 const TTL_MIN: Duration = Duration::from_secs(60);
+/// Maximum TTL of an invitation to join the cluster.
 const TTL_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// Time in which a machine that has its identity must become a member.
 const ADMISSION_MS: u64 = 60 * 60 * 1000;
-/// Maximum number of invitations that have not expired.
+/// Maximum number of unexpired invitations to join the cluster.
 const INVITATIONS_MAX: usize = 100;
 
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -37,7 +37,7 @@ const OBSERVE_INTERVAL: Duration = Duration::from_millis(500);
 /// Lifetime of node certificates. They are renewed after a third of it, so a node can be sealed or off for more than a year
 /// before its certificate expires.
 pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(800 * 24 * 60 * 60);
-/// Longest accepted address or label of a node, in bytes.
+/// Maximum length in bytes of a node's address or label.
 const TEXT_BYTES_MAX: usize = 255;
 
 /// What this node has seen of the other members.

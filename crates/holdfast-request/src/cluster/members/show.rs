@@ -12,7 +12,8 @@ use serde_json::{Map, Value as Json, json};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Shortest time after which a dead node is removed. A restart must not cost a node its membership.
+/// Minimum time in milliseconds after which autopilot may remove a dead node. A restart must not
+/// cost a node its membership.
 const DEAD_AFTER_MS_MIN: u64 = 60_000;
 
 /// A member for the configuration of a new node.

@@ -14,13 +14,14 @@ use tokio::time::timeout;
 
 /// End of the names of files that are being written.
 const UNFINISHED: &str = ".part";
-/// Largest accepted snapshot, in bytes.
+/// Maximum size of an uploaded snapshot in bytes.
 const UPLOAD_BYTES_MAX: u64 = 1024 * 1024 * 1024 * 1024;
 /// Most bytes of it that are written at once.
 const PART_BYTES: u64 = 1024 * 1024;
 
-/// Sizes between which the header of a snapshot is complete.
+/// Minimum number of bytes of an uploaded snapshot that are received before its header is parsed.
 const BEGINNING_BYTES_MIN: usize = 64;
+/// Maximum number of bytes of an uploaded snapshot within which its header must be complete.
 const BEGINNING_BYTES_MAX: usize = 64 * 1024;
 
 /// Why there is no file.

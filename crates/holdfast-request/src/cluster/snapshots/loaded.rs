@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Most snapshots at once.
+/// Maximum number of loaded snapshots per node.
 const LOADED_MAX: usize = 4;
 const LOADED_TIME: Duration = Duration::from_hours(1);
 /// The parameter with which clients read from a snapshot, as in Vault Enterprise.

@@ -33,7 +33,8 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use uploads::Uploads;
 
-/// Most snapshots that a node sends at once. Each keeps old rows on disk until it ends.
+/// Maximum number of concurrent snapshot downloads per node. Each keeps old data on disk until it
+/// ends.
 const SENDING_MAX: usize = 4;
 /// Parts that wait for the client.
 const PARTS_WAITING: usize = 4;
@@ -43,8 +44,9 @@ const PART_TIME: Duration = Duration::from_secs(60);
 const BEGINNING_TIME: Duration = Duration::from_secs(30);
 /// The same for a client without a token.
 const STRANGERS_BEGINNING_TIME: Duration = Duration::from_secs(2);
-/// Beginning of the names of states that were replaced, and how many a node keeps.
+/// Prefix of the file names of states that a restore replaced.
 const OLD_STATE: &str = "before-restore-";
+/// Maximum number of `before-restore-` snapshots that a node keeps. Older ones are deleted.
 const OLD_STATES_MAX: usize = 5;
 /// Longest wait for the newest state.
 const READ_TIME: Duration = Duration::from_secs(5);

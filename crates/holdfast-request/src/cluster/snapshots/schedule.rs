@@ -10,10 +10,14 @@ use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Most schedules.
+/// Maximum number of snapshot schedules.
 const SCHEDULES_MAX: usize = 20;
+/// Minimum interval of a snapshot schedule in seconds.
 const INTERVAL_S_MIN: u64 = 60;
+/// Maximum number of snapshots that a schedule retains.
 const RETAIN_MAX: i64 = 10_000;
+/// Maximum length in bytes of a snapshot schedule's name and of each of its prefixes. Bucket
+/// settings may be ten times as long.
 const TEXT_BYTES_MAX: usize = 200;
 
 const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {

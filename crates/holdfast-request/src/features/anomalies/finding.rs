@@ -9,16 +9,19 @@ use holdfast_contract::{Events, MountEvent, mounts};
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 
-/// Most findings in a namespace. Further ones are only counted, so that nobody can hide one behind others.
+/// Maximum number of findings of unusual access per namespace. Further ones are only counted, so
+/// that new findings cannot displace an older one.
 pub(crate) const FINDINGS_MAX: usize = 100;
-/// Most open findings about one entity, so that it cannot hide others. All callers without an entity count as one, because they can
-/// invent names.
+/// Maximum number of open findings of unusual access per entity, so that one entity cannot hide
+/// others. All callers without an entity count as one, because they can invent names.
 pub(crate) const ENTITY_FINDINGS_MAX: usize = FINDINGS_MAX / 5;
-/// Most secrets in a finding.
+/// Maximum number of secrets listed per finding of unusual access.
 const SECRETS_MAX: usize = 50;
-/// No further secret is added to a finding with paths of so many bytes. All findings of a namespace fit into one transaction.
+/// Maximum total size in bytes of the paths in a finding of unusual access up to which secrets are
+/// added. All findings of a namespace must fit into one transaction.
 const PATHS_BYTES_MAX: usize = 32 * 1024;
-/// Most callers, networks or hours that it shows as usual.
+/// Maximum number of usual callers or networks that a finding of unusual access names. The rest are
+/// counted.
 const USUAL_MAX: usize = 3;
 const FINDINGS: &str = "unusual-access";
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;

@@ -31,15 +31,17 @@ use std::time::Duration;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
-/// Most reads in the queue. The task empties it after each [`PAUSE`].
+/// Maximum number of reads per node that are queued for the detection of unusual access. Further
+/// reads are skipped, and a metric counts them.
 const QUEUED_MAX: usize = 8192;
 const PAUSE: Duration = Duration::from_millis(100);
 /// Interval at which a node checks whether it was sealed. It then forgets the names of secrets.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Time between two comparisons with what is usual.
 const COMPARE_EVERY: Duration = Duration::from_secs(10);
-/// Reads that are compared in one transaction, and transactions in one interval.
+/// Number of reads that are compared in one transaction.
 const COMPARED_AT_ONCE: usize = 100;
+/// Maximum number of transactions per round in which a node compares reads with access profiles.
 const TRANSACTIONS_MAX: usize = 20;
 
 /// The reads of this node.

@@ -21,19 +21,26 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 pub(super) const FADE_DAYS: u64 = 90;
 /// The day of something usual is stored again only after so many days.
 const REFRESH_DAYS: u64 = 7;
-/// A secret with as many callers or networks has no usual ones, so new ones are not reported.
+/// Maximum number of usual callers in a secret's access profile. Once it is reached, new callers
+/// are not reported as unusual.
 const CALLERS_MAX: usize = 16;
+/// Maximum number of usual networks in a secret's access profile. Once it is reached, new networks
+/// are not reported as unusual.
 const NETWORKS_MAX: usize = 8;
-/// Hours are reported only for secrets that were read on so many days, and in at most so many different hours.
+/// Minimum number of days on which a secret was read before an unusual hour is reported.
 const HOUR_DAYS_MIN: u64 = 10;
+/// Maximum number of usual hours in a secret's access profile up to which an unusual hour is
+/// reported.
 const HOURS_MAX: usize = 12;
 /// So many times the usual rate is sudden.
 const RATE_FACTOR: u64 = 10;
 /// Profiles of secrets that were not read for so many days are deleted. Some secrets are needed once a year.
 const KEPT_DAYS: u64 = 400;
-/// Secrets of one directory with an own profile.
+/// Maximum number of secrets per directory with their own access profile. Further secrets share the
+/// directory's profile.
 const DIRECTORY_MAX: usize = 100;
-/// Profiles in a namespace up to which new ones are made: for secrets, for directories, and for mounts.
+/// Maximum number of access profiles per namespace up to which a new one is created for a secret,
+/// for a directory, and for a mount.
 const PROFILES_MAX: [usize; 3] = [8_000, 9_000, 10_000];
 /// Stands for all secrets, or all directories. None has this name.
 const ALL: &str = "/";

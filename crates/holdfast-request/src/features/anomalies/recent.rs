@@ -9,17 +9,20 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
-/// Most memory for the reads of an hour, bytes.
+/// Maximum memory in bytes per node for one hour of reads in the detection of unusual access.
+/// Further reads are skipped, and a metric counts them.
 const BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Size of an entry without its texts, bytes.
 const ENTRY_BYTES: usize = 256;
-/// Most reads that wait for a comparison.
+/// Maximum number of reads per node that await comparison with their access profiles.
 const WAITING_MAX: usize = 10_000;
 /// A caller that reads more secrets in an hour gets only half of the room, so that it cannot hide what others read.
 const MANY_SECRETS: usize = 1_000;
-/// Fewer reads in an hour are never a sudden rate.
+/// Minimum baseline in reads per hour for the detection of unusual read rates. A rate is unusual
+/// from ten times the baseline.
 pub(super) const RATE_MIN: u64 = 64;
-/// Longest name of a caller, characters.
+/// Maximum length in characters of a caller's name in the detection of unusual access. Longer names
+/// are shortened.
 const CALLER_LEN_MAX: usize = 120;
 
 /// A secret was read.

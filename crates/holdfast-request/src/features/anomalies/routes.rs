@@ -15,11 +15,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Most namespaces whose findings are shown together. The transaction reads two records of each.
+/// Maximum number of namespaces per listing of unusual access. The transaction reads two records of
+/// each.
 const NAMESPACES_MAX: usize = 1_000;
-/// Most findings in a response.
+/// Maximum number of findings per listing of unusual access. A longer list is truncated.
 const SHOWN_MAX: usize = 1_000;
-/// Longest time for learning in seconds. Without a limit, a mistake could turn off all findings.
+/// Maximum learning period in seconds for the detection of unusual access. Without a limit, a
+/// mistake could turn off all findings.
 const LEARNING_S_MAX: u64 = 90 * 24 * 60 * 60;
 
 const ID: Field = Field::new("id", FieldKind::Text, "Id of the finding.")

@@ -41,10 +41,11 @@ use zeroize::Zeroizing;
 
 /// How long a request waits if neither the policy nor the settings say so.
 const TTL: Duration = Duration::from_secs(24 * 3600);
-/// Most waiting requests of a namespace, and of one requester.
+/// Maximum number of pending control group requests per namespace.
 const WAITING_MAX: usize = 1_000;
+/// Maximum number of pending control group requests per requester.
 const WAITING_PER_REQUESTER_MAX: usize = 50;
-/// Most bytes of parameters that approvers see.
+/// Maximum size in bytes of the parameters of a control group request, as shown to approvers.
 const SHOWN_BYTES_MAX: usize = 16 * 1024;
 
 /// What is known about a waiting request. Contains no secret.

@@ -17,9 +17,11 @@ use std::time::Duration;
 
 /// The name of the job.
 const ANNOUNCE: &str = "announce approvals";
-/// Most messages of one run. Each is a lookup.
+/// Maximum number of control group webhook messages per run of the job. The next run sends the
+/// rest.
 const MESSAGES_MAX: usize = 20;
-/// Most characters of a quotation in the text. Chats cut long messages.
+/// Maximum length in characters of a quoted value in a control group webhook message. Longer values
+/// are shortened, because chat services truncate long messages.
 const QUOTED_CHARS_MAX: usize = 1_000;
 /// Time until the next run after a failure.
 const RETRY: Duration = Duration::from_secs(30);

@@ -10,9 +10,9 @@ use holdfast_types::rfc3339;
 use serde_json::json;
 use std::sync::Arc;
 
-/// Most requests in a list.
+/// Maximum number of pending control group requests per listing. The oldest are shown.
 const LISTED_MAX: usize = 100;
-/// Shortest key for signatures, in bytes.
+/// Minimum size in bytes of the signing key of the control group webhook.
 const KEY_BYTES_MIN: usize = 16;
 
 const ACCESSOR: &[Field] = &[Field::new(

@@ -12,7 +12,7 @@ use holdfast_types::CanonPath;
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most mounts that are examined.
+/// Maximum number of mounts that `sys/access` searches for users and roles.
 const MOUNTS_MAX: usize = 10_000;
 const DENIED: &str = "your token cannot list or read some users and roles of auth methods";
 

@@ -19,14 +19,14 @@ use holdfast_types::limits::{CAPABILITY_PATHS_MAX, TXN_ASSERTS_MAX};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
-/// Maximum number of policies that `access/` examines. The transaction reads each.
+/// Maximum number of policies that `sys/access` examines. The transaction reads each.
 const POLICIES_MAX: usize = 2_000;
-/// Maximum number of entities and of groups that it examines.
+/// Maximum number of entities, and of groups, that `sys/access` examines.
 const EXAMINED_MAX: usize = 10_000;
-/// Maximum number of tokens and of identities in its response.
+/// Maximum number of tokens, and of identities, per response of `sys/access`.
 const SHOWN_MAX: usize = 1_000;
-/// Maximum number of policies, tokens, users and roles that it reads. The rest of the read set is
-/// for parent tokens and the pipeline.
+/// Maximum total number of policies, tokens, users and roles that `sys/access` reads. The rest of
+/// the transaction's read set is reserved for parent tokens and the request itself.
 const READS_MAX: usize = TXN_ASSERTS_MAX * 3 / 4;
 
 pub(crate) static ROUTES: &[Route] = &[

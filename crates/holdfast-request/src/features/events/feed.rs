@@ -12,13 +12,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard, watch};
 
-/// Most subscribers of a node.
+/// Maximum number of event subscribers per node.
 const SUBSCRIBERS_MAX: usize = 4096;
-/// Most subscribers with one token. Kubernetes operators open one connection for each secret that they sync.
+/// Maximum number of event subscribers per token and node. Kubernetes operators open one connection
+/// for each secret that they sync.
 const SUBSCRIBERS_PER_TOKEN_MAX: usize = 1024;
-/// Events kept in memory. Subscribers that are further behind read the log themselves.
+/// Maximum number of recent events that a node keeps in memory. Subscribers that are further behind
+/// read from the Raft log.
 const RECENT_MAX: usize = 4096;
-/// Most events that a subscriber takes at once.
+/// Maximum number of events per batch for a subscriber. The events of one log entry are never
+/// split.
 const TAKEN_MAX: usize = 256;
 /// Pause after each part of the log, so that many small writes cost little.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -7,7 +7,8 @@ use holdfast_contract::{
     Subscription,
 };
 
-/// Longest subscription in bytes: a node keeps thousands in memory.
+/// Maximum total size in bytes of the filters of an event subscription. A node keeps thousands in
+/// memory.
 const BYTES_MAX: usize = 8192;
 
 pub(crate) static ROUTES: &[Route] = &[Route::new(

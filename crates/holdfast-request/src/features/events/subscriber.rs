@@ -23,9 +23,11 @@ use zeroize::Zeroizing;
 
 /// How often the token is checked when there are no events.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// How often a subscriber without events is told up to which index there were none.
+/// Maximum time without a message to an event subscriber. It is then told up to which index there
+/// were no events.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
-/// A node that has been without contact to the cluster for longer ends subscriptions, so that the clients go to another one.
+/// Maximum staleness in milliseconds of a node that serves event subscriptions. Beyond it, the node
+/// ends them, so that clients reconnect to another node.
 const BEHIND_MS_MAX: u64 = 15_000;
 /// Pause between two parts of what happened before, so that a subscriber that is far behind leaves time for others.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -7,12 +7,14 @@ use holdfast_types::{CanonPath, NamespaceId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Maximum number of tokens of a credential.
+/// Maximum number of tokens that incident response examines per leaked credential.
 pub(super) const TOKENS_MAX: usize = 500;
-/// Maximum number of different sets of rights among them.
+/// Maximum number of distinct combinations of namespace, entity and policies that incident response
+/// examines per leaked credential.
 const RIGHTS_MAX: usize = 50;
-/// Maximum number of namespaces and of mounts in each that are examined.
+/// Maximum number of namespaces that incident response examines per leaked credential.
 const NAMESPACES_MAX: usize = 500;
+/// Maximum number of mounts that incident response examines per namespace.
 const MOUNTS_MAX: usize = 2_000;
 
 /// Paths on which a token can give rights to others.

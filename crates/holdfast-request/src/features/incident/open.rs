@@ -12,11 +12,12 @@ use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Maximum number of open incidents in a namespace.
+/// Maximum number of open incidents per namespace.
 const OPEN_MAX: usize = 1_000;
-/// Maximum number of secrets to change by hand. Their state is read from one record each.
+/// Maximum number of secrets to rotate manually per incident. A longer list is truncated.
 const BY_HAND_MAX: usize = 2_000;
-/// Maximum length of all paths together.
+/// Maximum total size in bytes of the paths and lease IDs of an incident. Further ones are left
+/// out, and the incident is marked as truncated.
 const PATHS_BYTES_MAX: usize = RECORD_PLAINTEXT_BYTES_MAX / 2;
 
 /// An open incident. All paths are within its namespace.

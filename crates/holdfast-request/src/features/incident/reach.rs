@@ -13,9 +13,9 @@ use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Maximum number of leases in a response.
+/// Maximum number of leases per incident. A longer list is truncated.
 pub(super) const LEASES_MAX: usize = 1_000;
-/// Maximum number of secrets that can be changed automatically in a response.
+/// Maximum number of secrets to rotate automatically per incident. A longer list is truncated.
 pub(super) const SECRETS_MAX: usize = 10_000;
 /// Number of stored secrets after which a page ends. It contains the whole list of its last mount.
 const STORED_PAGE: usize = 10_000;

@@ -28,12 +28,13 @@ use std::sync::Arc;
 const REPEAT_MS: u64 = 60 * 60 * 1000;
 /// Base delay in milliseconds after a failed revocation. It doubles with each failure.
 const RETRY_MS: u64 = 10_000;
-/// Maximum delay after a failed revocation in milliseconds.
+/// Maximum backoff in milliseconds after a failed lease revocation.
 const RETRY_MS_MAX: u64 = 60 * 60 * 1000;
-/// Maximum number of attempts to revoke a lease, after which an operator must handle it. This takes about half a day. There
-/// is no limit for leases of removed mounts, which the list of failed ones does not show.
+/// Maximum number of attempts to revoke a lease, which take about half a day. The lease is then
+/// irrevocable, and an operator must handle it. Leases of removed mounts are retried without limit,
+/// because the list of irrevocable leases does not show them.
 const ATTEMPTS_MAX: u32 = 20;
-/// Maximum number of leases to count per mount.
+/// Maximum number of leases that are counted per mount.
 pub(crate) const COUNTED_MAX: usize = 100_000;
 
 /// Creates the secret of a pending lease and completes the response.

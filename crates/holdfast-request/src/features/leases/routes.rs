@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(crate) const REVOKED_AT_ONCE: usize = 32;
 /// Maximum number of leases that one step of `revoke-force` deletes.
 const FORCED_AT_ONCE: usize = 500;
-/// Maximum number of leases to search per mount.
+/// Maximum number of leases per mount that are searched for irrevocable ones.
 const LISTED_MAX: usize = 1_000;
 /// Number of leases whose ids are read together.
 const READ_AT_ONCE: usize = 100;

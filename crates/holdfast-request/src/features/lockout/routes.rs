@@ -7,7 +7,7 @@ use holdfast_contract::{
 };
 use serde_json::json;
 
-/// Maximum number of users to list per auth method.
+/// Maximum number of locked users listed per auth method.
 const LISTED_MAX: usize = 1_000;
 
 const MOUNT: Field = Field::new(

@@ -21,7 +21,8 @@ pub struct RateState {
     pub reset_s: u64,
 }
 
-/// Maximum number of counted clients, in total.
+/// Maximum number of clients that a node tracks for rate limit quotas. Further clients share one
+/// counter per quota.
 const CLIENTS_MAX: usize = 50_000;
 /// Minimum time between two searches for counters that have ended.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);

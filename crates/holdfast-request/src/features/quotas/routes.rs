@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 /// Maximum number of quotas of each kind, and of exempt paths, in the root namespace.
 const QUOTAS_MAX: usize = 1_000;
-/// Maximum number of quotas of each kind in each other namespace. Every node keeps them in memory.
+/// Maximum number of quotas of each kind per child namespace. Every node keeps them in memory.
 const NAMESPACE_QUOTAS_MAX: usize = 100;
-/// Maximum length of a name in bytes.
+/// Maximum length of a quota's name in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
 const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {

@@ -12,7 +12,7 @@ use holdfast_types::rfc3339;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Longest time to live of a wrapping token.
+/// Maximum TTL of a wrapping token.
 const TTL_MAX: Duration = Duration::from_secs(768 * 3600);
 
 /// The wrapped content, stored as JSON because it contains JSON.

@@ -17,6 +17,7 @@ use zeroize::Zeroizing;
 
 const KIND: CeremonyKind = CeremonyKind::GenerateRoot;
 const TTL_S_DEFAULT: u64 = 60 * 60;
+/// Maximum TTL in seconds of a root token from `sys/generate-root`.
 const TTL_S_MAX: u64 = 24 * 60 * 60;
 
 pub(super) fn root_status(base: &Base) -> Result<Reply, Refusal> {

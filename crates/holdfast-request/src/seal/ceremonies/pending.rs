@@ -7,9 +7,10 @@ use holdfast_contract::{Refusal, Reply};
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 
-/// How many completed ceremonies are named, for holders who wait for the end of theirs.
+/// Maximum number of completed ceremonies that `sys/ceremonies` lists, newest first.
 const ENDED_MAX: usize = 10;
-/// A leader that has not been heard of for this long may be gone.
+/// Maximum time in milliseconds without contact to the leader before `sys/ceremonies` reports that
+/// there is none.
 const LEADER_AGE_MS_MAX: u64 = 2_000;
 
 /// Anyone may see it, so it has numbers of shares but no names of their holders.

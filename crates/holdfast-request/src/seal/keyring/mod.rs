@@ -20,7 +20,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// A step is followed by a pause of this many times its duration.
 const PAUSE_FACTOR: u32 = 4;
-/// The position is stored at least after this many records.
+/// Maximum number of records that re-encryption scans before it stores its position.
 const UNSTORED_MAX: u64 = 50_000;
 
 /// When the key ring is rotated.
@@ -38,6 +38,7 @@ impl Stored for Schedule {
 }
 
 impl Schedule {
+    /// Minimum interval in seconds between automatic rotations of the keyring.
     pub(crate) const INTERVAL_S_MIN: u64 = 24 * 60 * 60;
     /// Vault's default and maximum.
     pub(crate) const MAX_OPERATIONS: u64 = 3_865_470_566;
