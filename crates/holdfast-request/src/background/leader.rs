@@ -127,7 +127,7 @@ async fn run_hourly(base: &Base, inventory: &Inventory, leads: &(impl Fn() -> bo
         } else if *next.get_or_insert_with(|| Instant::now() + HOURLY_AFTER) <= Instant::now() {
             let counted = inventory.count_secrets(base).await;
             if let Err(error) = counted.and(anomalies::forget_unused_profiles(base).await) {
-                tracing::warn!(%error, "hourly work of the leader is incomplete");
+                tracing::warn!(%error, "hourly maintenance is incomplete");
             }
             next = Some(Instant::now() + HOUR);
         }

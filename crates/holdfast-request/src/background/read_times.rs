@@ -43,7 +43,7 @@ impl ReadTimes {
             } else if last.elapsed() >= INTERVAL {
                 last = Instant::now();
                 if let Err(error) = self.write_read_times(base).await {
-                    tracing::warn!(%error, "times of last reads are incomplete");
+                    tracing::warn!(%error, "cannot store all last read times");
                 }
             }
         }

@@ -69,7 +69,7 @@ pub(crate) async fn run_sync(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
                         });
                     }
                 }
-                Err(error) => tracing::warn!(%error, "cannot find changed secrets, will retry"),
+                Err(error) => tracing::warn!(%error, "cannot scan for secrets to sync, will retry"),
             }
             wait = wait.max(started.elapsed() * LOAD_MAX);
         }
@@ -99,7 +99,7 @@ async fn due_copies(barrier: &Barrier) -> Result<BTreeMap<Destination, Vec<Due>>
         }
         let due = sync::due(&mut begin()?, namespace);
         let due = due.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot find changed secrets of a namespace, will retry");
+            tracing::warn!(%error, "cannot scan a namespace for secrets to sync, will retry");
             Vec::new()
         });
         for due in due {
@@ -117,7 +117,7 @@ async fn copy_some(base: &Base, secrets: &[Due]) {
     for due in secrets.iter().take(SECRETS_AT_ONCE) {
         if let Err(error) = failures::sync_or_park(base, due, copy(base, due)).await {
             let (kind, name) = &due.destination;
-            tracing::warn!(kind, name, %error, "cannot copy secrets, will retry");
+            tracing::warn!(kind, name, %error, "cannot sync secrets, will retry");
             return;
         }
     }

@@ -285,7 +285,7 @@ impl Core {
             lease.filter(|new| is_new(new)),
         );
         if let Err(error) = steps::after_withholding(&self.base, namespace, token, lease).await {
-            tracing::error!(%error, request = trail.request_id, "withheld secret not revoked");
+            tracing::error!(%error, request = trail.request_id, "cannot revoke a withheld secret");
         }
     }
 }
@@ -328,7 +328,7 @@ async fn store_checkpoints(barrier: Arc<Barrier>, mut checkpoints: Receiver<Chec
             }
         }
         if !stored {
-            tracing::warn!("audit checkpoint not stored in the cluster");
+            tracing::warn!("cannot store an audit checkpoint in the cluster");
         }
     }
 }

@@ -123,7 +123,7 @@ impl Evaluation<'_, '_> {
             && reveals_namespace(refusal, self.seen.route)
             && !self.knows_namespace()?
         {
-            tracing::debug!(error = %refusal, "error hidden from a caller without rights");
+            tracing::debug!(error = %refusal, "error hidden from an unauthorized caller");
             return Err(Refusal::Denied.into());
         }
         evaluated

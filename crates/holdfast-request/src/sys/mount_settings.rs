@@ -36,12 +36,12 @@ const OWN: [Field; 11] = [
     field(
         "default_lease_ttl",
         FieldKind::Duration,
-        "Default time to live of leases and tokens of the mount; 0 for the system's default.",
+        "Default TTL of leases and tokens of the mount; 0 for the system's default.",
     ),
     field(
         "max_lease_ttl",
         FieldKind::Duration,
-        "Maximum time to live of leases and tokens of the mount; 0 for the system's maximum.",
+        "Maximum TTL of leases and tokens of the mount; 0 for the system's maximum.",
     ),
     field("description", FieldKind::Text, "Description of the mount."),
     field(
@@ -63,12 +63,12 @@ const OWN: [Field; 11] = [
     field(
         AUDIT_REQUEST,
         FieldKind::TextList,
-        "Fields of requests that audit records contain in plaintext.",
+        "Request fields that audit devices log in plaintext instead of as an HMAC.",
     ),
     field(
         AUDIT_RESPONSE,
         FieldKind::TextList,
-        "Fields of responses that audit records contain in plaintext.",
+        "Response fields that audit devices log in plaintext instead of as an HMAC.",
     ),
     Field::inert(
         REQUEST_HEADERS,
@@ -85,7 +85,7 @@ const OWN: [Field; 11] = [
     field(
         MANAGED_KEYS,
         FieldKind::NameList,
-        "Keys in hardware security modules that the mount may use. See `sys/managed-keys`.",
+        "Managed keys (in HSMs) that the mount may use. See `sys/managed-keys`.",
     ),
 ];
 

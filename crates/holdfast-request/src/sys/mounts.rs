@@ -51,7 +51,7 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "mounts/{path*}",
-        "Enables, shows and disables a secrets engine. With `/tune` at the end, shows and changes its settings.",
+        "Enables, reads and disables a secrets engine. With `/tune` at the end, reads and tunes its settings.",
         &FIELDS,
         &[
             Method::read(read),
@@ -61,7 +61,7 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "auth/{path*}",
-        "Enables, shows and disables an auth method. With `/tune` at the end, shows and changes its settings.",
+        "Enables, reads and disables an auth method. With `/tune` at the end, reads and tunes its settings.",
         &FIELDS,
         &[
             Method::read(read),

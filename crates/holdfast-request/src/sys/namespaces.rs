@@ -24,38 +24,38 @@ const FIELDS: &[Field] = &[
     Field::new(
         "custom_metadata",
         FieldKind::TextMap,
-        "Any metadata. With PATCH, a null value removes a member.",
+        "Custom metadata. With PATCH, a null value removes a key.",
     )
     .public(),
 ];
 const UNLOCK_KEY: Field = Field::new(
     "unlock_key",
     FieldKind::Text,
-    "The key from the lock's response. Not needed with sudo in the namespace that set the lock, or above it.",
+    "The unlock key that locking returned. Not needed with sudo in the namespace that set the lock, or above it.",
 );
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "namespaces/api-lock/lock/{path*}",
-        "Rejects all requests in a namespace and those below it.",
+        "Locks a namespace: it and its descendants reject requests.",
         &[PATH],
         &[Method::write(lock)],
     ),
     Route::new(
         "namespaces/api-lock/unlock/{path*}",
-        "Accepts requests in a namespace again.",
+        "Unlocks a namespace.",
         &[PATH, UNLOCK_KEY],
         &[Method::write(unlock)],
     ),
     Route::new(
         "namespaces",
-        "Lists the namespaces directly below this one.",
+        "Lists the child namespaces.",
         &[],
         &[Method::list(list)],
     ),
     Route::new(
         "namespaces/{path*}",
-        "Creates, shows, changes and deletes a namespace.",
+        "Creates, reads, updates and deletes a namespace.",
         FIELDS,
         &[
             Method::read(read),
@@ -67,7 +67,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .exists(exists),
     Route::new(
         "internal/ui/namespaces",
-        "Lists the namespaces directly below this one in which the caller has rights.",
+        "Lists the child namespaces in which the caller has permissions.",
         &[],
         &[Method::read(list_names), Method::list(list_names)],
     )

@@ -17,7 +17,7 @@ const fn route(
 pub(crate) static ROUTES: &[Route] = &[
     route(
         "init",
-        "Shows whether the cluster is initialised, or initialises it.",
+        "Shows whether the cluster is initialized, or initializes it.",
         &[
             Field::new(
                 "secret_shares",
@@ -31,11 +31,11 @@ pub(crate) static ROUTES: &[Route] = &[
                 "Number of shares required to unseal.",
             )
             .public(),
-            Field::inert("stored_shares", FieldKind::Integer, "0", "Automatic seals have a key of their own and store no shares."),
+            Field::inert("stored_shares", FieldKind::Integer, "0", "Auto-unseal uses its own key and stores no shares."),
             Field::new(
                 "pgp_keys",
                 FieldKind::TextList,
-                "Encrypt each share to one of these PGP public keys (in base64 or armoured) or age recipients.",
+                "Encrypt each share to one of these PGP public keys (in base64 or armored) or age recipients.",
             )
             .public(),
             Field::new(
@@ -47,13 +47,13 @@ pub(crate) static ROUTES: &[Route] = &[
             Field::new(
                 "recovery_shares",
                 FieldKind::Integer,
-                "The same as `secret_shares`, if this node has automatic seals.",
+                "The same as `secret_shares`, if this node uses auto-unseal.",
             )
             .public(),
             Field::new(
                 "recovery_threshold",
                 FieldKind::Integer,
-                "The same as `secret_threshold`, if this node has automatic seals.",
+                "The same as `secret_threshold`, if this node uses auto-unseal.",
             )
             .public(),
             Field::new(
@@ -94,7 +94,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 "Discard the shares submitted from this address, or all if `key` is a valid share.",
             )
             .public(),
-            Field::refused("migrate", FieldKind::Boolean, "false", "Add and remove automatic seals at `sys/auto-unseal`.").public(),
+            Field::refused("migrate", FieldKind::Boolean, "false", "Add and remove auto-unseal seals at `sys/auto-unseal`.").public(),
         ],
         Guard::Open,
         &[Method::node(
@@ -111,18 +111,18 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     route(
         "health",
-        "Shows the health of this node by the HTTP status code.",
+        "Reports the health of this node in the HTTP status code.",
         &[
             Field::new(
                 "standbyok",
                 FieldKind::Boolean,
-                "Return the status of the active node on followers.",
+                "On a follower, return the status code of the active node.",
             )
             .public(),
             Field::new(
                 "perfstandbyok",
                 FieldKind::Boolean,
-                "Return the status of the active node on followers.",
+                "On a follower, return the status code of the active node.",
             )
             .public(),
             Field::new(
@@ -155,7 +155,7 @@ pub(crate) static ROUTES: &[Route] = &[
             Field::new(
                 "uninitcode",
                 FieldKind::Integer,
-                "Status code if the cluster is not initialised.",
+                "Status code if the cluster is not initialized.",
             )
             .public(),
         ],
@@ -190,18 +190,18 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     route(
         "recover",
-        "Forms a new cluster of the nodes that are left after a majority was lost for good.",
+        "Forms a new cluster from the surviving nodes after a permanent loss of quorum.",
         &[
             Field::new(
                 "plan",
                 FieldKind::Text,
-                "The plan that is approved, as shown before.",
+                "The recovery plan to approve, as previously returned.",
             )
             .public(),
             Field::new(
                 "key",
                 FieldKind::Text,
-                "The share of a key holder who approves the plan. Not kept.",
+                "The share of a key holder who approves the plan. It is not stored.",
             ),
         ],
         Guard::Open,
@@ -212,7 +212,7 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     route(
         "metrics",
-        "Shows the metrics of this node for Prometheus.",
+        "Returns the metrics of this node in the Prometheus format.",
         &[Field::refused("format", FieldKind::Text, "\"prometheus\"", "The only format is `prometheus`.").public()],
         Guard::Token,
         &[Method::node(Operation::Read, NodeAction::Metrics)],

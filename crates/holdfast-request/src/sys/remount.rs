@@ -13,10 +13,10 @@ use serde_json::json;
 const FROM: Field = Field::new("from", FieldKind::Text, "Path of the mount.")
     .required()
     .public();
-const TO: Field = Field::new("to", FieldKind::Text, "New path.")
+const TO: Field = Field::new("to", FieldKind::Text, "New path of the mount.")
     .required()
     .public();
-const ID: Field = Field::new("migration_id", FieldKind::Text, "Id of the move.")
+const ID: Field = Field::new("migration_id", FieldKind::Text, "ID of the migration.")
     .in_path()
     .public();
 
@@ -30,7 +30,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "remount/status/{migration_id}",
-        "Shows the last move of a mount.",
+        "Shows the status of a mount's last migration.",
         &[ID],
         &[Method::read(status)],
     ),

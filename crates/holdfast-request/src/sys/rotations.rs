@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 pub(crate) static ROUTES: &[Route] = &[Route::new(
     "rotations",
-    "Lists the secrets that are changed regularly and that the caller may read, with the last error and the consumers that have not read the new one.",
+    "Lists the rotated secrets that the caller may read, with the last error and the consumers that have not read the new version.",
     &[],
     &[Method::read(list)],
 )];

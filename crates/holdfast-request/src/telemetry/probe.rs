@@ -96,7 +96,7 @@ impl Probes {
                 Some((node, step, error)) if !failing => {
                     tracing::warn!(node, step, error, "probe failed");
                 }
-                None if failing => tracing::info!("probe works again"),
+                None if failing => tracing::info!("probe recovered"),
                 _ => {}
             }
             failing = failed.is_some();

@@ -268,7 +268,7 @@ impl Stored {
 fn stored(sheet: &mut Sheet, barrier: &Barrier) {
     let read = barrier.begin_local().ok().map(|mut txn| {
         let read = Stored::read(&mut txn);
-        read.inspect_err(|error| tracing::error!(%error, "state for metrics cannot be read"))
+        read.inspect_err(|error| tracing::error!(%error, "cannot read the state for metrics"))
     });
     let read = read.and_then(Result::ok);
     let snapshots = read.as_ref().and_then(|read| read.snapshots);

@@ -202,7 +202,7 @@ async fn admit(
     let added = MemberChange::Add(guest.member());
     let refused = match replica.change_members(added, CHANGE_TIME).await {
         Ok(()) => {
-            tracing::info!(node = guest.node, "a new node joined the cluster");
+            tracing::info!(node = guest.node, "node joined the cluster");
             None
         }
         // An earlier request has added it. Otherwise it needs another id and an empty store.
@@ -278,13 +278,13 @@ pub(crate) async fn run_autopilot(
         }
         match replica.change_members(change.clone(), CHANGE_TIME).await {
             Ok(()) => {
-                tracing::info!(?change, "changed the members");
+                tracing::info!(?change, "membership changed");
                 last_failure.clear();
             }
             Err(why) => {
                 let why = why.to_string();
                 if why != last_failure {
-                    tracing::warn!(?change, %why, "the members were not changed, will retry");
+                    tracing::warn!(?change, %why, "membership change failed, will retry");
                     last_failure = why;
                 }
             }

@@ -140,7 +140,7 @@ impl Snapshots {
         if base.settings.compatibility.resume_after_restore
             && let Err(error) = base.barrier.resume_outbound().await
         {
-            tracing::warn!(%error, "outgoing work not resumed after the restore");
+            tracing::warn!(%error, "cannot resume outbound work after a restore");
         }
         let is_paused = base.barrier.is_outbound_paused();
         let is_paused = is_paused.map_err(|why| base.fault(&why))?;
@@ -241,7 +241,7 @@ fn forget_old_states(directory: &Path) -> std::io::Result<()> {
 fn not_received(why: FileError) -> Refusal {
     match why {
         FileError::Io(error) => {
-            tracing::error!(%error, "snapshot cannot be stored");
+            tracing::error!(%error, "cannot store an uploaded snapshot");
             Refusal::Unavailable("this node cannot store the snapshot".to_owned())
         }
         FileError::NoRoom => Refusal::Unavailable(why.to_string()),

@@ -41,7 +41,7 @@ pub(crate) async fn run_jobs_after_restore(base: &Base) -> Result<(), Refusal> {
                     return Err(why);
                 }
                 Err(error) => {
-                    tracing::warn!(%mount, %error, "jobs of a mount not run after a restore");
+                    tracing::warn!(%mount, %error, "cannot run the jobs of a mount after a restore");
                 }
                 Ok(()) => {}
             }

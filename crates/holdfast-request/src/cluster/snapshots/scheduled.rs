@@ -30,7 +30,7 @@ impl Snapshots {
                 continue;
             }
             if let Err(error) = restored::run_jobs_after_restore(base).await {
-                tracing::warn!(%error, "jobs not run after a restore, will retry");
+                tracing::warn!(%error, "cannot run jobs after a restore, will retry");
             }
             if let Err(error) = self.save_due(base).await {
                 tracing::warn!(%error, "scheduled snapshot failed, will retry");
@@ -70,7 +70,9 @@ impl Snapshots {
         });
         match &result {
             Ok(saved) => tracing::info!(schedule = name, url = saved.url, "snapshot saved"),
-            Err(error) => tracing::error!(schedule = name, error, "snapshot not saved"),
+            Err(error) => {
+                tracing::error!(schedule = name, error, "cannot save a scheduled snapshot")
+            }
         }
         let end_ms = base.barrier.environment().wall_ms();
         change_status(base, &name, |status| {

@@ -199,9 +199,7 @@ impl Report<'_> {
                 if !has_share(txn, counts, (&all, entity_id), now_ms)?
                     || !has_room(txn, counts, namespace, now_ms)?
                 {
-                    tracing::warn!(
-                        "unusual access is not listed, because there are too many findings"
-                    );
+                    tracing::warn!("too many findings, unusual access not listed");
                     return Ok(false);
                 }
                 counts.add(share(&all, entity_id));

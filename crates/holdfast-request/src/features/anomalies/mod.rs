@@ -107,7 +107,7 @@ impl Accesses {
                     // They wait until there is a leader.
                     Ok(()) | Err(Refusal::Unavailable(_)) => {}
                     Err(error) => {
-                        tracing::warn!(%error, "reads were not compared with what is usual");
+                        tracing::warn!(%error, "cannot check reads for unusual access");
                     }
                 }
                 compared = Instant::now();

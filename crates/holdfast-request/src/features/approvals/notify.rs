@@ -129,7 +129,7 @@ fn announce(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     }
     // Each lookup repeats the loop, so this is logged after it.
     if let Some(error) = failure {
-        tracing::warn!(%error, "notice of a waiting request not delivered, will retry");
+        tracing::warn!(%error, "control group webhook failed, will retry");
         let at_ms = ctx.txn.now_ms();
         ctx.txn
             .store(&Trouble::name(home), &Trouble { error, at_ms })?;

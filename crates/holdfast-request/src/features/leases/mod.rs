@@ -82,12 +82,12 @@ pub(crate) async fn create_lease(
         Ok(leases::end(txn, namespace, &id)?)
     });
     if ended.await.is_err() {
-        tracing::warn!("failed lease not revoked, will be revoked when it expires");
+        tracing::warn!("cannot revoke a pending lease, will revoke it on expiry");
     } else if answers > 0 && matches!(refusal, Refusal::Denied | Refusal::Commit(_)) {
         // The other system has the secret. After its own errors the leader does this, so that the client need not wait.
         let removed = Box::pin(revoke_lease(base, namespace, &id)).await;
         if let Err(error) = removed {
-            tracing::warn!(%error, "secret of a failed lease not removed, will retry");
+            tracing::warn!(%error, "cannot revoke a failed lease, will retry");
         }
     }
     Err(refusal)

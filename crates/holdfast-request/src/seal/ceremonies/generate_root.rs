@@ -92,7 +92,7 @@ pub(super) async fn start_root(
         Ok(Ceremony::new(txn, task).store(txn)?)
     })
     .await?;
-    tracing::warn!("generation of a root token started");
+    tracing::warn!("root token generation started");
     let mut shown = if has_share {
         let contribution = contribute(base, KIND, fields, from).await?;
         after_root_share(base, contribution).await?

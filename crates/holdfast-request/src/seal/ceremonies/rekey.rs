@@ -80,7 +80,7 @@ pub(super) async fn start_rekey(
         Ok(Ceremony::new(txn, Task::Rekey(new.clone())).store(txn)?)
     })
     .await?;
-    tracing::warn!("replacement of the key shares started");
+    tracing::warn!("rekey started");
     if has_share {
         return update_rekey(base, fields, from).await;
     }

@@ -140,7 +140,7 @@ pub(crate) async fn run_keyring(barrier: &Barrier, leads: &(impl Fn() -> bool + 
             Ok(Then::Rest) => IDLE_INTERVAL,
             Ok(Then::TryLater) => RETRY_INTERVAL,
             Err(error) => {
-                tracing::warn!(%error, "work on the key ring failed, will retry");
+                tracing::warn!(%error, "keyring maintenance failed, will retry");
                 // The state may have been replaced meanwhile.
                 walk = Walk::default();
                 IDLE_INTERVAL * 10
@@ -167,7 +167,7 @@ async fn keyring_step(barrier: &Barrier, walk: &mut Walk) -> Result<Then, Refusa
     if Schedule::load(&mut txn)?.is_due(active.created_ms, txn.now_ms()) {
         let term = txn.rotate_keyring()?;
         if committed(barrier, txn).await? {
-            tracing::info!(term, "key ring rotated as scheduled");
+            tracing::info!(term, "keyring rotated as scheduled");
         }
         return Ok(Then::Continue);
     }
@@ -200,7 +200,7 @@ async fn keyring_step(barrier: &Barrier, walk: &mut Walk) -> Result<Then, Refusa
             let records = walk.progress.changed;
             tracing::info!(records, "re-encryption complete, old keys erased");
         }
-        Then::TryLater => tracing::warn!("some records with old keys cannot be decrypted"),
+        Then::TryLater => tracing::warn!("cannot decrypt some records with old keys"),
     }
     Ok(then)
 }
