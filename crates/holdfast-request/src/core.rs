@@ -110,7 +110,7 @@ impl Core {
         &self.base.kinds
     }
 
-    /// How busy the node's listener is. The listener updates it.
+    /// The load metrics, which the node's listener updates.
     #[must_use]
     pub const fn load(&self) -> &Load {
         &self.base.metrics.load
@@ -142,7 +142,7 @@ impl Core {
         authority::certify_node(&self.base, request_pem, node, api_host, validity)
     }
 
-    /// After a restore, puts back what the cluster knew of its members.
+    /// After a restore, restores the cluster's membership data.
     pub async fn restore_members(&self, trusted_pem: &str) -> Result<(), Refusal> {
         carried::restore_members(&self.base, trusted_pem).await
     }

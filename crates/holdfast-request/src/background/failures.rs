@@ -1,7 +1,8 @@
-//! Contains the failures of background work.
+//! Isolates failures of background work.
 //!
-//! A task that fails or panics is parked: its record gets the error and a later due time, so it neither spins nor delays
-//! other tasks. It is retried with exponential backoff, so it recovers when the cause is gone.
+//! A task that fails or panics is parked: its record gets the error and a later due time, so it
+//! neither spins nor delays other tasks. It is retried with exponential backoff, so it recovers
+//! when the cause is gone.
 
 use crate::background::jobs;
 use crate::base::Base;

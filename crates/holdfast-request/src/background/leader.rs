@@ -1,11 +1,13 @@
-//! Background work of the leader: revokes expired tokens and leases, runs jobs, and deletes the data of removed mounts. `sync`
-//! copies secrets to other systems.
+//! Background work of the leader: revokes expired tokens and leases, runs jobs, and deletes the
+//! data of removed mounts. Secrets sync is in `sync`.
 //!
-//! Due entries of the expiry index determine the work. Tokens and lockouts are handled together in one transaction.
-//! Leases and jobs may call other systems, so each is a separate task. The number of concurrent tasks is limited.
+//! Due entries of the expiry index determine the work. Tokens and lockouts are handled together in
+//! one transaction. Leases and jobs may call other systems, so each is a separate task. The number
+//! of concurrent tasks is limited.
 //!
-//! Each round examines a limited number of entries, and the next one goes on after them. So what has to wait, such as the
-//! leases of a system that does not answer, delays nothing else. Work that `outbound` holds back waits in the same way.
+//! Each round examines a limited number of entries, and the next one goes on after them. So what
+//! has to wait, such as the leases of a system that does not answer, delays nothing else. Work that
+//! `base::outbound` holds back waits in the same way.
 
 use super::{failures, sync};
 use crate::background::jobs;

@@ -1,5 +1,5 @@
-//! Times of the last read of secrets. Each node collects them in memory and writes them in batches, so that reads cost no
-//! writes. Answers are therefore up to [`INTERVAL`] old.
+//! Last read times of secrets. Each node collects them in memory and writes them in batches, so
+//! that reads cost no writes. Answers are therefore up to [`INTERVAL`] old.
 
 use crate::base::Base;
 use crate::base::transactions::DEADLINE;

@@ -1,8 +1,8 @@
 //! Removes mounts and namespaces: revokes their leases and tokens, then deletes their data.
 //!
-//! The mount's path can be reused at once. The mount's entry is kept until all data is deleted, because lease
-//! revocation needs its settings. This can take long if another system does not answer, so all removed mounts and
-//! namespaces get their turn.
+//! The mount's path can be reused at once. The mount's entry is kept until all data is deleted,
+//! because lease revocation needs its settings. This can take long if another system does not
+//! answer, so all removed mounts and namespaces get their turn.
 
 use crate::features::anomalies::profiles_of_mount;
 use crate::features::quotas;

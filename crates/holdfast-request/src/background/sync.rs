@@ -1,8 +1,8 @@
-//! Keeps the copies of secrets in other systems up to date, on the leader.
+//! Secrets sync: the leader keeps secrets in external destinations up to date.
 //!
-//! The leader compares versions: that of each secret with the one that was copied last. This reads only its own state, and
-//! misses nothing, whatever happened before it became the leader. Each destination has its own task, so one that does not
-//! answer delays no other.
+//! The leader compares versions: that of each secret with the one that was synced last. This reads
+//! only its own state, and misses nothing, whatever happened before it became the leader. Each
+//! destination has its own task, so one that does not answer delays no other.
 
 use super::failures;
 use crate::base::Base;

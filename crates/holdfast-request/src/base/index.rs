@@ -1,9 +1,10 @@
-//! `X-Vault-Index`: the log index of an answer. Clients send it with the next read to see at least that state.
+//! `X-Vault-Index`: the log index of a response. Clients send it with the next read to see at least
+//! that state.
 //!
-//! Most clients treat the value as opaque. Vault's Go client compares the values of concurrent answers to keep the
-//! later one, for which it needs the form `v1:<cluster>:<local index>:<replicated index>:<mac>`; otherwise it keeps the
-//! value that arrived last. So this is that form in base64, with the one index twice. It has no MAC because an index
-//! gives no access.
+//! Most clients treat the value as opaque. Vault's Go client compares the values of concurrent
+//! responses to keep the later one, for which it needs the form `v1:<cluster>:<local
+//! index>:<replicated index>:<mac>`; otherwise it keeps the value that arrived last. So this is
+//! that form in base64, with the one index twice. It has no MAC because an index gives no access.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -18,8 +19,8 @@ pub fn encode(index: u64) -> String {
     STANDARD.encode(format!("{MARK}{index}:{index}:"))
 }
 
-/// The header's value with the history that the index belongs to, see [`holdfast_barrier::Txn::history`]. Subscribers get it,
-/// because they use it long afterwards.
+/// The header's value with the history that the index belongs to, see
+/// [`holdfast_barrier::Txn::history`]. Subscribers get it, because they use it long afterwards.
 pub(crate) fn encode_in(index: u64, history: u32) -> String {
     STANDARD.encode(format!("{MARK}{index}:{index}:{history:08x}"))
 }

@@ -1,10 +1,10 @@
-//! How busy a node's listener is.
+//! Load metrics of a node's listener.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-/// Numbers that the listener updates. Clones share them.
+/// Gauges and counters that the listener updates. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Load {
     connections: Gauge,
@@ -14,7 +14,7 @@ pub struct Load {
     turned_away: Counter,
 }
 
-/// Something that occupies the node, until it is dropped.
+/// Counts a connection or request until it is dropped.
 #[derive(Debug)]
 pub struct Busy(Gauge);
 
@@ -32,7 +32,7 @@ impl Drop for Busy {
 }
 
 impl Load {
-    /// Sets the limits: connections, and requests that are answered at once.
+    /// Sets the limits: connections, and requests in flight.
     pub fn set_limits(&self, connections: usize, requests: usize) {
         let gauge = |value: usize| i64::try_from(value).unwrap_or(i64::MAX);
         self.connections_max.set(gauge(connections));
@@ -45,13 +45,13 @@ impl Load {
         Busy::begin(&self.connections)
     }
 
-    /// Counts a request that is being answered.
+    /// Counts a request in flight.
     #[must_use]
     pub fn request(&self) -> Busy {
         Busy::begin(&self.requests)
     }
 
-    /// Counts a request or connection that was refused because there are too many.
+    /// Counts a request or connection that was rejected because of overload.
     pub fn turn_away(&self) {
         self.turned_away.inc();
     }

@@ -22,13 +22,15 @@ const PER_CLIENT_MAX: usize = 8;
 pub(crate) const NETWORK_TIME: Duration = Duration::from_secs(30);
 /// Maximum number of concurrent requests from a mount to one external system, per node.
 const PER_SYSTEM_MAX: usize = 32;
-/// Number of limits of a mount. Systems share them, so that a mount with many systems that hang cannot occupy all request slots.
+/// Number of limits of a mount. Systems share them, so that a mount with many systems that hang
+/// cannot occupy all request slots.
 const LIMITS_PER_MOUNT: u64 = 8;
 /// Maximum number of concurrent requests from a mount to external systems per client and node.
 /// Requests that change an external system are exempt, because they need a token.
 const PER_MOUNT_AND_CLIENT_MAX: usize = PER_SYSTEM_MAX / 2;
 
-/// A mount with its namespace. All namespaces have built-in mounts with the same ids, such as that of `sys/`.
+/// A mount with its namespace. All namespaces have built-in mounts with the same ids, such as that
+/// of `sys/`.
 pub(crate) type Place = (NamespaceId, MountId);
 
 /// The limits on a node's lookups.
@@ -112,8 +114,9 @@ impl Workers {
         }
     }
 
-    /// Runs a lookup that changes another system, or continues it. The error is the lookup itself: it is about to change
-    /// something and must be confirmed, see [`Lookups::pause`](holdfast_contract::Lookups::pause).
+    /// Runs a lookup that changes another system, or continues it. The error is the lookup itself:
+    /// it is about to change something and must be confirmed, see
+    /// [`Lookups::pause`](holdfast_contract::Lookups::pause).
     pub(crate) async fn change(&self, mount: Place, waiting: Waiting) -> Result<Answered, Waiting> {
         let Waiting {
             work,

@@ -15,7 +15,7 @@ use std::time::Duration;
 const LATENCY_S: [f64; 13] = [
     0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0,
 ];
-/// Upper bounds of the buckets for the time until a revoked secret is removed, seconds.
+/// Upper bounds of the buckets for the time until a lease's credentials are revoked, seconds.
 const REVOCATION_S: [f64; 8] = [0.1, 0.5, 1.0, 5.0, 30.0, 300.0, 3600.0, 36_000.0];
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -49,7 +49,8 @@ struct TaskLabel {
 
 type Histograms<L> = Family<L, Histogram, fn() -> Histogram>;
 
-/// A metric that appears with its description also while it has no values. So all names can be found on each node.
+/// A metric that appears with its description also while it has no values. So all names can be
+/// found on each node.
 #[derive(Debug)]
 pub(crate) struct Always<M>(pub(crate) M);
 
@@ -86,14 +87,14 @@ impl Background {
     }
 }
 
-/// What became of the removal of a revoked lease's secret.
+/// The outcome of an attempt to revoke a lease's credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Revocation {
-    /// The secret is removed, so many milliseconds after the lease had ended.
+    /// Revoked, with the milliseconds since the lease ended.
     Done(u64),
-    /// It will be tried again.
+    /// It will be retried.
     Failed,
-    /// It failed too often: an operator must remove the secret.
+    /// It failed too often: the lease is irrevocable.
     GivenUp,
 }
 
@@ -246,8 +247,9 @@ pub(crate) const fn operation(operation: Operation) -> &'static str {
     }
 }
 
-/// What a request is for: `fetch` reads secrets, `change` is any other use of a secrets engine. `unknown` has no mount: there is
-/// none, or the request failed before it was looked up, for example because there is no leader.
+/// What a request is for: `fetch` reads secrets, `change` is any other use of a secrets engine.
+/// `unknown` has no mount: there is none, or the request failed before it was looked up, for
+/// example because there is no leader.
 fn class(request: &Counted<'_>) -> &'static str {
     let reads = matches!(
         request.operation,
@@ -262,7 +264,8 @@ fn class(request: &Counted<'_>) -> &'static str {
     }
 }
 
-/// `denied` and `refused` are errors of clients, `upstream` those of other systems. The rest is the cluster's fault.
+/// `denied` and `refused` are errors of clients, `upstream` those of other systems. The rest is the
+/// cluster's fault.
 pub(crate) const fn outcome(result: &Result<Reply, Refusal>) -> &'static str {
     match result {
         Ok(_) => "ok",

@@ -1,9 +1,9 @@
-//! Decides whether a namespace may call other systems now, and tells the connectors who asks.
+//! Decides whether a namespace may call external systems now, and gives connectors its scope.
 //!
-//! - After the restore of another cluster's snapshot, all background work and all changes of other systems wait until an
-//!   operator resumes them.
-//! - The background work of a locked namespace waits until it is unlocked. Its leases are still revoked: a lock must not keep
-//!   credentials valid.
+//! - After the restore of another cluster's snapshot, all background work and all changes of other
+//!   systems wait until an operator resumes them.
+//! - The background work of a locked namespace waits until it is unlocked. Its leases are still
+//!   revoked: a lock must not keep credentials valid.
 //!
 //! Work that waits stays due and commits nothing, so it uses up no retries.
 
@@ -71,9 +71,9 @@ pub(crate) fn check(txn: &mut Txn, lookups: &Lookups) -> Result<(), Refusal> {
 
 /// Which leases of a tenant's mount are subject to the defaults for tenants when they are revoked.
 ///
-/// Earlier releases issued leases at any address, and these must stay revocable. A mount without this record has only such
-/// leases. The exception ends when the tenant changes the mount's connection settings, because it could otherwise aim a
-/// revocation at the node.
+/// Earlier releases issued leases at any address, and these must stay revocable. A mount without
+/// this record has only such leases. The exception ends when the tenant changes the mount's
+/// connection settings, because it could otherwise aim a revocation at the node.
 #[derive(Serialize, Deserialize)]
 struct Restricted {
     /// Milliseconds since the Unix epoch.

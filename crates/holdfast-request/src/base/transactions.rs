@@ -176,7 +176,7 @@ impl Base {
         }
     }
 
-    /// Runs a function in a transaction and commits it. Repeats this after lookups and conflicts.
+    /// Runs a function in a transaction and commits it. Retries after lookups and conflicts.
     /// The results of lookups are kept, so a conflict does not repeat a change in another system.
     pub(crate) async fn until_committed(
         &self,

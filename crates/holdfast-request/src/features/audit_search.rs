@@ -1,7 +1,8 @@
-//! `sys/audit-search`: searches the audit files of all nodes, because each node records only its own requests.
+//! `sys/audit-search`: searches the audit files of all nodes, because each node records only its
+//! own requests.
 //!
-//! The node that got the request has checked the caller's rights. It asks the others through the barrier, which lets only
-//! unsealed nodes ask.
+//! The node that got the request has checked the caller's rights. It asks the others through the
+//! barrier, which lets only unsealed nodes ask.
 
 use crate::base::Base;
 use crate::cluster::status::member;

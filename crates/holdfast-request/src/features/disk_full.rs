@@ -1,4 +1,4 @@
-//! Refuses to store more for clients while disks are full.
+//! Refuses new client data while disks are full.
 
 use crate::base::request::Request;
 use holdfast_barrier::{Barrier, Txn};

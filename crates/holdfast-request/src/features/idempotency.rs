@@ -1,13 +1,15 @@
 //! Idempotent retries of writes (`Idempotency-Key`).
 //!
-//! A client that got no answer cannot know whether its write took effect. With this header it sends the same request again, to
-//! any node, and the write takes effect once. Nothing is stored for this: all evaluations of the request, on all nodes, derive
-//! the ids of their transactions from the header, and the state machine applies only the first transaction with an id.
+//! A client that got no answer cannot know whether its write took effect. With this header it sends
+//! the same request again, to any node, and the write takes effect once. Nothing is stored for
+//! this: all evaluations of the request, on all nodes, derive the ids of their transactions from
+//! the header, and the state machine applies only the first transaction with an id.
 //!
-//! - Evaluations are numbered, because one that conflicted must not succeed later. An evaluation uses the first number that has
-//!   no outcome yet, so at most one of them takes effect.
+//! - Evaluations are numbered, because one that conflicted must not succeed later. An evaluation
+//!   uses the first number that has no outcome yet, so at most one of them takes effect.
 //! - An id depends on the token and the whole request. Nobody can use up the id of another client.
-//! - The header contains an index that the client saw before its first attempt. The ids are new after it.
+//! - The header contains an index that the client saw before its first attempt. The ids are new
+//!   after it.
 //! - The response is derived from the log entry that took effect, whichever attempt made it.
 
 use crate::base::index;

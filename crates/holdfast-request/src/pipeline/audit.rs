@@ -1,10 +1,13 @@
 //! Writes the audit records of requests.
 //!
-//! - The record of a request is durable before its first lookup, commit or refusal; otherwise the request fails and
-//!   changes nothing. The record of the response is durable before the answer.
-//! - Every transaction reads the settings, so no change commits on a node that does not know a new device yet.
-//! - Operators can disable a device, seal the cluster, transfer leadership and read metrics even if no device works.
-//! - A sealed node has no key. Its records contain no values, and the request does not depend on them.
+//! - The record of a request is durable before its first lookup, commit or refusal; otherwise the
+//!   request fails and changes nothing. The record of the response is durable before it is sent.
+//! - Every transaction reads the settings, so no change commits on a node that does not know a new
+//!   device yet.
+//! - Operators can disable a device, seal the cluster, transfer leadership and read metrics even if
+//!   no device works.
+//! - A sealed node has no key. Its records contain no values, and the request does not depend on
+//!   them.
 
 use super::evaluate::Seen;
 use super::steps;
@@ -165,7 +168,8 @@ impl Core {
         Record::new(&subject, hasher, device)
     }
 
-    /// Tries devices that the request is about to enable, so that a wrong address cannot stop the cluster.
+    /// Tries devices that the request is about to enable, so that a wrong address cannot stop the
+    /// cluster.
     async fn check_new_devices(
         &self,
         trail: &Trail,
@@ -191,7 +195,8 @@ impl Core {
         Ok(())
     }
 
-    /// Records a change of the node that needs no token. It may be sealed, so this is not required to succeed.
+    /// Records a change of the node that needs no token. It may be sealed, so this is not required
+    /// to succeed.
     pub(super) async fn audit_action(
         &self,
         trail: &mut Trail,
@@ -234,7 +239,8 @@ impl Core {
         }
     }
 
-    /// Records the response. If that fails, revokes what the response contains and returns an error instead.
+    /// Records the response. If that fails, revokes what the response contains and returns an error
+    /// instead.
     pub(super) async fn audit_response(
         &self,
         trail: Trail,

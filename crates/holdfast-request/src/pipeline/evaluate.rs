@@ -32,9 +32,9 @@ pub(super) enum Next {
     Nothing,
     /// Run an action of the node itself.
     Act(NodeAction, Fields),
-    /// Create the secret of a pending lease.
+    /// Create the credentials of a pending lease.
     CreateLease(LeaseId),
-    /// Remove the secrets of revoked leases.
+    /// Revoke the credentials of ended leases.
     RevokeLeases(Vec<(MountId, String)>),
     /// Send events.
     Subscribe(Subscription),
@@ -189,8 +189,8 @@ impl Evaluation<'_, '_> {
         Ok(evaluated?)
     }
 
-    /// Finds the namespace and the mount of the request. A namespace is given by a header, by the beginning of the path,
-    /// or both. Mounts and namespaces cannot have the same path.
+    /// Finds the namespace and the mount of the request. A namespace is given by a header, by the
+    /// beginning of the path, or both. Mounts and namespaces cannot have the same path.
     fn locate(&mut self) -> Result<Option<(Arc<MountEntry>, CanonPath)>, Refusal> {
         let mut given = self.seen.request.given_namespace();
         if !given.is_empty() && sys::ignores_namespace(&self.seen.request.path) {
@@ -240,8 +240,9 @@ impl Evaluation<'_, '_> {
         }
     }
 
-    /// Whether the caller may know that the namespace exists: it has rights there. Everyone knows the root namespace. For
-    /// others, errors must be the same as if the namespace did not exist.
+    /// Whether the caller may know that the namespace exists: it has permissions there. Everyone
+    /// knows the root namespace. For others, errors must be the same as if the namespace did not
+    /// exist.
     fn knows_namespace(&mut self) -> Result<bool, Refusal> {
         if self.seen.namespace.id == NamespaceId::ROOT {
             return Ok(true);
@@ -334,7 +335,8 @@ impl Evaluation<'_, '_> {
         steps::after_handler(&mut ctx, seen, &acl, matched.route, &call, reply)
     }
 
-    /// The call of a handler. Invalid parameters must be reported only after the policy check; otherwise there are warnings.
+    /// The call of a handler. Invalid parameters must be reported only after the policy check;
+    /// otherwise there are warnings.
     fn call(&self, matched: &Matched) -> (Call, Result<Vec<String>, Refusal>) {
         let (fields, decoded) = match self
             .seen

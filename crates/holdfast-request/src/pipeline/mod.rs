@@ -16,8 +16,8 @@
 //! - Errors that depend on stored state are sent only after a linearizable read. If the first
 //!   evaluation used the local state, the request is evaluated again.
 //! - So are lookups that change another system, and all requests to other systems for a write: they
-//!   take effect before a commit could show that the token was revoked. It can also be revoked while
-//!   the node connects, so the request is evaluated once more just before each change there.
+//!   take effect before a commit could show that the token was revoked. It can also be revoked
+//!   while the node connects, so the request is evaluated once more just before each change there.
 //! - The use of a token with limited uses is committed before the response is sent, even if the
 //!   request fails.
 
@@ -53,10 +53,11 @@ pub struct Answer {
     pub request_id: String,
     /// Kind of the request's mount; empty if no mount was found.
     pub mount_type: String,
-    /// The index of the state that the response was read from, for `X-Vault-Index`; `None` if it was not read from
-    /// stored state.
+    /// The index of the state that the response was read from, for `X-Vault-Index`; `None` if it
+    /// was not read from stored state.
     pub index: Option<u64>,
-    /// Maximum age of that state in milliseconds. `None` for linearizable reads, or if the age is unknown.
+    /// Maximum age of that state in milliseconds. `None` for linearizable reads, or if the age is
+    /// unknown.
     pub age_ms: Option<u64>,
     /// What a rate limit quota allows the client, if the response shows it.
     pub rate: Option<RateState>,

@@ -1,4 +1,5 @@
-//! The points at which the pipeline calls the features, in the order in which a request passes them.
+//! The points at which the pipeline calls the features, in the order in which a request passes
+//! them.
 
 pub(super) use crate::features::anomalies::Access;
 pub(super) use crate::features::quotas::RateState;

@@ -1,4 +1,5 @@
-//! The seal: initialization, Shamir shares, auto-unseal, the keyring, and recovery of a lost quorum.
+//! The seal: initialization, Shamir shares, auto-unseal, the keyring, and recovery of a lost
+//! quorum.
 
 pub(crate) mod automatic;
 pub(crate) mod ceremonies;

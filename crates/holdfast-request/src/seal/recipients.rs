@@ -1,4 +1,4 @@
-//! Shares and tokens that are encrypted to people.
+//! Encrypts shares and tokens to PGP keys and age recipients.
 
 use crate::base::Base;
 use base64::Engine;

@@ -1,4 +1,5 @@
-//! Recovery from the loss of a majority. There is no leader, so tokens cannot be checked: key holders authorise it.
+//! Recovery from a loss of quorum. There is no leader, so tokens cannot be checked: key holders
+//! authorize it.
 
 use crate::base::Base;
 use holdfast_barrier::{Approved, Barrier, Completed, UnsealError};

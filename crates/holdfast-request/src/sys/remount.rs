@@ -1,6 +1,7 @@
 //! `sys/remount`: moves a secrets engine or auth method to another path.
 //!
-//! This takes one transaction. Data, leases and tokens belong to the mount's id, which does not change.
+//! This takes one transaction. Data, leases and tokens belong to the mount's id, which does not
+//! change.
 
 use super::mounts::check_path;
 use crate::features::quotas;

@@ -1,4 +1,4 @@
-//! `sys/rotations`: the secrets of all engines that are changed regularly.
+//! `sys/rotations`: the rotated secrets of all engines.
 
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_contract::{

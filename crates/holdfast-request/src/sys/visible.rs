@@ -1,5 +1,5 @@
-//! `sys/internal/ui/mounts`: the mounts that are visible to the caller. Vault's CLI calls this before every `kv`
-//! command, to find out the engine's version.
+//! `sys/internal/ui/mounts`: the mounts that are visible to the caller. Vault's CLI calls this
+//! before every `kv` command, to find out the engine's version.
 
 use super::mounts::shown_with_kind;
 use holdfast_access::Acl;

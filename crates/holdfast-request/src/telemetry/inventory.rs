@@ -1,5 +1,5 @@
-//! How many secrets are too old or unused. The leader counts them in small steps, because that reads the metadata of all
-//! secrets.
+//! How many secrets are too old or unused. The leader counts them in small steps, because that
+//! reads the metadata of all secrets.
 
 use super::sheet::{Labels, Sheet, label};
 use crate::base::Base;

@@ -1,5 +1,5 @@
-//! The built-in probe: every minute, the leader writes, reads on every node, rotates and revokes a test record. The metrics show
-//! the results.
+//! The built-in probe: every minute, the leader writes, reads on every node, rotates and revokes a
+//! test record. The metrics show the results.
 
 use super::sheet::{Sheet, label};
 use holdfast_barrier::{Barrier, ProbeStep, Probed};

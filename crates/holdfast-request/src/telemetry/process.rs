@@ -1,4 +1,5 @@
-//! Memory, processor time and open files of this process, under the names that Prometheus' own libraries use.
+//! Memory, CPU time and open file descriptors of this process, under the names that Prometheus' own
+//! libraries use.
 
 use super::sheet::{Labels, Sheet};
 use prometheus_client::metrics::counter::ConstCounter;

@@ -1,7 +1,7 @@
-//! The state of this node and what it knows of the others.
+//! Metrics about this node and its peers.
 //!
-//! A sealed node cannot check the token of whoever reads its metrics. So the `peer` metrics of the other nodes show that it is
-//! sealed.
+//! A sealed node cannot check the token of whoever reads its metrics. So the `peer` metrics of the
+//! other nodes show that it is sealed.
 
 use super::inventory::Inventory;
 use super::probe::Probes;

@@ -1,4 +1,4 @@
-//! The cluster's certificate authority, stored as an encrypted record: only unsealed nodes can issue certificates.
+//! The cluster CA, stored as an encrypted record: only unsealed nodes can issue certificates.
 
 use super::carried;
 use crate::base::Base;

@@ -1,5 +1,6 @@
-//! Decides which change of the members is due: a vote for a node that has caught up, the removal of a replaced or dead
-//! one. Every node observes the others, so that a new leader knows their past; only the leader acts.
+//! Autopilot: decides which membership change is due, such as promoting a node that has caught up,
+//! or removing a replaced or dead one. Every node observes the others, so that a new leader knows
+//! their history; only the leader acts.
 
 use super::plans::Plans;
 use crate::cluster::status::member;

@@ -1,5 +1,5 @@
-//! What the running cluster knows of its members outlives the restore of a snapshot: its certificate authority, the next node
-//! id, and what each node is meant to be. The snapshot can be old, or of another cluster.
+//! Carries membership data across a snapshot restore: the cluster CA, the next node ID, and each
+//! node's intended role. The snapshot can be old, or of another cluster.
 
 use super::plans::{self, Plans};
 use super::{authority, invitations};
@@ -60,7 +60,7 @@ pub(crate) async fn restore_members(base: &Base, trusted_pem: &str) -> Result<()
     }
 }
 
-/// Fails until [`Core::restore_members`] has run.
+/// Fails until [`restore_members`] has run.
 pub(super) fn check(txn: &Txn) -> Result<(), Refusal> {
     if txn.has_carried()? {
         let text = "a snapshot was just restored, and the members are not known yet; try again";

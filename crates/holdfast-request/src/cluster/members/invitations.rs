@@ -1,8 +1,8 @@
 //! Invitations for new nodes. Each lets one machine join, which then has an identity of its own.
 //!
 //! - A token contains a keyed hash, so invented tokens are refused without reading state.
-//! - The first machine that uses an invitation is known by its public key. It can ask again after a crash, and gets a new
-//!   node id each time: ids are never reused.
+//! - The first machine that uses an invitation is known by its public key. It can ask again after a
+//!   crash, and gets a new node id each time: ids are never reused.
 
 use super::authority;
 use super::plans::Plan;

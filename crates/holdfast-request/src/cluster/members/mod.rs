@@ -1,4 +1,4 @@
-//! Members of the cluster: how new machines join, and what the leader does by itself.
+//! Cluster membership: how new nodes join, and the leader's autopilot loop.
 
 pub(crate) mod authority;
 mod autopilot;

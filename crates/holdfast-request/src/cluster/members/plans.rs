@@ -1,4 +1,4 @@
-//! What operators want each node to be. The leader brings the members to it.
+//! The role that operators intend for each node. The leader reconciles the membership with it.
 
 use crate::base::Base;
 use crate::base::transactions::DEADLINE;

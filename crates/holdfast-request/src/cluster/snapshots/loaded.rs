@@ -1,4 +1,5 @@
-//! Snapshots from which clients read single secrets. Each is known only to the node that loaded it, for an hour.
+//! Snapshots from which clients read single secrets. Each is known only to the node that loaded it,
+//! for an hour.
 
 use super::files::{self, FileError};
 use super::{BEGINNING_TIME, blocking, not_received};

@@ -1,7 +1,7 @@
 //! Makes all jobs run after a snapshot was restored.
 //!
-//! The snapshot says when they run next, and what other systems contain. Both are outdated: the passwords of static roles, for
-//! example, may have been changed after it was saved.
+//! The snapshot says when they run next, and what other systems contain. Both are outdated: the
+//! passwords of static roles, for example, may have been changed after it was saved.
 
 use crate::base::Base;
 use holdfast_barrier::{Name, Stored, Txn};

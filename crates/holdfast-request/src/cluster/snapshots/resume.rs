@@ -1,4 +1,4 @@
-//! What operators decide after a snapshot was restored.
+//! Lets operators resume outbound work after a snapshot restore.
 
 use holdfast_contract::{Call, Context, Guard, Method, Refusal, Reply, Route};
 use serde_json::json;

@@ -3,9 +3,9 @@
 //! ```text
 //! PREFIX-20260102T030405Z-INDEX-CLUSTER.snap
 //! ```
-//! The time is the cluster's clock, which never goes back. The clock of a node can be wrong: a snapshot from the future would
-//! count as the newest for years. Clusters may share a prefix, above all a cluster and its restored copy, so each deletes only
-//! the files with its own fingerprint.
+//! The time is the cluster's clock, which never goes back. The clock of a node can be wrong: a
+//! snapshot from the future would count as the newest for years. Clusters may share a prefix, above
+//! all a cluster and its restored copy, so each deletes only the files with its own fingerprint.
 
 use super::files;
 use holdfast_barrier::snapshot::SnapshotHeader;

@@ -1,5 +1,5 @@
-//! Places for snapshots that clients without a token send. That is possible only while nobody has a token: before a cluster is
-//! initialised, and after an interrupted restore.
+//! Slots for unauthenticated snapshot uploads. That is possible only while nobody has a token:
+//! before a cluster is initialized, and after an interrupted restore.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};

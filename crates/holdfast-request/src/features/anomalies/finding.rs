@@ -1,6 +1,7 @@
-//! Findings: unusual accesses, with one for each cause. Records of the mount `sys/` in the namespace of the secrets:
-//! `unusual-access/<id>`. The id is a keyed hash of the cause, so whatever has the same cause is added to the same finding, until
-//! somebody marks that as expected. Further secrets are then added to a new one.
+//! Findings: unusual accesses, with one for each cause. Records of the mount `sys/` in the
+//! namespace of the secrets: `unusual-access/<id>`. The id is a keyed hash of the cause, so
+//! whatever has the same cause is added to the same finding, until somebody marks that as expected.
+//! Further secrets are then added to a new one.
 
 use super::profile::{Counts, FADE_DAYS, Moment, Profile, Reason};
 use super::recent::{Read, Seen, network_text};

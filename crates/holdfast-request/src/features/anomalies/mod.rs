@@ -1,8 +1,9 @@
-//! Unusual access to secrets: a caller, a network or an hour that is new for a secret, or a sudden rate.
+//! Unusual access to secrets: a caller, a network or an hour that is new for a secret, or a sudden
+//! rate.
 //!
-//! Reads write nothing. They pass through a queue into the memory of their node (`recent`). Every few seconds the node
-//! compares what is new there with what is usual (`profile`), which the cluster stores in small encrypted records. What
-//! differs becomes a finding (`finding`). Limits:
+//! Reads write nothing. They pass through a queue into the memory of their node (`recent`). Every
+//! few seconds the node compares what is new there with what is usual (`profile`), which the
+//! cluster stores in small encrypted records. What differs becomes a finding (`finding`). Limits:
 //! - a full queue or memory leaves out reads, and a metric counts them;
 //! - the numbers of profiles and findings in a namespace are limited, and so is the size of each;
 //! - what did not happen for 90 days is not usual any more.

@@ -1,4 +1,4 @@
-//! What is usual for a secret.
+//! Access profiles: the usual callers, networks, hours and read rate of a secret.
 //!
 //! ```text
 //! access-profile/<mount>/<directory>/<name>   Profile   of a secret

@@ -1,4 +1,4 @@
-//! What a node has seen in the present hour.
+//! The reads that a node has seen in the current hour.
 
 use holdfast_contract::{Caller, MountEntry};
 use holdfast_types::{CanonPath, MountId, NamespaceId};

@@ -1,16 +1,19 @@
-//! Requests that wait for approval, because a policy has a `control_group` for their path.
+//! Control groups: requests that wait for approval, because a policy has a `control_group` for
+//! their path.
 //!
 //! ```text
 //! system mount, "approval", accessor       → Waiting   what approvers see, and who has approved
 //! content of the wrapping token, "request" → Held      the request itself
 //! ```
-//! - The request is stored, not its response: nothing is carried out before the approvals. The requester gets a wrapping
-//!   token, as for a wrapped response.
+//! - The request is stored, not its response: nothing is carried out before the approvals. The
+//!   requester gets a wrapping token, as for a wrapped response.
 //! - The wrapping token is a child of the requester's token and ends with it.
-//! - Unwrapping sends the request through the whole pipeline again, as the requester, with the rights of that moment. The
-//!   approvals are checked and used up in the transaction that carries the request out.
+//! - Unwrapping sends the request through the whole pipeline again, as the requester, with the
+//!   rights of that moment. The approvals are checked and used up in the transaction that carries
+//!   the request out.
 //! - An approval counts for each factor that names a group of the approver, as in Vault.
-//! - All of this belongs to the namespace of the requester's token, because its policies name groups of that namespace.
+//! - All of this belongs to the namespace of the requester's token, because its policies name
+//!   groups of that namespace.
 
 mod notify;
 pub(crate) mod routes;

@@ -1,6 +1,7 @@
-//! Settings for requests that wait for approval, and the webhook that learns about them.
+//! Control group settings, and the webhook that announces pending requests.
 //!
-//! A job on the leader sends one message for each request, until the webhook accepts it or the request ends.
+//! A job on the leader sends one message for each request, until the webhook accepts it or the
+//! request ends.
 
 use super::summary::is_word;
 use super::{Waiting, all, name};

@@ -1,9 +1,10 @@
 //! Subscriptions to changes (`sys/events/subscribe`).
 //!
-//! Nothing is written for events. While anybody subscribes, one task per node derives them from the log entries that the node
-//! has applied (`feed`), and each subscriber takes those that its token may see (`subscriber`). So a node that is behind
-//! sends late, and a subscriber that is slow holds up nobody. A subscriber can continue on any node, as far back as its log
-//! goes. Where it does not, the subscriber gets an explicit message.
+//! Nothing is written for events. While anybody subscribes, one task per node derives them from the
+//! log entries that the node has applied (`feed`), and each subscriber takes those that its token
+//! may see (`subscriber`). So a node that is behind sends late, and a subscriber that is slow holds
+//! up nobody. A subscriber can continue on any node, as far back as its log goes. Where it does
+//! not, the subscriber gets an explicit message.
 
 mod feed;
 pub(crate) mod routes;

@@ -1,7 +1,7 @@
 //! One subscriber: selects the events that it wants and that its token may see.
 //!
-//! Rights are judged when an event is sent, on a state that is not older than the event. A token that was revoked or has
-//! expired ends the subscription within [`CHECK_INTERVAL`].
+//! Rights are judged when an event is sent, on a state that is not older than the event. A token
+//! that was revoked or has expired ends the subscription within [`CHECK_INTERVAL`].
 
 use super::feed::{Indexed, Part, Place};
 use crate::base::index;

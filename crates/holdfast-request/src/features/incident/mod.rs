@@ -1,8 +1,8 @@
 //! `sys/incident/`: what a leaked credential could reach, and what is left to do about it.
 //!
-//! A client asks what a token, an entity or the secret at a path could reach, opens an incident with this plan, and revokes
-//! the credential on the usual routes. The plan is stored, because it cannot be found again after that. So anyone can
-//! continue the work.
+//! A client asks what a token, an entity or the secret at a path could reach, opens an incident
+//! with this plan, and revokes the credential on the usual routes. The plan is stored, because it
+//! cannot be found again after that. So anyone can continue the work.
 
 mod credential;
 mod open;

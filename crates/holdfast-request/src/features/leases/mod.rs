@@ -1,11 +1,13 @@
-//! Creates and removes secrets in other systems. Two transactions ensure that a crash leaves no secret behind:
+//! Creates and revokes dynamic credentials. Two transactions ensure that a crash leaves no secret
+//! behind:
 //!
 //! ```text
 //! create   1. commit the lease as pending, with all data for revocation   2. create the secret   3. commit it as active
 //! revoke   1. commit the lease as revoked                                 2. remove the secret   3. delete the lease
 //! ```
-//! If the node crashes in between, the lease becomes due in the expiry index and the leader revokes it. If the secret
-//! may have been created late, it is removed a second time after an hour. The third step also fails if the client has left.
+//! If the node crashes in between, the lease becomes due in the expiry index and the leader revokes
+//! it. If the secret may have been created late, it is removed a second time after an hour. The
+//! third step also fails if the client has left.
 
 pub(crate) mod issue;
 pub(crate) mod routes;

@@ -4,9 +4,9 @@
 //! Auth  mount id, "failed", alias  → Failures
 //! Auth  mount id, "locked", alias  → Lockout
 //! ```
-//! Failures of unknown users are counted too, so that responses do not reveal which users exist. A successful login
-//! forgets them. Records are deleted when they expire; the time for a password check limits how fast they can be
-//! created.
+//! Failures of unknown users are counted too, so that responses do not reveal which users exist. A
+//! successful login forgets them. Records are deleted when they expire; the time for a password
+//! check limits how fast they can be created.
 
 pub(crate) mod routes;
 

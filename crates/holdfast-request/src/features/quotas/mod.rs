@@ -1,12 +1,16 @@
-//! Quotas. Each namespace has one record with those that were set in it. They limit the namespace and those below it.
+//! Quotas. Each namespace has one record with those that were set in it. They limit the namespace
+//! and those below it.
 //!
-//! - **Rate limits** apply before anything else, on each node by itself. Of the quotas that were set in one namespace, the
-//!   most specific one applies: for a login role, then for a path, a mount, and a namespace. A request must be within the
-//!   limits of each namespace, so a tenant cannot raise the operator's. Each node reads the quotas once per second.
-//! - **Lease counts** are limited by the transaction that creates a lease ([`holdfast_lease::limits`]).
+//! - **Rate limits** apply before anything else, on each node by itself. Of the quotas that were
+//!   set in one namespace, the most specific one applies: for a login role, then for a path, a
+//!   mount, and a namespace. A request must be within the limits of each namespace, so a tenant
+//!   cannot raise the operator's. Each node reads the quotas once per second.
+//! - **Lease counts** are limited by the transaction that creates a lease
+//!   ([`holdfast_lease::limits`]).
 //!
-//! Operators must be able to end an overload. Requests that show a node's state or unseal it have no limit, and neither have
-//! callers with `sudo` on the path whose token belongs to the quota's namespace or one above it.
+//! Operators must be able to end an overload. Requests that show a node's state or unseal it have
+//! no limit, and neither have callers with `sudo` on the path whose token belongs to the quota's
+//! namespace or one above it.
 
 mod grouping;
 pub(crate) mod rate_limit;

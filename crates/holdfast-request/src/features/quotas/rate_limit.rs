@@ -1,7 +1,7 @@
 //! Counts the requests of each client in memory, for rate limit quotas.
 //!
-//! The memory is limited: when there are too many clients, new ones share one counter per quota, so that a flood from many
-//! addresses does not affect the others.
+//! The memory is limited: when there are too many clients, new ones share one counter per quota, so
+//! that a flood from many addresses does not affect the others.
 
 use holdfast_types::NamespaceId;
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! `sys/quotas`: limits on the rate of requests and on the number of leases. Each namespace has its own quotas, for itself
-//! and those below it.
+//! `sys/quotas`: limits on the rate of requests and on the number of leases. Each namespace has its
+//! own quotas, for itself and those below it.
 
 use crate::features::quotas::{self, Grouping, LeaseQuota, Quotas, RateQuota};
 use holdfast_access::tokens;

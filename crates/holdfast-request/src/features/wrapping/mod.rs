@@ -1,5 +1,6 @@
-//! Response wrapping: the client gets a token instead of the response. The token can be exchanged for the response once,
-//! on any node. Content and token are written and deleted in one transaction.
+//! Response wrapping: the client gets a token instead of the response. The token can be exchanged
+//! for the response once, on any node. Content and token are written and deleted in one
+//! transaction.
 
 pub(crate) mod routes;
 

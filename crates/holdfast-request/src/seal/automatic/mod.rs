@@ -1,7 +1,7 @@
-//! Actions on automatic seals: other systems that can unseal the cluster.
+//! Auto-unseal: actions on the external systems that can unseal the cluster.
 //!
-//! Only the configuration file of a node says how to reach a system, so callers of the API can neither choose addresses nor
-//! learn credentials.
+//! Only the configuration file of a node says how to reach a system, so callers of the API can
+//! neither choose addresses nor learn credentials.
 
 pub(crate) mod routes;
 

@@ -1,4 +1,4 @@
-//! Routes for automatic seals: other systems that can unseal the cluster.
+//! Routes for auto-unseal.
 
 use holdfast_contract::{Field, FieldKind, Guard, Method, NodeAction, Operation, Route};
 

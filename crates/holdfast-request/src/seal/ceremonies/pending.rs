@@ -1,4 +1,4 @@
-//! `sys/ceremonies`: what waits for key holders.
+//! `sys/ceremonies`: the ceremonies that wait for key holders.
 
 use super::transcripts::{describe, describe_verification, shown_participants};
 use crate::base::Base;

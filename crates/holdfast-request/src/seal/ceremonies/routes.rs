@@ -1,6 +1,7 @@
 //! Routes of ceremonies.
 //!
-//! Starting and cancelling one needs a share or `sudo`. Submitting a share needs nothing else: the share is the proof.
+//! Starting and cancelling one needs a share or `sudo`. Submitting a share needs nothing else: the
+//! share is the proof.
 
 use crate::seal::ceremonies::{read_transcripts, xor};
 use base64::Engine;

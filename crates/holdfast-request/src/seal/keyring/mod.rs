@@ -1,7 +1,9 @@
-//! The leader's work on the key ring: rotates it when it is due, re-encrypts older records, then erases the old keys.
+//! Keyring maintenance on the leader: rotates it when it is due, re-encrypts older records, then
+//! erases the old keys.
 //!
-//! The position is stored with the records that were re-encrypted, so a new leader continues there. Each step is one small
-//! transaction, followed by a pause of several times its duration, so that requests have priority.
+//! The position is stored with the records that were re-encrypted, so a new leader continues there.
+//! Each step is one small transaction, followed by a pause of several times its duration, so that
+//! requests have priority.
 
 pub(crate) mod routes;
 

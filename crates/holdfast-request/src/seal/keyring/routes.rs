@@ -1,4 +1,4 @@
-//! `sys/rotate` and `sys/key-status`: the key ring, which encrypts all records.
+//! `sys/rotate` and `sys/key-status`: the keyring, which encrypts all records.
 
 use crate::seal::keyring::{Progress, Schedule};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
