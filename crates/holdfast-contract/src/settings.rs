@@ -24,21 +24,21 @@ impl NodeSettings {
     };
 }
 
-/// Unsafe behaviour of earlier releases that an operator can switch on again.
+/// Unsafe behavior of earlier releases that an operator can re-enable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Compatibility {
-    /// Accept fields of Vault that Holdfast does not enforce.
+    /// Accept Vault request fields that Holdfast does not enforce.
     pub ignore_unsupported_fields: bool,
-    /// Do not pause outgoing work when this node restores the snapshot of another cluster.
+    /// Do not pause outbound work when this node restores the snapshot of another cluster.
     pub resume_after_restore: bool,
-    /// Accept a chosen token `id` outside the root namespace.
+    /// Accept a custom token `id` outside the root namespace.
     pub token_ids_in_namespaces: bool,
-    /// Let `sudo` lift a lock that was set from a namespace above the caller's.
+    /// Let `sudo` lift a lock that was set from an ancestor of the caller's namespace.
     pub unlock_from_locked_namespace: bool,
 }
 
-/// Limits of namespaces.
+/// Limits on namespaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NamespaceLimits {
