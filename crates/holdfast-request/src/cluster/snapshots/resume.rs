@@ -1,4 +1,4 @@
-//! Lets operators resume outbound work after a snapshot restore.
+//! Routes for after a snapshot restore: resume outbound work, and revoke older AppRole secret IDs.
 
 use holdfast_contract::{Call, Context, Guard, Method, Refusal, Reply, Route};
 use serde_json::json;

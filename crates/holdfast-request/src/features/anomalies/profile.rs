@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! access-profile/<mount>/<directory>/<name>   Profile   of a secret
-//! access-profile/<mount>/<directory>/"/"      Profile   of all secrets in a directory that have none of their own
+//! access-profile/<mount>/<directory>/"/"      Profile   of the other secrets of a directory
 //! access-profile/<mount>/"/"/"/"              Profile   of all other secrets of a mount
 //! ```
 //! These are records of the mount `sys/` in the secret's namespace.

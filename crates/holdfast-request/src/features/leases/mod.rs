@@ -2,9 +2,10 @@
 //! behind:
 //!
 //! ```text
-//! create   1. commit the lease as pending, with all data for revocation   2. create the secret   3. commit it as active
-//! revoke   1. commit the lease as revoked                                 2. remove the secret   3. delete the lease
+//! create   1. commit the lease as pending   2. create the secret   3. commit it as active
+//! revoke   1. commit the lease as revoked   2. revoke the secret   3. delete the lease
 //! ```
+//! A pending lease contains all data for its revocation.
 //! If the node crashes in between, the lease becomes due in the expiry index and the leader revokes
 //! it. If the secret may have been created late, it is removed a second time after an hour. The
 //! third step also fails if the client has left.
