@@ -197,7 +197,6 @@ impl Ci {
     }
 
     fn docs(&mut self, progress: &mut Progress) -> Result<String> {
-        // RUSTDOCFLAGS would replace the flags in `.cargo/config.toml`. This option adds to them.
         let flags = r#"--config build.rustdocflags=["-D","warnings"]"#;
         let args = "doc --locked --workspace --no-deps --document-private-items";
         self.cargo(progress, "docs", &format!("{flags} {args}"))

@@ -25,11 +25,15 @@ const MUTANT_SEEDS: &str = "0..200";
 /// The seeded bugs. The product's source does not contain them.
 const MUTANTS: &str = "xtask/mutants.patch";
 const LIMIT: Duration = Duration::from_mins(15);
+/// xtask is compiled with the same flags as the simulator, so it can check its own.
+const NOT_DETERMINISTIC: &str =
+    "determinism requires `--cfg tokio_unstable`: add it to RUSTFLAGS, or unset RUSTFLAGS";
 
 /// Builds the simulator and replaces this process with it.
 pub(crate) fn run(places: &Places, mut args: Args) -> Result<ExitCode> {
     let release = args.flag("--release");
     let args = args.rest();
+    ensure!(cfg!(tokio_unstable), NOT_DETERMINISTIC);
     if args.iter().any(|arg| arg.starts_with("--mutant")) {
         build_with_mutants(places, release)?;
     } else {
@@ -105,6 +109,7 @@ fn output(command: &mut Command) -> Result<String> {
 
 /// The CI step `sim`: runs seeds and checks determinism. Returns a note for the table.
 pub(crate) fn ci(program: &Path, progress: &mut Progress) -> Result<String> {
+    ensure!(cfg!(tokio_unstable), NOT_DETERMINISTIC);
     let run = |progress: &mut Progress, seeds| -> Result<Value> {
         let mut command = Command::new(program);
         command.args(["--seeds", seeds, "--traces", "--json"]);

@@ -13,14 +13,9 @@
 //! - Equal seeds give byte-identical traces. [`Outcome::trace`] is a hash of every event with its virtual time.
 //!
 //! # Caller contract
-//! 1. Build with `--cfg tokio_unstable` (`.cargo/config.toml` does), so that tokio's own random choices are seeded
-//!    too.
+//! 1. Build with `--cfg tokio_unstable` (`.cargo/config.toml` does), which seeds tokio's own random
+//!    choices. Without it, runs are not deterministic.
 //! 2. One run uses one thread. Runs on several threads are independent.
-
-#[cfg(not(tokio_unstable))]
-compile_error!(
-    "the simulator needs `--cfg tokio_unstable`; a RUSTFLAGS variable overrides .cargo/config.toml"
-);
 
 mod accounts;
 mod cluster;
@@ -44,3 +39,9 @@ pub use invariants::InvariantViolation;
 pub use panics::catch_panic;
 pub use run::{Failure, Options, Outcome, run};
 pub use trace::Detail;
+
+#[cfg(not(tokio_unstable))]
+#[test]
+fn runs_are_deterministic() -> Result<(), &'static str> {
+    Err("determinism requires `--cfg tokio_unstable`: add it to RUSTFLAGS, or unset RUSTFLAGS")
+}

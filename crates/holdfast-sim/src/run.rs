@@ -20,7 +20,6 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::runtime::RngSeed;
 use tokio::time::Instant;
 
 /// What a lying disk acknowledges without syncing.
@@ -166,12 +165,11 @@ impl Outcome {
 /// Runs a seed on this thread. Replaces the process's panic hook; panics are recorded, not printed.
 #[must_use]
 pub fn run(seed: u64, options: Options) -> Outcome {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
-        .build()
-        .expect("a runtime without IO needs no system resources");
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_time().start_paused(true);
+    #[cfg(tokio_unstable)]
+    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+    let runtime = builder.build().expect("a runtime without IO cannot fail");
     panics::install_hook();
     accounts::reset();
     let mut outcome = runtime.block_on(simulate(seed, options));
