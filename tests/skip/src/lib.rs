@@ -31,7 +31,7 @@ pub fn are_installed<P: AsRef<Path>>(programs: &[P]) -> bool {
 pub fn client_program(variable: &str) -> Option<PathBuf> {
     let found = env::var_os(variable).map(PathBuf::from);
     if found.is_none() {
-        missing(&format!("{variable} is not set"));
+        missing(&format!("{variable} is not set (see docs/install.md)"));
     }
     found
 }
