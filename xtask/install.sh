@@ -12,12 +12,21 @@ as_root() {
   if [ "$(id -u)" -eq 0 ]; then "$@"; else sudo -n "$@"; fi
 }
 
+# With HOLDFAST_NO_APT, prints a command for root and fails. install.rs matches the message.
+announce() {
+  command=$*
+  [ "$(id -u)" -eq 0 ] || command="sudo sh -c '$command'"
+  needed="system packages are needed: $command"
+  [ -z "${HOLDFAST_NO_APT:-}" ] || fail "$needed"
+}
+
 # Installs Debian packages. The lists of a new machine are empty or old.
 packages() {
+  announce "apt-get update && apt-get install -y --no-install-recommends $*"
   echo "installing $*"
   if ! as_root apt-get update -q ||
     ! as_root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "$@"; then
-    fail "install these packages, then try again: $*"
+    fail "$needed"
   fi
 }
 
@@ -155,7 +164,7 @@ etcd)
     mkdir -p "$home"
     cd "$home"
     apt-get download etcd-server etcd-client ||
-      { as_root apt-get update -q && apt-get download etcd-server etcd-client; }
+      { announce apt-get update && as_root apt-get update -q && apt-get download etcd-server etcd-client; }
     for package in *.deb; do
       dpkg-deb --extract "$package" .
       rm "$package"

@@ -33,6 +33,7 @@ Usage: cargo xtask <COMMAND>
 
 Environment:
   HOLDFAST_CACHE       directory for downloads and build results (default: ~/.cache/holdfast)
+  HOLDFAST_NO_APT      print the command for missing system packages instead of running it
   CARGO_TARGET_DIR     cargo's target directory (default: in the cache, shared by all clones)";
 
 /// The arguments of a command that have not been read yet.

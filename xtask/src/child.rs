@@ -164,6 +164,10 @@ impl Progress {
 }
 
 impl Outcome {
+    pub(crate) fn last_line(&self) -> &str {
+        self.output.lines().next_back().unwrap_or_default()
+    }
+
     /// If the program failed, prints the end of its output and returns an error that names the log.
     pub(crate) fn require_success(&self) -> Result<()> {
         if self.success {

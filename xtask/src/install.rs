@@ -4,12 +4,15 @@ use std::env;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use crate::child::Progress;
 use crate::places::Places;
 
 const LIMIT: Duration = Duration::from_mins(30);
+/// With this variable, `install.sh` prints `APT_NEEDED` and the command instead of running apt.
+const NO_APT: &str = "HOLDFAST_NO_APT";
+const APT_NEEDED: &str = "system packages are needed: ";
 
 /// Programs of others that tests use, with the variables by which tests find them. If one cannot be installed, CI
 /// fails; elsewhere its tests are skipped.
@@ -22,19 +25,23 @@ const CLIENTS: [(&str, &str); 7] = [
     ("cosign", "HOLDFAST_COSIGN"),
     ("release", "HOLDFAST_RELEASE_BIN"),
 ];
-/// Those that unit tests use.
-const FOR_UNIT_TESTS: [&str; 1] = ["moto"];
 
 /// Installs something if it is missing. Returns its path.
+///
+/// The first attempt may not use apt, so that the user sees the command before it runs as root.
 pub(crate) fn install(places: &Places, what: &str, progress: &mut Progress) -> Result<String> {
     let mut command = Command::new("sh");
     command.arg(places.root.join("xtask/install.sh")).arg(what);
     command.env("HOLDFAST_CACHE", &places.cache);
-    let outcome = progress.run(&format!("install-{what}"), LIMIT, &mut command)?;
-    let last = outcome.output.lines().next_back().unwrap_or_default();
-    if !outcome.success {
-        bail!("{last}; {}", outcome.status);
+    let log = format!("install-{what}");
+    let mut outcome = progress.run(&log, LIMIT, command.env(NO_APT, "1"))?;
+    let may_use_apt = env::var_os(NO_APT).is_none_or(|value| value.is_empty());
+    if may_use_apt && let Some(apt) = outcome.last_line().strip_prefix(APT_NEEDED) {
+        eprintln!("  installing system packages (set {NO_APT}=1 to prevent it): {apt}");
+        outcome = progress.run(&log, LIMIT, command.env_remove(NO_APT))?;
     }
+    let last = outcome.last_line();
+    ensure!(outcome.success, "{last}; {}", outcome.status);
     Ok(last.to_owned())
 }
 
@@ -49,10 +56,8 @@ pub(crate) fn install_clients(
         install(places, "servers", progress)?;
     }
     let mut variables = Vec::new();
-    for (client, variable) in CLIENTS {
-        if !system_tests && !FOR_UNIT_TESTS.contains(&client) {
-            continue;
-        }
+    let is_used = |(client, _): &(&str, &str)| system_tests || *client == "moto";
+    for (client, variable) in CLIENTS.into_iter().filter(is_used) {
         match install(places, client, progress) {
             Ok(path) => variables.push((variable, path)),
             Err(error) if ci => bail!("cannot install {client}: {error}"),
