@@ -175,10 +175,7 @@ impl Outcome {
         }
         let lines = self.output.lines().filter(|line| !line.ends_with("... ok"));
         let lines: Vec<&str> = lines.collect();
-        for line in lines
-            .iter()
-            .skip(lines.len().saturating_sub(SHOWN_LINES_MAX))
-        {
+        for line in &lines[lines.len().saturating_sub(SHOWN_LINES_MAX)..] {
             eprintln!("    {line}");
         }
         bail!("{}", self.status)

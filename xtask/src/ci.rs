@@ -120,14 +120,18 @@ fn choose(args: &mut Args) -> Result<Vec<Step>> {
         .collect())
 }
 
+/// Runs a command that must succeed. Returns an empty note for the summary.
+fn check(progress: &mut Progress, log: &str, command: &mut Command) -> Result<String> {
+    let outcome = progress.run(log, cargo::LIMIT, command)?;
+    outcome.require_success().map(|()| String::new())
+}
+
 impl Ci {
     /// Runs cargo with everything needed to compile the workspace. The arguments are separated by spaces.
     fn cargo(&self, progress: &mut Progress, log: &str, args: &str) -> Result<String> {
         let mut command = cargo::ready(&self.places)?;
         command.args(args.split(' '));
-        let outcome = progress.run(log, cargo::LIMIT, &mut command)?;
-        outcome.require_success()?;
-        Ok(String::new())
+        check(progress, log, &mut command)
     }
 
     fn setup(&mut self, progress: &mut Progress) -> Result<String> {
@@ -139,11 +143,7 @@ impl Ci {
     fn fmt(&mut self, progress: &mut Progress) -> Result<String> {
         let mut command = cargo::plain(&self.places);
         command.args(["fmt", "--all", "--check"]);
-        let outcome = progress.run("fmt", cargo::LIMIT, &mut command)?;
-        outcome
-            .require_success()
-            .context("the code is not formatted; run `cargo fmt --all`")?;
-        Ok(String::new())
+        check(progress, "fmt", &mut command).context("not formatted; run `cargo fmt --all`")
     }
 
     fn tidy(&mut self, _: &mut Progress) -> Result<String> {
@@ -153,9 +153,7 @@ impl Ci {
     fn shell(&mut self, progress: &mut Progress) -> Result<String> {
         let mut command = Command::new(install(&self.places, "shellcheck", progress)?);
         command.current_dir(&self.places.root).args(SCRIPTS);
-        let outcome = progress.run("shell", cargo::LIMIT, &mut command)?;
-        outcome.require_success()?;
-        Ok(String::new())
+        check(progress, "shell", &mut command)
     }
 
     fn rocksdb(&mut self, _: &mut Progress) -> Result<String> {
@@ -170,17 +168,16 @@ impl Ci {
 
     fn deny(&mut self, progress: &mut Progress) -> Result<String> {
         let tool = install(&self.places, "cargo-deny", progress)?;
-        let check = |what: &[&str]| {
+        let deny = |what: &[&str]| {
             let mut command = Command::new(&tool);
             command.current_dir(&self.places.root);
             command.args(["--locked", "check", "--hide-inclusion-graph"]);
             command.args(what);
             command
         };
-        let mut offline = check(&["bans", "licenses", "sources"]);
-        let outcome = progress.run("deny", cargo::LIMIT, &mut offline)?;
-        outcome.require_success()?;
-        let mut advisories = check(&["advisories"]);
+        let mut offline = deny(&["bans", "licenses", "sources"]);
+        check(progress, "deny", &mut offline)?;
+        let mut advisories = deny(&["advisories"]);
         let outcome = progress.run("deny-advisories", ADVISORIES_LIMIT, &mut advisories)?;
         let unreachable = "failed to fetch advisory database";
         if outcome.timed_out || outcome.output.contains(unreachable) {
@@ -238,7 +235,7 @@ impl Ci {
         if self.built.is_empty() {
             self.built = tests_run::build(&self.places, progress)?;
         }
-        tests_run::program(&self.built, name).map(PathBuf::from)
+        Ok(self.places.built(name, false))
     }
 
     fn sim(&mut self, progress: &mut Progress) -> Result<String> {
@@ -273,12 +270,8 @@ mod tests {
         assert_eq!(chosen("").unwrap().len(), STEPS.len());
         assert_eq!(chosen("--only docs --only unit").unwrap(), ["unit", "docs"]);
         assert_eq!(chosen("--from mutants").unwrap(), ["mutants", "chaos"]);
-        assert!(
-            chosen("--only dance")
-                .unwrap_err()
-                .to_string()
-                .contains("dance")
-        );
+        let unknown = chosen("--only dance").unwrap_err();
+        assert!(unknown.to_string().contains("dance"));
         assert!(chosen("--from").is_err());
     }
 }

@@ -22,12 +22,11 @@ mod tests_run;
 mod tidy;
 
 use std::env;
-use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
 use args::{Args, USAGE};
-use places::Places;
+use places::{Places, folder};
 
 fn main() -> ExitCode {
     let mut words = env::args().skip(1);
@@ -69,9 +68,7 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
 /// Builds the server and becomes `holdfast dev`, with a cluster that stays for the next time.
 fn up(places: &Places, args: Args) -> Result<ExitCode> {
     let binary = cargo::build_server(places, false)?;
-    let state = env::var_os("XDG_STATE_HOME").filter(|dir| !dir.is_empty());
-    let state = state.map(PathBuf::from);
-    let state = state.or_else(|| Some(env::home_dir()?.join(".local/state")));
+    let state = folder("XDG_STATE_HOME").or_else(|| Some(env::home_dir()?.join(".local/state")));
     let state = state.context("HOME is not set")?.join("holdfast/dev");
     let mut dev = Command::new(binary);
     dev.args(["dev", "--nodes", "3", "--data-dir"]).arg(state);

@@ -19,13 +19,15 @@ pub(crate) struct Places {
     pub(crate) target: PathBuf,
 }
 
+/// The directory in an environment variable. An empty variable counts as unset.
+pub(crate) fn folder(variable: &str) -> Option<PathBuf> {
+    let value = env::var_os(variable).filter(|value| !value.is_empty());
+    value.map(PathBuf::from)
+}
+
 impl Places {
     /// Determines the directories from the environment and creates the cache directory.
     pub(crate) fn find() -> Result<Self> {
-        let folder = |variable| {
-            let value = env::var_os(variable).filter(|value| !value.is_empty());
-            value.map(PathBuf::from)
-        };
         let package = folder("CARGO_MANIFEST_DIR").context("start this with `cargo xtask`")?;
         let root = package.parent().context("xtask has no parent directory")?;
         let cache = folder("HOLDFAST_CACHE")

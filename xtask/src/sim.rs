@@ -94,8 +94,7 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
     }
     Ok(Places {
         root: copy,
-        cache: places.cache.clone(),
-        target: places.target.clone(),
+        ..places.clone()
     })
 }
 

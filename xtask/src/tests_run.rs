@@ -2,6 +2,7 @@
 //!
 //! Separate `cargo test` commands for unit tests and system tests would select different packages. That changes the
 //! features of shared dependencies, and cargo would compile many of them twice.
+//! cargo-nextest starts a process per test, which took 25 to 55 % more CPU time for `request`.
 //!
 //! Invariants: a step that runs no test fails. After a failure, the remaining binaries still run.
 
@@ -11,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use crate::cargo;
@@ -64,18 +65,15 @@ impl fmt::Display for Count {
     }
 }
 
-/// A program that cargo has built for the tests.
-#[derive(Debug, PartialEq, Eq)]
+/// A test binary that cargo has built.
 pub(crate) struct Built {
     /// The main source file, relative to the clone.
     source: String,
-    /// Whether it contains tests. Others are built because tests can start them.
-    is_test: bool,
     program: PathBuf,
     package: PathBuf,
 }
 
-/// Builds every test of the workspace.
+/// Builds every test of the workspace, and the programs that tests start.
 pub(crate) fn build(places: &Places, progress: &mut Progress) -> Result<Vec<Built>> {
     let mut command = cargo::ready(places)?;
     command.args(["test", "--locked", "--workspace", "--no-run"]);
@@ -85,32 +83,23 @@ pub(crate) fn build(places: &Places, progress: &mut Progress) -> Result<Vec<Buil
     Ok(built.collect())
 }
 
-/// Reads one of cargo's messages. Returns `None` if it is not about a program.
+/// Reads one of cargo's messages. Returns `None` if it is not about a test binary.
 fn read(message: &str, root: &Path) -> Option<Built> {
     let message: Value = serde_json::from_str(message).ok()?;
+    (message["profile"]["test"] == true).then_some(())?;
     let source = Path::new(message["target"]["src_path"].as_str()?);
     let manifest = Path::new(message["manifest_path"].as_str()?);
     Some(Built {
         source: source.strip_prefix(root).ok()?.display().to_string(),
-        is_test: message["profile"]["test"].as_bool()?,
         program: message["executable"].as_str()?.into(),
         package: manifest.parent()?.to_owned(),
     })
 }
 
-/// The path of a program that is not a test.
-pub(crate) fn program<'a>(built: &'a [Built], name: &str) -> Result<&'a Path> {
-    let mut programs = built.iter().filter(|one| !one.is_test);
-    programs
-        .find(|one| one.program.ends_with(name))
-        .map(|one| one.program.as_path())
-        .with_context(|| format!("cargo did not build {name} with the tests"))
-}
-
 /// The commands for the system tests, or for all others, with their names.
 pub(crate) fn commands(built: &[Built], system_tests: bool) -> Vec<(&str, Command)> {
-    let tests = built.iter().filter(|one| one.is_test);
-    tests
+    built
+        .iter()
         .filter(|one| one.source.starts_with("tests/") == system_tests)
         .map(|one| {
             let mut command = Command::new(&one.program);
@@ -174,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_are_read_from_cargo_messages() {
+    fn test_binaries_are_read_from_cargo_messages() {
         let message = |source: &str, test: bool, executable: &str| {
             let text = format!(
                 r#"{{"reason":"compiler-artifact","manifest_path":"/c/a/Cargo.toml",
@@ -192,9 +181,7 @@ mod tests {
         .into_iter()
         .flatten()
         .collect();
-        assert_eq!(built.len(), 3);
-        assert_eq!(program(&built, "a").unwrap(), Path::new("/t/a"));
-        assert!(program(&built, "a-1").is_err());
+        assert_eq!(built.len(), 2);
         assert_eq!(commands(&built, false)[0].0, "a/src/lib.rs");
         assert_eq!(commands(&built, true)[0].0, "tests/tests/system/main.rs");
     }
