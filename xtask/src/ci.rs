@@ -33,7 +33,7 @@ const STEPS: [Step; 14] = [
     ("deny", "check bans, licences, sources", Ci::deny),
     ("binary", "check the server as users build it", Ci::binary),
     ("unit", "run unit, model and documentation tests", Ci::unit),
-    ("docs", "build the documentation", Ci::docs),
+    ("rustdoc", "build the crates' documentation", Ci::rustdoc),
     ("system", "run tests with real processes", Ci::system),
     ("sim", "run simulated clusters, check determinism", Ci::sim),
     ("mutants", "check that seeded bugs are found", Ci::mutants),
@@ -193,10 +193,10 @@ impl Ci {
         self.cargo(progress, "binary", "check --locked --package holdfast")
     }
 
-    fn docs(&mut self, progress: &mut Progress) -> Result<String> {
+    fn rustdoc(&mut self, progress: &mut Progress) -> Result<String> {
         let flags = r#"--config build.rustdocflags=["-D","warnings"]"#;
         let args = "doc --locked --workspace --no-deps --document-private-items";
-        self.cargo(progress, "docs", &format!("{flags} {args}"))
+        self.cargo(progress, "rustdoc", &format!("{flags} {args}"))
     }
 
     fn unit(&mut self, progress: &mut Progress) -> Result<String> {
@@ -268,7 +268,7 @@ mod tests {
     #[test]
     fn only_and_from_choose_steps() {
         assert_eq!(chosen("").unwrap().len(), STEPS.len());
-        assert_eq!(chosen("--only docs --only unit").unwrap(), ["unit", "docs"]);
+        assert_eq!(chosen("--only sim --only unit").unwrap(), ["unit", "sim"]);
         assert_eq!(chosen("--from mutants").unwrap(), ["mutants", "chaos"]);
         let unknown = chosen("--only dance").unwrap_err();
         assert!(unknown.to_string().contains("dance"));

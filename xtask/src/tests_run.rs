@@ -136,6 +136,17 @@ pub(crate) fn run(
     Ok(())
 }
 
+/// `cargo xtask docs`: runs the tests that generate `docs/reference`, and lets them rewrite it.
+pub(crate) fn update_docs(places: &Places) -> Result<()> {
+    let mut command = cargo::ready(places)?;
+    command.args("test --locked --workspace --tests reference_is_current".split(' '));
+    command.env("HOLDFAST_UPDATE_DOCS", "1");
+    let mut progress = Progress::start(places, "docs");
+    let outcome = progress.run("docs", cargo::LIMIT, &mut command)?;
+    progress.end(outcome.success, "");
+    outcome.require_success()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
