@@ -10,8 +10,8 @@ Developer commands of Holdfast
 
 Usage: cargo xtask <COMMAND>
 
-  up [ARGS]            Run a cluster of three unsealed nodes on this machine until Ctrl-C; ARGS are
-                       those of `holdfast dev`
+  up [ARGS]            Run an unsealed three-node dev cluster until Ctrl-C; ARGS are passed to
+                       `holdfast dev`
   build [--release]    Build the `holdfast` binary
   test                 Same as `ci`
   ci                   Run all checks and tests
@@ -22,11 +22,11 @@ Usage: cargo xtask <COMMAND>
   STEP                 Same as `ci --only STEP`, for example `tidy` or `deny`
   docs                 Regenerate the pages in docs/reference
   rocksdb              Build RocksDB into the cache if needed, and print its path
-  sim [ARGS]           Run simulated clusters: --seeds A..B --jobs N, --replay SEED, --mutant all
-      --release          optimised build: takes longer to build, runs twice as fast
-  chaos [ARGS]         Run real processes under faults: `list` shows the scenarios; the default is
-                       what CI runs
-      --release          test an optimised build
+  sim [ARGS]           Run deterministic simulations: --seeds A..B --jobs N, --replay SEED, --mutant all
+      --release          optimized build: takes longer to build, runs twice as fast
+  chaos [ARGS]         Run fault-injection tests on real processes: `list` shows the scenarios; the
+                       default is what CI runs
+      --release          test an optimized build
       --nightly          run everything: 20,000 seeds, all mutants, all scenarios; takes hours;
                          --seeds A..B and --minutes N (for scenarios) change the length
   bench [-- ARGS]      Build in release mode and run the benchmarks, with etcd for comparison

@@ -26,18 +26,18 @@ type Step = (
 const STEPS: [Step; 14] = [
     ("setup", "install missing build requirements", Ci::setup),
     ("fmt", "check the formatting", Ci::fmt),
-    ("tidy", "check the repository's own rules", Ci::tidy),
+    ("tidy", "check the repository's conventions", Ci::tidy),
     ("shell", "run shellcheck on scripts", Ci::shell),
     ("rocksdb", "build RocksDB", Ci::rocksdb),
     ("clippy", "run clippy on all targets", Ci::clippy),
-    ("deny", "check bans, licences, sources", Ci::deny),
+    ("deny", "check bans, licenses, sources", Ci::deny),
     ("binary", "check the server as users build it", Ci::binary),
     ("unit", "run unit, model and documentation tests", Ci::unit),
     ("rustdoc", "build the crates' documentation", Ci::rustdoc),
-    ("system", "run tests with real processes", Ci::system),
-    ("sim", "run simulated clusters, check determinism", Ci::sim),
+    ("system", "run system tests on real clusters", Ci::system),
+    ("sim", "run simulations, check determinism", Ci::sim),
     ("mutants", "check that seeded bugs are found", Ci::mutants),
-    ("chaos", "run real processes under faults", Ci::chaos),
+    ("chaos", "run fault-injection scenarios", Ci::chaos),
 ];
 
 /// The scripts that shellcheck checks.

@@ -81,8 +81,8 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
         let errors: Vec<&str> = errors.filter(|error| error.contains("patch")).collect();
         let errors = errors.join("\n");
         anyhow!(
-            "{errors}\n{MUTANTS} does not fit the source. Make the changes in its `.rej` files by hand in the copy, then \
-             write it again. The next `cargo xtask` replaces the copy.\n\n  \
+            "{errors}\n{MUTANTS} does not apply. Make the changes in its `.rej` files by hand in the copy, then \
+             regenerate it. The next `cargo xtask` replaces the copy.\n\n  \
              git add . && git --work-tree {copy} diff -- crates Cargo.lock > {MUTANTS}\n"
         )
     })?;
