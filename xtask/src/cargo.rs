@@ -63,10 +63,7 @@ pub(crate) fn build(places: &Places, title: &str, args: &str, release: bool) -> 
     let mut command = ready(places)?;
     command.args(["build", "--locked"]).args(args.split(' '));
     command.args(release.then_some("--release"));
-    let mut progress = Progress::start(places, format!("building {title}"));
-    let outcome = progress.run("build", LIMIT, &mut command)?;
-    progress.end(outcome.success, "");
-    outcome.require_success()
+    Progress::start(places, format!("building {title}")).finish("build", LIMIT, &mut command)
 }
 
 /// Builds the simulator and the chaos harness together, so that shared crates are compiled once.

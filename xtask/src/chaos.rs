@@ -118,9 +118,7 @@ fn nightly(places: &Places, mut args: Args) -> Result<ExitCode> {
     ];
     let mut codes = Vec::new();
     for mut part in parts {
-        let status = part
-            .status()
-            .context("cannot start a stage of the nightly run")?;
+        let status = part.status().context("cannot start a nightly stage")?;
         codes.push(status.code());
         ensure!(
             !stop.load(Ordering::Relaxed),

@@ -112,7 +112,9 @@ impl Progress {
             self.show(&log);
             thread::sleep(POLL);
         };
-        self.erase();
+        if self.terminal {
+            eprint!("\r\x1b[K");
+        }
         let status = match ended {
             Some(status) => status.to_string(),
             None => format!("killed after {}", duration(limit)),
@@ -147,10 +149,11 @@ impl Progress {
         }
     }
 
-    fn erase(&self) {
-        if self.terminal {
-            eprint!("\r\x1b[K");
-        }
+    /// Runs a program that must succeed as the only one of this step, and prints the result.
+    pub(crate) fn finish(mut self, log: &str, limit: Duration, run: &mut Command) -> Result<()> {
+        let outcome = self.run(log, limit, run)?;
+        self.end(outcome.success, "");
+        outcome.require_success()
     }
 
     /// Ends the step and prints its result. Returns the printed line.

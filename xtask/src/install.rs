@@ -15,7 +15,7 @@ const NO_APT: &str = "HOLDFAST_NO_APT";
 const APT_NEEDED: &str = "system packages are needed: ";
 
 /// Programs of others that tests use, with the variables by which tests find them. If one cannot be installed, CI
-/// fails; elsewhere its tests are skipped.
+/// fails; elsewhere its tests are skipped. Unit tests use only moto.
 const CLIENTS: [(&str, &str); 7] = [
     ("moto", "HOLDFAST_MOTO"),
     ("hvac", "HOLDFAST_PYTHON"),

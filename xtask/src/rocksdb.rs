@@ -107,10 +107,7 @@ fn build(places: &Places, features: &str, work: &Path, archive: &Path) -> Result
         // Debug information would make the archive ten times larger.
         .env("CARGO_PROFILE_RELEASE_DEBUG", "false");
     let title = "compiling RocksDB, once (about 4 minutes on 2 cores)";
-    let mut progress = Progress::start(places, title);
-    let outcome = progress.run("rocksdb", LIMIT, &mut command)?;
-    progress.end(outcome.success, "");
-    outcome.require_success()?;
+    Progress::start(places, title).finish("rocksdb", LIMIT, &mut command)?;
 
     let scripts = fs::read_dir(target.join("release/build"))?.flatten();
     let built = scripts

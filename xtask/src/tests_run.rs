@@ -2,7 +2,7 @@
 //!
 //! Separate `cargo test` commands for unit tests and system tests would select different packages. That changes the
 //! features of shared dependencies, and cargo would compile many of them twice.
-//! cargo-nextest starts a process per test, which took 25 to 55 % more CPU time for `request`.
+//! cargo-nextest starts a process per test, which took 27 to 56 % more CPU time for `request`.
 //!
 //! Invariants: a step that runs no test fails. After a failure, the remaining binaries still run.
 
@@ -141,10 +141,7 @@ pub(crate) fn update_docs(places: &Places) -> Result<()> {
     let mut command = cargo::ready(places)?;
     command.args("test --locked --workspace --tests reference_is_current".split(' '));
     command.env("HOLDFAST_UPDATE_DOCS", "1");
-    let mut progress = Progress::start(places, "docs");
-    let outcome = progress.run("docs", cargo::LIMIT, &mut command)?;
-    progress.end(outcome.success, "");
-    outcome.require_success()
+    Progress::start(places, "docs").finish("docs", cargo::LIMIT, &mut command)
 }
 
 #[cfg(test)]
