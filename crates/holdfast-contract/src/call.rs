@@ -199,6 +199,12 @@ impl Fields {
         }
     }
 
+    /// A duration in whole seconds.
+    #[must_use]
+    pub fn seconds(&self, name: &str) -> Option<u64> {
+        self.duration(name).map(|duration| duration.as_secs())
+    }
+
     /// A list of strings.
     #[must_use]
     pub fn texts(&self, name: &str) -> Option<&[String]> {

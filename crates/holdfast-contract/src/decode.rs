@@ -13,7 +13,8 @@ use serde_json::{Map, Value as Json};
 /// [`Place::Authorization`] read it.
 pub const AUTHORIZATION: &str = ":authorization";
 
-/// A warning names this many unknown fields, and counts the others. No route of Vault has as many.
+/// Maximum number of unknown fields that the warning of a response names. Further ones are only
+/// counted.
 const UNKNOWN_NAMES_MAX: usize = 128;
 
 /// Decodes path parameters, query and body. Also returns warnings: members of the body that the route does not declare

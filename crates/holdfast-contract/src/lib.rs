@@ -1,8 +1,9 @@
 //! Declarations of routes, secrets engines and auth methods, and the interface of their handlers.
 //!
 //! A route is declared as data: pattern, operations, typed fields with their sensitivity, help texts and handlers.
-//! Routing, input validation, redaction, OpenAPI, help and shell completion use this declaration. Handlers are plain
-//! functions over a transaction. They have no state and do no IO, so an evaluation can be discarded and repeated.
+//! Routing, input validation, redaction, OpenAPI and help use this declaration. Handlers are plain
+//! functions over a transaction. They have no state and do no IO, so an evaluation can be discarded
+//! and repeated.
 
 mod call;
 mod context;

@@ -232,7 +232,7 @@ impl TokenType {
     }
 }
 
-/// Maximum number of entries in `token_bound_cidrs` and in `token_policies`.
+/// Maximum number of entries in each of `token_bound_cidrs` and `token_policies`.
 const LIST_MAX: usize = 256;
 
 const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
@@ -242,28 +242,23 @@ const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field
 /// The fields that [`TokenSettings::update`] reads.
 pub const TOKEN_FIELDS: [Field; 9] = [
     TOKEN_POLICIES,
-    field(
-        "token_ttl",
-        FieldKind::Duration,
-        "Time to live of issued tokens.",
-    )
-    .formerly(&["ttl"]),
+    field("token_ttl", FieldKind::Duration, "TTL of issued tokens.").formerly(&["ttl"]),
     field(
         "token_max_ttl",
         FieldKind::Duration,
-        "Maximum time to live of issued tokens, including renewals.",
+        "Maximum TTL of issued tokens, including renewals.",
     )
     .formerly(&["max_ttl"]),
     field(
         "token_explicit_max_ttl",
         FieldKind::Duration,
-        "Maximum time to live that later changes of the settings do not extend.",
+        "Hard limit on the TTL of issued tokens. Later changes of the settings do not extend it.",
     )
     .formerly(&["explicit_max_ttl"]),
     field(
         "token_period",
         FieldKind::Duration,
-        "Make issued tokens periodic: each renewal sets their time to live to this value.",
+        "Makes issued tokens periodic: each renewal resets their TTL to this value.",
     )
     .formerly(&["period"]),
     field(
@@ -279,7 +274,7 @@ pub const TOKEN_FIELDS: [Field; 9] = [
     field(
         "token_bound_cidrs",
         FieldKind::TextList,
-        "Networks from which login and use of the token are allowed.",
+        "CIDR blocks from which clients may log in and use the token.",
     )
     .formerly(&["bound_cidrs"]),
     field(

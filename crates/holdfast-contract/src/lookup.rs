@@ -86,6 +86,13 @@ pub enum LookupError {
     Failed(String),
 }
 
+impl LookupError {
+    /// [`Self::Failed`] with the text of an error.
+    pub fn failed(error: impl std::fmt::Display) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
 /// The question of [`Lookups::once`].
 #[derive(PartialEq)]
 struct Once(&'static str);

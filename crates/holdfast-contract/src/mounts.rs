@@ -34,7 +34,7 @@ const BUILTIN: [MountId; 4] = [SYSTEM, TOKEN, CUBBYHOLE, IDENTITY];
 /// Maximum number of segments in a mount path.
 const MOUNT_SEGMENTS_MAX: usize = 16;
 const _: () = assert!(MOUNT_SEGMENTS_MAX < PATH_SEGMENTS_MAX);
-/// Maximum number of mounts in a namespace. All are listed in one transaction.
+/// Maximum number of mounts per namespace. All are listed in one transaction.
 const MOUNTS_MAX: usize = 2_000;
 const _: () = assert!(
     MOUNTS_MAX * 2 <= TXN_ASSERTS_MAX,

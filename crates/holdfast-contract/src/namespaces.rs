@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Maximum number of segments in the path of a namespace.
+/// Maximum nesting depth of namespaces.
 const DEPTH_MAX: usize = 16;
-/// Maximum length of one segment in bytes.
+/// Maximum size of one segment of a namespace path in bytes.
 const SEGMENT_BYTES_MAX: usize = 128;
-/// Maximum number of namespaces.
+/// Maximum number of namespaces per cluster.
 const NAMESPACES_MAX: usize = 10_000;
 /// Names that a namespace cannot have, because they are mounts of every namespace or mean the root.
 const RESERVED: [&str; 7] = [

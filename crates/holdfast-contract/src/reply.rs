@@ -200,6 +200,25 @@ impl Reply {
         Self::default()
     }
 
+    /// Asks the pipeline to commit the transaction and to call the handler again.
+    #[must_use]
+    pub fn again() -> Self {
+        Self {
+            again: true,
+            ..Self::default()
+        }
+    }
+
+    /// 502 for a failure of another system. Unlike with [`Refusal::Upstream`], the transaction is
+    /// committed.
+    #[must_use]
+    pub fn bad_gateway(error: &str) -> Self {
+        Self {
+            status: Some(502),
+            ..Self::bare(serde_json::json!({ "errors": [error] }))
+        }
+    }
+
     /// A response with a data object.
     #[must_use]
     pub fn data(data: Map<String, Json>) -> Self {
@@ -299,6 +318,15 @@ impl Reply {
         let mut data = Map::new();
         data.insert("keys".to_owned(), Json::from(keys));
         Ok(Self::data(data))
+    }
+
+    /// Adds a member to the data object.
+    #[must_use]
+    pub fn with(mut self, name: &str, value: impl Into<Json>) -> Self {
+        self.data
+            .get_or_insert_default()
+            .insert(name.to_owned(), value.into());
+        self
     }
 
     /// Adds a warning.

@@ -3,13 +3,12 @@
 //! Objects are stored below the keyed hash of their token, so a token cannot reach the objects of another one. Revoking
 //! a token deletes its objects.
 
+use crate::support::fields::in_path;
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::object;
 use crate::support::place::{readable, segments, writable};
 use holdfast_barrier::Name;
-use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Kind, Method, Refusal, Reply, Route,
-};
+use holdfast_contract::{Call, Class, Context, Kind, Method, Refusal, Reply, Route};
 
 /// The cubbyhole engine.
 pub(crate) static CUBBYHOLE: Kind = Kind::new(
@@ -23,13 +22,7 @@ pub(crate) static CUBBYHOLE: Kind = Kind::new(
 static ROUTES: &[Route] = &[Route::new(
     "{path*}",
     "Reads, writes, deletes and lists private secrets of the calling token.",
-    &[
-        Field::new("path", FieldKind::Text, "Path of the secret.")
-            .public()
-            .in_path(),
-        AFTER,
-        LIMIT,
-    ],
+    &[in_path("path", "Path of the secret."), AFTER, LIMIT],
     &[
         Method::read(read),
         Method::write(write),
@@ -64,11 +57,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(ctx, writable(call)?)?;
-    if call.fields.payload().is_empty() {
-        return Err(Refusal::Invalid("missing data fields".to_owned()));
-    }
-    object::write(ctx.txn, &name, call.fields.payload())?;
-    Ok(Reply::none())
+    object::replace(ctx.txn, &name, call)
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -2,14 +2,14 @@
 //!
 //! An object's name consists of `object` and the segments of its path, so listing a directory decrypts no object.
 
-use crate::support::fields::SNAPSHOT;
+use crate::support::fields::{SNAPSHOT, in_path};
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::object;
 use crate::support::place::{readable, segments, writable};
 use holdfast_barrier::{ChangedRecord, Name, RecordChange, Txn};
 use holdfast_contract::{
-    Call, Class, Context, Events, Field, FieldKind, Kind, LeaseReply, Method, MountEvent, Object,
-    Refusal, Reply, Route, StoredSecret, StoredSecrets,
+    Call, Class, Context, Events, Kind, LeaseReply, Method, MountEvent, Object, Refusal, Reply,
+    Route, StoredSecret, StoredSecrets,
 };
 use holdfast_types::limits::LIST_KEYS_MAX;
 use holdfast_types::parse_duration;
@@ -38,9 +38,7 @@ static ROUTES: &[Route] = &[Route::new(
     "{path*}",
     "Reads, writes, deletes and lists secrets. A write replaces the whole secret.",
     &[
-        Field::new("path", FieldKind::Text, "Path of the secret.")
-            .public()
-            .in_path(),
+        in_path("path", "Path of the secret."),
         AFTER,
         LIMIT,
         SNAPSHOT[0],
@@ -127,11 +125,7 @@ fn shown_lease_s(object: &Object) -> Option<u64> {
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(ctx, writable(call)?);
-    if call.fields.payload().is_empty() {
-        return Err(Refusal::Invalid("missing data fields".to_owned()));
-    }
-    object::write(ctx.txn, &name, call.fields.payload())?;
-    Ok(Reply::none())
+    object::replace(ctx.txn, &name, call)
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -6,7 +6,7 @@
 //! The record contains the public key, and each signature is checked with it. So a node whose module has another key with the
 //! same label reports that, and does no harm.
 
-use crate::support::fields::public;
+use crate::support::fields::{flag, number, public};
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::new_key;
 use holdfast_barrier::{Name, Stored};
@@ -23,20 +23,19 @@ use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Maximum length of a name or label in bytes.
+/// Maximum size of the name or label of a managed key in bytes.
 const NAME_BYTES_MAX: usize = 128;
-/// Maximum number of tasks in a request. A module in the network takes milliseconds for each.
+/// Maximum number of batch items per request with a managed key. A network HSM takes milliseconds
+/// for each.
 const TASKS_MAX: usize = 100;
 
-const NAME: Field = Field::new("name", FieldKind::Name, "Name of the managed key.")
-    .public()
-    .in_path();
+const NAME: Field = public("name", FieldKind::Name, "Name of the managed key.").in_path();
 
 /// The name of a managed key in requests to engines.
 pub(crate) const MANAGED_KEY_NAME: Field = public(
     "managed_key_name",
     FieldKind::Name,
-    "Name of a key in a hardware security module. See `sys/managed-keys`.",
+    "Name of a managed key in an HSM. See `sys/managed-keys`.",
 );
 pub(crate) const MANAGED_KEY_ID: Field =
     crate::support::fields::refused("managed_key_id", FieldKind::Text, "Use `managed_key_name`.");
@@ -45,14 +44,14 @@ pub(crate) const MANAGED_KEY_ID: Field =
 pub static MANAGED_KEYS: &[Route] = &[
     Route::new(
         "managed-keys/pkcs11",
-        "Lists the keys in hardware security modules that engines can use.",
+        "Lists the managed keys.",
         &[AFTER, LIMIT],
         &[Method::list(list)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "managed-keys/pkcs11/{name}",
-        "A key pair in a hardware security module, for PKI and transit.",
+        "A managed key: a key pair in an HSM (HSM), for PKI and transit.",
         &[
             NAME,
             public(
@@ -61,26 +60,14 @@ pub static MANAGED_KEYS: &[Route] = &[
                 "Name of the module: that of a `[[seal]]` section in the configuration of the nodes.",
             ),
             public("key_label", FieldKind::Text, "Label of the key pair."),
-            public(
-                "allow_generate_key",
-                FieldKind::Boolean,
-                "Generate the key pair now if the module has none with this label.",
-            ),
-            public(
-                "key_bits",
-                FieldKind::Integer,
-                "For RSA keys: 2048 (default), 3072 or 4096.",
-            ),
+            flag("allow_generate_key", "Generate the key pair now if the module has none with this label."),
+            number("key_bits", "For RSA keys: 2048 (default), 3072 or 4096."),
             public(
                 "curve",
                 FieldKind::Text,
                 "For ECDSA keys: `P256`, `P384` or `P521`.",
             ),
-            public(
-                "any_mount",
-                FieldKind::Boolean,
-                "Every mount may use the key. By default only those with its name in `allowed_managed_keys`.",
-            ),
+            flag("any_mount", "Every mount may use the key. By default only those with its name in `allowed_managed_keys`."),
         ],
         &[
             Method::read(read),
@@ -330,8 +317,8 @@ impl Inspect {
             for hash in [Hash::Sha256, Hash::Sha1] {
                 let ciphertext = public.encrypt_oaep(hash, b"test");
                 let ciphertext = ciphertext.map_err(|why| refused(&why))?;
-                let opened = self.ask(ModuleTask::Decrypt { hash, ciphertext }).await;
-                if opened.is_ok_and(|opened| *opened == b"test") {
+                let decrypted = self.ask(ModuleTask::Decrypt { hash, ciphertext }).await;
+                if decrypted.is_ok_and(|decrypted| *decrypted == b"test") {
                     oaep = Some(hash);
                     break;
                 }

@@ -1,56 +1,36 @@
 //! Random bytes and hashes, for the transit engine and `sys/tools`.
 
-use crate::support::fields::inert;
+use crate::support::fields::{in_path, inert, number, secret, text};
 use crate::transit::{base64, hash_of};
 use data_encoding::{BASE64, HEXLOWER};
 use holdfast_contract::{Call, Context, Field, FieldKind, Method, Refusal, Reply, Route};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-/// Maximum number of random bytes in a response.
+/// Maximum number of random bytes per request to transit or `sys/tools`.
 const RANDOM_BYTES_MAX: usize = 128 * 1024;
 
-const BYTES: Field = Field::new(
+const BYTES: Field = number(
     "bytes",
-    FieldKind::Integer,
     "Number of random bytes, up to 131,072; 32 by default.",
-)
-.public();
-const FORMAT: Field =
-    Field::new("format", FieldKind::Text, "Encoding: `base64` or `hex`.").public();
+);
+const FORMAT: Field = text("format", "Encoding: `base64` or `hex`.");
 const DRBG: Field = inert(
     "drbg",
     FieldKind::Text,
     "All bytes come from the platform's generator, which needs no DRBG to be fast.",
 );
-const INPUT: Field = Field::new("input", FieldKind::Text, "The data in base 64.");
-const ALGORITHM: Field = Field::new(
+const INPUT: Field = secret("input", "The data in base64.");
+const ALGORITHM: Field = text(
     "algorithm",
-    FieldKind::Text,
     "Hash function, such as `sha2-256` (default), `sha2-512` or `sha3-256`.",
-)
-.public();
-const IN_PATH: Field = Field::new(
-    "urlalgorithm",
-    FieldKind::Text,
-    "The same as `algorithm`, in the path.",
-)
-.public()
-.in_path();
-const SOURCE: Field = Field::new(
+);
+const IN_PATH: Field = in_path("urlalgorithm", "The same as `algorithm`, in the path.");
+const SOURCE: Field = in_path(
     "source",
-    FieldKind::Text,
     "Number of bytes, or the source: `platform`. Others are not needed, because the platform's source is mixed from all.",
-)
-.public()
-.in_path();
-const URL_BYTES: Field = Field::new(
-    "urlbytes",
-    FieldKind::Text,
-    "The same as `bytes`, in the path.",
-)
-.public()
-.in_path();
+);
+const URL_BYTES: Field = in_path("urlbytes", "The same as `bytes`, in the path.");
 
 const RANDOM: &str = "Generates random bytes.";
 const HASH: &str = "Hashes data.";

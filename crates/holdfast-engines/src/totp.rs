@@ -3,17 +3,17 @@
 //! Each code is accepted only once in the cluster: the record of a key contains the next time step that is still
 //! acceptable.
 
-use crate::support::listing::{self, AFTER, LIMIT};
+use crate::support::fields::{duration, flag, in_path, number, secret, text};
+use crate::support::input;
+use crate::support::named::{self, Named};
+use crate::support::storage::Collection;
 use data_encoding::BASE32_NOPAD;
-use holdfast_barrier::{Name, Stored};
-use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Kind, Method, Refusal, Reply, Route,
-};
+use holdfast_barrier::Stored;
+use holdfast_contract::{Call, Class, Context, Field, Kind, Method, Refusal, Reply, Route};
 use holdfast_totp::{Algorithm, KEY_BYTES, Key, PERIOD_S_MAX, QR_SIZE_MAX, Redeemed};
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use std::sync::Arc;
 use url::Url;
 use zeroize::Zeroizing;
 
@@ -25,98 +25,59 @@ pub(crate) static TOTP: Kind = Kind::new(
     &[ROUTES],
 );
 
-const NAME: Field = Field::new("name", FieldKind::Text, "Name of the key.")
-    .public()
-    .in_path();
+const NAME: Field = in_path("name", "Name of the key.");
 
-/// Maximum length of issuer and account name in bytes.
+/// Maximum size of the issuer or account name of a TOTP key in bytes.
 const LABEL_BYTES_MAX: usize = 256;
-/// Maximum number of wrong codes in a time step, so that codes cannot be guessed.
+/// Maximum number of wrong codes per TOTP key and time step, so that codes cannot be guessed.
 const WRONG_MAX: u32 = 5;
 
 static ROUTES: &[Route] = &[
-    Route::new(
-        "keys",
-        "Lists the keys.",
-        &[AFTER, LIMIT],
-        &[Method::list(list)],
-    ),
-    Route::new(
+    named::list::<StoredKey>("keys", "Lists the keys."),
+    named::route::<StoredKey>(
         "keys/{name}",
         "Creates, reads and deletes a key. The key is generated, or comes from another system.",
         &[
             NAME,
-            Field::new(
+            flag(
                 "generate",
-                FieldKind::Boolean,
                 "Generate a key, to validate the codes of an authenticator app.",
-            )
-            .public(),
-            Field::new(
+            ),
+            flag(
                 "exported",
-                FieldKind::Boolean,
                 "Return the URL and QR code of a generated key; true by default.",
-            )
-            .public(),
-            Field::new(
+            ),
+            number(
                 "key_size",
-                FieldKind::Integer,
                 "Size of a generated key in bytes; 20 by default.",
-            )
-            .public(),
-            Field::new(
+            ),
+            secret(
                 "url",
-                FieldKind::Text,
                 "An `otpauth://` URL that contains a key and its settings.",
             ),
-            Field::new("key", FieldKind::Text, "A key in base 32."),
-            Field::new("issuer", FieldKind::Text, "Name of the service.").public(),
-            Field::new("account_name", FieldKind::Text, "Name of the account.").public(),
-            Field::new(
+            secret("key", "A key in base32."),
+            text("issuer", "Name of the service."),
+            text("account_name", "Name of the account."),
+            duration(
                 "period",
-                FieldKind::Duration,
                 "Time step: how long a code is valid; 30 seconds by default.",
-            )
-            .public(),
-            Field::new(
-                "algorithm",
-                FieldKind::Text,
-                "`SHA1` (default), `SHA256` or `SHA512`.",
-            )
-            .public(),
-            Field::new(
-                "digits",
-                FieldKind::Integer,
-                "Number of digits of a code: 6 (default) or 8.",
-            )
-            .public(),
-            Field::new(
+            ),
+            text("algorithm", "`SHA1` (default), `SHA256` or `SHA512`."),
+            number("digits", "Number of digits of a code: 6 (default) or 8."),
+            number(
                 "skew",
-                FieldKind::Integer,
                 "Number of time steps before and after the current one whose codes are accepted: 0 or 1 (default).",
-            )
-            .public(),
-            Field::new(
+            ),
+            number(
                 "qr_size",
-                FieldKind::Integer,
                 "Width of the QR code in pixels; 200 by default, 0 for none.",
-            )
-            .public(),
+            ),
         ],
-        &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
-        ],
-    )
-    .exists(exists),
+    ),
     Route::new(
         "code/{name}",
         "Generates the current code, or validates a code.",
-        &[
-            NAME,
-            Field::new("code", FieldKind::Text, "The code to validate."),
-        ],
+        &[NAME, secret("code", "The code to validate.")],
         &[Method::read(generate), Method::write(validate)],
     ),
 ];
@@ -133,99 +94,73 @@ impl Stored for StoredKey {
     const VERSION: u8 = 1;
 }
 
-fn keys(ctx: &Context<'_>) -> Name {
-    ctx.root().with("key")
-}
+impl Named for StoredKey {
+    const ALL: Collection<Self> = Collection::new("key");
 
-fn load(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Arc<StoredKey>>, Refusal> {
-    let name = keys(ctx).with(call.param("name"));
-    Ok(ctx.txn.load(&name)?)
-}
-
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = keys(ctx).with(call.param("name"));
-    Ok(ctx.txn.contains(&name)?)
-}
-
-fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = keys(ctx);
-    listing::list(ctx, call, &name)
-}
-
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let key = &load(ctx, call)?.ok_or(Refusal::NotFound)?.key;
-    Ok(Reply::json(json!({
-        "account_name": key.account,
-        "algorithm": key.algorithm.name(),
-        "digits": key.digits,
-        "issuer": key.issuer,
-        "period": key.period_s,
-    })))
-}
-
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = keys(ctx).with(call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
-}
-
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let fields = &call.fields;
-    let generate = fields.boolean("generate").unwrap_or(false);
-    let mut given = Given::default();
-    if let Some(url) = fields.text("url").filter(|url| !url.is_empty()) {
-        if generate {
-            return Err(Refusal::field("url", "cannot be combined with generate"));
-        }
-        given = Given::from_url(url)?;
+    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+        Ok(Reply::json(json!({
+            "account_name": self.key.account,
+            "algorithm": self.key.algorithm.name(),
+            "digits": self.key.digits,
+            "issuer": self.key.issuer,
+            "period": self.key.period_s,
+        })))
     }
-    let text = |name: &str, from_url: &Option<String>| {
-        let own = fields.text(name).map(str::to_owned);
-        own.or_else(|| from_url.clone()).unwrap_or_default()
-    };
-    let issuer = text("issuer", &given.issuer);
-    let account = text("account_name", &given.account);
-    for (name, text) in [("issuer", &issuer), ("account_name", &account)] {
-        if text.len() > LABEL_BYTES_MAX {
-            let what = format!("is longer than {LABEL_BYTES_MAX} bytes");
-            return Err(Refusal::field(name, &what));
+
+    fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        let fields = &call.fields;
+        let generate = fields.boolean("generate").unwrap_or(false);
+        let mut given = Given::default();
+        if let Some(url) = fields.text("url").filter(|url| !url.is_empty()) {
+            if generate {
+                return Err(Refusal::field("url", "cannot be combined with generate"));
+            }
+            given = Given::from_url(url)?;
         }
-        if generate && text.is_empty() {
-            return Err(Refusal::field(name, "is required when a key is generated"));
+        let text = |name: &str, from_url: &Option<String>| {
+            let own = fields.text(name).map(str::to_owned);
+            own.or_else(|| from_url.clone()).unwrap_or_default()
+        };
+        let issuer = text("issuer", &given.issuer);
+        let account = text("account_name", &given.account);
+        for (name, text) in [("issuer", &issuer), ("account_name", &account)] {
+            input::check_length(name, text, LABEL_BYTES_MAX)?;
+            if generate && text.is_empty() {
+                return Err(Refusal::field(name, "is required when a key is generated"));
+            }
         }
+        let key = Key {
+            secret: if generate {
+                new_secret(ctx, call)?
+            } else {
+                given_secret(call, given.secret.take())?
+            },
+            issuer,
+            account,
+            period_s: period(call, given.period_s)?,
+            algorithm: algorithm(call, given.algorithm.as_deref())?,
+            digits: one_of(call, "digits", given.digits, &[6, 8])?,
+            skew: one_of(call, "skew", None, &[1, 0])?.into(),
+            next_step: 0,
+        };
+        let stored = Self {
+            key: key.clone(),
+            wrong: (0, 0),
+        };
+        Self::ALL.store(ctx, call.param("name"), &stored)?;
+        if !generate || !fields.boolean("exported").unwrap_or(true) {
+            return Ok(Reply::none());
+        }
+        let size = usize::try_from(fields.integer("qr_size").unwrap_or(200)).ok();
+        let size = size.filter(|size| *size <= QR_SIZE_MAX);
+        let size =
+            size.ok_or_else(|| Refusal::field("qr_size", &format!("must be 0 to {QR_SIZE_MAX}")))?;
+        let too_long = || Refusal::field("account_name", "is too long for a QR code");
+        let barcode = key.barcode(size).ok_or_else(too_long)?;
+        Ok(Reply::json(
+            json!({ "barcode": barcode, "url": key.url().as_str() }),
+        ))
     }
-    let key = Key {
-        secret: if generate {
-            new_secret(ctx, call)?
-        } else {
-            given_secret(call, given.secret.take())?
-        },
-        issuer,
-        account,
-        period_s: period(call, given.period_s)?,
-        algorithm: algorithm(call, given.algorithm.as_deref())?,
-        digits: one_of(call, "digits", given.digits, &[6, 8])?,
-        skew: one_of(call, "skew", None, &[1, 0])?.into(),
-        next_step: 0,
-    };
-    let name = keys(ctx).with(call.param("name"));
-    let stored = StoredKey {
-        key: key.clone(),
-        wrong: (0, 0),
-    };
-    ctx.txn.store(&name, &stored)?;
-    if !generate || !fields.boolean("exported").unwrap_or(true) {
-        return Ok(Reply::none());
-    }
-    let size = usize::try_from(fields.integer("qr_size").unwrap_or(200)).ok();
-    let size = size.filter(|size| *size <= QR_SIZE_MAX);
-    let size =
-        size.ok_or_else(|| Refusal::field("qr_size", &format!("must be 0 to {QR_SIZE_MAX}")))?;
-    let too_long = || Refusal::field("account_name", "is too long for a QR code");
-    let barcode = key.barcode(size).ok_or_else(too_long)?;
-    Ok(Reply::json(
-        json!({ "barcode": barcode, "url": key.url().as_str() }),
-    ))
 }
 
 fn new_secret(ctx: &Context<'_>, call: &Call) -> Result<Vec<u8>, Refusal> {
@@ -248,10 +183,7 @@ fn given_secret(call: &Call, from_url: Option<String>) -> Result<Vec<u8>, Refusa
 }
 
 fn period(call: &Call, from_url: Option<u64>) -> Result<u64, Refusal> {
-    let own = call
-        .fields
-        .duration("period")
-        .map(|period| period.as_secs());
+    let own = call.fields.seconds("period");
     let period_s = own.or(from_url).unwrap_or(30);
     if !(1..=PERIOD_S_MAX).contains(&period_s) {
         return Err(Refusal::field("period", "must be one second to one day"));
@@ -277,7 +209,8 @@ fn one_of(call: &Call, name: &str, from_url: Option<i64>, allowed: &[u32]) -> Re
 }
 
 fn generate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let stored = load(ctx, call)?.ok_or(Refusal::NotFound)?;
+    let stored = StoredKey::ALL.load(ctx, call.param("name"))?;
+    let stored = stored.ok_or(Refusal::NotFound)?;
     let code = stored.key.code(ctx.stamp_ms());
     Ok(Reply::json(json!({ "code": code })))
 }
@@ -287,8 +220,7 @@ fn validate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if code.trim().is_empty() {
         return Err(Refusal::field("code", "is required"));
     }
-    let stored = load(ctx, call)?;
-    let stored = stored.ok_or_else(|| Refusal::Invalid("unknown key".to_owned()))?;
+    let stored = StoredKey::ALL.require(ctx, call.param("name"), "unknown key")?;
     let mut stored = (*stored).clone();
     let now = stored.key.step(ctx.stamp_ms());
     if stored.wrong.0 != now {
@@ -309,8 +241,7 @@ fn validate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             ));
         }
     }
-    let name = keys(ctx).with(call.param("name"));
-    ctx.txn.store(&name, &stored)?;
+    StoredKey::ALL.store(ctx, call.param("name"), &stored)?;
     Ok(Reply::json(
         json!({ "valid": redeemed == Redeemed::Accepted }),
     ))

@@ -17,43 +17,35 @@ mod static_role;
 mod upstream;
 
 use crate::rotation;
-use crate::support::fields::refused;
-use crate::support::listing::{AFTER, LIMIT};
+use crate::rotation::static_role::{credentials, rotate};
+use crate::support::fields::{ROLE, duration, refused, text};
+use crate::support::named;
 use holdfast_contract::{Class, Field, FieldKind, Job, Kind, Method, Route};
+use static_role::StaticRole;
 use std::time::Duration;
 
 /// The engine.
 pub(crate) static AWS: Kind = Kind::new(
     "aws",
     Class::Secret,
-    "Users and temporary credentials of AWS with a lease, and rotation of access keys.",
+    "Dynamic IAM users, STS credentials and static roles for AWS.",
     &[ROUTES],
 )
 .leases(&secrets::LEASES)
 .jobs(&[Job {
     name: ROTATE,
     every: Duration::from_secs(24 * 60 * 60),
-    run: static_role::run_job,
+    run: rotation::run_job::<StaticRole>,
 }])
-.rotations(rotation::list::<static_role::StaticRole>);
+.rotations(rotation::list::<StaticRole>);
 
 /// The name of the job.
 const ROTATE: &str = "rotate";
 
-const fn text(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Text, help).public()
-}
-
-const fn duration(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Duration, help).public()
-}
-
-const NAME: Field = text("name", "Name of the role.").in_path();
-static ROLE: [Field; 1] = [NAME];
 const NO_MFA: &str =
     "MFA codes are not passed to STS; use a root user without that condition, or `assumed_role`.";
 static REQUEST: [Field; 5] = [
-    NAME,
+    ROLE,
     refused("mfa_code", FieldKind::Text, NO_MFA),
     text(
         "role_arn",
@@ -63,10 +55,7 @@ static REQUEST: [Field; 5] = [
         "role_session_name",
         "Name of the session in AWS's logs; by default a random one.",
     ),
-    duration(
-        "ttl",
-        "Validity of temporary credentials; at least 15 minutes.",
-    ),
+    duration("ttl", "TTL of STS credentials; at least 15 minutes."),
 ];
 static CREDENTIALS: [Method; 2] = [
     Method::generate(secrets::credentials),
@@ -76,87 +65,62 @@ static CREDENTIALS: [Method; 2] = [
 static ROUTES: &[Route] = &[
     Route::new(
         "config/root",
-        "The key with which AWS is managed.",
+        "The root credentials for AWS.",
         root::FIELDS,
         &[Method::read(root::read), Method::write(root::write)],
     ),
     Route::new(
         "config/rotate-root",
-        "Replaces that key. Nobody can read the new one. The user must have no other access key.",
+        "Rotates the root access key. The new one cannot be read. The IAM user must have no other access key.",
         &[],
         &[Method::write(root::rotate)],
     ),
     Route::new(
         "config/lease",
-        "Time to live of users.",
+        "Lease TTLs of IAM users.",
         &[
-            duration("lease", "Time to live; 0 for that of the mount."),
-            duration(
-                "lease_max",
-                "Maximum time to live, including renewals; 0 for that of the mount.",
-            ),
+            duration("lease", "Lease TTL; 0 for the mount's."),
+            duration("lease_max", "Maximum lease TTL; 0 for the mount's."),
         ],
         &[
             Method::read(root::read_terms),
             Method::write(root::write_terms),
         ],
     ),
-    Route::new(
-        "roles",
-        "Lists the roles.",
-        &[AFTER, LIMIT],
-        &[Method::list(role::list)],
+    named::list::<role::Role>("roles", "Lists the roles."),
+    named::route::<role::Role>(
+        "roles/{name}",
+        "A role for dynamic credentials.",
+        &role::FIELDS,
     ),
     Route::new(
-        "roles/{name}",
-        "What credentials can do.",
-        &role::FIELDS,
-        &[
-            Method::read(role::read),
-            Method::write(role::write),
-            Method::delete(role::delete),
-        ],
-    )
-    .exists(role::exists),
-    Route::new(
         "creds/{name}",
-        "Creates a user or temporary credentials.",
+        "Generates an IAM user or STS credentials.",
         &REQUEST,
         &CREDENTIALS,
     ),
     Route::new(
         "sts/{name}",
-        "The same, for clients that use this path.",
+        "Generates credentials like `creds`; deprecated `policy` roles return a federation token.",
         &REQUEST,
         &CREDENTIALS,
     ),
-    Route::new(
-        "static-roles",
-        "Lists the static roles.",
-        &[AFTER, LIMIT],
-        &[Method::list(static_role::list)],
+    named::list::<StaticRole>("static-roles", "Lists the static roles."),
+    named::route::<StaticRole>(
+        "static-roles/{name}",
+        "A static role: an existing IAM user whose access key is rotated on creation and on a schedule.",
+        static_role::FIELDS,
     ),
     Route::new(
-        "static-roles/{name}",
-        "An existing user whose access key is changed regularly, also when the role is created.",
-        &static_role::FIELDS,
-        &[
-            Method::read(static_role::read),
-            Method::write(static_role::write),
-            Method::delete(static_role::delete),
-        ],
-    )
-    .exists(static_role::exists),
-    Route::new(
         "static-creds/{name}",
-        "Shows the access key of a static role's user.",
-        &ROLE,
-        &[Method::read(static_role::credentials)],
+        "Reads the current access key of a static role.",
+        &[ROLE],
+        &[Method::read(credentials::<StaticRole>)],
     ),
     Route::new(
         "rotate-role/{name}",
-        "Changes the access key of a static role's user now.",
-        &ROLE,
-        &[Method::write(static_role::rotate)],
+        "Rotates the access key of a static role now.",
+        &[ROLE],
+        &[Method::write(rotate::<StaticRole>)],
     ),
 ];

@@ -1,56 +1,48 @@
 //! `roles/{name}`: what credentials can do.
 
-use super::{NAME, NO_MFA, duration, text};
-use crate::support::fields::refused;
+use super::NO_MFA;
+use crate::support::fields::{ROLE, duration, list, map, refused, text};
 use crate::support::input;
-use crate::support::listing;
-use holdfast_barrier::{Appended, Name, Stored};
+use crate::support::named::Named;
+use crate::support::storage::Collection;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
-/// Maximum number of tags, set by AWS.
+/// Maximum number of IAM tags, and of session tags, per AWS role. AWS sets the limit.
 const TAGS_MAX: usize = 50;
 
-const fn list_of(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::TextList, help).public()
-}
-
 pub(super) static FIELDS: [Field; 16] = [
-    NAME,
+    ROLE,
     text(
         "credential_type",
         "`iam_user`, `assumed_role`, `federation_token` or `session_token`.",
     ),
-    list_of(
+    list(
         "policy_arns",
-        "ARNs of policies. Users get their rights; temporary credentials are limited to them.",
+        "ARNs of managed policies. They are attached to IAM users and limit STS credentials.",
     ),
-    text("policy_document", "A further policy as JSON."),
-    list_of("iam_groups", "Names of groups that users join."),
-    list_of("role_arns", "ARNs of the AWS roles that can be assumed."),
+    text("policy_document", "An inline IAM policy as JSON."),
+    list("iam_groups", "Names of groups that users join."),
+    list("role_arns", "ARNs of the AWS roles that can be assumed."),
     duration(
         "default_sts_ttl",
-        "Validity of temporary credentials; an hour by default.",
+        "TTL of STS credentials; an hour by default.",
     ),
-    duration("max_sts_ttl", "Longest validity of temporary credentials."),
+    duration("max_sts_ttl", "Maximum TTL of STS credentials."),
     text(
         "permissions_boundary_arn",
-        "ARN of a policy that limits users.",
+        "ARN of the permissions boundary of IAM users.",
     ),
     text("user_path", "Path of users; `/` by default."),
-    Field::new("iam_tags", FieldKind::TextMap, "Tags of users.").public(),
+    map("iam_tags", "Tags of users."),
     text(
         "external_id",
-        "External id that the owner of an assumed role requires.",
+        "External ID that the owner of an assumed role requires.",
     ),
-    Field::new(
-        "session_tags",
-        FieldKind::TextMap,
-        "Tags of sessions of assumed roles.",
-    )
-    .public(),
+    map("session_tags", "Tags of sessions of assumed roles."),
     text(
         "policy",
         "Deprecated: a `policy_document` for IAM users on `creds` and for federation tokens on `sts`.",
@@ -106,85 +98,63 @@ impl Stored for Role {
     }];
 }
 
-fn all(ctx: &Context<'_>) -> Name {
-    ctx.root().with("role")
-}
-
-pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = all(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
-
-pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    Ok(load(ctx, call.param("name"))?.is_some())
-}
-
-pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let all = all(ctx);
-    listing::list(ctx, call, &all)
-}
-
-pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = all(ctx).with(call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
-}
-
 fn object(tags: &[(String, String)]) -> Json {
     let tags = tags.iter().map(|(key, value)| (key.clone(), json!(value)));
     Json::Object(tags.collect())
 }
 
-pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    let kind = if role.federates_on_sts {
-        Some("iam_user,federation_token")
-    } else {
-        TYPES
-            .iter()
-            .find(|(_, kind)| *kind == role.kind)
-            .map(|(name, _)| *name)
-    };
-    Ok(Reply::json(json!({
-        "credential_type": kind,
-        "policy_arns": role.policies,
-        "policy_document": role.own_policy,
-        "iam_groups": role.groups,
-        "role_arns": role.aws_roles,
-        "default_sts_ttl": role.session_s,
-        "max_sts_ttl": role.session_max_s,
-        "permissions_boundary_arn": role.boundary,
-        "user_path": role.path,
-        "iam_tags": object(&role.user_tags),
-        "external_id": role.external_id,
-        "session_tags": object(&role.session_tags),
-    })))
-}
+impl Named for Role {
+    const ALL: Collection<Self> = Collection::new("role");
 
-pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let known = load(ctx, call.param("name"))?;
-    let is_new = known.is_none();
-    let mut role = known.map_or_else(Role::default, |known| (*known).clone());
-    let kind = call.fields.text("credential_type").unwrap_or_default();
-    let deprecated = deprecated(&call.fields)?;
-    if deprecated.is_none() && (is_new || !kind.is_empty()) {
-        role.federates_on_sts = false;
-        let kind = TYPES.iter().find(|(name, _)| *name == kind);
-        let text = "must be iam_user, assumed_role, federation_token or session_token";
-        role.kind = kind
-            .ok_or_else(|| Refusal::field("credential_type", text))?
-            .1;
+    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+        let kind = if self.federates_on_sts {
+            Some("iam_user,federation_token")
+        } else {
+            TYPES
+                .iter()
+                .find(|(_, kind)| *kind == self.kind)
+                .map(|(name, _)| *name)
+        };
+        Ok(Reply::json(json!({
+            "credential_type": kind,
+            "policy_arns": self.policies,
+            "policy_document": self.own_policy,
+            "iam_groups": self.groups,
+            "role_arns": self.aws_roles,
+            "default_sts_ttl": self.session_s,
+            "max_sts_ttl": self.session_max_s,
+            "permissions_boundary_arn": self.boundary,
+            "user_path": self.path,
+            "iam_tags": object(&self.user_tags),
+            "external_id": self.external_id,
+            "session_tags": object(&self.session_tags),
+        })))
     }
-    role.update(&call.fields)?;
-    let mut reply = Reply::none();
-    if let Some((field, value)) = deprecated {
-        role.replace_rights(field, value)?;
-        reply = reply.warn(format!("{field} is deprecated; use credential_type with policy_document, policy_arns or role_arns"));
+
+    fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        let known = Self::ALL.load(ctx, call.param("name"))?;
+        let is_new = known.is_none();
+        let mut role = known.map(Arc::unwrap_or_clone).unwrap_or_default();
+        let kind = call.fields.text("credential_type").unwrap_or_default();
+        let deprecated = deprecated(&call.fields)?;
+        if deprecated.is_none() && (is_new || !kind.is_empty()) {
+            role.federates_on_sts = false;
+            let kind = TYPES.iter().find(|(name, _)| *name == kind);
+            let text = "must be iam_user, assumed_role, federation_token or session_token";
+            role.kind = kind
+                .ok_or_else(|| Refusal::field("credential_type", text))?
+                .1;
+        }
+        role.update(&call.fields)?;
+        let mut reply = Reply::none();
+        if let Some((field, value)) = deprecated {
+            role.replace_rights(field, value)?;
+            reply = reply.warn(format!("{field} is deprecated; use credential_type with policy_document, policy_arns or role_arns"));
+        }
+        role.check()?;
+        Self::ALL.store(ctx, call.param("name"), &role)?;
+        Ok(reply)
     }
-    role.check()?;
-    let name = all(ctx).with(call.param("name"));
-    ctx.txn.store(&name, &role)?;
-    Ok(reply)
 }
 
 /// The name and value of `policy` or `arn`, if one is given.
@@ -258,12 +228,8 @@ impl Role {
         ] {
             input::text(fields, field, target)?;
         }
-        for (field, target) in [
-            ("default_sts_ttl", &mut self.session_s),
-            ("max_sts_ttl", &mut self.session_max_s),
-        ] {
-            *target = fields.duration(field).map_or(*target, |ttl| ttl.as_secs());
-        }
+        input::seconds(fields, "default_sts_ttl", &mut self.session_s);
+        input::seconds(fields, "max_sts_ttl", &mut self.session_max_s);
         for (field, target) in [
             ("iam_tags", &mut self.user_tags),
             ("session_tags", &mut self.session_tags),

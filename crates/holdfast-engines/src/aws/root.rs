@@ -1,10 +1,11 @@
 //! `config/root`, `config/rotate-root` and `config/lease`.
 
-use super::{names, text, upstream};
+use super::{names, upstream};
 use crate::support::fields::{
-    FEDERATION, NO_FEDERATION, ROOT_ROTATION, joined, refused, shown_with,
+    FEDERATION, NO_FEDERATION, ROOT_ROTATION, joined, number, refused, secret, shown_with, text,
 };
 use crate::support::input;
+use crate::support::storage::Singleton;
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::aws::{Account, Key, Task};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
@@ -16,40 +17,27 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 const RETRIES_USUAL: u32 = 3;
+/// Maximum number of retries per request to AWS. A higher `max_retries` is capped.
 const RETRIES_MAX: u32 = 6;
 
 const NO_FALLBACK: &str = "Only `sts_endpoint` and `sts_region` are used.";
 
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, FEDERATION, ROOT_ROTATION];
 const OWN_FIELDS: [Field; 11] = [
-    text("access_key", "Id of the access key."),
-    Field::new(
-        "secret_key",
-        FieldKind::Text,
-        "The secret of the access key. It is never shown.",
-    ),
+    text("access_key", "ID of the access key."),
+    secret("secret_key", "Secret access key. It is never returned."),
     text("region", "Region; `us-east-1` by default."),
-    Field::new(
-        "iam_endpoint",
-        FieldKind::Text,
-        "Address of IAM, if it is not the usual one.",
-    ),
-    Field::new(
-        "sts_endpoint",
-        FieldKind::Text,
-        "Address of STS, if it is not that of the region.",
-    ),
+    secret("iam_endpoint", "Custom endpoint of IAM."),
+    secret("sts_endpoint", "Custom endpoint of STS."),
     text("sts_region", "Region of STS, if it is another one."),
     text(
         "username_template",
         "Template for names of users and sessions. Each name must have at least 8 random characters.",
     ),
-    Field::new(
+    number(
         "max_retries",
-        FieldKind::Integer,
-        "How often a request is repeated after a temporary error, up to 6; 3 by default.",
-    )
-    .public(),
+        "Number of retries after a temporary error, up to 6; 3 by default.",
+    ),
     refused("role_arn", FieldKind::Text, NO_FEDERATION),
     refused("sts_fallback_endpoints", FieldKind::TextList, NO_FALLBACK),
     refused("sts_fallback_regions", FieldKind::TextList, NO_FALLBACK),
@@ -91,6 +79,8 @@ impl Stored for Root {
     }];
 }
 
+const ROOT: Singleton<Root> = Singleton::new("root");
+
 /// Seconds; 0 = those of the mount.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Terms {
@@ -101,6 +91,8 @@ pub(super) struct Terms {
 impl Stored for Terms {
     const VERSION: u8 = 1;
 }
+
+pub(super) const TERMS: Singleton<Terms> = Singleton::new("lease");
 
 impl Root {
     pub(super) fn account(&self) -> Account {
@@ -123,23 +115,12 @@ impl Root {
     }
 }
 
-fn find(ctx: &mut Context<'_>) -> Result<Option<Arc<Root>>, Refusal> {
-    let name = ctx.root().with("root");
-    Ok(ctx.txn.load(&name)?)
-}
-
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Root>, Refusal> {
-    let missing = || Refusal::Invalid("config/root must be written first".to_owned());
-    find(ctx)?.ok_or_else(missing)
-}
-
-fn store(ctx: &mut Context<'_>, root: &Root) -> Result<(), Refusal> {
-    let name = ctx.root().with("root");
-    Ok(ctx.txn.store(&name, root)?)
+    ROOT.require(ctx, "config/root must be written first")
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let root = find(ctx)?.ok_or(Refusal::NotFound)?;
+    let root = ROOT.load(ctx)?.ok_or(Refusal::NotFound)?;
     let data = json!({
         "access_key": root.access_key,
         "region": root.region,
@@ -153,8 +134,7 @@ pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let known = find(ctx)?;
-    let mut root = known.map_or_else(Root::default, |known| (*known).clone());
+    let mut root = ROOT.draft(ctx)?;
     let fields = &call.fields;
     for (field, target) in [
         ("access_key", &mut root.access_key),
@@ -190,7 +170,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     names::check(&root.username_template)?;
     let checked = root.account().check();
     checked.map_err(|why| Refusal::Invalid(why.to_string()))?;
-    store(ctx, &root)?;
+    ROOT.store(ctx, &root)?;
     Ok(Reply::none())
 }
 
@@ -224,15 +204,12 @@ pub(super) fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> 
             let user = String::new();
             upstream::change(ctx, root.account(), Task::DeleteKey { user, id })?;
             root.rotation = Rotation::None;
-            store(ctx, &root)?;
+            ROOT.store(ctx, &root)?;
             return Ok(Reply::json(json!({ "access_key": root.access_key })));
         }
     };
-    store(ctx, &root)?;
-    Ok(Reply {
-        again: true,
-        ..Reply::none()
-    })
+    ROOT.store(ctx, &root)?;
+    Ok(Reply::again())
 }
 
 /// Refuses a rotation if the user has another key, which could be in use elsewhere.
@@ -245,14 +222,8 @@ fn check_only_key(ctx: &mut Context<'_>, root: &Root) -> Result<(), Refusal> {
     Err(Refusal::Invalid(text.to_owned()))
 }
 
-pub(super) fn terms(ctx: &mut Context<'_>) -> Result<Terms, Refusal> {
-    let name = ctx.root().with("lease");
-    let known = ctx.txn.load::<Terms>(&name)?;
-    Ok(known.map_or_else(Terms::default, |known| (*known).clone()))
-}
-
 pub(super) fn read_terms(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let terms = terms(ctx)?;
+    let terms = TERMS.draft(ctx)?;
     let show = |seconds| format_go_duration(Duration::from_secs(seconds));
     Ok(Reply::json(
         json!({ "lease": show(terms.ttl_s), "lease_max": show(terms.max_ttl_s) }),
@@ -260,18 +231,13 @@ pub(super) fn read_terms(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refus
 }
 
 pub(super) fn write_terms(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut terms = terms(ctx)?;
-    for (field, target) in [
-        ("lease", &mut terms.ttl_s),
-        ("lease_max", &mut terms.max_ttl_s),
-    ] {
-        let given = call.fields.duration(field);
-        *target = given.map_or(*target, |time| time.as_secs());
-    }
-    if terms.max_ttl_s > 0 && terms.ttl_s > terms.max_ttl_s {
-        return Err(Refusal::field("lease", "must not exceed lease_max"));
-    }
-    let name = ctx.root().with("lease");
-    ctx.txn.store(&name, &terms)?;
+    let mut terms = TERMS.draft(ctx)?;
+    input::ttls(
+        &call.fields,
+        ["lease", "lease_max"],
+        &mut terms.ttl_s,
+        &mut terms.max_ttl_s,
+    )?;
+    TERMS.store(ctx, &terms)?;
     Ok(Reply::none())
 }

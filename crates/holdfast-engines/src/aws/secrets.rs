@@ -1,18 +1,20 @@
 //! `creds/{name}` and `sts/{name}`: users and temporary credentials with a lease.
 
 use super::names::{self, Use};
-use super::role::{self, Role, Type};
+use super::role::{Role, Type};
 use super::{root, upstream};
-use crate::support::cloud;
+use crate::support::named::Named;
+use crate::support::{cloud, object};
 use holdfast_connectors::aws::{NewUser, Session, SessionKind, Task};
 use holdfast_contract::{Call, Context, Lease, LeaseHandlers, NewLease, Object, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// Validity of temporary credentials, and the shortest one that AWS allows.
+/// Default TTL of STS credentials in seconds.
 const SESSION_S: u64 = 60 * 60;
+/// Minimum TTL of STS credentials in seconds. AWS sets the limit.
 const SESSION_S_MIN: u64 = 15 * 60;
-/// Longest name of a session, set by AWS.
+/// Maximum length of an STS session name in characters. Longer names are truncated.
 const SESSION_NAME_MAX: usize = 64;
 
 pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
@@ -37,8 +39,7 @@ struct Leased {
 /// Chooses what to create. The pipeline commits it, then calls [`create`].
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let role = role::load(ctx, name)?;
-    let role = role.ok_or_else(|| Refusal::Invalid("unknown role".to_owned()))?;
+    let role = Role::ALL.require(ctx, name, "unknown role")?;
     let template = root::load(ctx)?.username_template.clone();
     let is_federated = role.federates_on_sts && call.path.as_str().starts_with("sts/");
     let is_user = role.kind == Type::User && !is_federated;
@@ -57,7 +58,7 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
         aws_role: aws_role(&role, call)?,
     });
     if is_user {
-        let terms = root::terms(ctx)?;
+        let terms = root::TERMS.draft(ctx)?;
         (lease.ttl_s, lease.max_ttl_s) = (terms.ttl_s, terms.max_ttl_s);
     } else {
         let session_s = session_s(&role, call)?;
@@ -83,7 +84,7 @@ fn aws_role(role: &Role, call: &Call) -> Result<String, Refusal> {
 
 /// The validity of temporary credentials in seconds.
 fn session_s(role: &Role, call: &Call) -> Result<u64, Refusal> {
-    let given = call.fields.duration("ttl").map(|ttl| ttl.as_secs());
+    let given = call.fields.seconds("ttl");
     let usual = Some(role.session_s).filter(|time| *time > 0);
     let wanted = given.filter(|time| *time > 0).or(usual);
     let wanted = wanted.unwrap_or(SESSION_S);
@@ -99,18 +100,18 @@ fn session_s(role: &Role, call: &Call) -> Result<u64, Refusal> {
 
 fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let leased: Leased = lease.data()?;
-    let role = role::load(ctx, &leased.role)?.ok_or(Refusal::Denied)?;
+    let role = Role::ALL.load(ctx, &leased.role)?.ok_or(Refusal::Denied)?;
     let account = root::load(ctx)?.account();
     let made = upstream::change(ctx, account, task(&role, &leased, lease.ttl_s)?)?;
     let key = made.keys.first();
     let key = key.ok_or(Refusal::Internal("no key in the answer"))?;
     let token = Some(&*key.token).filter(|token| !token.is_empty());
-    let mut data = Object::from_iter([
-        ("access_key".to_owned(), json!(key.id)),
-        ("secret_key".to_owned(), json!(*key.secret)),
+    let mut data = object::of([
+        ("access_key", json!(key.id)),
+        ("secret_key", json!(*key.secret)),
         // The name changed; clients use either.
-        ("security_token".to_owned(), json!(token)),
-        ("session_token".to_owned(), json!(token)),
+        ("security_token", json!(token)),
+        ("session_token", json!(token)),
     ]);
     if !leased.is_user {
         data.insert("arn".to_owned(), made.arn.as_str().into());

@@ -1,23 +1,19 @@
 //! `static-roles/{name}` and `static-creds/{name}`: existing users whose access keys are changed regularly.
 
-use super::{NAME, ROTATE, root, text, upstream};
-use crate::rotation::{self, Credential, Rotating, Rotation};
-use crate::support::input;
-use crate::support::listing;
+use super::{ROTATE, root, upstream};
+use crate::rotation::static_role::{self, Static};
+use crate::rotation::{Credential, Rotating, Rotation};
+use crate::support::fields::{ROLE, joined, text};
+use crate::support::storage::Collection;
+use crate::support::{input, object};
 use holdfast_barrier::Stored;
 use holdfast_connectors::aws::Task;
-use holdfast_contract::{Call, Context, Field, Object, Refusal, Reply, join};
+use holdfast_contract::{Call, Context, Field, Object, Refusal, Reply};
 use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
-use std::time::Duration;
 
-const OWN_FIELDS: [Field; 2] = [NAME, text("username", "Name of the user in AWS.")];
-const ROTATION_FIELDS: [Field; 9] = join::<3, 6, 9>(
-    rotation::SCHEDULE,
-    join::<3, 3, 6>(rotation::GRACE, rotation::SAFEGUARDS),
-);
-pub(super) static FIELDS: [Field; 11] = join(OWN_FIELDS, ROTATION_FIELDS);
+const OWN_FIELDS: [Field; 2] = [ROLE, text("username", "Name of the user in AWS.")];
+pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, static_role::FIELDS];
 
 /// Has no `Debug`, because it contains secrets.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -34,7 +30,7 @@ impl Stored for StaticRole {
 }
 
 impl Rotating for StaticRole {
-    const RECORDS: &'static str = "static-role";
+    const RECORDS: Collection<Self> = Collection::new("static-role");
     const JOB: &'static str = ROTATE;
     const READ: &'static str = "static-creds/";
     const ROTATE: &'static str = "rotate-role/";
@@ -80,100 +76,42 @@ impl Rotating for StaticRole {
     }
 }
 
-fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<StaticRole>>, Refusal> {
-    rotation::load(ctx, name)
-}
-
-/// A role without a key is still being created: that takes several transactions, with the same policies.
-pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let found = load(ctx, call.param("name"))?;
-    Ok(found.is_some_and(|role| role.rotation.is_set()))
-}
-
-pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let all = rotation::all::<StaticRole>(ctx);
-    listing::list(ctx, call, &all)
-}
-
-fn show(role: &StaticRole, name: &str) -> Object {
-    let mut data = Object::new();
-    role.rotation.show(&mut data);
-    data.insert("name".to_owned(), name.into());
-    data.insert("username".to_owned(), role.username.as_str().into());
-    data
-}
-
-pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = call.param("name");
-    let role = load(ctx, name)?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::data(show(&role, name)))
-}
-
-/// `static-creds/{name}`.
-pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = call.param("name");
-    let role = load(ctx, name)?;
-    let role = role.ok_or_else(|| Refusal::Invalid("unknown role".to_owned()))?;
-    let credential = role.rotation.for_caller(ctx)?;
-    let now_ms = ctx.now_ms();
-    let ttl_s = role.rotation.ttl_s(ctx);
-    let expiration = rfc3339_sortable(now_ms.saturating_add(ttl_s.saturating_mul(1000)));
-    let data = Object::from_iter([
-        ("access_key".to_owned(), credential.id.as_str().into()),
-        ("secret_key".to_owned(), credential.secret.as_str().into()),
-        ("expiration".to_owned(), expiration.into()),
-        ("ttl".to_owned(), ttl_s.into()),
-    ]);
-    Ok(Reply {
-        reads: vec![rotation::read_by::<StaticRole>(ctx, name)],
-        ..Reply::data(data)
-    })
-}
-
-/// Deletes the role. The user and its keys remain in AWS.
-pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    rotation::delete::<StaticRole>(ctx, call.param("name"))?;
-    Ok(Reply::none())
-}
-
-pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let (fields, name) = (&call.fields, call.param("name"));
-    let known = load(ctx, name)?;
-    let is_new = known.is_none();
-    let mut role = known.map_or_else(StaticRole::default, |known| (*known).clone());
-    let before = role.username.clone();
-    input::text(fields, "username", &mut role.username)?;
-    if role.username.is_empty() {
-        return Err(Refusal::field("username", "is required"));
+impl Static for StaticRole {
+    fn update(&mut self, call: &Call, stored: Option<&Self>) -> Result<Option<String>, Refusal> {
+        input::text(&call.fields, "username", &mut self.username)?;
+        if self.username.is_empty() {
+            return Err(Refusal::field("username", "is required"));
+        }
+        if stored.is_some_and(|old| old.username != self.username) {
+            return Err(static_role::immutable("username"));
+        }
+        Ok(None)
     }
-    if !is_new && before != role.username {
-        let text = "cannot be changed later; delete the role first";
-        return Err(Refusal::field("username", text));
-    }
-    role.rotation.update(fields, ctx.now_ms())?;
-    if is_new {
-        rotation::check_number::<StaticRole>(ctx)?;
+
+    fn onboard(&mut self, ctx: &mut Context<'_>, _: &Call) -> Result<(), Refusal> {
         let account = root::load(ctx)?.account();
-        let found = upstream::ask(ctx, account, Task::Keys(role.username.clone()))?;
-        role.found = found.keys.iter().map(|key| key.id.clone()).collect();
+        let found = upstream::ask(ctx, account, Task::Keys(self.username.clone()))?;
+        self.found = found.keys.iter().map(|key| key.id.clone()).collect();
+        Ok(())
     }
-    if !role.rotation.is_set() {
-        return rotation::advance(ctx, name, role);
+
+    fn settings(&self, name: &str) -> Object {
+        self.rotation
+            .show_with(&[("name", name), ("username", &self.username)])
     }
-    rotation::store(ctx, name, &role)?;
-    Ok(Reply::data(show(&role, name)))
-}
 
-/// `rotate-role/{name}`: changes the access key now.
-pub(super) fn rotate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = call.param("name");
-    let role = load(ctx, name)?;
-    let role = role.ok_or_else(|| Refusal::Invalid("unknown static role".to_owned()))?;
-    rotation::advance(ctx, name, (*role).clone())
-}
+    fn written(&self, name: &str) -> Reply {
+        Reply::data(self.settings(name))
+    }
 
-/// The job: changes access keys that are due, and deletes previous ones. Returns the time until the next run.
-pub(super) fn run_job(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
-    let next_ms = rotation::run_due::<StaticRole>(ctx)?;
-    Ok(rotation::wait(ctx, next_ms))
+    fn credential(&self, ctx: &Context<'_>, credential: &Credential) -> Object {
+        let ttl_s = self.rotation.ttl_s(ctx);
+        let expires_ms = ctx.now_ms().saturating_add(ttl_s.saturating_mul(1000));
+        object::of([
+            ("access_key", credential.id.as_str().into()),
+            ("secret_key", credential.secret.as_str().into()),
+            ("expiration", rfc3339_sortable(expires_ms).into()),
+            ("ttl", ttl_s.into()),
+        ])
+    }
 }

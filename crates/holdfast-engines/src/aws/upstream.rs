@@ -31,10 +31,7 @@ impl Lookup for Change {
 }
 
 fn run<'a>(account: &'a Account, task: &'a Task) -> BoxFuture<'a, Result<Answer, LookupError>> {
-    Box::pin(async {
-        let done = account.run(task).await;
-        done.map_err(|why| LookupError::Failed(why.to_string()))
-    })
+    Box::pin(async { account.run(task).await.map_err(LookupError::failed) })
 }
 
 pub(super) fn ask(

@@ -1,12 +1,14 @@
 //! `config`: the application that manages the others.
 
-use super::public;
 use super::upstream::{Accepted, AddOwn, RemoveOwn};
 use crate::pki;
 use crate::support::cloud::{self, ask};
-use crate::support::fields::{FEDERATION, ROOT_ROTATION, inert, joined, shown_with};
+use crate::support::fields::{
+    FEDERATION, ROOT_ROTATION, duration, inert, joined, secret, shown_with, text,
+};
 use crate::support::input;
-use holdfast_barrier::{Appended, Name, Stored};
+use crate::support::storage::Singleton;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
 use serde::{Deserialize, Serialize};
@@ -25,35 +27,23 @@ const OWN_FIELDS: [Field; 8] = [
         FieldKind::Text,
         "Required as in Vault, but the scopes of a role name their subscriptions.",
     ),
-    public("tenant_id", FieldKind::Text, "Id of the tenant."),
-    public(
-        "client_id",
-        FieldKind::Text,
-        "Client id of the application.",
-    ),
-    Field::new(
-        "client_secret",
-        FieldKind::Text,
-        "Secret of the application. It is never shown.",
-    ),
-    public(
+    text("tenant_id", "ID of the tenant."),
+    text("client_id", "Client ID of the application."),
+    secret("client_secret", "Client secret. It is never returned."),
+    text(
         "environment",
-        FieldKind::Text,
         "`AzurePublicCloud` (default), `AzureUSGovernmentCloud` or `AzureChinaCloud`.",
     ),
-    public(
+    duration(
         "root_password_ttl",
-        FieldKind::Duration,
         "Validity of the secret that `rotate-root` creates; 182 days by default.",
     ),
-    Field::new(
+    secret(
         "endpoint",
-        FieldKind::Text,
         "Base URL of all APIs in place of the cloud's, for a proxy.",
     ),
-    public(
+    text(
         "ca_cert",
-        FieldKind::Text,
         "Trusted CA certificates (PEM); by default those of the operating system.",
     ),
 ];
@@ -97,14 +87,10 @@ impl Stored for Config {
     }];
 }
 
-fn name(ctx: &Context<'_>) -> Name {
-    ctx.root().with("config")
-}
+pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
 
 fn load(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
-    let name = name(ctx);
-    let missing = || Refusal::Invalid("the mount is not configured; write config first".to_owned());
-    ctx.txn.load::<Config>(&name)?.ok_or_else(missing)
+    CONFIG.require(ctx, "the mount is not configured; write config first")
 }
 
 /// The client for Microsoft's APIs.
@@ -112,14 +98,8 @@ pub(super) fn tenant(ctx: &mut Context<'_>) -> Result<Arc<Tenant>, Refusal> {
     load(ctx)?.tenant()
 }
 
-pub(super) fn exists(ctx: &mut Context<'_>, _: &Call) -> Result<bool, Refusal> {
-    let name = name(ctx);
-    Ok(ctx.txn.contains(&name)?)
-}
-
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let name = name(ctx);
-    let config = ctx.txn.load::<Config>(&name)?.ok_or(Refusal::NotFound)?;
+    let config = CONFIG.load(ctx)?.ok_or(Refusal::NotFound)?;
     let data = json!({
         "subscription_id": config.subscription_id,
         "tenant_id": config.tenant_id,
@@ -134,16 +114,13 @@ pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 pub(super) fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     cloud::check_no_leases(ctx)?;
-    let name = name(ctx);
-    ctx.txn.delete(&name)?;
+    CONFIG.delete(ctx)?;
     Ok(Reply::none())
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
-    let name = name(ctx);
-    let known = ctx.txn.load::<Config>(&name)?;
-    let mut config = known.map_or_else(Config::default, |known| (*known).clone());
+    let mut config = CONFIG.draft(ctx)?;
     for (field, target) in [
         ("subscription_id", &mut config.subscription_id),
         ("tenant_id", &mut config.tenant_id),
@@ -165,14 +142,13 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     }
     input::text(fields, "environment", &mut config.environment)?;
     config.cloud()?;
-    let ttl = fields.duration("root_password_ttl");
-    config.root_ttl_s = ttl.map_or(config.root_ttl_s, |ttl| ttl.as_secs());
+    input::seconds(fields, "root_password_ttl", &mut config.root_ttl_s);
     let endpoint = config.endpoint.clone();
     input::address(fields, "endpoint", &mut config.endpoint)?;
     fields.check_moved("client_secret", true, endpoint != config.endpoint)?;
     input::ca_pem(fields, "ca_cert", &mut config.ca_pem)?;
     config.inert.update(OTHER_FIELDS, fields);
-    ctx.txn.store(&name, &config)?;
+    CONFIG.store(ctx, &config)?;
     Ok(Reply::none())
 }
 
@@ -206,7 +182,6 @@ impl Config {
 /// failure, the next call continues.
 pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut config = (*load(ctx)?).clone();
-    let name = name(ctx);
     let tenant = config.tenant()?;
     let mut reply = Reply::none();
     if !config.old_key_id.is_empty() {
@@ -232,6 +207,6 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
         config.next = Some((format!("vault-root-{}", pki::new_id(ctx)), ends_s));
         reply.again = true;
     }
-    ctx.txn.store(&name, &config)?;
+    CONFIG.store(ctx, &config)?;
     Ok(reply)
 }

@@ -12,28 +12,23 @@ mod role;
 mod secret;
 mod upstream;
 
-use crate::support::listing::{AFTER, LIMIT};
-use holdfast_contract::{Class, Field, FieldKind, Kind, Method, Route};
+use crate::support::fields::ROLE;
+use crate::support::named;
+use holdfast_contract::{Class, Kind, Method, Route};
 
 /// The engine.
 pub(crate) static AZURE: Kind = Kind::new(
     "azure",
     Class::Secret,
-    "Secrets of Azure applications, and applications with roles, with a lease.",
+    "Dynamic service principals and client secrets for Azure.",
     &[ROUTES],
 )
 .leases(&secret::LEASES);
 
-const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
-const NAME: Field = public("name", FieldKind::Text, "Name of the role.").in_path();
-
 static ROUTES: &[Route] = &[
     Route::new(
         "config",
-        "The application that manages the others.",
+        "The root credentials for Azure.",
         config::FIELDS,
         &[
             Method::read(config::read),
@@ -41,34 +36,23 @@ static ROUTES: &[Route] = &[
             Method::delete(config::delete),
         ],
     )
-    .exists(config::exists),
+    .exists(|ctx, _| config::CONFIG.exists(ctx)),
     Route::new(
         "rotate-root",
-        "Replaces the secret of that application. Nobody can read the new one.",
+        "Rotates the root client secret. The new one cannot be read.",
         &[],
         &[Method::write(config::rotate_root)],
     ),
-    Route::new(
-        "roles",
-        "Lists the roles.",
-        &[AFTER, LIMIT],
-        &[Method::list(role::list)],
+    named::list::<role::Role>("roles", "Lists the roles."),
+    named::route::<role::Role>(
+        "roles/{name}",
+        "A role: an existing application, or the Azure roles and groups of dynamic service principals.",
+        &role::FIELDS,
     ),
     Route::new(
-        "roles/{name}",
-        "An existing application, or the rights of new ones.",
-        &role::FIELDS,
-        &[
-            Method::read(role::read),
-            Method::write(role::write),
-            Method::delete(role::delete),
-        ],
-    )
-    .exists(role::exists),
-    Route::new(
         "creds/{name}",
-        "Creates a secret with a lease.",
-        &[NAME],
+        "Generates dynamic credentials.",
+        &[ROLE],
         &[Method::generate(secret::credentials)],
     ),
 ];

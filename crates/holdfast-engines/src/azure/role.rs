@@ -1,30 +1,29 @@
 //! `roles/{name}`: an existing application, or the roles and groups of new ones.
 
-use super::{NAME, config, public};
+use super::config;
 use crate::support::cloud::{Task, ask};
-use crate::support::fields::refused;
+use crate::support::fields::{ROLE, duration, flag, public, refused, text};
 use crate::support::input;
-use crate::support::listing;
-use holdfast_barrier::{Appended, Name, Stored};
+use crate::support::named::Named;
+use crate::support::storage::Collection;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::azure::{Api, Tenant};
 use holdfast_connectors::http::Error;
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply, Work};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use std::sync::Arc;
 
-/// Maximum number of roles, and of groups. Each is a request when a secret is created.
+/// Maximum number of entries in each of `azure_roles` and `azure_groups` of an Azure role.
 const ENTRIES_MAX: usize = 20;
-/// Longest scope.
+/// Maximum size of a scope or role ID in `azure_roles` in bytes.
 const SCOPE_MAX: usize = 1024;
 
 pub(super) static FIELDS: [Field; 11] = [
-    NAME,
-    public(
+    ROLE,
+    text(
         "application_object_id",
-        FieldKind::Text,
-        "Object id of an existing application that gets the secrets.",
+        "Object ID of an existing application that gets the secrets.",
     ),
     public(
         "azure_roles",
@@ -36,29 +35,18 @@ pub(super) static FIELDS: [Field; 11] = [
         FieldKind::Any,
         "Groups of new applications: a list of objects with `group_name` or `object_id`, also as a string.",
     ),
-    public(
-        "ttl",
-        FieldKind::Duration,
-        "Time to live of secrets; by default that of the mount.",
-    ),
-    public(
-        "max_ttl",
-        FieldKind::Duration,
-        "Maximum time to live of secrets, including renewals.",
-    ),
-    public(
+    duration("ttl", "Lease TTL; the mount's by default."),
+    duration("max_ttl", "Maximum lease TTL, including renewals."),
+    flag(
         "permanently_delete",
-        FieldKind::Boolean,
         "Whether new applications are also removed from the recycle bin when their lease ends.",
     ),
-    public(
+    duration(
         "explicit_max_ttl",
-        FieldKind::Duration,
         "Upper limit of `max_ttl`, and so of the validity of secrets in Azure.",
     ),
-    public(
+    text(
         "sign_in_audience",
-        FieldKind::Text,
         "Who can sign in to new applications; only `AzureADMyOrg` (default) is available.",
     ),
     refused(
@@ -114,94 +102,68 @@ pub(super) struct Group {
     pub(super) object_id: String,
 }
 
-fn all(ctx: &Context<'_>) -> Name {
-    ctx.root().with("role")
-}
+impl Named for Role {
+    const ALL: Collection<Self> = Collection::new("role");
 
-pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = all(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
-
-pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    Ok(load(ctx, call.param("name"))?.is_some())
-}
-
-pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let all = all(ctx);
-    listing::list(ctx, call, &all)
-}
-
-pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = all(ctx).with(call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
-}
-
-pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(json!({
-        "application_object_id": role.object_id,
-        "azure_roles": role.roles,
-        "azure_groups": role.groups,
-        "ttl": role.ttl_s,
-        "max_ttl": role.max_ttl_s,
-        "permanently_delete": role.for_good,
-        "explicit_max_ttl": role.explicit_max_ttl_s,
-        "sign_in_audience": role.sign_in_audience,
-        "persist_app": false,
-        "tags": [],
-    })))
-}
-
-pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let fields = &call.fields;
-    let known = load(ctx, call.param("name"))?;
-    let mut role = known.map_or_else(Role::default, |known| (*known).clone());
-    input::text(fields, "application_object_id", &mut role.object_id)?;
-    entries(fields, "azure_roles", &mut role.roles)?;
-    entries(fields, "azure_groups", &mut role.groups)?;
-    input::ttls(fields, &mut role.ttl_s, &mut role.max_ttl_s)?;
-    if let Some(limit) = fields.duration("explicit_max_ttl") {
-        role.explicit_max_ttl_s = limit.as_secs();
+    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+        Ok(Reply::json(json!({
+            "application_object_id": self.object_id,
+            "azure_roles": self.roles,
+            "azure_groups": self.groups,
+            "ttl": self.ttl_s,
+            "max_ttl": self.max_ttl_s,
+            "permanently_delete": self.for_good,
+            "explicit_max_ttl": self.explicit_max_ttl_s,
+            "sign_in_audience": self.sign_in_audience,
+            "persist_app": false,
+            "tags": [],
+        })))
     }
-    if role.explicit_max_ttl_s > 0 && role.ttl_s.max(role.max_ttl_s) > role.explicit_max_ttl_s {
-        return Err(Refusal::field(
-            "explicit_max_ttl",
-            "must not be shorter than ttl and max_ttl",
-        ));
-    }
-    input::text(fields, "sign_in_audience", &mut role.sign_in_audience)?;
-    if !matches!(role.sign_in_audience.as_str(), "" | "AzureADMyOrg") {
-        let what = "must be AzureADMyOrg; for another audience, use application_object_id";
-        return Err(Refusal::field("sign_in_audience", what));
-    }
-    role.for_good = fields
-        .boolean("permanently_delete")
-        .unwrap_or(role.for_good);
-    if role.object_id.is_empty() && role.roles.is_empty() && role.groups.is_empty() {
-        let text = "one of these is required";
-        return Err(Refusal::field(
-            "application_object_id, azure_roles, azure_groups",
-            text,
-        ));
-    }
-    for azure in &role.roles {
-        if !is_resource(&azure.scope) || !azure.role_id.is_empty() && !is_resource(&azure.role_id) {
-            let text =
-                "needs for each role a scope such as /subscriptions/ID, and a role_name or role_id";
-            return Err(Refusal::field("azure_roles", text));
+
+    fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        let fields = &call.fields;
+        let mut role = Self::ALL.draft(ctx, call.param("name"))?;
+        input::text(fields, "application_object_id", &mut role.object_id)?;
+        entries(fields, "azure_roles", &mut role.roles)?;
+        entries(fields, "azure_groups", &mut role.groups)?;
+        input::ttls(fields, input::TTLS, &mut role.ttl_s, &mut role.max_ttl_s)?;
+        input::seconds(fields, "explicit_max_ttl", &mut role.explicit_max_ttl_s);
+        if role.explicit_max_ttl_s > 0 && role.ttl_s.max(role.max_ttl_s) > role.explicit_max_ttl_s {
+            return Err(Refusal::field(
+                "explicit_max_ttl",
+                "must not be shorter than ttl and max_ttl",
+            ));
         }
+        input::text(fields, "sign_in_audience", &mut role.sign_in_audience)?;
+        if !matches!(role.sign_in_audience.as_str(), "" | "AzureADMyOrg") {
+            let what = "must be AzureADMyOrg; for another audience, use application_object_id";
+            return Err(Refusal::field("sign_in_audience", what));
+        }
+        input::flag(fields, "permanently_delete", &mut role.for_good);
+        if role.object_id.is_empty() && role.roles.is_empty() && role.groups.is_empty() {
+            let text = "one of these is required";
+            return Err(Refusal::field(
+                "application_object_id, azure_roles, azure_groups",
+                text,
+            ));
+        }
+        for azure in &role.roles {
+            if !is_resource(&azure.scope)
+                || !azure.role_id.is_empty() && !is_resource(&azure.role_id)
+            {
+                let text = "needs for each role a scope such as /subscriptions/ID, and a role_name or role_id";
+                return Err(Refusal::field("azure_roles", text));
+            }
+        }
+        let tenant = config::tenant(ctx)?;
+        let found = ask(ctx, &tenant, Find::of(&role))?;
+        let found = (*found).clone().map_err(Refusal::Invalid)?;
+        role.client_id = found.client_id;
+        role.roles = found.roles;
+        role.groups = found.groups;
+        Self::ALL.store(ctx, call.param("name"), &role)?;
+        Ok(Reply::none())
     }
-    let tenant = config::tenant(ctx)?;
-    let found = ask(ctx, &tenant, Find::of(&role))?;
-    let found = (*found).clone().map_err(Refusal::Invalid)?;
-    role.client_id = found.client_id;
-    role.roles = found.roles;
-    role.groups = found.groups;
-    let name = all(ctx).with(call.param("name"));
-    ctx.txn.store(&name, &role)?;
-    Ok(Reply::none())
 }
 
 /// Replaces a list if the field is given. Vault's clients send it as a string.

@@ -1,10 +1,12 @@
 //! `creds/{name}`: secrets of applications, removed when their lease ends.
 
 use super::config;
-use super::role::{self, Role};
+use super::role::Role;
 use super::upstream::{Add, Assignment, CreatePrincipal, DeletePrincipal, Grant, Remove};
 use crate::pki;
 use crate::support::cloud::{self, ask};
+use crate::support::named::Named;
+use crate::support::object;
 use crate::support::template::{self, Facts};
 use holdfast_contract::{Call, Context, Lease, LeaseHandlers, NewLease, Object, Refusal, Reply};
 use serde::{Deserialize, Serialize};
@@ -38,8 +40,7 @@ struct Secret {
 /// Chooses all names and ids. The pipeline commits them, then calls [`create`].
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let role = role::load(ctx, name)?;
-    let role = role.ok_or_else(|| Refusal::Invalid("unknown role".to_owned()))?;
+    let role = Role::ALL.require(ctx, name, "unknown role")?;
     config::tenant(ctx)?;
     let facts = Facts {
         display_name: "",
@@ -103,9 +104,9 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
         ends_s: (lease.last_ms / 1000).saturating_add(CLOCK_S),
     };
     let added = ask(ctx, &tenant, add)?;
-    Ok(Object::from_iter([
-        ("client_id".to_owned(), json!(client_id)),
-        ("client_secret".to_owned(), json!(*added.text)),
+    Ok(object::of([
+        ("client_id", json!(client_id)),
+        ("client_secret", json!(*added.text)),
     ]))
 }
 

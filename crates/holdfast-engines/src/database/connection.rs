@@ -2,10 +2,8 @@
 
 use super::settings::Connection;
 use super::{ROTATE, root_rotation, upstream};
-use crate::support::listing;
-use crate::support::template;
-use holdfast_access::passwords;
-use holdfast_barrier::Name;
+use crate::support::storage::Collection;
+use crate::support::{password, template};
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use holdfast_lease::{jobs, leases};
 use std::sync::Arc;
@@ -14,31 +12,12 @@ use zeroize::Zeroizing;
 /// The job checks this often whether a deleted connection is still needed.
 const DELETED_CHECK_MS: u64 = 60 * 60 * 1000;
 
-fn all(ctx: &Context<'_>) -> Name {
-    ctx.root().with("config")
-}
-
-/// A connection, even if it was deleted. To end leases.
-pub(super) fn load_any(
-    ctx: &mut Context<'_>,
-    name: &str,
-) -> Result<Option<Arc<Connection>>, Refusal> {
-    let name = all(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
+/// Includes deleted connections that leases still need.
+pub(super) const ALL: Collection<Connection> = Collection::new("config");
 
 pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Connection>>, Refusal> {
-    let found = load_any(ctx, name)?;
+    let found = ALL.load(ctx, name)?;
     Ok(found.filter(|connection| !connection.deleted))
-}
-
-pub(super) fn store(
-    ctx: &mut Context<'_>,
-    name: &str,
-    connection: &Connection,
-) -> Result<(), Refusal> {
-    let name = all(ctx).with(name);
-    Ok(ctx.txn.store(&name, connection)?)
 }
 
 /// The connection of a role.
@@ -67,13 +46,7 @@ pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut names = Vec::new();
-    for name in listing::children(ctx, call, &all(ctx))? {
-        if load(ctx, &name)?.is_some() {
-            names.push(name);
-        }
-    }
-    Reply::keys(names)
+    ALL.list_visible(ctx, call, |connection| !connection.deleted)
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -88,18 +61,18 @@ pub(super) fn reset(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 }
 
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = all(ctx).with(call.param("name"));
-    let Some(found) = load(ctx, call.param("name"))? else {
+    let name = call.param("name");
+    let Some(found) = load(ctx, name)? else {
         return Ok(Reply::none());
     };
-    root_rotation::stop(ctx, call.param("name"))?;
+    root_rotation::stop(ctx, name)?;
     if leases::count(ctx.txn, ctx.namespace, ctx.mount.id, 1)? == 0 {
-        ctx.txn.delete(&name)?;
+        ALL.delete(ctx, name)?;
         return Ok(Reply::none());
     }
     let mut found = Connection::clone(&found);
     found.deleted = true;
-    ctx.txn.store(&name, &found)?;
+    ALL.store(ctx, name, &found)?;
     let at_ms = ctx.now_ms().saturating_add(DELETED_CHECK_MS);
     jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, ROTATE, at_ms)?;
     Ok(Reply::none())
@@ -107,15 +80,14 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
 
 /// Erases deleted connections that no lease needs. Returns when to do this again.
 pub(super) fn erase_deleted(ctx: &mut Context<'_>) -> Result<Option<u64>, Refusal> {
-    let all = all(ctx);
     let mut needed = None;
-    for child in ctx.txn.list(&all)? {
-        let found = load_any(ctx, &child.segment)?;
+    for name in ALL.names(ctx)? {
+        let found = ALL.load(ctx, &name)?;
         if !found.is_some_and(|connection| connection.deleted) {
             continue;
         }
         if leases::count(ctx.txn, ctx.namespace, ctx.mount.id, 1)? == 0 {
-            ctx.txn.delete(&all.clone().with(child.segment))?;
+            ALL.delete(ctx, &name)?;
         } else {
             needed = Some(ctx.now_ms().saturating_add(DELETED_CHECK_MS));
         }
@@ -147,7 +119,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         reply =
             reply.warn("tls has no effect together with a connection_url; request TLS in the URL");
     }
-    store(ctx, name, &connection)?;
+    ALL.store(ctx, name, &connection)?;
     let has_new_password = known.is_some_and(|known| known.password != connection.password);
     root_rotation::plan(ctx, name, &connection, has_new_password)?;
     Ok(reply)
@@ -163,17 +135,5 @@ pub(super) fn generate_password(
         "" => connection.password_policy.as_str(),
         own => own,
     };
-    match passwords::generate(ctx.txn, ctx.namespace, policy) {
-        Err(Refusal::NotFound) => Err(Refusal::field("password_policy", "does not exist")),
-        generated => generated,
-    }
-}
-
-/// A name for a new account of the caller.
-pub(super) fn new_name(
-    ctx: &Context<'_>,
-    connection: &Connection,
-    role: &str,
-) -> Result<String, Refusal> {
-    template::new_name(ctx, connection.template()?, role)
+    password::generate(ctx, policy)
 }

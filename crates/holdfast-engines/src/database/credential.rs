@@ -1,6 +1,7 @@
 //! `credential_type` and `credential_config`, which dynamic and static roles share.
 
-use holdfast_contract::{Field, FieldKind, Fields, Object, Reply};
+use crate::support::fields::map;
+use holdfast_contract::{Field, FieldKind, Fields, Object};
 
 const POLICY: &str = "password_policy";
 
@@ -12,29 +13,21 @@ pub(super) const TYPE: Field = Field::refused(
 )
 .public();
 
-pub(super) const CONFIG: Field = Field::new(
+pub(super) const CONFIG: Field = map(
     "credential_config",
-    FieldKind::TextMap,
     "Its `password_policy` replaces that of the connection for this role.",
-)
-.public();
+);
 
-/// Replaces a role's password policy if `credential_config` is given.
-pub(super) fn update(fields: &Fields, policy: &mut String) {
-    if let Some(pairs) = fields.text_map(CONFIG.name) {
-        let given = pairs.iter().find(|(key, _)| key == POLICY);
-        *policy = given.map(|(_, value)| value.clone()).unwrap_or_default();
-    }
-}
-
-/// Warns about other members of `credential_config`, which Vault ignores for passwords too.
-pub(super) fn warn_of_unused(fields: &Fields, reply: Reply) -> Reply {
-    let pairs = fields.text_map(CONFIG.name).unwrap_or_default();
-    if pairs.iter().all(|(key, _)| key == POLICY) {
-        return reply;
-    }
-    reply
-        .warn("only password_policy in credential_config applies to passwords; the rest is ignored")
+/// Replaces a role's password policy if `credential_config` is given. Returns a warning if that has
+/// other members, which Vault ignores for passwords too.
+pub(super) fn update(fields: &Fields, policy: &mut String) -> Option<String> {
+    let pairs = fields.text_map(CONFIG.name)?;
+    let given = pairs.iter().find(|(key, _)| key == POLICY);
+    *policy = given.map(|(_, value)| value.clone()).unwrap_or_default();
+    let has_unused = pairs.iter().any(|(key, _)| key != POLICY);
+    let text =
+        "only password_policy in credential_config applies to passwords; the rest is ignored";
+    has_unused.then(|| text.to_owned())
 }
 
 pub(super) fn show(policy: &str, data: &mut Object) {

@@ -19,17 +19,19 @@ mod static_role;
 mod upstream;
 
 use crate::rotation;
+use crate::rotation::static_role::{credentials, rotate};
+use crate::support::fields::{ROLE, in_path};
 use crate::support::listing::{AFTER, LIMIT};
-use holdfast_contract::{
-    Class, Context, Field, FieldKind, Job, Kind, Method, Refusal, RotationStatus, Route,
-};
+use crate::support::named;
+use holdfast_contract::{Class, Context, Field, Job, Kind, Method, Refusal, RotationStatus, Route};
+use static_role::StaticRole;
 use std::time::Duration;
 
 /// The engine.
 pub(crate) static DATABASE: Kind = Kind::new(
     "database",
     Class::Secret,
-    "Accounts of PostgreSQL, MySQL and Redis with a lease, and rotation of passwords.",
+    "Dynamic credentials and static roles for PostgreSQL, MySQL and Redis.",
     &[ROUTES],
 )
 .leases(&role::LEASES)
@@ -43,12 +45,7 @@ pub(crate) static DATABASE: Kind = Kind::new(
 /// The name of the job.
 const ROTATE: &str = "rotate";
 
-const fn name(help: &'static str) -> Field {
-    Field::new("name", FieldKind::Text, help).public().in_path()
-}
-
-static CONNECTION: [Field; 1] = [name("Name of the connection.")];
-static ROLE: [Field; 1] = [name("Name of the role.")];
+static CONNECTION: [Field; 1] = [in_path("name", "Name of the connection.")];
 
 static ROUTES: &[Route] = &[
     Route::new(
@@ -59,8 +56,8 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "config/{name}",
-        "Address and account of a database.",
-        &fields::FIELDS,
+        "A database connection and its root credentials.",
+        fields::FIELDS,
         &[
             Method::read(connection::read),
             Method::write(connection::write),
@@ -76,68 +73,46 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "rotate-root/{name}",
-        "Changes the password of the account that a connection uses. Nobody can read the new one.",
+        "Rotates the root password of a connection. The new one cannot be read.",
         &CONNECTION,
         &[Method::write(root_rotation::rotate)],
     ),
-    Route::new(
-        "roles",
-        "Lists the roles.",
-        &[AFTER, LIMIT],
-        &[Method::list(role::list)],
-    ),
-    Route::new(
+    named::list::<role::Role>("roles", "Lists the roles."),
+    named::route::<role::Role>(
         "roles/{name}",
-        "How accounts are created.",
+        "A role for dynamic credentials.",
         &role::FIELDS,
-        &[
-            Method::read(role::read),
-            Method::write(role::write),
-            Method::delete(role::delete),
-        ],
-    )
-    .exists(role::exists),
+    ),
     Route::new(
         "creds/{name}",
-        "Creates an account with a lease.",
-        &ROLE,
+        "Generates dynamic credentials.",
+        &[ROLE],
         &[Method::generate(role::credentials)],
     ),
-    Route::new(
-        "static-roles",
-        "Lists the static roles.",
-        &[AFTER, LIMIT],
-        &[Method::list(static_role::list)],
+    named::list::<StaticRole>("static-roles", "Lists the static roles."),
+    named::route::<StaticRole>(
+        "static-roles/{name}",
+        "A static role: an existing account whose password is rotated on creation and on a schedule.",
+        static_role::FIELDS,
     ),
     Route::new(
-        "static-roles/{name}",
-        "An existing account whose password is changed regularly, also when the role is created.",
-        &static_role::FIELDS,
-        &[
-            Method::read(static_role::read),
-            Method::write(static_role::write),
-            Method::delete(static_role::delete),
-        ],
-    )
-    .exists(static_role::exists),
-    Route::new(
         "static-creds/{name}",
-        "Shows the password of a static role's account.",
-        &ROLE,
-        &[Method::read(static_role::credentials)],
+        "Reads the current credentials of a static role.",
+        &[ROLE],
+        &[Method::read(credentials::<StaticRole>)],
     ),
     Route::new(
         "rotate-role/{name}",
-        "Changes the password of a static role's account now.",
-        &ROLE,
-        &[Method::write(static_role::rotate)],
+        "Rotates the password of a static role now.",
+        &[ROLE],
+        &[Method::write(rotate::<StaticRole>)],
     ),
 ];
 
 /// The job: changes passwords that are due, and erases deleted connections. Returns the time until the next run.
 fn run_job(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     let erase_ms = connection::erase_deleted(ctx)?;
-    let static_ms = rotation::run_due::<static_role::StaticRole>(ctx)?;
+    let static_ms = rotation::run_due::<StaticRole>(ctx)?;
     // Last: it stores a random password in the connection, so later lookups would differ in each evaluation.
     let root_ms = rotation::run_due::<root_rotation::RootRotation>(ctx)?;
     let next_ms = [erase_ms, static_ms, root_ms].into_iter().flatten().min();
@@ -145,7 +120,7 @@ fn run_job(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
 }
 
 fn list_rotations(ctx: &mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal> {
-    let mut all = rotation::list::<static_role::StaticRole>(ctx)?;
+    let mut all = rotation::list::<StaticRole>(ctx)?;
     all.extend(rotation::list::<root_rotation::RootRotation>(ctx)?);
     Ok(all)
 }

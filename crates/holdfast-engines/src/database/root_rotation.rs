@@ -6,6 +6,7 @@
 use super::settings::Connection;
 use super::{ROTATE, connection, upstream};
 use crate::rotation::{self, Credential, Rotating, Rotation};
+use crate::support::storage::Collection;
 use holdfast_barrier::Stored;
 use holdfast_connectors::database::{Action, Task, Warning};
 use holdfast_contract::{Call, Context, Refusal, Reply};
@@ -23,7 +24,7 @@ impl Stored for RootRotation {
 }
 
 impl Rotating for RootRotation {
-    const RECORDS: &'static str = "root-rotation";
+    const RECORDS: Collection<Self> = Collection::new("root-rotation");
     const JOB: &'static str = ROTATE;
     const READ: &'static str = "config/";
     const ROTATE: &'static str = "rotate-root/";
@@ -72,7 +73,7 @@ fn choose_password(ctx: &mut Context<'_>, name: &str) -> Result<bool, Refusal> {
         return Ok(false);
     }
     found.next_password = String::clone(&*connection::generate_password(ctx, &found, "")?);
-    connection::store(ctx, name, &found)?;
+    connection::ALL.store(ctx, name, &found)?;
     Ok(true)
 }
 
@@ -90,7 +91,7 @@ fn set_password(ctx: &mut Context<'_>, name: &str) -> Result<Warning, Refusal> {
     let warning = upstream::change(ctx, found.server()?, task)?;
     found.password = std::mem::take(&mut found.next_password);
     upstream::check(ctx, found.server()?, "")?;
-    connection::store(ctx, name, &found)?;
+    connection::ALL.store(ctx, name, &found)?;
     Ok(warning)
 }
 
@@ -98,10 +99,7 @@ fn set_password(ctx: &mut Context<'_>, name: &str) -> Result<Warning, Refusal> {
 pub(super) fn rotate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     if choose_password(ctx, name)? {
-        return Ok(Reply {
-            again: true,
-            ..Reply::none()
-        });
+        return Ok(Reply::again());
     }
     let warning = set_password(ctx, name)?;
     let rotated = load(ctx, name)?;
@@ -119,7 +117,7 @@ pub(super) fn plan(
     let Some(schedule) = stored.active_schedule() else {
         return stop(ctx, name);
     };
-    let known = rotation::load::<RootRotation>(ctx, name)?;
+    let known = RootRotation::RECORDS.load(ctx, name)?;
     if known.is_none() {
         rotation::check_number::<RootRotation>(ctx)?;
     }

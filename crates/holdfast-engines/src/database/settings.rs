@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
-/// Maximum number of connections of a node to one database, and the number if none is configured.
+/// Maximum number of connections per node and database. A higher `max_open_connections` is capped.
 const CONNECTIONS_MAX: i64 = 64;
 const CONNECTIONS_USUAL: u32 = 4;
 /// Vault's plugins, and the systems that they are for.
@@ -121,10 +121,8 @@ impl Connection {
             "root_rotation_statements",
             &mut self.root_statements,
         )?;
-        self.tls = fields.boolean("tls").unwrap_or(self.tls);
-        self.tls_skip_verify = fields
-            .boolean("tls_skip_verify")
-            .unwrap_or(self.tls_skip_verify);
+        input::flag(fields, "tls", &mut self.tls);
+        input::flag(fields, "tls_skip_verify", &mut self.tls_skip_verify);
         if let Some(port) = fields.integer("port") {
             let port = u16::try_from(port).ok().filter(|port| *port > 0);
             self.port = port.ok_or_else(|| Refusal::field("port", "must be 1 to 65535"))?;

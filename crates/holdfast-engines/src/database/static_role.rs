@@ -1,50 +1,40 @@
 //! `static-roles/{name}` and `static-creds/{name}`: existing accounts whose passwords are changed regularly.
 
-use super::{ROTATE, connection, credential, name, upstream};
+use super::{ROTATE, connection, credential, upstream};
+use crate::rotation::static_role::{self, Accounts, Static};
 use crate::rotation::{self, Credential, Rotating, Rotation};
+use crate::support::fields::{ROLE, joined, public, refused, text};
 use crate::support::input;
-use crate::support::listing;
+use crate::support::storage::Collection;
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::database::{Action, System, Task};
-use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply, join};
+use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply};
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 use zeroize::Zeroizing;
 
 const ALWAYS_ROTATED: &str = "The password is always changed when the role is created.";
 
 const OWN_FIELDS: [Field; 10] = [
-    name("Name of the role."),
-    Field::new("db_name", FieldKind::Text, "Name of the connection.").public(),
-    Field::new(
-        "username",
-        FieldKind::Text,
-        "Name of the account in the database.",
-    )
-    .public(),
-    Field::new(
-        "alternate_username",
-        FieldKind::Text,
-        "Name of a second account with the same rights. Changes then use the two in turn, so that the old password stays valid for the grace_period.",
-    )
-    .public(),
-    Field::new(
+    ROLE,
+    text("db_name", "Name of the connection."),
+    text("username", "Name of the account in the database."),
+    static_role::ALTERNATE_USERNAME,
+    public(
         "rotation_statements",
         FieldKind::StatementList,
-        "Statements that change the password; usually not needed.",
-    )
-    .public(),
+        "Statements that rotate the password; usually not needed.",
+    ),
     credential::TYPE,
     credential::CONFIG,
-    Field::refused("self_managed_password", FieldKind::Text, "\"\"", "The connection's own account changes all passwords."),
-    Field::refused("password", FieldKind::Text, "\"\"", ALWAYS_ROTATED),
-    Field::refused("skip_import_rotation", FieldKind::Boolean, "false", ALWAYS_ROTATED).public(),
+    refused(
+        "self_managed_password",
+        FieldKind::Text,
+        "The connection's own account changes all passwords.",
+    ),
+    refused("password", FieldKind::Text, ALWAYS_ROTATED),
+    refused("skip_import_rotation", FieldKind::Boolean, ALWAYS_ROTATED).public(),
 ];
-const ROTATION_FIELDS: [Field; 9] = join::<3, 6, 9>(
-    rotation::SCHEDULE,
-    join::<3, 3, 6>(rotation::GRACE, rotation::SAFEGUARDS),
-);
-pub(super) static FIELDS: [Field; 19] = join(OWN_FIELDS, ROTATION_FIELDS);
+pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, static_role::FIELDS];
 
 /// Has no `Debug`, because it contains passwords.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -68,7 +58,7 @@ impl Stored for StaticRole {
 }
 
 impl Rotating for StaticRole {
-    const RECORDS: &'static str = "static-role";
+    const RECORDS: Collection<Self> = Collection::new("static-role");
     const JOB: &'static str = ROTATE;
     const READ: &'static str = "static-creds/";
     const ROTATE: &'static str = "rotate-role/";
@@ -91,22 +81,8 @@ impl Rotating for StaticRole {
 
     fn choose(&self, ctx: &mut Context<'_>, name: &str) -> Result<Credential, Refusal> {
         let connection = connection::of_role(ctx, &self.connection, name)?;
-        let in_turn = !self.alternate_username.is_empty()
-            && self.rotation.is_set()
-            && self.rotation.current.id == self.username;
-        let id = if in_turn {
-            &self.alternate_username
-        } else {
-            &self.username
-        };
-        Ok(Credential {
-            id: id.clone(),
-            secret: String::clone(&*connection::generate_password(
-                ctx,
-                &connection,
-                &self.password_policy,
-            )?),
-        })
+        let password = connection::generate_password(ctx, &connection, &self.password_policy)?;
+        Ok(self.accounts().next(&self.rotation, &password))
     }
 
     fn set(
@@ -126,147 +102,77 @@ impl Rotating for StaticRole {
 }
 
 impl StaticRole {
+    fn accounts(&self) -> Accounts<'_> {
+        Accounts {
+            username: &self.username,
+            alternate: &self.alternate_username,
+        }
+    }
+
     fn shares_account(&self, other: &Self) -> bool {
-        let others = [&other.username, &other.alternate_username];
-        let own = [&self.username, &self.alternate_username];
-        let mut own = own.into_iter().filter(|name| !name.is_empty());
-        self.connection == other.connection && own.any(|name| others.contains(&name))
+        let is_other = |own: &str| other.accounts().names().any(|name| name == own);
+        self.connection == other.connection && self.accounts().names().any(is_other)
     }
 }
 
-fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<StaticRole>>, Refusal> {
-    rotation::load(ctx, name)
-}
-
-/// A role without a password is still being created: that takes two transactions, with the same policies.
-pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let found = load(ctx, call.param("name"))?;
-    Ok(found.is_some_and(|role| role.rotation.is_set()))
-}
-
-pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let all = rotation::all::<StaticRole>(ctx);
-    listing::list(ctx, call, &all)
-}
-
-pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    let mut data = Object::new();
-    role.rotation.show(&mut data);
-    for (field, text) in [
-        ("db_name", &role.connection),
-        ("username", &role.username),
-        ("alternate_username", &role.alternate_username),
-    ] {
-        if !text.is_empty() {
-            data.insert(field.to_owned(), text.as_str().into());
+impl Static for StaticRole {
+    fn update(&mut self, call: &Call, stored: Option<&Self>) -> Result<Option<String>, Refusal> {
+        let fields = &call.fields;
+        input::text(fields, "db_name", &mut self.connection)?;
+        input::text(fields, "username", &mut self.username)?;
+        input::text(fields, "alternate_username", &mut self.alternate_username)?;
+        input::list(fields, "rotation_statements", &mut self.statements)?;
+        self.accounts().check_names()?;
+        if stored.is_some_and(|old| {
+            old.connection != self.connection || old.accounts() != self.accounts()
+        }) {
+            return Err(static_role::immutable(
+                "db_name, username, alternate_username",
+            ));
         }
+        Ok(credential::update(fields, &mut self.password_policy))
     }
-    data.insert(
-        "rotation_statements".to_owned(),
-        role.statements.clone().into(),
-    );
-    credential::show(&role.password_policy, &mut data);
-    Ok(Reply::data(data))
-}
 
-/// `static-creds/{name}`.
-pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = call.param("name");
-    let role = load(ctx, name)?;
-    let role = role.ok_or_else(|| Refusal::Invalid("unknown role".to_owned()))?;
-    let credential = role.rotation.for_caller(ctx)?;
-    let mut data = Object::new();
-    role.rotation.show(&mut data);
-    data.insert("username".to_owned(), credential.id.as_str().into());
-    data.insert("password".to_owned(), credential.secret.as_str().into());
-    let ttl_s = role.rotation.ttl_s(ctx);
-    data.insert("ttl".to_owned(), ttl_s.into());
-    Ok(Reply {
-        reads: vec![rotation::read_by::<StaticRole>(ctx, name)],
-        ..Reply::data(data)
-    })
-}
+    fn check(&self, ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
+        self.accounts().check_canary(&self.rotation)?;
+        connection::of_role(ctx, &self.connection, name).map(drop)
+    }
 
-/// Deletes the role. The accounts remain in the database.
-pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    rotation::delete::<StaticRole>(ctx, call.param("name"))?;
-    Ok(Reply::none())
-}
-
-pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let (fields, name) = (&call.fields, call.param("name"));
-    let known = load(ctx, name)?;
-    let is_new = known.is_none();
-    let mut role = known.map_or_else(StaticRole::default, |known| (*known).clone());
-    let accounts = |role: &StaticRole| {
-        let (first, second) = (&role.username, &role.alternate_username);
-        (role.connection.clone(), first.clone(), second.clone())
-    };
-    let before = accounts(&role);
-    input::text(fields, "db_name", &mut role.connection)?;
-    input::text(fields, "username", &mut role.username)?;
-    input::text(fields, "alternate_username", &mut role.alternate_username)?;
-    input::list(fields, "rotation_statements", &mut role.statements)?;
-    if role.username.is_empty() || role.username == role.alternate_username {
-        let text = "is required, and must differ from alternate_username";
-        return Err(Refusal::field("username", text));
-    }
-    if !is_new && before != accounts(&role) {
-        let text = "cannot be changed later; delete the role first";
-        return Err(Refusal::field(
-            "db_name, username, alternate_username",
-            text,
-        ));
-    }
-    credential::update(fields, &mut role.password_policy);
-    role.rotation.update(fields, ctx.now_ms())?;
-    if role.rotation.has_canary() && role.alternate_username.is_empty() {
-        return Err(Refusal::field("canary", "requires an alternate_username"));
-    }
-    let connection = connection::of_role(ctx, &role.connection, name)?;
-    if is_new {
-        rotation::check_number::<StaticRole>(ctx)?;
-        for child in ctx.txn.list(&rotation::all::<StaticRole>(ctx))? {
-            let other = load(ctx, &child.segment)?;
-            if other.is_some_and(|other| role.shares_account(&other)) {
-                let text =
-                    "is the account of another static role, whose password would no longer work";
-                return Err(Refusal::field("username", text));
-            }
+    fn onboard(&mut self, ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
+        static_role::check_unused(ctx, |other: &Self| self.shares_account(other))?;
+        let connection = connection::of_role(ctx, &self.connection, call.param("name"))?;
+        for account in self.accounts().names() {
+            upstream::check(ctx, connection.server()?, account)?;
         }
-        // A wrong name or an unreachable database is reported before anything is stored.
-        for account in [&role.username, &role.alternate_username] {
-            if !account.is_empty() {
-                upstream::check(ctx, connection.server()?, account)?;
-            }
-        }
+        Ok(())
     }
-    if !role.rotation.is_set() {
-        return Ok(credential::warn_of_unused(
-            fields,
-            advance(ctx, name, role)?,
-        ));
+
+    /// Warns if a restart of Redis would undo the rotation.
+    fn advance(self, ctx: &mut Context<'_>, name: &str) -> Result<Reply, Refusal> {
+        let connection = connection::of_role(ctx, &self.connection, name)?;
+        let warning = match connection.system()? {
+            System::Redis => upstream::check(ctx, connection.server()?, &self.username)?,
+            System::PostgreSql | System::MySql => None,
+        };
+        let reply = rotation::advance(ctx, name, self)?;
+        Ok(upstream::with_warning(reply, warning))
     }
-    rotation::store(ctx, name, &role)?;
-    Ok(credential::warn_of_unused(fields, Reply::none()))
-}
 
-/// `rotate-role/{name}`: changes the password now.
-pub(super) fn rotate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = call.param("name");
-    let role = load(ctx, name)?;
-    let role = role.ok_or_else(|| Refusal::Invalid("unknown static role".to_owned()))?;
-    advance(ctx, name, (*role).clone())
-}
+    fn settings(&self, _: &str) -> Object {
+        let mut data = self.rotation.show_with(&[
+            ("db_name", &self.connection),
+            ("username", &self.username),
+            ("alternate_username", &self.alternate_username),
+        ]);
+        let statements = self.statements.clone();
+        data.insert("rotation_statements".to_owned(), statements.into());
+        credential::show(&self.password_policy, &mut data);
+        data
+    }
 
-/// Does the next step of a rotation for a client, who is told if a restart of Redis would undo it.
-fn advance(ctx: &mut Context<'_>, name: &str, role: StaticRole) -> Result<Reply, Refusal> {
-    let connection = connection::of_role(ctx, &role.connection, name)?;
-    let warning = match connection.system()? {
-        System::Redis => upstream::check(ctx, connection.server()?, &role.username)?,
-        System::PostgreSql | System::MySql => None,
-    };
-    let reply = rotation::advance(ctx, name, role)?;
-    Ok(upstream::with_warning(reply, warning))
+    fn credential(&self, ctx: &Context<'_>, credential: &Credential) -> Object {
+        let mut data = self.rotation.show_with(&[]);
+        self.rotation.show_password(ctx, credential, &mut data);
+        data
+    }
 }

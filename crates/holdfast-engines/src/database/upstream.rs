@@ -23,7 +23,7 @@ impl Lookup for Ask {
     fn run(&self) -> BoxFuture<'_, Result<Warning, LookupError>> {
         Box::pin(async {
             let done = self.server.run(&self.task).await;
-            done.map_err(|why| LookupError::Failed(why.to_string()))
+            done.map_err(LookupError::failed)
         })
     }
 }

@@ -2,30 +2,28 @@
 //!
 //! Both have the same routes; the path of a call says which one is meant.
 
-use super::config;
 use super::upstream::{Describe, Impersonate};
-use super::{NAME, public};
+use super::{NAME, config};
 use crate::support::cloud::ask;
-use crate::support::fields::refused;
+use crate::support::fields::{duration, public, refused, text};
 use crate::support::input;
-use crate::support::listing;
-use holdfast_barrier::{Name, Stored};
+use crate::support::storage::Collection;
+use holdfast_barrier::Stored;
 use holdfast_connectors::google::ALL_APIS;
-use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Object, Refusal, Reply};
+use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
 
 /// Lifetime of access tokens in seconds, if the account has no other.
 const TOKEN_S: u64 = 60 * 60;
-/// The longest lifetime that Google allows.
+/// Maximum TTL of a Google Cloud access token in seconds. Google sets the limit.
 const TOKEN_S_MAX: u64 = 12 * 60 * 60;
-/// Longest email address of a service account.
+/// Maximum size of the email address of a Google Cloud service account in bytes.
 const EMAIL_MAX: usize = 255;
 
-const EMAIL: Field = public(
+const EMAIL: Field = text(
     "service_account_email",
-    FieldKind::Text,
     "Email address of the service account. For tokens, it must grant the role Service Account Token Creator to the configured account.",
 );
 const SCOPES: Field = public(
@@ -37,9 +35,8 @@ const SCOPES: Field = public(
 pub(super) static STATIC_FIELDS: [Field; 5] = [
     NAME,
     EMAIL,
-    public(
+    text(
         "secret_type",
-        FieldKind::Text,
         "`access_token` (default) or `service_account_key`.",
     ),
     SCOPES,
@@ -53,10 +50,9 @@ pub(super) static IMPERSONATED_FIELDS: [Field; 4] = [
     NAME,
     EMAIL,
     SCOPES,
-    public(
+    duration(
         "ttl",
-        FieldKind::Duration,
-        "Lifetime of access tokens, at most 12 hours; an hour by default.",
+        "TTL of access tokens, at most 12 hours; an hour by default.",
     ),
 ];
 
@@ -80,57 +76,46 @@ fn is_impersonated(call: &Call) -> bool {
     call.path.as_str().starts_with("impersonated-account")
 }
 
-fn all(ctx: &Context<'_>, call: &Call) -> Name {
-    ctx.root().with(if is_impersonated(call) {
+fn all(call: &Call) -> Collection<Account> {
+    Collection::new(if is_impersonated(call) {
         "impersonated-account"
     } else {
         "static-account"
     })
 }
 
-fn load(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Arc<Account>>, Refusal> {
-    let name = all(ctx, call).with(call.param("name"));
-    Ok(ctx.txn.load(&name)?)
-}
-
 /// The account of a request for a secret.
 pub(super) fn of_call(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Account>, Refusal> {
-    let unknown = || Refusal::Invalid("unknown account".to_owned());
-    load(ctx, call)?.ok_or_else(unknown)
+    all(call).require(ctx, call.param("name"), "unknown account")
 }
 
 pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    Ok(load(ctx, call)?.is_some())
+    all(call).contains(ctx, call.param("name"))
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let all = all(ctx, call);
-    listing::list(ctx, call, &all)
+    all(call).list(ctx, call)
 }
 
 /// Deletes the account here. Its keys remain valid until their leases end.
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = all(ctx, call).with(call.param("name"));
-    ctx.txn.delete(&name)?;
+    all(call).delete(ctx, call.param("name"))?;
     Ok(Reply::none())
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let account = load(ctx, call)?.ok_or(Refusal::NotFound)?;
-    let mut data = Object::from_iter([
-        ("service_account_email".to_owned(), json!(account.email)),
-        ("service_account_project".to_owned(), json!(account.project)),
-        ("token_scopes".to_owned(), json!(account.scopes)),
-    ]);
-    if is_impersonated(call) {
-        data.insert("ttl".to_owned(), account.ttl_s.into());
+    let account = all(call).load(ctx, call.param("name"))?;
+    let account = account.ok_or(Refusal::NotFound)?;
+    let reply = Reply::json(json!({
+        "service_account_email": account.email,
+        "service_account_project": account.project,
+        "token_scopes": account.scopes,
+    }));
+    Ok(if is_impersonated(call) {
+        reply.with("ttl", account.ttl_s)
     } else {
-        data.insert(
-            "secret_type".to_owned(),
-            secret_type(account.has_keys).into(),
-        );
-    }
-    Ok(Reply::data(data))
+        reply.with("secret_type", secret_type(account.has_keys))
+    })
 }
 
 pub(super) const fn secret_type(has_keys: bool) -> &'static str {
@@ -143,16 +128,12 @@ pub(super) const fn secret_type(has_keys: bool) -> &'static str {
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
-    let known = load(ctx, call)?;
-    let mut account = known
-        .as_ref()
-        .map_or_else(Account::default, |known| (**known).clone());
+    let known = all(call).load(ctx, call.param("name"))?;
+    let mut account = known.as_deref().cloned().unwrap_or_default();
     input::text(fields, "service_account_email", &mut account.email)?;
     check_email("service_account_email", &account.email)?;
     update_secrets(fields, &mut account.has_keys, &mut account.scopes)?;
-    if let Some(ttl) = fields.duration("ttl") {
-        account.ttl_s = ttl.as_secs();
-    }
+    input::seconds(fields, "ttl", &mut account.ttl_s);
     if account.ttl_s > TOKEN_S_MAX {
         return Err(Refusal::field("ttl", "must be at most 12 hours"));
     }
@@ -167,8 +148,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let described = ask(ctx, &by, Describe(account.email.clone()))?;
     account.project.clone_from(&described.project_id);
     account.unique_id.clone_from(&described.unique_id);
-    let name = all(ctx, call).with(call.param("name"));
-    ctx.txn.store(&name, &account)?;
+    all(call).store(ctx, call.param("name"), &account)?;
     Ok(Reply::none())
 }
 

@@ -6,8 +6,9 @@ use holdfast_connectors::google::Resource;
 use holdfast_contract::Refusal;
 use std::collections::BTreeMap;
 
-/// Maximum number of resources of a roleset, and of their roles together.
+/// Maximum number of resources in the bindings of a Google Cloud roleset.
 const RESOURCES_MAX: usize = 20;
+/// Maximum number of IAM roles in the bindings of a Google Cloud roleset, over all resources.
 const ROLES_MAX: usize = 100;
 
 /// The roles on each resource.

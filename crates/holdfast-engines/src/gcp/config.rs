@@ -1,15 +1,14 @@
 //! `config`: the service account that manages the others.
 
-use super::public;
 use super::upstream::{Accepted, RemoveOwn, Upload};
 use crate::pki;
 use crate::support::cloud::{self, ask};
 use crate::support::fields::{
-    FEDERATION, NO_FEDERATION, ROOT_ROTATION, joined, refused, shown_with,
+    FEDERATION, NO_FEDERATION, ROOT_ROTATION, duration, joined, refused, secret, shown_with, text,
 };
-use crate::support::input;
-use crate::support::new_key;
-use holdfast_barrier::{Appended, Name, Stored};
+use crate::support::storage::Singleton;
+use crate::support::{input, new_key};
+use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::google::{KeyFile, ServiceAccount};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Object, Refusal, Reply};
 use holdfast_keys::{KeyType, PrivateKey};
@@ -19,29 +18,18 @@ use std::sync::Arc;
 
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, FEDERATION, ROOT_ROTATION];
 const OWN_FIELDS: [Field; 6] = [
-    Field::new(
+    secret(
         "credentials",
-        FieldKind::Text,
-        "The JSON file with a key of the service account. It is never shown.",
+        "The JSON file with a key of the service account. It is never returned.",
     ),
-    public(
-        "ttl",
-        FieldKind::Duration,
-        "Time to live of keys; by default that of the mount.",
-    ),
-    public(
-        "max_ttl",
-        FieldKind::Duration,
-        "Maximum time to live of keys, including renewals.",
-    ),
-    Field::new(
+    duration("ttl", "Lease TTL of keys; the mount's by default."),
+    duration("max_ttl", "Maximum lease TTL of keys, including renewals."),
+    secret(
         "endpoint",
-        FieldKind::Text,
         "Base URL of all Google APIs in place of `https://SERVICE.googleapis.com`, for a proxy.",
     ),
-    public(
+    text(
         "ca_cert",
-        FieldKind::Text,
         "Trusted CA certificates (PEM); by default those of the operating system.",
     ),
     refused("service_account_email", FieldKind::Text, NO_FEDERATION),
@@ -75,26 +63,15 @@ impl Stored for Config {
     }];
 }
 
-fn name(ctx: &Context<'_>) -> Name {
-    ctx.root().with("config")
-}
+pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
 
 /// The settings of a configured mount.
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
-    let name = name(ctx);
-    let missing =
-        || Refusal::Invalid("the mount has no credentials; write config first".to_owned());
-    ctx.txn.load::<Config>(&name)?.ok_or_else(missing)
-}
-
-pub(super) fn exists(ctx: &mut Context<'_>, _: &Call) -> Result<bool, Refusal> {
-    let name = name(ctx);
-    Ok(ctx.txn.contains(&name)?)
+    CONFIG.require(ctx, "the mount has no credentials; write config first")
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let name = name(ctx);
-    let config = ctx.txn.load::<Config>(&name)?.ok_or(Refusal::NotFound)?;
+    let config = CONFIG.load(ctx)?.ok_or(Refusal::NotFound)?;
     let mut data = Object::new();
     data.insert("ttl".to_owned(), config.ttl_s.into());
     data.insert("max_ttl".to_owned(), config.max_ttl_s.into());
@@ -113,20 +90,17 @@ pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 pub(super) fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     cloud::check_no_leases(ctx)?;
-    if super::roleset::exist(ctx)? {
+    if super::roleset::ALL.has_at_least(ctx, 1)? {
         let text = "rolesets need these credentials to be deleted; delete the rolesets first";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    let name = name(ctx);
-    ctx.txn.delete(&name)?;
+    CONFIG.delete(ctx)?;
     Ok(Reply::none())
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
-    let name = name(ctx);
-    let known = ctx.txn.load::<Config>(&name)?;
-    let mut config = known.map_or_else(Config::default, |known| (*known).clone());
+    let mut config = CONFIG.draft(ctx)?;
     if let Some(text) = fields.text("credentials") {
         config.use_file(text)?;
     }
@@ -137,9 +111,14 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     input::address(fields, "endpoint", &mut config.endpoint)?;
     fields.check_moved("credentials", true, endpoint != config.endpoint)?;
     input::ca_pem(fields, "ca_cert", &mut config.ca_pem)?;
-    input::ttls(fields, &mut config.ttl_s, &mut config.max_ttl_s)?;
+    input::ttls(
+        fields,
+        input::TTLS,
+        &mut config.ttl_s,
+        &mut config.max_ttl_s,
+    )?;
     config.inert.update(FIELDS, fields);
-    ctx.txn.store(&name, &config)?;
+    CONFIG.store(ctx, &config)?;
     Ok(Reply::none())
 }
 
@@ -180,12 +159,11 @@ impl Config {
 /// the next call continues.
 pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut config = (*load(ctx)?).clone();
-    let name = name(ctx);
     let account = config.service_account()?;
     if !config.old_key_id.is_empty() {
         let old = std::mem::take(&mut config.old_key_id);
         ask(ctx, &account, RemoveOwn(old))?;
-        ctx.txn.store(&name, &config)?;
+        CONFIG.store(ctx, &config)?;
         return Ok(Reply::json(json!({ "private_key_id": config.key_id })));
     }
     if let Some(next) = config.next_key.take() {
@@ -201,9 +179,6 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
     } else {
         config.next_key = Some(new_key::generate(ctx, KeyType::Rsa2048)?);
     }
-    ctx.txn.store(&name, &config)?;
-    Ok(Reply {
-        again: true,
-        ..Reply::none()
-    })
+    CONFIG.store(ctx, &config)?;
+    Ok(Reply::again())
 }

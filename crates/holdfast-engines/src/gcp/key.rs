@@ -2,10 +2,11 @@
 
 use super::account::{self, Account};
 use super::upstream::{Remove, Upload};
-use super::{NAME, config, public};
+use super::{NAME, config};
 use crate::pki;
 use crate::support::cloud::{self, ask};
-use crate::support::new_key;
+use crate::support::fields::duration;
+use crate::support::{new_key, object};
 use data_encoding::{BASE64, HEXLOWER};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Lease, LeaseHandlers, NewLease, Object, Refusal, Reply,
@@ -40,11 +41,7 @@ pub(super) static FIELDS: [Field; 4] = [
         "\"TYPE_GOOGLE_CREDENTIALS_FILE\"",
         "Keys are always `TYPE_GOOGLE_CREDENTIALS_FILE`.",
     ),
-    public(
-        "ttl",
-        FieldKind::Duration,
-        "Time to live of the key; by default that of the configuration.",
-    ),
+    duration("ttl", "Lease TTL; the `ttl` in `config` by default."),
 ];
 const ALGORITHM: &str = "KEY_ALG_RSA_2048";
 const KIND: &str = "TYPE_GOOGLE_CREDENTIALS_FILE";
@@ -86,8 +83,7 @@ pub(super) fn lease(
         digest: HEXLOWER.encode(&Sha256::digest(public.spki_der())),
     });
     lease.secret = key.pkcs8_pem();
-    let ttl = call.fields.duration("ttl");
-    lease.ttl_s = ttl.map_or(config.ttl_s, |ttl| ttl.as_secs());
+    lease.ttl_s = call.fields.seconds("ttl").unwrap_or(config.ttl_s);
     lease.max_ttl_s = config.max_ttl_s;
     Ok(Reply::leased(Object::new(), lease))
 }
@@ -117,13 +113,10 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
         "universe_domain": config.domain,
     });
     let file = Zeroizing::new(file.to_string());
-    Ok(Object::from_iter([
-        (
-            "private_key_data".to_owned(),
-            BASE64.encode(file.as_bytes()).into(),
-        ),
-        ("key_algorithm".to_owned(), ALGORITHM.into()),
-        ("key_type".to_owned(), KIND.into()),
+    Ok(object::of([
+        ("private_key_data", BASE64.encode(file.as_bytes()).into()),
+        ("key_algorithm", ALGORITHM.into()),
+        ("key_type", KIND.into()),
     ]))
 }
 

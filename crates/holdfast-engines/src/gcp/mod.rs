@@ -16,9 +16,10 @@ mod key;
 mod roleset;
 mod upstream;
 
+use crate::support::fields::in_path;
 use crate::support::listing::{AFTER, LIMIT};
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Job, Kind, Method, Refusal, Reply, Route,
+    Call, Class, Context, Field, Handler, Job, Kind, Method, Refusal, Reply, Route,
 };
 use std::time::Duration;
 
@@ -36,11 +37,7 @@ pub(crate) static GCP: Kind = Kind::new(
     run: roleset::clean,
 }]);
 
-const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
-const NAME: Field = public("name", FieldKind::Text, "Name of the account.").in_path();
+const NAME: Field = in_path("name", "Name of the account.");
 
 const fn list(pattern: &'static str) -> Route {
     let methods = const { &[Method::list(account::list)] };
@@ -58,13 +55,13 @@ const fn account(pattern: &'static str, summary: &'static str, fields: &'static 
     Route::new(pattern, summary, fields, methods).exists(account::exists)
 }
 
+/// Secrets are issued for both GET and POST.
+const fn issue(handler: Handler) -> [Method; 2] {
+    [Method::generate(handler), Method::write(handler)]
+}
+
 const fn token(pattern: &'static str) -> Route {
-    let methods = const {
-        &[
-            Method::generate(account::token),
-            Method::write(account::token),
-        ]
-    };
+    let methods = const { &issue(account::token) };
     let summary = "Gets an access token of the account. It cannot be revoked.";
     Route::new(pattern, summary, &[NAME], methods)
 }
@@ -79,7 +76,7 @@ fn rotate_key(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 static ROUTES: &[Route] = &[
     Route::new(
         "config",
-        "The service account that manages the others.",
+        "The root credentials for Google Cloud.",
         config::FIELDS,
         &[
             Method::read(config::read),
@@ -87,10 +84,10 @@ static ROUTES: &[Route] = &[
             Method::delete(config::delete),
         ],
     )
-    .exists(config::exists),
+    .exists(|ctx, _| config::CONFIG.exists(ctx)),
     Route::new(
         "config/rotate-root",
-        "Replaces the key of that service account. Nobody can read the new one.",
+        "Rotates the root service account key. The new one cannot be read.",
         &[],
         &[Method::write(config::rotate_root)],
     ),
@@ -104,12 +101,9 @@ static ROUTES: &[Route] = &[
     token("static-account/{name}/token"),
     Route::new(
         "static-account/{name}/key",
-        "Creates a key of the account with a lease. The organisation must allow the upload of keys.",
+        "Generates a service account key with a lease. The organization must allow key uploads.",
         &key::FIELDS,
-        &[
-            Method::generate(key::credentials),
-            Method::write(key::credentials),
-        ],
+        &issue(key::credentials),
     ),
     Route::new(
         "static-account/{name}/rotate-key",
@@ -150,7 +144,7 @@ static ROUTES: &[Route] = &[
     .exists(roleset::exists),
     Route::new(
         "roleset/{name}/rotate",
-        "Replaces the service account, which ends all secrets of the old one.",
+        "Replaces the service account, which revokes all keys and tokens of the old one.",
         &[roleset::NAME],
         &[Method::write(roleset::rotate)],
     ),
@@ -164,18 +158,12 @@ static ROUTES: &[Route] = &[
         "roleset/{name}/token",
         "Gets an access token of the account. It cannot be revoked.",
         &[roleset::NAME],
-        &[
-            Method::generate(roleset::token),
-            Method::write(roleset::token),
-        ],
+        &issue(roleset::token),
     ),
     Route::new(
         "roleset/{name}/key",
-        "Creates a key of the account with a lease. The organisation must allow the upload of keys.",
+        "Generates a service account key with a lease. The organization must allow key uploads.",
         &key::FIELDS,
-        &[
-            Method::generate(roleset::credentials),
-            Method::write(roleset::credentials),
-        ],
+        &issue(roleset::credentials),
     ),
 ];

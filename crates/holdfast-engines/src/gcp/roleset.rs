@@ -9,12 +9,13 @@
 use super::account::{self, Account, update_secrets};
 use super::bindings::{self, Bindings};
 use super::upstream::{CreateAccount, DeleteAccount};
-use super::{config, key, public};
+use super::{config, key};
 use crate::support::cloud::ask;
+use crate::support::fields::{in_path, public, text};
 use crate::support::input;
-use crate::support::listing;
+use crate::support::storage::Collection;
 use data_encoding::HEXLOWER;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::Stored;
 use holdfast_connectors::google::{Resource, email_of};
 use holdfast_contract::{Call, Context, Field, FieldKind, Refusal, Reply};
 use holdfast_lease::jobs;
@@ -27,30 +28,24 @@ use std::time::Duration;
 const CREATION_MS: u64 = 5 * 60 * 1000;
 /// Time until the job tries again to delete an account, in milliseconds.
 const RETRY_MS: u64 = 10 * 60 * 1000;
-/// Maximum number of rolesets of a mount. The job reads all of them.
+/// Maximum number of Google Cloud rolesets per mount. The cleanup job reads all of them.
 const ROLESETS_MAX: usize = 1_000;
-/// Maximum number of accounts of a roleset that wait for their deletion.
+/// Maximum number of service accounts per Google Cloud roleset that await deletion.
 const LEFT_MAX: usize = 8;
 /// The name of the job.
 pub(super) const CLEAN: &str = "clean-rolesets";
 
-pub(super) const NAME: Field = public("name", FieldKind::Text, "Name of the roleset.").in_path();
+pub(super) const NAME: Field = in_path("name", "Name of the roleset.");
 
 pub(super) static FIELDS: [Field; 5] = [
     NAME,
-    public(
+    text(
         "secret_type",
-        FieldKind::Text,
         "`access_token` (default) or `service_account_key`.",
     ),
-    public(
-        "project",
-        FieldKind::Text,
-        "Project of the new service account.",
-    ),
-    public(
+    text("project", "Project of the new service account."),
+    text(
         "bindings",
-        FieldKind::Text,
         "Roles of the account, as HCL or JSON: `resource \"//cloudresourcemanager.googleapis.com/projects/P\" { roles = [\"roles/viewer\"] }`.",
     ),
     public(
@@ -61,7 +56,7 @@ pub(super) static FIELDS: [Field; 5] = [
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Roleset {
+pub(super) struct Roleset {
     project: String,
     has_keys: bool,
     scopes: Vec<String>,
@@ -90,36 +85,23 @@ struct Created {
     until_ms: u64,
 }
 
-fn all(ctx: &Context<'_>) -> Name {
-    ctx.root().with("roleset")
-}
-
-fn load_any(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Roleset>>, Refusal> {
-    let name = all(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
+/// Includes deleted rolesets whose accounts may still exist.
+pub(super) const ALL: Collection<Roleset> = Collection::new("roleset");
 
 fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Roleset>>, Refusal> {
-    let found = load_any(ctx, name)?;
+    let found = ALL.load(ctx, name)?;
     Ok(found.filter(|roleset| !roleset.deleted))
 }
 
 /// Stores a roleset, or deletes it when nothing is left of it. The job runs when it may have something to delete.
 fn store(ctx: &mut Context<'_>, name: &str, roleset: &Roleset) -> Result<(), Refusal> {
-    let name = all(ctx).with(name);
     if let Some(at_ms) = roleset.due_ms() {
         let at_ms = at_ms.max(ctx.now_ms());
         jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, CLEAN, at_ms)?;
     } else if roleset.current.is_none() {
-        return Ok(ctx.txn.delete(&name)?);
+        return ALL.delete(ctx, name);
     }
-    Ok(ctx.txn.store(&name, roleset)?)
-}
-
-/// Whether the mount has any, including deleted ones whose accounts may still exist.
-pub(super) fn exist(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
-    let all = all(ctx);
-    Ok(ctx.txn.count_below(&all, 1)? > 0)
+    ALL.store(ctx, name, roleset)
 }
 
 /// A roleset without an account is still being created: that takes several transactions, with the same policies.
@@ -129,13 +111,7 @@ pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut names = Vec::new();
-    for name in listing::children(ctx, call, &all(ctx))? {
-        if load(ctx, &name)?.is_some() {
-            names.push(name);
-        }
-    }
-    Reply::keys(names)
+    ALL.list_visible(ctx, call, |roleset| !roleset.deleted)
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -152,9 +128,8 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (fields, name) = (&call.fields, call.param("name"));
-    let known = load_any(ctx, name)?;
-    let all = all(ctx);
-    if known.is_none() && ctx.txn.count_below(&all, ROLESETS_MAX)? >= ROLESETS_MAX {
+    let known = ALL.load(ctx, name)?;
+    if known.is_none() && ALL.has_at_least(ctx, ROLESETS_MAX)? {
         let text = format!("a mount can have {ROLESETS_MAX} rolesets; use another mount");
         return Err(Refusal::Invalid(text));
     }
@@ -223,10 +198,7 @@ fn replace(
             until_ms,
         });
         store(ctx, name, &roleset)?;
-        return Ok(Reply {
-            again: true,
-            ..Reply::none()
-        });
+        return Ok(Reply::again());
     };
     let create = CreateAccount {
         project: roleset.project.clone(),
@@ -239,10 +211,7 @@ fn replace(
             next.until_ms = until_ms;
             roleset.left.push(next);
             store(ctx, name, &roleset)?;
-            return Ok(Reply {
-                status: Some(502),
-                ..Reply::bare(json!({ "errors": [why] }))
-            });
+            return Ok(Reply::bad_gateway(&why));
         }
         Err(other) => return Err(other),
     }
@@ -288,7 +257,7 @@ fn new_id(ctx: &Context<'_>, name: &str) -> String {
 /// Deletes the roleset with its account.
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let Some(known) = load_any(ctx, name)? else {
+    let Some(known) = ALL.load(ctx, name)? else {
         return Ok(Reply::none());
     };
     let mut roleset = (*known).clone();
@@ -345,9 +314,8 @@ pub(super) fn clean(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> 
     let now_ms = ctx.now_ms();
     let mut next_ms: Option<u64> = None;
     let mut is_done = false;
-    let all = all(ctx);
-    for child in ctx.txn.list(&all)? {
-        let Some(known) = load_any(ctx, &child.segment)? else {
+    for name in ALL.names(ctx)? {
+        let Some(known) = ALL.load(ctx, &name)? else {
             continue;
         };
         let mut roleset = (*known).clone();
@@ -355,13 +323,13 @@ pub(super) fn clean(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> 
             match remove(ctx, &account) {
                 // One account that cannot be deleted must not delay the others.
                 Err(Refusal::Upstream(why) | Refusal::Unavailable(why) | Refusal::Invalid(why)) => {
-                    tracing::warn!(mount = %ctx.mount.path, error = why, "service account not deleted, will retry");
+                    tracing::warn!(mount = %ctx.mount.path, error = why, "failed to delete a roleset service account, will retry");
                     account.until_ms = now_ms.saturating_add(RETRY_MS);
                     roleset.left.push(account);
                 }
                 done => done?,
             }
-            store(ctx, &child.segment, &roleset)?;
+            store(ctx, &name, &roleset)?;
             is_done = true;
         }
         next_ms = next_ms.into_iter().chain(roleset.due_ms()).min();

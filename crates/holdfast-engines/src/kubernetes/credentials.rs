@@ -1,51 +1,43 @@
 //! `creds/{name}`: creates a token for a lease, with the objects that exist only for it.
 
 use super::cluster;
-use super::role::{self, ROLE, Role, is_name};
-use crate::support::fields::{public, texts};
+use super::role::{Role, is_name};
+use crate::support::fields::{ROLE, duration, flag, list, text};
+use crate::support::input::texts;
+use crate::support::named::Named;
 use crate::support::template::{Facts, render};
 use data_encoding::HEXLOWER;
 use holdfast_connectors::kubernetes::{Cluster, Grant, Object, ObjectKind, Selector, Token};
 use holdfast_contract::{
-    BoxFuture, Call, Context, FieldKind, Lease, LeaseHandlers, Lookup, LookupError, Method,
-    NewLease, Object as Data, Refusal, Reply, Route, Work,
+    BoxFuture, Call, Context, Lease, LeaseHandlers, Lookup, LookupError, Method, NewLease,
+    Object as Data, Refusal, Reply, Route, Work,
 };
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::fmt::Display;
 
-/// The shortest time to live of a token that Kubernetes accepts, in seconds.
+/// Minimum TTL of a Kubernetes service account token in seconds. Kubernetes sets the limit.
 pub(super) const SECONDS_MIN: u64 = 600;
-/// Maximum length of the part of a name that comes from the template. Names can be labels, which have 63 characters.
+/// Maximum number of characters that `name_template` contributes to the name of a Kubernetes
+/// object. The rest is cut off, because a name must fit in a label of 63 characters.
 const NAME_START_MAX: usize = 46;
 const NAME_TEMPLATE: &str =
     "v-{{.DisplayName | truncate 8}}-{{.RoleName | truncate 8}}-{{unix_time}}";
 
 pub(super) static ROUTES: &[Route] = &[Route::new(
     "creds/{name}",
-    "Creates a token with a lease.",
+    "Generates a service account token with a lease.",
     &[
         ROLE,
-        public(
+        text(
             "kubernetes_namespace",
-            FieldKind::Text,
             "Kubernetes namespace of the token. Optional if the role allows only one.",
         ),
-        public(
+        flag(
             "cluster_role_binding",
-            FieldKind::Boolean,
-            "Give the rights in the whole cluster. Only for roles with the kubernetes_role_type ClusterRole.",
+            "Create a ClusterRoleBinding. Only for roles with the kubernetes_role_type ClusterRole.",
         ),
-        public(
-            "ttl",
-            FieldKind::Duration,
-            "Time to live, at least 10 minutes; that of the role if missing.",
-        ),
-        public(
-            "audiences",
-            FieldKind::TextList,
-            "Audiences of the token; those of the role if missing.",
-        ),
+        duration("ttl", "TTL, at least 10 minutes; the role's by default."),
+        list("audiences", "Token audiences; the role's by default."),
     ],
     &[Method::write(credentials)],
 )];
@@ -74,7 +66,7 @@ impl Lookup for Labels {
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
         Box::pin(async {
             let labels = self.cluster.labels("", &self.namespace).await;
-            labels.map_err(failed)
+            labels.map_err(LookupError::failed)
         })
     }
 }
@@ -94,7 +86,7 @@ impl Lookup for Create {
     fn run(&self) -> BoxFuture<'_, Result<Token, LookupError>> {
         Box::pin(async {
             let token = self.cluster.grant(&self.grant, self.valid_s).await;
-            token.map_err(failed)
+            token.map_err(LookupError::failed)
         })
     }
 }
@@ -111,12 +103,13 @@ impl Lookup for Remove {
     const WORK: Work = Work::Change;
 
     fn run(&self) -> BoxFuture<'_, Result<(), LookupError>> {
-        Box::pin(async { self.cluster.withdraw(&self.grant).await.map_err(failed) })
+        Box::pin(async {
+            self.cluster
+                .withdraw(&self.grant)
+                .await
+                .map_err(LookupError::failed)
+        })
     }
-}
-
-fn failed(error: impl Display) -> LookupError {
-    LookupError::Failed(error.to_string())
 }
 
 /// The Kubernetes namespace of a request, if the role allows it.
@@ -221,8 +214,7 @@ fn objects(role: &Role, namespace: &str, name: &str, in_cluster: bool) -> Vec<Ob
 /// Chooses the names of all objects. The pipeline commits them, then calls [`create`].
 fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
-    let role = role::load(ctx, call.param("name"))?;
-    let role = role.ok_or_else(|| Refusal::Invalid("the role does not exist".to_owned()))?;
+    let role = Role::ALL.require(ctx, call.param("name"), "the role does not exist")?;
     let namespace = namespace(ctx, call, &role)?;
     let in_cluster = fields.boolean("cluster_role_binding").unwrap_or(false);
     if in_cluster

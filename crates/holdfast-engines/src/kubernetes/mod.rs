@@ -12,13 +12,12 @@
 mod credentials;
 mod role;
 
-use crate::support::fields::{public, updated};
-use crate::support::input;
-use holdfast_barrier::{Name, Stored};
+use crate::support::fields::{flag, secret, text};
+use crate::support::input::{self, updated};
+use crate::support::storage::Singleton;
+use holdfast_barrier::Stored;
 use holdfast_connectors::kubernetes::Cluster;
-use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Kind, Method, Refusal, Reply, Route,
-};
+use holdfast_contract::{Call, Class, Context, Kind, Method, Refusal, Reply, Route};
 use holdfast_lease::leases;
 use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
@@ -30,7 +29,7 @@ use zeroize::Zeroizing;
 pub(crate) static KUBERNETES: Kind = Kind::new(
     "kubernetes",
     Class::Secret,
-    "Tokens of Kubernetes service accounts, with rights that exist only for a lease.",
+    "Dynamic Kubernetes service account tokens, roles and role bindings.",
     &[ROUTES, role::ROUTES, credentials::ROUTES],
 )
 .leases(&credentials::LEASES);
@@ -42,24 +41,20 @@ static ROUTES: &[Route] = &[Route::new(
     "config",
     "The Kubernetes cluster.",
     &[
-        Field::new(
+        secret(
             "kubernetes_host",
-            FieldKind::Text,
             "URL of the API server; by default that of the cluster in which this server runs.",
         ),
-        public(
+        text(
             "kubernetes_ca_cert",
-            FieldKind::Text,
             "CA certificates of the API server (PEM); by default those of this server's pod.",
         ),
-        Field::new(
+        secret(
             "service_account_jwt",
-            FieldKind::Text,
             "Token that creates accounts and tokens; by default that of this server's pod.",
         ),
-        public(
+        flag(
             "disable_local_ca_jwt",
-            FieldKind::Boolean,
             "Do not use the CA certificate and token of this server's pod.",
         ),
     ],
@@ -83,14 +78,11 @@ impl Stored for Config {
     const VERSION: u8 = 1;
 }
 
-fn config_name(ctx: &Context<'_>) -> Name {
-    ctx.root().with("config")
-}
+const CONFIG: Singleton<Config> = Singleton::new("config");
 
 /// The configured cluster, or else the one in which this server runs.
 fn cluster(ctx: &mut Context<'_>) -> Result<Cluster, Refusal> {
-    let name = config_name(ctx);
-    let config = ctx.txn.load::<Config>(&name)?.unwrap_or_default();
+    let config = CONFIG.load(ctx)?.unwrap_or_default();
     Ok(Cluster {
         host: match config.kubernetes_host.as_str() {
             "" => LOCAL_HOST.to_owned(),
@@ -104,8 +96,7 @@ fn cluster(ctx: &mut Context<'_>) -> Result<Cluster, Refusal> {
 }
 
 fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let name = config_name(ctx);
-    let config = ctx.txn.load::<Config>(&name)?.ok_or(Refusal::NotFound)?;
+    let config = CONFIG.load(ctx)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(json!({
         "kubernetes_host": config.kubernetes_host,
         "kubernetes_ca_cert": config.kubernetes_ca_cert,
@@ -114,8 +105,7 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = config_name(ctx);
-    let known = ctx.txn.load::<Config>(&name)?.unwrap_or_default();
+    let known = CONFIG.load(ctx)?.unwrap_or_default();
     let mut config: Config = updated(&*known, &call.fields)?;
     let token = config.service_account_jwt.trim().to_owned();
     config.service_account_jwt = token;
@@ -137,7 +127,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "is required when disable_local_ca_jwt is true";
         return Err(Refusal::field("service_account_jwt", text));
     }
-    ctx.txn.store(&name, &config)?;
+    CONFIG.store(ctx, &config)?;
     Ok(Reply::none())
 }
 
@@ -147,7 +137,6 @@ fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         let text = "revoke the leases of this mount first; they need the configuration";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    let name = config_name(ctx);
-    ctx.txn.delete(&name)?;
+    CONFIG.delete(ctx)?;
     Ok(Reply::none())
 }

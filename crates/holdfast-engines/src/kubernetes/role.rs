@@ -1,52 +1,35 @@
 //! `roles/{name}`: which tokens may be requested, and with which rights.
 
 use super::credentials::{SECONDS_MIN, object_name};
-use crate::support::fields::{in_path, public, updated};
-use crate::support::listing::{self, AFTER, LIMIT};
-use holdfast_barrier::{Name, Stored};
+use crate::support::fields::{ROLE, duration, flag, list, map, public, shown, text};
+use crate::support::input::{self, updated};
+use crate::support::named::{self, Named};
+use crate::support::storage::Collection;
+use holdfast_barrier::Stored;
 use holdfast_connectors::kubernetes::{DOCUMENT_LIMITS, Selector, document};
-use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Method, Refusal, Reply, Route};
+use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply, Route};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-pub(super) const ROLE: Field = in_path("name", "Name of the role.");
-
-/// Maximum length of a role's name in bytes.
+/// Maximum size of a role name of the Kubernetes secrets engine in bytes.
 const NAME_BYTES_MAX: usize = 256;
-/// Maximum length of selector and rules in bytes.
+/// Maximum size of the namespace selector, and of the rules, of a Kubernetes role in bytes.
 const DOCUMENT_BYTES_MAX: usize = 64 * 1024;
 
-const fn text(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Text, help)
-}
-
 pub(super) static ROUTES: &[Route] = &[
-    Route::new(
-        "roles",
-        "Lists the roles.",
-        &[AFTER, LIMIT],
-        &[Method::list(list)],
-    ),
-    Route::new(
+    named::list::<Role>("roles", "Lists the roles."),
+    named::route::<Role>(
         "roles/{name}",
-        "A role: which tokens may be requested, and with which rights.",
+        "A role: which tokens may be requested, and with which permissions.",
         FIELDS,
-        &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
-        ],
-    )
-    .exists(exists),
+    ),
 ];
 
 static FIELDS: &[Field] = &[
     ROLE,
-    public(
+    list(
         "allowed_kubernetes_namespaces",
-        FieldKind::TextList,
         "Kubernetes namespaces for which tokens may be requested; `*` for all.",
     ),
     public(
@@ -54,33 +37,23 @@ static FIELDS: &[Field] = &[
         FieldKind::Any,
         "Label selector (JSON or YAML) for more allowed namespaces.",
     ),
-    public(
-        "token_max_ttl",
-        FieldKind::Duration,
-        "Maximum time to live of tokens; that of the mount if missing.",
-    ),
-    public(
-        "token_default_ttl",
-        FieldKind::Duration,
-        "Default time to live of tokens; that of the mount if missing.",
-    ),
-    public(
+    duration("token_max_ttl", "Maximum TTL; the mount's by default."),
+    duration("token_default_ttl", "Default TTL; the mount's by default."),
+    list(
         "token_default_audiences",
-        FieldKind::TextList,
         "Audiences of tokens whose request names none.",
     ),
     text(
         "service_account_name",
         "An existing service account. Its tokens stay valid until they expire, unless revocable_tokens is true.",
     ),
-    public(
+    flag(
         "revocable_tokens",
-        FieldKind::Boolean,
-        "Bind each token of an existing service account to a new secret. Its deletion ends the token with the lease.",
+        "Bind each token of an existing service account to a new Secret, so that revoking the lease revokes the token.",
     ),
     text(
         "kubernetes_role_name",
-        "An existing Kubernetes role. A service account with its rights is created for each token.",
+        "An existing Kubernetes role. A service account bound to it is created for each token.",
     ),
     text("kubernetes_role_type", "`Role` (default) or `ClusterRole`."),
     public(
@@ -92,20 +65,12 @@ static FIELDS: &[Field] = &[
         "name_template",
         "Template for the names of created objects. Random characters are added.",
     ),
-    public(
-        "extra_annotations",
-        FieldKind::TextMap,
-        "Annotations of created objects.",
-    ),
-    public(
-        "extra_labels",
-        FieldKind::TextMap,
-        "Labels of created objects.",
-    ),
+    map("extra_annotations", "Annotations of created objects."),
+    map("extra_labels", "Labels of created objects."),
 ];
 
 /// The members have the names of the fields. Selector and rules are in their normal form, as JSON.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Role {
     pub(super) allowed_kubernetes_namespaces: Vec<String>,
     pub(super) allowed_kubernetes_namespace_selector: String,
@@ -124,26 +89,6 @@ pub(super) struct Role {
 
 impl Stored for Role {
     const VERSION: u8 = 1;
-}
-
-impl Default for Role {
-    fn default() -> Self {
-        Self {
-            allowed_kubernetes_namespaces: Vec::new(),
-            allowed_kubernetes_namespace_selector: String::new(),
-            token_max_ttl: 0,
-            token_default_ttl: 0,
-            token_default_audiences: Vec::new(),
-            service_account_name: String::new(),
-            revocable_tokens: false,
-            kubernetes_role_name: String::new(),
-            kubernetes_role_type: "Role".to_owned(),
-            generated_role_rules: String::new(),
-            name_template: String::new(),
-            extra_annotations: BTreeMap::new(),
-            extra_labels: BTreeMap::new(),
-        }
-    }
 }
 
 /// Whether a text is a name that Kubernetes accepts for namespaces and service accounts, and thus safe in a URL.
@@ -247,66 +192,41 @@ fn normalise(
     Ok(())
 }
 
-fn roles(ctx: &Context<'_>) -> Name {
-    ctx.root().with("role")
-}
+impl Named for Role {
+    const ALL: Collection<Self> = Collection::new("role");
 
-pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = roles(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
-
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    Ok(load(ctx, call.param("name"))?.is_some())
-}
-
-fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let roles = roles(ctx);
-    listing::list(ctx, call, &roles)
-}
-
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    let Ok(Json::Object(mut data)) = serde_json::to_value(&*role) else {
-        return Err(Refusal::Internal("role without a JSON form"));
-    };
-    data.insert("name".to_owned(), call.param("name").into());
-    Ok(Reply::data(data))
-}
-
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = call.param("name");
-    if name.len() > NAME_BYTES_MAX {
-        let text = format!("is longer than {NAME_BYTES_MAX} bytes");
-        return Err(Refusal::field("name", &text));
+    fn show(&self, name: &str) -> Result<Reply, Refusal> {
+        Ok(shown(self)?.with("name", name))
     }
-    let known = load(ctx, name)?.unwrap_or_default();
-    let mut role: Role = updated(&*known, &call.fields)?;
-    normalise(
-        &call.fields,
-        "allowed_kubernetes_namespace_selector",
-        Selector::normalised,
-        "must be a label selector with matchLabels or matchExpressions",
-        &mut role.allowed_kubernetes_namespace_selector,
-    )?;
-    normalise(
-        &call.fields,
-        "generated_role_rules",
-        rules,
-        "must contain rules with apiGroups, resources and verbs",
-        &mut role.generated_role_rules,
-    )?;
-    role.check()?;
-    object_name(ctx, &role, name)?;
-    let name = roles(ctx).with(name);
-    ctx.txn.store(&name, &role)?;
-    Ok(Reply::none())
-}
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = roles(ctx).with(call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
+    fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        let name = call.param("name");
+        input::check_length("name", name, NAME_BYTES_MAX)?;
+        let initial = Self {
+            kubernetes_role_type: "Role".to_owned(),
+            ..Self::default()
+        };
+        let known = Self::ALL.load(ctx, name)?;
+        let mut role = updated(known.as_deref().unwrap_or(&initial), &call.fields)?;
+        normalise(
+            &call.fields,
+            "allowed_kubernetes_namespace_selector",
+            Selector::normalised,
+            "must be a label selector with matchLabels or matchExpressions",
+            &mut role.allowed_kubernetes_namespace_selector,
+        )?;
+        normalise(
+            &call.fields,
+            "generated_role_rules",
+            rules,
+            "must contain rules with apiGroups, resources and verbs",
+            &mut role.generated_role_rules,
+        )?;
+        role.check()?;
+        object_name(ctx, &role, name)?;
+        Self::ALL.store(ctx, name, &role)?;
+        Ok(Reply::none())
+    }
 }
 
 #[cfg(test)]

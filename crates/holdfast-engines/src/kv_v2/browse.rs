@@ -8,10 +8,9 @@ use holdfast_contract::{
     Call, Context, LastRead, Object, Refusal, Reply, SecretAge, StoredSecret, StoredSecrets,
 };
 use holdfast_types::limits::LIST_KEYS_MAX;
-use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of secrets in a list with metadata. The transaction reads two records of each secret.
+/// Maximum number of secrets per page of a KV v2 list with metadata. Each costs two reads.
 const DETAILED_KEYS_MAX: usize = 1_024;
 
 const _: () = assert!(
@@ -169,9 +168,5 @@ fn detailed(ctx: &mut Context<'_>, call: &Call, keys: Vec<String>) -> Result<Rep
             details.insert(key.clone(), shown);
         }
     }
-    let mut reply = Reply::keys(keys)?;
-    if let Some(data) = &mut reply.data {
-        data.insert("key_info".to_owned(), Json::Object(details));
-    }
-    Ok(reply)
+    Ok(Reply::keys(keys)?.with("key_info", details))
 }

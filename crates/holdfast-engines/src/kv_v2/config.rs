@@ -1,7 +1,9 @@
 //! Settings of a KV v2 mount.
 
 use super::record::{Deletion, MAX_VERSIONS_DEFAULT, MAX_VERSIONS_MAX, SecretRecord};
-use super::{names, response};
+use super::response;
+use crate::support::input;
+use crate::support::storage::Singleton;
 use holdfast_barrier::Stored;
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use holdfast_types::parse_duration;
@@ -34,6 +36,8 @@ impl Stored for MountConfig {
     const VERSION: u8 = 1;
 }
 
+const CONFIG: Singleton<MountConfig> = Singleton::new("config");
+
 impl MountConfig {
     const INITIAL: Self = Self {
         max_versions: 0,
@@ -43,11 +47,7 @@ impl MountConfig {
     };
 
     pub(super) fn load(ctx: &mut Context<'_>) -> Result<Self, Refusal> {
-        let name = names::config(ctx);
-        Ok(ctx
-            .txn
-            .load::<Self>(&name)?
-            .map_or(Self::INITIAL, |config| *config))
+        Ok(CONFIG.load(ctx)?.map_or(Self::INITIAL, |config| *config))
     }
 
     /// Whether the mount requires check-and-set for writes.
@@ -149,13 +149,10 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     if let Some(requested) = requested_delete_after(call)? {
         config.delete_after = requested;
     }
-    if let Some(requested) = call.fields.boolean("cas_required") {
-        config.cas_required = requested;
-    }
+    input::flag(&call.fields, "cas_required", &mut config.cas_required);
     if let Some(requested) = call.fields.boolean("metadata_cas_required") {
         config.metadata_cas_required = requested;
     }
-    let name = names::config(ctx);
-    ctx.txn.store(&name, &config)?;
+    CONFIG.store(ctx, &config)?;
     Ok(Reply::none())
 }

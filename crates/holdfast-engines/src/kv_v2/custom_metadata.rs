@@ -6,8 +6,11 @@ use super::record::SecretRecord;
 use holdfast_contract::{Call, Refusal};
 use serde_json::Value as Json;
 
+/// Maximum number of custom metadata keys per KV v2 secret.
 const PAIRS_MAX: usize = 64;
+/// Maximum size of a custom metadata key of a KV v2 secret in bytes.
 const KEY_BYTES_MAX: usize = 128;
+/// Maximum size of a custom metadata value of a KV v2 secret in bytes.
 const VALUE_BYTES_MAX: usize = 512;
 
 /// Replaces all pairs, if the call contains `custom_metadata`.

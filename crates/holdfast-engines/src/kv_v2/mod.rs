@@ -53,7 +53,7 @@ pub(crate) static KV_V2: Kind = Kind::new(
 .jobs(&[Job {
     name: ROTATE,
     every: Duration::from_secs(24 * 60 * 60),
-    run: rotation::run_job,
+    run: crate::rotation::run_job::<rotation::KvRotation>,
 }])
 .rotations(crate::rotation::list::<rotation::KvRotation>)
 .events(&events::EVENTS);
@@ -99,7 +99,7 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "destroy/{path*}",
-        "Permanently deletes the values of versions.",
+        "Destroys versions of a secret permanently.",
         &[PATH, VERSIONS],
         &[Method::write(versions::destroy)],
     ),
@@ -146,8 +146,8 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "rotation/{path*}",
-        "How a value of a secret is changed regularly: a webhook receives the new value and applies it.",
-        &rotation::FIELDS,
+        "Scheduled rotation of a value of a secret: a webhook receives the new value and applies it.",
+        rotation::FIELDS,
         &[
             Method::read(rotation::read),
             Method::write(rotation::write),
@@ -157,7 +157,7 @@ static ROUTES: &[Route] = &[
     .exists(rotation::exists),
     Route::new(
         "rotate/{path*}",
-        "Changes the value of a secret now, through its webhook.",
+        "Rotates the value of a secret now, through its webhook.",
         &[PATH],
         &[Method::write(rotation::rotate)],
     ),

@@ -6,10 +6,6 @@ use holdfast_barrier::{Name, Txn, TxnError};
 use holdfast_contract::{Call, Context, Refusal};
 use std::sync::Arc;
 
-pub(super) fn config(ctx: &Context<'_>) -> Name {
-    ctx.root().with("config")
-}
-
 /// The name of a secret's record, or of a directory.
 pub(super) fn record(ctx: &Context<'_>, path: &str) -> Name {
     ctx.root().with("meta").with_all(segments(path))

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 /// Number of versions to keep if neither the mount nor the secret has a setting.
 pub(super) const MAX_VERSIONS_DEFAULT: u32 = 10;
-/// Maximum number of versions of a secret. One record lists all of them, and one transaction can delete all of them.
+/// Maximum number of versions that a KV v2 secret keeps. One record lists all of them, and one
+/// transaction can delete all of them.
 pub(super) const MAX_VERSIONS_MAX: u32 = 1_024;
 
 const _: () = assert!(
@@ -41,7 +42,8 @@ pub(super) struct SecretRecord {
 impl Stored for SecretRecord {
     const VERSION: u8 = 1;
 
-    /// Earlier releases wrote no [`SecretRecord::written_by`], and ignore it.
+    /// A record of this version may end before [`SecretRecord::written_by`], which was appended
+    /// without a new version. The added zero decodes as [`WrittenBy::Unknown`].
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
         (version == Self::VERSION)
             .then(|| postcard::from_bytes(&[bytes, &[0]].concat()).ok())

@@ -1,27 +1,21 @@
 //! Converts records to JSON for responses.
 
 use super::record::{Deletion, SecretRecord, VersionRecord};
+use crate::support::object;
 use holdfast_contract::Object;
-use holdfast_types::format_go_duration;
-use holdfast_types::rfc3339_sortable;
+use holdfast_types::{format_go_duration, rfc3339_sortable};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 
 /// The metadata of a version, as in responses to reads and writes of data.
 pub(super) fn version(secret: &SecretRecord, number: u64, version: &VersionRecord) -> Object {
-    let mut shown = Object::new();
-    shown.insert(
-        "created_time".to_owned(),
-        Json::from(rfc3339_sortable(version.created_ms)),
-    );
-    shown.insert("custom_metadata".to_owned(), custom_metadata(secret));
-    shown.insert(
-        "deletion_time".to_owned(),
-        Json::from(deletion_time(version.deletion)),
-    );
-    shown.insert("destroyed".to_owned(), Json::from(version.destroyed));
-    shown.insert("version".to_owned(), Json::from(number));
-    shown
+    object::of([
+        ("created_time", rfc3339_sortable(version.created_ms).into()),
+        ("custom_metadata", custom_metadata(secret)),
+        ("deletion_time", deletion_time(version.deletion).into()),
+        ("destroyed", version.destroyed.into()),
+        ("version", number.into()),
+    ])
 }
 
 /// The metadata of a secret with all versions.

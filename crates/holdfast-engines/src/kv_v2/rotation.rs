@@ -7,52 +7,35 @@ use super::config::MountConfig;
 use super::fields::PATH;
 use super::{ROTATE, data, names};
 use crate::rotation::{self, Credential, Rotating, Rotation};
-use crate::support::input;
+use crate::support::fields::{joined, secret, text};
 use crate::support::place::writable;
-use holdfast_access::{Capability, acl_of_caller, passwords};
+use crate::support::storage::Collection;
+use crate::support::{input, password};
+use holdfast_access::{Capability, acl_of_caller};
 use holdfast_barrier::Stored;
 use holdfast_connectors::http::{self, Request};
 use holdfast_contract::{
-    BoxFuture, Call, Context, Field, FieldKind, Lookup, LookupError, Object, Refusal, Reply,
-    SecretRead, Work, join,
+    BoxFuture, Call, Context, Field, Lookup, LookupError, Object, Refusal, Reply, SecretRead, Work,
 };
 use holdfast_types::CanonPath;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use std::time::Duration;
 use url::{Host, Url};
 use zeroize::Zeroizing;
 
 const KEY: &str = "password";
 
-pub(super) static FIELDS: [Field; 11] = join(
-    [
-        PATH,
-        Field::new(
-            "key",
-            FieldKind::Text,
-            "The key of the value to change; `password` by default.",
-        )
-        .public(),
-        Field::new(
-            "webhook_url",
-            FieldKind::Text,
-            "Address that receives each new value by POST and applies it. HTTPS, except on this host.",
-        ),
-        Field::new(
-            "webhook_token",
-            FieldKind::Text,
-            "Bearer token for the webhook.",
-        ),
-        Field::new(
-            "password_policy",
-            FieldKind::Text,
-            "Password policy for new values.",
-        )
-        .public(),
-    ],
-    join::<3, 3, 6>(rotation::SCHEDULE, rotation::SAFEGUARDS),
-);
+pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, rotation::SCHEDULE, rotation::SAFEGUARDS];
+const OWN_FIELDS: [Field; 5] = [
+    PATH,
+    text("key", "The key to rotate; `password` by default."),
+    secret(
+        "webhook_url",
+        "URL that receives each new value by POST and applies it. Must be HTTPS, except on loopback.",
+    ),
+    secret("webhook_token", "Bearer token for the webhook."),
+    text("password_policy", "Password policy for new values."),
+];
 
 /// Has no `Debug`, because it contains values. Between changes it contains none: versions can be destroyed.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -69,7 +52,7 @@ impl Stored for KvRotation {
 }
 
 impl Rotating for KvRotation {
-    const RECORDS: &'static str = "rotation";
+    const RECORDS: Collection<Self> = Collection::new("rotation");
     const JOB: &'static str = ROTATE;
     const READ: &'static str = "data/";
     const ROTATE: &'static str = "rotate/";
@@ -93,11 +76,7 @@ impl Rotating for KvRotation {
     }
 
     fn choose(&self, ctx: &mut Context<'_>, path: &str) -> Result<Credential, Refusal> {
-        let generated = passwords::generate(ctx.txn, ctx.namespace, &self.password_policy);
-        let secret = generated.map_err(|why| match why {
-            Refusal::NotFound => Refusal::field("password_policy", "does not exist"),
-            other => other,
-        })?;
+        let secret = password::generate(ctx, &self.password_policy)?;
         Ok(Credential {
             id: path.to_owned(),
             secret: String::clone(&secret),
@@ -196,13 +175,12 @@ fn is_safe(url: &str) -> bool {
 
 /// The caller's read of the latest version, if the secret is changed regularly.
 pub(super) fn last_read(ctx: &mut Context<'_>, path: &str) -> Result<Option<SecretRead>, Refusal> {
-    let record = rotation::all::<KvRotation>(ctx).with(path);
-    let is_rotated = ctx.txn.contains(&record)?;
+    let is_rotated = KvRotation::RECORDS.contains(ctx, path)?;
     Ok(is_rotated.then(|| rotation::read_by::<KvRotation>(ctx, path)))
 }
 
 fn load(ctx: &mut Context<'_>, call: &Call) -> Result<Option<KvRotation>, Refusal> {
-    let found = rotation::load::<KvRotation>(ctx, writable(call)?)?;
+    let found = KvRotation::RECORDS.load(ctx, writable(call)?)?;
     Ok(found.map(|found| (*found).clone()))
 }
 
@@ -297,10 +275,4 @@ pub(super) fn forget(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
 pub(super) fn rotate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let record = load(ctx, call)?.ok_or(Refusal::NotFound)?;
     rotation::advance(ctx, writable(call)?, record)
-}
-
-/// The job. Returns the time until the next run.
-pub(super) fn run_job(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
-    let next_ms = rotation::run_due::<KvRotation>(ctx)?;
-    Ok(rotation::wait(ctx, next_ms))
 }

@@ -1,33 +1,28 @@
 //! `library/{name}/check-out`, `check-in` and `status`.
 
 use super::library::{self, Account, Borrower, Set, is_same};
-use super::{JOB, LeaseData, config, name};
+use super::{JOB, LeaseData, config};
+use crate::support::fields::{duration, in_path, list};
+use crate::support::object;
 use holdfast_contract::{
-    Call, Caller, Context, Field, FieldKind, FollowUp, Lease, NewLease, Object, Refusal, Reply,
+    Call, Caller, Context, Field, FollowUp, Lease, NewLease, Object, Refusal, Reply,
 };
 use holdfast_lease::{LeaseId, jobs, leases};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::sync::Arc;
 
 pub(super) static OUT_FIELDS: [Field; 2] = [
-    name("Name of the set."),
-    Field::new(
-        "ttl",
-        FieldKind::Duration,
-        "Time of the check-out; at most that of the set, which is the default.",
-    )
-    .public(),
+    in_path("name", "Name of the set."),
+    duration("ttl", "TTL; at most the set's, which is the default."),
 ];
 
 pub(super) static IN_FIELDS: [Field; 2] = [
-    name("Name of the set."),
-    Field::new(
+    in_path("name", "Name of the set."),
+    list(
         "service_account_names",
-        FieldKind::TextList,
         "Names of the accounts; can be missing if only one is checked out.",
-    )
-    .public(),
+    ),
 ];
 
 /// What the lease of a check-out contains.
@@ -92,12 +87,9 @@ pub(super) fn create(
     }
     let password = std::mem::take(&mut account.password);
     library::store_account(ctx, &out.account, &account)?;
-    Ok(Object::from_iter([
-        (
-            "service_account_name".to_owned(),
-            Json::from(out.account.as_str()),
-        ),
-        ("password".to_owned(), Json::from(password)),
+    Ok(object::of([
+        ("service_account_name", out.account.as_str().into()),
+        ("password", password.into()),
     ]))
 }
 

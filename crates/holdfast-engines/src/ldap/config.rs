@@ -2,10 +2,12 @@
 
 use super::directory::{Account, Find, set_passwords};
 use super::{JOB, RETRY_MS, library};
-use crate::support::fields::{ROOT_ROTATION, inert, joined, refused, shown_with};
-use crate::support::input;
-use holdfast_access::passwords;
-use holdfast_barrier::{Appended, Name, Stored};
+use crate::support::fields::{
+    ROOT_ROTATION, duration, flag, inert, joined, refused, secret, shown_with, text,
+};
+use crate::support::storage::Singleton;
+use crate::support::{input, password};
+use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, InertFields, NewLease, Object, Refusal, Reply,
@@ -13,40 +15,19 @@ use holdfast_contract::{
 use holdfast_keys::{check_ca_pem, check_client_pem};
 use holdfast_lease::{jobs, leases};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-const fn text(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Text, help).public()
-}
-
-const fn flag(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Boolean, help).public()
-}
-
-const fn time(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Duration, help).public()
-}
-
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, LOGIN_FIELDS, ROOT_ROTATION];
 const OWN_FIELDS: [Field; 22] = [
-    Field::new(
+    secret(
         "url",
-        FieldKind::Text,
         "URLs of the directory's servers, with commas. They are tried in order.",
     ),
-    text(
-        "binddn",
-        "Name of the entry of the engine's own account, which manages the others.",
-    ),
-    Field::new(
-        "bindpass",
-        FieldKind::Text,
-        "Password of that account. It is never shown.",
-    ),
+    text("binddn", "DN of the account that manages the others."),
+    secret("bindpass", "Root password. It is never returned."),
     text(
         "schema",
         "How the directory stores passwords: `openldap` (default), `ad` or `racf`.",
@@ -55,7 +36,7 @@ const OWN_FIELDS: [Field; 22] = [
         "credential_type",
         "For `racf`: `password` (default) or `phrase`.",
     ),
-    text("userdn", "Where to search for accounts."),
+    text("userdn", "Base DN of the search for accounts."),
     text(
         "userattr",
         "Attribute with an account's name; by default `cn`, `userPrincipalName` or `racfid`, depending on the schema.",
@@ -64,7 +45,7 @@ const OWN_FIELDS: [Field; 22] = [
         "upndomain",
         "The engine authenticates as BINDDN@UPNDOMAIN, for Active Directory.",
     ),
-    text("password_policy", "Password policy for new passwords."),
+    text("password_policy", "Policy for generated passwords."),
     refused(
         "length",
         FieldKind::Integer,
@@ -74,32 +55,25 @@ const OWN_FIELDS: [Field; 22] = [
         "certificate",
         "CA certificates of the servers (PEM); by default those of the operating system.",
     ),
-    text("client_tls_cert", "Certificate of this client (PEM)."),
-    Field::new(
-        "client_tls_key",
-        FieldKind::Text,
-        "Key of that certificate. It is never shown.",
-    ),
+    text("client_tls_cert", "TLS client certificate (PEM)."),
+    secret("client_tls_key", "TLS client key. It is never returned."),
     text("tls_min_version", "`tls12` (default) or `tls13`."),
     text("tls_max_version", "`tls12` or `tls13` (default)."),
-    flag(
-        "starttls",
-        "Switch to TLS on connections to `ldap://` URLs.",
-    ),
+    flag("starttls", "Use StartTLS with `ldap://` URLs."),
     flag(
         "insecure_tls",
         "Do not verify the servers' certificates. Do not use this.",
     ),
-    time("request_timeout", "Time limit of each request."),
-    time(
+    duration("request_timeout", "Timeout of each request."),
+    duration(
         "connection_timeout",
-        "Time limit of a connection; at most 5 seconds are used.",
+        "Connection timeout; at most 5 seconds are used.",
     ),
-    time(
+    duration(
         "ttl",
         "TTL of dynamic accounts and check-outs whose role or set has none.",
     ),
-    time(
+    duration(
         "max_ttl",
         "Maximum TTL of all dynamic accounts and check-outs.",
     ),
@@ -189,6 +163,8 @@ impl Stored for Config {
     }];
 }
 
+pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
+
 impl Config {
     /// The texts that are shown, by field, with their defaults.
     fn texts(&mut self) -> [(&'static str, &mut String, &'static str); 12] {
@@ -243,10 +219,10 @@ impl Config {
         fields.check_moved("bindpass", is_stored, url != self.url)?;
         input::text(fields, "client_tls_key", &mut self.client_tls_key)?;
         for (name, target) in self.flags() {
-            *target = fields.boolean(name).unwrap_or(*target);
+            input::flag(fields, name, target);
         }
         for (name, target, default) in self.times() {
-            *target = fields.duration(name).map_or(*target, |time| time.as_secs());
+            input::seconds(fields, name, target);
             if *target == 0 {
                 *target = default;
             }
@@ -260,7 +236,7 @@ impl Config {
             };
             usual.clone_into(&mut self.userattr);
         }
-        input::ttls(fields, &mut self.ttl_s, &mut self.max_ttl_s)?;
+        input::ttls(fields, input::TTLS, &mut self.ttl_s, &mut self.max_ttl_s)?;
         self.inert.update(FIELDS, fields);
         let given = |field| fields.text(field).unwrap_or_default();
         check_ca_pem(given("certificate")).map_err(input::pem_error("certificate"))?;
@@ -395,19 +371,10 @@ impl Config {
     }
 }
 
-fn name(ctx: &Context<'_>) -> Name {
-    ctx.root().with("config")
-}
-
-fn find(ctx: &mut Context<'_>) -> Result<Option<Arc<Config>>, Refusal> {
-    let name = name(ctx);
-    Ok(ctx.txn.load(&name)?)
-}
-
 /// The settings, which must exist.
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
     let text = "the directory is not configured yet; write to config first";
-    find(ctx)?.ok_or_else(|| Refusal::Invalid(text.to_owned()))
+    CONFIG.require(ctx, text)
 }
 
 /// A new password for an account.
@@ -415,24 +382,16 @@ pub(super) fn new_password(
     ctx: &mut Context<'_>,
     config: &Config,
 ) -> Result<Zeroizing<String>, Refusal> {
-    match passwords::generate(ctx.txn, ctx.namespace, &config.password_policy) {
-        Err(Refusal::NotFound) => Err(Refusal::field("password_policy", "does not exist")),
-        generated => generated,
-    }
-}
-
-pub(super) fn exists(ctx: &mut Context<'_>, _: &Call) -> Result<bool, Refusal> {
-    Ok(find(ctx)?.is_some())
+    password::generate(ctx, &config.password_policy)
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let found = find(ctx)?.ok_or(Refusal::NotFound)?;
+    let found = CONFIG.load(ctx)?.ok_or(Refusal::NotFound)?;
     shown_with(&found.show(), &found.inert, FIELDS)
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let known = find(ctx)?;
-    let mut config = known.map_or_else(Config::default, |known| (*known).clone());
+    let mut config = CONFIG.draft(ctx)?;
     config.update(&call.fields)?;
     new_password(ctx, &config)?;
     let mut reply = Reply::none();
@@ -456,8 +415,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         let text = "Active Directory changes passwords only over TLS; use ldaps:// or starttls";
         reply = reply.warn(text);
     }
-    let name = name(ctx);
-    ctx.txn.store(&name, &*config)?;
+    CONFIG.store(ctx, &config)?;
     Ok(reply)
 }
 
@@ -467,8 +425,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> 
         let text = "the settings are needed to remove accounts with a lease; revoke the leases of this mount first";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    let name = name(ctx);
-    ctx.txn.delete(&name)?;
+    CONFIG.delete(ctx)?;
     Ok(Reply::none())
 }
 
@@ -478,28 +435,24 @@ pub(super) fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> 
     let found = load(ctx)?;
     if !found.next_bindpass.is_empty() {
         let refused = finish_rotation(ctx)?;
-        return Ok(refused.map_or_else(Reply::none, |why| Reply {
-            status: Some(502),
-            ..Reply::bare(json!({ "errors": [format!("the old password remains valid: {why}")] }))
+        return Ok(refused.map_or_else(Reply::none, |why| {
+            Reply::bad_gateway(&format!("the old password remains valid: {why}"))
         }));
     }
     let mut config = Config::clone(&found);
     config.next_bindpass = String::clone(&*new_password(ctx, &config)?);
-    let name = name(ctx);
-    ctx.txn.store(&name, &config)?;
+    CONFIG.store(ctx, &config)?;
     // If this node dies now, the job continues.
     let at_ms = ctx.now_ms().saturating_add(RETRY_MS);
     jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, JOB, at_ms)?;
-    Ok(Reply {
-        again: true,
-        ..Reply::none()
-    })
+    Ok(Reply::again())
 }
 
 /// Sets the next password of the engine's own account, if a rotation has not finished. If the directory does not accept it,
 /// returns the reason and forgets it.
 pub(super) fn finish_rotation(ctx: &mut Context<'_>) -> Result<Option<String>, Refusal> {
-    let Some(found) = find(ctx)?.filter(|config| !config.next_bindpass.is_empty()) else {
+    let found = CONFIG.load(ctx)?;
+    let Some(found) = found.filter(|config| !config.next_bindpass.is_empty()) else {
         return Ok(None);
     };
     let account = if found.upndomain.is_empty() {
@@ -519,7 +472,6 @@ pub(super) fn finish_rotation(ctx: &mut Context<'_>) -> Result<Option<String>, R
             None
         }
     };
-    let name = name(ctx);
-    ctx.txn.store(&name, &config)?;
+    CONFIG.store(ctx, &config)?;
     Ok(refused)
 }

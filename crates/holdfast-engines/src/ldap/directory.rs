@@ -32,7 +32,7 @@ impl Lookup for Find {
 
     fn run(&self) -> BoxFuture<'_, Result<(), LookupError>> {
         Box::pin(async {
-            let mut directory = open(&self.config).await.map_err(failed)?;
+            let mut directory = open(&self.config).await.map_err(LookupError::failed)?;
             for account in &self.accounts {
                 let found = find(&mut directory, &self.config, account).await;
                 found.map_err(LookupError::Failed)?;
@@ -66,7 +66,7 @@ impl Lookup for SetPasswords {
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
         Box::pin(async {
             let config = &*self.config;
-            let mut directory = open(config).await.map_err(failed)?;
+            let mut directory = open(config).await.map_err(LookupError::failed)?;
             let mut failures = Vec::new();
             for (account, password) in &self.accounts {
                 let dn = match find(&mut directory, config, account).await {
@@ -107,7 +107,7 @@ impl Lookup for Apply {
 
     fn run(&self) -> BoxFuture<'_, Result<(), LookupError>> {
         Box::pin(async {
-            let mut directory = open(&self.config).await.map_err(failed)?;
+            let mut directory = open(&self.config).await.map_err(LookupError::failed)?;
             let mut first_error = Ok(());
             for (number, change) in (1..).zip(&self.changes) {
                 match directory.change(change).await {
@@ -125,10 +125,6 @@ impl Lookup for Apply {
             first_error
         })
     }
-}
-
-fn failed(why: Error) -> LookupError {
-    LookupError::Failed(why.to_string())
 }
 
 /// Connects with the engine's own account.

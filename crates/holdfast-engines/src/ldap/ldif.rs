@@ -8,9 +8,9 @@ use data_encoding::BASE64;
 use holdfast_connectors::ldap::{Attribute, Change, Edit, escape_dn};
 use std::borrow::Cow;
 
-/// Maximum number of changes in a text.
+/// Maximum number of change records per LDIF template of an LDAP role.
 pub(crate) const CHANGES_MAX: usize = 64;
-/// Maximum number of different attributes of a new entry.
+/// Maximum number of distinct attributes per entry that an LDIF template adds.
 const ATTRIBUTES_MAX: usize = 1024;
 
 /// Evaluates a template within a budget. The function gives each inserted value its final form.

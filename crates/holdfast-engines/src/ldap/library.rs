@@ -6,52 +6,46 @@
 use super::config::{self, Config};
 use super::directory::{Account as Entry, Failure, Find, set_passwords};
 use super::static_role::StaticRole;
-use super::{JOB, RETRY_MS, name};
-use crate::rotation;
+use super::{JOB, RETRY_MS};
+use crate::rotation::Rotating;
+use crate::support::fields::{duration, flag, in_path, list};
 use crate::support::input;
-use crate::support::listing;
-use holdfast_barrier::{Name, Stored};
-use holdfast_contract::{Call, Context, Field, FieldKind, Refusal, Reply, normal_name};
+use crate::support::named::Named;
+use crate::support::storage::{Collection, Singleton};
+use holdfast_barrier::Stored;
+use holdfast_contract::{Call, Context, Field, Refusal, Reply, normal_name};
 use holdfast_lease::jobs;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Maximum number of accounts in a set.
+/// Maximum number of service accounts per LDAP library set.
 const ACCOUNTS_MAX: usize = 100;
-/// Maximum number of sets of a mount.
+/// Maximum number of LDAP library sets per mount.
 const SETS_MAX: usize = 1_000;
 /// Maximum number of passwords that one run of the job sets.
 const PASSWORDS_AT_ONCE: usize = 16;
 const DAY_S: u64 = 24 * 60 * 60;
 
 pub(super) static FIELDS: [Field; 5] = [
-    name("Name of the set."),
-    Field::new(
+    in_path("name", "Name of the set."),
+    list(
         "service_account_names",
-        FieldKind::TextList,
         "Names of the accounts. They must exist, and belong to no other set.",
-    )
-    .public(),
-    Field::new(
+    ),
+    duration(
         "ttl",
-        FieldKind::Duration,
-        "Maximum time of a check-out without renewal; 24 hours by default, 0 for that of the mount.",
-    )
-    .public(),
-    Field::new(
+        "TTL of a check-out; 24 hours by default, 0 for the mount's.",
+    ),
+    duration(
         "max_ttl",
-        FieldKind::Duration,
-        "Maximum time of a check-out; 24 hours by default, 0 for that of the mount.",
-    )
-    .public(),
-    Field::new(
+        "Maximum TTL of a check-out; 24 hours by default, 0 for the mount's.",
+    ),
+    flag(
         "disable_check_in_enforcement",
-        FieldKind::Boolean,
         "Allow clients to check in accounts that others have checked out.",
-    )
-    .public(),
+    ),
 ];
 
 /// A set of accounts.
@@ -82,6 +76,9 @@ impl Stored for Account {
     const VERSION: u8 = 1;
 }
 
+/// By [`key`].
+const ACCOUNTS: Collection<Account> = Collection::new("library-account");
+
 /// When all accounts were last given other passwords because of a restore, milliseconds since the Unix epoch.
 #[derive(Serialize, Deserialize)]
 struct Renewed {
@@ -91,6 +88,8 @@ struct Renewed {
 impl Stored for Renewed {
     const VERSION: u8 = 1;
 }
+
+const RENEWED: Singleton<Renewed> = Singleton::new("library-renewed");
 
 /// Who has checked out an account.
 #[derive(Clone, Serialize, Deserialize)]
@@ -124,21 +123,8 @@ impl Account {
     }
 }
 
-fn sets(ctx: &Context<'_>) -> Name {
-    ctx.root().with("library")
-}
-
-fn accounts(ctx: &Context<'_>) -> Name {
-    ctx.root().with("library-account")
-}
-
-fn find(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Set>>, Refusal> {
-    let name = sets(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
-
 pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Arc<Set>, Refusal> {
-    find(ctx, name)?.ok_or_else(|| Refusal::Invalid("unknown library set".to_owned()))
+    Set::ALL.require(ctx, name, "unknown library set")
 }
 
 /// A name as directories compare it: without regard to case and to repeated spaces.
@@ -154,9 +140,7 @@ pub(super) fn is_same(name: &str, other: &str) -> bool {
 
 /// An account of a set. All spellings of its name have one record.
 pub(super) fn load_account(ctx: &mut Context<'_>, name: &str) -> Result<Option<Account>, Refusal> {
-    let name = accounts(ctx).with(key(name));
-    let found = ctx.txn.load::<Account>(&name)?;
-    Ok(found.map(|account| (*account).clone()))
+    Ok(ACCOUNTS.load(ctx, &key(name))?.map(Arc::unwrap_or_clone))
 }
 
 pub(super) fn store_account(
@@ -164,54 +148,12 @@ pub(super) fn store_account(
     name: &str,
     account: &Account,
 ) -> Result<(), Refusal> {
-    let name = accounts(ctx).with(key(name));
-    Ok(ctx.txn.store(&name, account)?)
+    ACCOUNTS.store(ctx, &key(name), account)
 }
 
 /// Whether an account belongs to a set.
 pub(super) fn contains(ctx: &mut Context<'_>, account: &str) -> Result<bool, Refusal> {
-    Ok(load_account(ctx, account)?.is_some())
-}
-
-pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let Some(set) = find(ctx, call.param("name"))? else {
-        return Ok(false);
-    };
-    // Until the first passwords are set, the set is still being created, with the same policies.
-    for account in &set.accounts {
-        if load_account(ctx, account)?.is_some_and(|account| !account.needs_password()) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let sets = sets(ctx);
-    listing::list(ctx, call, &sets)
-}
-
-pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let set = find(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(json!({
-        "service_account_names": set.accounts,
-        "ttl": set.ttl_s,
-        "max_ttl": set.max_ttl_s,
-        "disable_check_in_enforcement": set.anyone_checks_in,
-    })))
-}
-
-pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = call.param("name");
-    let Some(set) = find(ctx, name)? else {
-        return Ok(Reply::none());
-    };
-    for account in &set.accounts {
-        remove(ctx, account)?;
-    }
-    let name = sets(ctx).with(name);
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
+    ACCOUNTS.contains(ctx, &key(account))
 }
 
 /// Removes an account from its set. It remains in the directory.
@@ -220,47 +162,80 @@ fn remove(ctx: &mut Context<'_>, account: &str) -> Result<(), Refusal> {
         let text = "an account of this set is checked out; check it in first";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    let name = accounts(ctx).with(key(account));
-    Ok(ctx.txn.delete(&name)?)
+    ACCOUNTS.delete(ctx, &key(account))
 }
 
-pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = call.param("name");
-    let known = find(ctx, name)?;
-    if known.is_none() && ctx.txn.count_below(&sets(ctx), SETS_MAX)? == SETS_MAX {
-        let text = format!("a mount can have {SETS_MAX} sets; use another mount");
-        return Err(Refusal::Invalid(text));
+impl Named for Set {
+    const ALL: Collection<Self> = Collection::new("library");
+
+    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+        Ok(Reply::json(json!({
+            "service_account_names": self.accounts,
+            "ttl": self.ttl_s,
+            "max_ttl": self.max_ttl_s,
+            "disable_check_in_enforcement": self.anyone_checks_in,
+        })))
     }
-    let before = known
-        .as_ref()
-        .map_or_else(Vec::new, |set| set.accounts.clone());
-    let set = updated(known.as_deref(), call)?;
-    let config = config::load(ctx)?;
-    let has = |names: &[String], name: &str| names.iter().any(|other| is_same(other, name));
-    for old in before.iter().filter(|old| !has(&set.accounts, old)) {
-        remove(ctx, old)?;
+
+    fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        let name = call.param("name");
+        let known = Self::ALL.load(ctx, name)?;
+        if known.is_none() && Self::ALL.has_at_least(ctx, SETS_MAX)? {
+            let text = format!("a mount can have {SETS_MAX} sets; use another mount");
+            return Err(Refusal::Invalid(text));
+        }
+        let before = known
+            .as_ref()
+            .map_or_else(Vec::new, |set| set.accounts.clone());
+        let set = updated(known.as_deref(), call)?;
+        let config = config::load(ctx)?;
+        let has = |names: &[String], name: &str| names.iter().any(|other| is_same(other, name));
+        for old in before.iter().filter(|old| !has(&set.accounts, old)) {
+            remove(ctx, old)?;
+        }
+        let new = set.accounts.iter().filter(|new| !has(&before, new));
+        let new: Vec<String> = new.cloned().collect();
+        add(ctx, &config, name, &new)?;
+        Self::ALL.store(ctx, name, &set)?;
+        if !new.is_empty() {
+            // The new passwords are committed first. If this node dies then, the job sets them.
+            let at_ms = ctx.now_ms().saturating_add(RETRY_MS);
+            jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, JOB, at_ms)?;
+            return Ok(Reply::again());
+        }
+        let errors = set_first_passwords(ctx, &config, &set.accounts)?;
+        let warn = |reply: Reply, why| {
+            reply.warn(format!(
+                "an account is not available yet, will be retried: {why}"
+            ))
+        };
+        Ok(errors.into_iter().fold(Reply::none(), warn))
     }
-    let new = set.accounts.iter().filter(|new| !has(&before, new));
-    let new: Vec<String> = new.cloned().collect();
-    add(ctx, &config, name, &new)?;
-    let record = sets(ctx).with(name);
-    ctx.txn.store(&record, &set)?;
-    if !new.is_empty() {
-        // The new passwords are committed first. If this node dies then, the job sets them.
-        let at_ms = ctx.now_ms().saturating_add(RETRY_MS);
-        jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, JOB, at_ms)?;
-        return Ok(Reply {
-            again: true,
-            ..Reply::none()
-        });
+
+    fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+        let Some(set) = Self::ALL.load(ctx, call.param("name"))? else {
+            return Ok(false);
+        };
+        // Until the first passwords are set, the set is still being created, with the same policies.
+        for account in &set.accounts {
+            if load_account(ctx, account)?.is_some_and(|account| !account.needs_password()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
-    let errors = set_first_passwords(ctx, &config, &set.accounts)?;
-    let warn = |reply: Reply, why| {
-        reply.warn(format!(
-            "an account is not available yet, will be retried: {why}"
-        ))
-    };
-    Ok(errors.into_iter().fold(Reply::none(), warn))
+
+    fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        let name = call.param("name");
+        let Some(set) = Self::ALL.load(ctx, name)? else {
+            return Ok(Reply::none());
+        };
+        for account in &set.accounts {
+            remove(ctx, account)?;
+        }
+        Self::ALL.delete(ctx, name)?;
+        Ok(Reply::none())
+    }
 }
 
 /// The set with the changes of the call.
@@ -273,12 +248,7 @@ fn updated(known: Option<&Set>, call: &Call) -> Result<Set, Refusal> {
         anyone_checks_in: false,
     });
     input::list(fields, "service_account_names", &mut set.accounts)?;
-    for (field, target) in [("ttl", &mut set.ttl_s), ("max_ttl", &mut set.max_ttl_s)] {
-        *target = fields.duration(field).map_or(*target, |ttl| ttl.as_secs());
-    }
-    if set.max_ttl_s > 0 && set.ttl_s > set.max_ttl_s {
-        return Err(Refusal::field("ttl", "must not exceed max_ttl"));
-    }
+    input::ttls(fields, input::TTLS, &mut set.ttl_s, &mut set.max_ttl_s)?;
     let enforcement = fields.boolean("disable_check_in_enforcement");
     set.anyone_checks_in = enforcement.unwrap_or(set.anyone_checks_in);
     let mut names: Vec<String> = set.accounts.iter().map(|name| key(name)).collect();
@@ -308,11 +278,9 @@ fn add(
             return wrong("contains an account of another set");
         }
     }
-    for child in ctx.txn.list(&rotation::all::<StaticRole>(ctx))? {
-        let role = rotation::load::<StaticRole>(ctx, &child.segment)?;
-        if role.is_some_and(|role| names.iter().any(|name| role.uses(name))) {
-            return wrong("contains the account of a static role");
-        }
+    let uses_one = |role: &StaticRole| names.iter().any(|name| role.uses(name));
+    if StaticRole::RECORDS.any(ctx, uses_one)? {
+        return wrong("contains the account of a static role");
     }
     let entries = names.iter().cloned().map(Entry::Name).collect();
     ctx.lookup(&Find {
@@ -385,23 +353,20 @@ pub(super) fn take_back(
 /// Chooses other passwords for all accounts if a snapshot was restored since this was last done. The directory can have newer
 /// ones than the snapshot, and former borrowers can know its next ones.
 fn renew_restored(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
-    let record = ctx.root().with("library-renewed");
-    let last = ctx.txn.load::<Renewed>(&record)?;
-    let last_ms = last.map_or(0, |last| last.at_ms);
+    let last_ms = RENEWED.load(ctx)?.map_or(0, |last| last.at_ms);
     if !ctx.txn.was_restored_since(last_ms) {
         return Ok(false);
     }
-    let all = accounts(ctx);
-    for child in ctx.txn.list(&all)? {
-        if let Some(mut account) = load_account(ctx, &child.segment)? {
+    for name in ACCOUNTS.names(ctx)? {
+        if let Some(mut account) = load_account(ctx, &name)? {
             let config = config::load(ctx)?;
             account.password.clear();
             account.choose_again(ctx, &config)?;
-            store_account(ctx, &child.segment, &account)?;
+            store_account(ctx, &name, &account)?;
         }
     }
     let at_ms = ctx.now_ms();
-    ctx.txn.store(&record, &Renewed { at_ms })?;
+    RENEWED.store(ctx, &Renewed { at_ms })?;
     Ok(true)
 }
 
@@ -413,11 +378,10 @@ pub(super) fn finish_sets(ctx: &mut Context<'_>) -> Result<Option<u64>, Refusal>
         return Ok(Some(ctx.now_ms()));
     }
     let mut waiting = Vec::new();
-    let all = accounts(ctx);
-    for child in ctx.txn.list(&all)? {
-        let account = load_account(ctx, &child.segment)?;
+    for name in ACCOUNTS.names(ctx)? {
+        let account = load_account(ctx, &name)?;
         if account.is_some_and(|account| account.needs_password()) {
-            waiting.push(child.segment);
+            waiting.push(name);
         }
     }
     if waiting.is_empty() {
@@ -431,7 +395,7 @@ pub(super) fn finish_sets(ctx: &mut Context<'_>) -> Result<Option<u64>, Refusal>
     let config = config::load(ctx)?;
     let errors = set_first_passwords(ctx, &config, &waiting)?;
     for error in &errors {
-        tracing::warn!(mount = %ctx.mount.path, %error, "password of a library account not set, will retry");
+        tracing::warn!(mount = %ctx.mount.path, %error, "failed to rotate a library account password, will retry");
     }
     if !errors.is_empty() {
         return Ok(Some(ctx.now_ms().saturating_add(RETRY_MS)));

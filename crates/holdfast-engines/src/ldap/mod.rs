@@ -22,9 +22,7 @@ mod routes;
 mod static_role;
 
 use crate::rotation;
-use holdfast_contract::{
-    Class, Context, Field, FieldKind, Job, Kind, Lease, LeaseHandlers, Object, Refusal,
-};
+use holdfast_contract::{Class, Context, Job, Kind, Lease, LeaseHandlers, Object, Refusal};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -32,7 +30,7 @@ use std::time::Duration;
 pub(crate) static LDAP: Kind = Kind::new(
     "ldap",
     Class::Secret,
-    "Accounts of LDAP directories with a lease, rotation of passwords, and check-out of accounts.",
+    "Dynamic credentials, static roles and service account check-out for LDAP.",
     &[routes::ROUTES],
 )
 .leases(&LEASES)
@@ -47,10 +45,6 @@ pub(crate) static LDAP: Kind = Kind::new(
 const JOB: &str = "rotate";
 /// Delay until the job continues what a request has started.
 const RETRY_MS: u64 = 60 * 1000;
-
-const fn name(help: &'static str) -> Field {
-    Field::new("name", FieldKind::Text, help).public().in_path()
-}
 
 static LEASES: LeaseHandlers = LeaseHandlers {
     create: Some(create),
@@ -96,7 +90,7 @@ fn run_job(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
         let at_ms = match result {
             Ok(at_ms) => at_ms,
             Err(why @ (Refusal::Upstream(_) | Refusal::Unavailable(_) | Refusal::Invalid(_))) => {
-                tracing::warn!(mount = %ctx.mount.path, error = %why, "change of a password failed, will retry");
+                tracing::warn!(mount = %ctx.mount.path, error = %why, "ldap password rotation failed, will retry");
                 Some(retry_ms)
             }
             Err(other) => return Err(other),

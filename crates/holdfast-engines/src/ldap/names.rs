@@ -1,7 +1,7 @@
 //! Names of roles. They can contain slashes, such as `team/app`, and are listed like directories.
 
 use crate::support::listing;
-use holdfast_barrier::Name;
+use crate::support::named::Named;
 use holdfast_contract::{Call, Context, Refusal, Reply};
 
 /// The name of a role to write.
@@ -15,10 +15,9 @@ pub(super) fn writable(call: &Call) -> Result<&str, Refusal> {
 }
 
 /// The response to LIST: the names directly below the call's path.
-pub(super) fn list(ctx: &mut Context<'_>, call: &Call, all: &Name) -> Result<Reply, Refusal> {
+pub(super) fn list<R: Named>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let directory = call.param("name").trim_matches('/');
-    let names = ctx.txn.list(all)?.into_iter().map(|child| child.segment);
-    let mut keys = below(directory, names);
+    let mut keys = below(directory, R::ALL.names(ctx)?.into_iter());
     keys.sort_unstable();
     keys.dedup();
     Reply::keys(listing::page(call, keys))

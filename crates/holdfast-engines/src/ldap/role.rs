@@ -1,63 +1,49 @@
 //! `role/{name}` and `creds/{name}`: accounts that are created for a lease and removed when it ends.
 
 use super::{LeaseData, config, directory, ldif, names};
-use crate::support::input;
+use crate::support::fields::{ROLE, duration, secret, text};
+use crate::support::named::Named;
+use crate::support::storage::Collection;
 use crate::support::template::{self, Facts};
-use holdfast_barrier::{Name, Stored};
+use crate::support::{input, object};
+use holdfast_barrier::Stored;
 use holdfast_connectors::ldap::Change;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Lease, LeaseState, NewLease, Object, Refusal, Reply,
+    Call, Context, Field, Lease, LeaseState, NewLease, Object, Refusal, Reply,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::cell::Cell;
-use std::sync::Arc;
 
 /// Vault's template, with limits on the length.
 const USUAL_NAME: &str =
     "v_{{.DisplayName | truncate 64}}_{{.RoleName | truncate 64}}_{{random 10}}_{{unix_time}}";
 
-/// Not public, because it may contain a fixed password.
-const fn ldif(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Text, help)
-}
-
-pub(super) static FIELDS: [Field; 7] = [
-    super::name("Name of the role."),
-    ldif(
+/// The LDIF is secret, because it may contain a fixed password.
+pub(super) const FIELDS: [Field; 7] = [
+    ROLE,
+    secret(
         "creation_ldif",
-        "LDIF that creates an account, with `{{.Username}}` and `{{.Password}}`; can be in base 64.",
+        "LDIF that creates an account, with `{{.Username}}` and `{{.Password}}`; can be in base64.",
     ),
-    ldif(
+    secret(
         "deletion_ldif",
-        "LDIF that removes an account, with `{{.Username}}`; can be in base 64.",
+        "LDIF that removes an account, with `{{.Username}}`; can be in base64.",
     ),
-    ldif(
+    secret(
         "rollback_ldif",
         "LDIF that removes what a failed creation has left, before `deletion_ldif` is applied.",
     ),
-    Field::new(
+    text(
         "username_template",
-        FieldKind::Text,
-        "Template for names of new accounts. It must contain `random` or `uuid`.",
-    )
-    .public(),
-    Field::new(
-        "default_ttl",
-        FieldKind::Duration,
-        "Time to live of accounts; by default that of the mount.",
-    )
-    .public(),
-    Field::new(
-        "max_ttl",
-        FieldKind::Duration,
-        "Maximum time to live of accounts, including renewals.",
-    )
-    .public(),
+        "Template for dynamic usernames. It must contain `random` or `uuid`.",
+    ),
+    duration("default_ttl", "Lease TTL; the mount's by default."),
+    duration("max_ttl", "Maximum lease TTL, including renewals."),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Role {
+pub(super) struct Role {
     creation: String,
     deletion: String,
     rollback: String,
@@ -81,71 +67,45 @@ pub(super) struct Account {
     rollback: String,
 }
 
-fn all(ctx: &Context<'_>) -> Name {
-    ctx.root().with("role")
-}
+impl Named for Role {
+    const ALL: Collection<Self> = Collection::new("role");
 
-fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = all(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
+    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+        Ok(Reply::json(json!({
+            "creation_ldif": self.creation,
+            "deletion_ldif": self.deletion,
+            "rollback_ldif": self.rollback,
+            "username_template": self.username_template,
+            "default_ttl": self.ttl_s,
+            "max_ttl": self.max_ttl_s,
+        })))
+    }
 
-pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    Ok(load(ctx, call.param("name"))?.is_some())
-}
-
-pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let all = all(ctx);
-    names::list(ctx, call, &all)
-}
-
-pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(json!({
-        "creation_ldif": role.creation,
-        "deletion_ldif": role.deletion,
-        "rollback_ldif": role.rollback,
-        "username_template": role.username_template,
-        "default_ttl": role.ttl_s,
-        "max_ttl": role.max_ttl_s,
-    })))
-}
-
-pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = all(ctx).with(call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
-}
-
-pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let fields = &call.fields;
-    let name = names::writable(call)?;
-    let known = load(ctx, name)?;
-    let mut role = known.map_or_else(Role::default, |known| (*known).clone());
-    for (field, target) in [
-        ("creation_ldif", &mut role.creation),
-        ("deletion_ldif", &mut role.deletion),
-        ("rollback_ldif", &mut role.rollback),
-    ] {
-        input::text(fields, field, target)?;
-        if fields.has(field) {
-            *target = ldif::decode(target).into_owned();
+    fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        let fields = &call.fields;
+        let name = names::writable(call)?;
+        let mut role = Self::ALL.draft(ctx, name)?;
+        for (field, target) in [
+            ("creation_ldif", &mut role.creation),
+            ("deletion_ldif", &mut role.deletion),
+            ("rollback_ldif", &mut role.rollback),
+        ] {
+            input::text(fields, field, target)?;
+            if fields.has(field) {
+                *target = ldif::decode(target).into_owned();
+            }
         }
+        input::text(fields, "username_template", &mut role.username_template)?;
+        input::ttls(
+            fields,
+            ["default_ttl", "max_ttl"],
+            &mut role.ttl_s,
+            &mut role.max_ttl_s,
+        )?;
+        role.check()?;
+        Self::ALL.store(ctx, name, &role)?;
+        Ok(Reply::none())
     }
-    input::text(fields, "username_template", &mut role.username_template)?;
-    for (field, target) in [
-        ("default_ttl", &mut role.ttl_s),
-        ("max_ttl", &mut role.max_ttl_s),
-    ] {
-        *target = fields.duration(field).map_or(*target, |ttl| ttl.as_secs());
-    }
-    if role.max_ttl_s > 0 && role.ttl_s > role.max_ttl_s {
-        return Err(Refusal::field("default_ttl", "must not exceed max_ttl"));
-    }
-    role.check()?;
-    let name = all(ctx).with(name);
-    ctx.txn.store(&name, &role)?;
-    Ok(Reply::none())
 }
 
 impl Role {
@@ -265,8 +225,7 @@ impl<'a> Values<'a> {
 /// Chooses name and password of a new account. The pipeline commits them, then calls [`create`].
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let role = load(ctx, name)?;
-    let role = role.ok_or_else(|| Refusal::Invalid("unknown role".to_owned()))?;
+    let role = Role::ALL.require(ctx, name, "unknown role")?;
     let config = config::load(ctx)?;
     let display_name = ctx.caller.map_or("", |caller| &caller.display_name);
     let account_name = template::new_name(ctx, role.template(), name)?;
@@ -289,7 +248,7 @@ pub(super) fn create(
     account: &Account,
 ) -> Result<Object, Refusal> {
     // The role may have been changed since the lease was committed.
-    let role = load(ctx, &account.role)?.ok_or(Refusal::Denied)?;
+    let role = Role::ALL.load(ctx, &account.role)?.ok_or(Refusal::Denied)?;
     let values = Values::new(account, lease);
     let changes = values.changes("creation_ldif", &role.creation, Some(&lease.secret))?;
     let mut names: Vec<String> = changes
@@ -299,10 +258,10 @@ pub(super) fn create(
     names.dedup();
     let config = config::load(ctx)?;
     directory::apply(ctx, &config, changes, false)?;
-    Ok(Object::from_iter([
-        ("username".to_owned(), Json::from(account.name.as_str())),
-        ("password".to_owned(), Json::from(lease.secret.as_str())),
-        ("distinguished_names".to_owned(), Json::from(names)),
+    Ok(object::of([
+        ("username", account.name.as_str().into()),
+        ("password", lease.secret.as_str().into()),
+        ("distinguished_names", names.into()),
     ]))
 }
 
@@ -312,7 +271,7 @@ pub(super) fn revoke(
     account: &Account,
 ) -> Result<(), Refusal> {
     // The role's current texts, so that a mistake in them can be corrected.
-    let role = load(ctx, &account.role)?;
+    let role = Role::ALL.load(ctx, &account.role)?;
     let texts = role
         .as_ref()
         .map_or((&account.deletion, &account.rollback), |role| {

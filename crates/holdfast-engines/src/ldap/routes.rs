@@ -1,26 +1,43 @@
 //! The routes of the engine.
 
-use super::{checkout, config, library, name, role, static_role};
-use crate::support::fields::inert;
+use super::static_role::{self, StaticRole};
+use super::{checkout, config, library, names, role};
+use crate::rotation::static_role::{credentials, rotate};
+use crate::support::fields::{ROLE, in_path, inert, joined};
 use crate::support::listing::{AFTER, LIMIT};
-use holdfast_contract::{Field, FieldKind, Method, Route, join};
+use crate::support::named::{self, Named};
+use holdfast_contract::{Field, FieldKind, Method, Route};
 
-static ROLE: [Field; 1] = [name("Name of the role.")];
 const OF_ROLE: &str = "The role names the account.";
 static ROTATE_FIELDS: [Field; 3] = [
-    name("Name of the role."),
+    ROLE,
     inert("dn", FieldKind::Text, OF_ROLE),
     inert("username", FieldKind::Text, OF_ROLE),
 ];
-static SET: [Field; 1] = [name("Name of the set.")];
+static SET: [Field; 1] = [in_path("name", "Name of the set.")];
 const PAGE: [Field; 2] = [AFTER, LIMIT];
-static ROLE_FIELDS: [Field; 9] = join(role::FIELDS, PAGE);
-static STATIC_FIELDS: [Field; 16] = join(static_role::FIELDS, PAGE);
+
+/// The route of a role whose name can contain slashes. It also lists the names below a path.
+const fn nested<R: Named>(
+    pattern: &'static str,
+    summary: &'static str,
+    fields: &'static [Field],
+) -> Route {
+    let methods = const {
+        &[
+            Method::read(named::read::<R>),
+            Method::write(R::write),
+            Method::delete(R::delete),
+            Method::list(names::list::<R>),
+        ]
+    };
+    Route::new(pattern, summary, fields, methods).exists(R::exists)
+}
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "config",
-        "Address of the directory, and the engine's own account there.",
+        "The LDAP connection and its bind account.",
         config::FIELDS,
         &[
             Method::read(config::read),
@@ -28,72 +45,47 @@ pub(super) static ROUTES: &[Route] = &[
             Method::delete(config::delete),
         ],
     )
-    .exists(config::exists),
+    .exists(|ctx, _| config::CONFIG.exists(ctx)),
     Route::new(
         "rotate-root",
-        "Changes the password of the engine's own account. Nobody can read the new one.",
+        "Rotates the password of the bind account. The new one cannot be read.",
         &[],
         &[Method::write(config::rotate)],
     ),
-    Route::new(
+    nested::<role::Role>(
         "role/{name*}",
-        "How accounts are created and removed. Names can contain slashes.",
-        &ROLE_FIELDS,
-        &[
-            Method::read(role::read),
-            Method::write(role::write),
-            Method::delete(role::delete),
-            Method::list(role::list),
-        ],
-    )
-    .exists(role::exists),
-    Route::new(
-        "creds/{name*}",
-        "Creates an account with a lease.",
-        &ROLE,
-        &[Method::generate(role::credentials)],
+        "A role for dynamic credentials. Names can contain slashes.",
+        joined![role::FIELDS, PAGE],
     ),
     Route::new(
+        "creds/{name*}",
+        "Generates dynamic credentials.",
+        &[ROLE],
+        &[Method::generate(role::credentials)],
+    ),
+    nested::<StaticRole>(
         "static-role/{name*}",
-        "An existing account whose password is changed regularly, by default also when the role is created.",
-        &STATIC_FIELDS,
-        &[
-            Method::read(static_role::read),
-            Method::write(static_role::write),
-            Method::delete(static_role::delete),
-            Method::list(static_role::list),
-        ],
-    )
-    .exists(static_role::exists),
+        "A static role: an existing account whose password is rotated on a schedule, and by default on creation.",
+        joined![static_role::FIELDS, PAGE],
+    ),
     Route::new(
         "static-cred/{name*}",
-        "Shows the password of a static role's account.",
-        &ROLE,
-        &[Method::read(static_role::credentials)],
+        "Reads the current credentials of a static role.",
+        &[ROLE],
+        &[Method::read(credentials::<StaticRole>)],
     ),
     Route::new(
         "rotate-role/{name*}",
-        "Changes the password of a static role's account now.",
+        "Rotates the password of a static role now.",
         &ROTATE_FIELDS,
-        &[Method::write(static_role::rotate)],
+        &[Method::write(rotate::<StaticRole>)],
     ),
-    Route::new(
-        "library",
-        "Lists the sets of accounts that can be checked out.",
-        &PAGE,
-        &[Method::list(library::list)],
-    ),
-    Route::new(
+    named::list::<library::Set>("library", "Lists the library sets."),
+    named::route::<library::Set>(
         "library/{name}",
-        "A set of accounts that can be checked out. Their passwords are changed when they are added.",
+        "A library set: service accounts that can be checked out. Their passwords are rotated when they are added.",
         &library::FIELDS,
-        &[
-            Method::read(library::read),
-            Method::write(library::write),
-            Method::delete(library::delete),
-        ],
-    )
-    .exists(library::exists),
+    ),
     Route::new(
         "library/{name}/status",
         "Shows which accounts of a set are checked out.",
@@ -102,19 +94,19 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "library/{name}/check-out",
-        "Lends an account to the caller, with a lease.",
+        "Checks out a service account with a lease.",
         &checkout::OUT_FIELDS,
         &[Method::write(checkout::check_out)],
     ),
     Route::new(
         "library/{name}/check-in",
-        "Returns accounts that the caller has checked out. Their passwords are changed.",
+        "Checks in the caller's service accounts and rotates their passwords.",
         &checkout::IN_FIELDS,
         &[Method::write(checkout::check_in)],
     ),
     Route::new(
         "library/manage/{name}/check-in",
-        "Returns accounts that any client has checked out. Their passwords are changed.",
+        "Checks in any client's service accounts and rotates their passwords.",
         &checkout::IN_FIELDS,
         &[Method::write(checkout::force_check_in)],
     ),

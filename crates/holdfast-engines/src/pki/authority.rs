@@ -7,6 +7,7 @@ use super::config::Urls;
 use super::keys::kind_of;
 use super::signing::SigningKey;
 use super::x509::{Signed, der, encoded, not_after_s, own_key_id};
+use crate::support::storage::Singleton;
 use der::{Decode, Encode};
 use holdfast_barrier::Stored;
 use holdfast_contract::{Context, Refusal};
@@ -17,10 +18,11 @@ use x509_cert::Certificate;
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints, KeyUsage};
 use x509_cert::name::Name;
 
-/// Maximum number of issuers, and of keys. With the largest certificates and settings, all fit in a record.
+/// Maximum number of issuers, and of keys, per PKI mount. All of them fit in one record.
 const ISSUERS_MAX: usize = 64;
-/// Maximum size of an issuer's certificate in bytes.
+/// Maximum size of the certificate of a PKI issuer in bytes.
 const CERTIFICATE_BYTES_MAX: usize = 8 * 1024;
+/// Maximum stored size of the settings of a PKI issuer in bytes.
 const SETTINGS_BYTES_MAX: usize = 6 * 1024;
 const _: () = assert!(
     ISSUERS_MAX * (CERTIFICATE_BYTES_MAX + SETTINGS_BYTES_MAX + 2048)
@@ -47,6 +49,8 @@ pub(super) struct Authority {
 impl Stored for Authority {
     const VERSION: u8 = 1;
 }
+
+const AUTHORITY: Singleton<Authority> = Singleton::new("authority");
 
 /// What is known of a private key without reading it.
 #[derive(Clone, Serialize, Deserialize)]
@@ -397,13 +401,11 @@ pub(super) fn signer_id(certificate: &Certificate) -> Result<String, Refusal> {
 }
 
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Authority>, Refusal> {
-    let name = ctx.root().with("authority");
-    Ok(ctx.txn.load(&name)?.unwrap_or_default())
+    Ok(AUTHORITY.load(ctx)?.unwrap_or_default())
 }
 
 pub(super) fn store(ctx: &mut Context<'_>, authority: &Authority) -> Result<(), Refusal> {
-    let name = ctx.root().with("authority");
-    Ok(ctx.txn.store(&name, authority)?)
+    AUTHORITY.store(ctx, authority)
 }
 
 /// An issuer with its private key.

@@ -2,9 +2,9 @@
 
 use super::constraints::name_constraints;
 use super::csr::Csr;
-use super::fields::texts;
 use super::subject::any_key_usages;
 use super::x509::{encoded, extension};
+use crate::support::input::texts;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use der::asn1::OctetString;
 use der::flagset::FlagSet;
@@ -15,6 +15,7 @@ use x509_cert::ext::pkix::{
     BasicConstraints, KeyUsage, KeyUsages, NameConstraints, PolicyConstraints, SubjectKeyIdentifier,
 };
 
+/// Maximum size of a requested subject key identifier (`skid`) in bytes.
 const SKID_BYTES_MAX: usize = 64;
 
 /// The extensions that the fields ask for. `above` is the path length of the issuing CA. `csr` is

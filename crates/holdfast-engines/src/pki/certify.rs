@@ -11,6 +11,7 @@ use super::subject::{key_usages, oids, role_usages};
 use super::x509::{
     LAST_S, RsaOptions, Signer, Template, encoded, extension, key_id, own_key_id, serial_text,
 };
+use crate::support::storage::Collection;
 use der::Decode;
 use der::asn1::OctetString;
 use holdfast_barrier::Stored;
@@ -42,6 +43,9 @@ pub(super) struct StoredCertificate {
 impl Stored for StoredCertificate {
     const VERSION: u8 = 1;
 }
+
+/// By serial number.
+pub(super) const CERTIFICATES: Collection<StoredCertificate> = Collection::new("cert");
 
 /// A new certificate.
 pub(super) struct Issued {
@@ -276,12 +280,11 @@ pub(super) fn new_serial(ctx: &mut Context<'_>) -> Result<SerialNumber, Refusal>
 }
 
 pub(super) fn store(ctx: &mut Context<'_>, issued: &Issued) -> Result<(), Refusal> {
-    let name = ctx.root().with("cert").with(&issued.serial);
     let record = StoredCertificate {
         der: issued.der.clone(),
         not_after_s: issued.not_after_s,
     };
-    Ok(ctx.txn.store(&name, &record)?)
+    CERTIFICATES.store(ctx, &issued.serial, &record)
 }
 
 /// The response with a new certificate.

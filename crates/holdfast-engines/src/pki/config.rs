@@ -2,8 +2,10 @@
 
 use super::authority::Issuer;
 use super::crl::{self, REVOKED_MAX};
-use super::fields::{public, refused, shown_with, updated};
 use super::x509::{encoded, extension};
+use crate::support::fields::{flag, list, number, refused, shown, shown_with, text};
+use crate::support::input::updated;
+use crate::support::storage::Singleton;
 use der::asn1::{Ia5String, ObjectIdentifier};
 use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{
@@ -26,66 +28,43 @@ const CA_ISSUERS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7
 
 /// The addresses that certificates contain.
 pub(super) const URL_FIELDS: [Field; 4] = [
-    public(
+    list(
         "issuing_certificates",
-        FieldKind::TextList,
-        "Addresses of the issuer's certificate.",
+        "AIA URLs of the issuer's certificate.",
     ),
-    public(
-        "crl_distribution_points",
-        FieldKind::TextList,
-        "Addresses of the revocation list.",
-    ),
-    public(
-        "delta_crl_distribution_points",
-        FieldKind::TextList,
-        "Addresses of the delta revocation list.",
-    ),
-    public(
-        "ocsp_servers",
-        FieldKind::TextList,
-        "Addresses of OCSP responders.",
-    ),
+    list("crl_distribution_points", "URLs of the CRL."),
+    list("delta_crl_distribution_points", "URLs of the delta CRL."),
+    list("ocsp_servers", "URLs of OCSP responders."),
 ];
 
 const ONE_CLUSTER: &str =
     "Revocations are not shared between clusters; each CRL covers all nodes of its own.";
 const CRL_FIELDS: &[Field] = &[
-    public(
-        "expiry",
-        FieldKind::Text,
-        "How long a list is valid; `72h` by default.",
-    ),
-    public("disable", FieldKind::Boolean, "Publish only empty lists."),
-    public("ocsp_disable", FieldKind::Boolean, "Refuse OCSP requests."),
-    public(
+    text("expiry", "How long a CRL is valid; `72h` by default."),
+    flag("disable", "Publish only empty CRLs."),
+    flag("ocsp_disable", "Refuse OCSP requests."),
+    text(
         "ocsp_expiry",
-        FieldKind::Text,
         "How long clients may keep an OCSP response; `12h` by default.",
     ),
-    public(
+    flag(
         "auto_rebuild",
-        FieldKind::Boolean,
-        "Build lists only at intervals, not at each revocation. For many revocations.",
+        "Rebuild CRLs periodically instead of at each revocation.",
     ),
-    public(
+    text(
         "auto_rebuild_grace_period",
-        FieldKind::Text,
-        "How long before its end a list is replaced; `12h` by default.",
+        "How long before it expires a CRL is rebuilt; `12h` by default.",
     ),
-    public(
+    flag(
         "enable_delta",
-        FieldKind::Boolean,
-        "Also build delta lists. Requires `auto_rebuild`.",
+        "Also build delta CRLs. Requires `auto_rebuild`.",
     ),
-    public(
+    text(
         "delta_rebuild_interval",
-        FieldKind::Text,
-        "Time between delta lists; `15m` by default.",
+        "Time between delta CRLs; `15m` by default.",
     ),
-    public(
+    number(
         "max_crl_entries",
-        FieldKind::Integer,
         "A CRL with more entries is not built. At most 100,000 (default) apply, also with -1.",
     ),
     refused("cross_cluster_revocation", FieldKind::Boolean, ONE_CLUSTER),
@@ -100,40 +79,37 @@ const CRL_FIELDS: &[Field] = &[
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "config/urls",
-        "Addresses that issued certificates contain.",
+        "The AIA, CRL and OCSP URLs in issued certificates.",
         &[
             URL_FIELDS[0],
             URL_FIELDS[1],
             URL_FIELDS[2],
             URL_FIELDS[3],
-            public(
+            flag(
                 "enable_templating",
-                FieldKind::Boolean,
-                "Replace `{{issuer_id}}`, `{{cluster_path}}` and `{{cluster_aia_path}}` in the addresses.",
+                "Replace `{{issuer_id}}`, `{{cluster_path}}` and `{{cluster_aia_path}}` in the URLs.",
             ),
         ],
         &[Method::read(read_urls), Method::write(write_urls)],
     ),
     Route::new(
         "config/cluster",
-        "Addresses of this mount, for templates and ACME.",
+        "URLs of the mount, for templates and ACME.",
         &[
-            public(
+            text(
                 "path",
-                FieldKind::Text,
-                "Address of the mount, such as `https://vault.example.com/v1/pki`.",
+                "URL of the mount, such as `https://vault.example.com/v1/pki`.",
             ),
-            public(
+            text(
                 "aia_path",
-                FieldKind::Text,
-                "Address from which others fetch certificates and revocation lists; may be without TLS.",
+                "URL from which clients fetch CA certificates and CRLs; may be plain HTTP.",
             ),
         ],
         &[Method::read(read_cluster), Method::write(write_cluster)],
     ),
     Route::new(
         "config/crl",
-        "Settings of revocation lists and OCSP.",
+        "Settings of CRLs and OCSP.",
         CRL_FIELDS,
         &[Method::read(read_crl), Method::write(write_crl)],
     ),
@@ -156,6 +132,8 @@ impl Stored for Config {
         members: &["max_crl_entries"],
     }];
 }
+
+const CONFIG: Singleton<Config> = Singleton::new("config");
 
 impl Config {
     /// The maximum number of entries in a CRL.
@@ -260,20 +238,7 @@ pub(super) fn seconds(duration: &str) -> u64 {
 }
 
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
-    let name = ctx.root().with("config");
-    Ok(ctx.txn.load(&name)?.unwrap_or_default())
-}
-
-fn store(ctx: &mut Context<'_>, config: &Config) -> Result<(), Refusal> {
-    let name = ctx.root().with("config");
-    Ok(ctx.txn.store(&name, config)?)
-}
-
-fn shown(settings: &impl Serialize) -> Result<Reply, Refusal> {
-    let json = serde_json::to_value(settings);
-    Ok(Reply::json(json.map_err(|_| {
-        Refusal::Internal("settings have no JSON form")
-    })?))
+    Ok(CONFIG.load(ctx)?.unwrap_or_default())
 }
 
 fn read_urls(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -284,7 +249,7 @@ fn write_urls(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = (*load(ctx)?).clone();
     config.urls = updated(&config.urls, &call.fields)?;
     config.urls.check()?;
-    store(ctx, &config)?;
+    CONFIG.store(ctx, &config)?;
     shown(&config.urls)
 }
 
@@ -304,7 +269,7 @@ fn write_cluster(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
         address.truncate(address.trim_end_matches('/').len());
     }
-    store(ctx, &config)?;
+    CONFIG.store(ctx, &config)?;
     shown(&config.cluster)
 }
 
@@ -325,7 +290,7 @@ fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
                 (usize::try_from(entries) != Ok(REVOKED_MAX)).then_some(entries);
         }
     }
-    store(ctx, &config)?;
+    CONFIG.store(ctx, &config)?;
     let warnings = crl::rebuild_all(ctx)?;
     let mut reply = config.shown_crl()?;
     reply.warnings = warnings;
@@ -341,7 +306,7 @@ fn is_url(text: &str) -> bool {
     text.is_ascii() && Url::parse(text).is_ok_and(|url| url.has_host() || url.scheme() == "ldap")
 }
 
-/// Most bytes of all addresses together, after their templates were replaced.
+/// Maximum total size of the AIA and CRL URLs of a certificate in bytes, after templating.
 const FILLED_BYTES_MAX: usize = 64 * 1024;
 
 impl Urls {

@@ -1,19 +1,16 @@
 //! Name constraints of CA certificates (RFC 5280, section 4.2.1.10).
 
-use super::fields::{public, texts};
 use super::names::{email, host};
 use super::x509::extension;
+use crate::support::fields::list;
+use crate::support::input::texts;
 use der::asn1::{Ia5String, OctetString};
-use holdfast_contract::{Field, FieldKind, Fields, Refusal};
+use holdfast_contract::{Field, Fields, Refusal};
 use ipnet::IpNet;
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::NameConstraints;
 use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
 use x509_cert::ext::pkix::name::GeneralName;
-
-const fn list(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::TextList, help)
-}
 
 /// In the order of [`FORMS`].
 pub(super) const PERMITTED: [Field; 4] = [

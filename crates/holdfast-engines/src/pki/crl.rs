@@ -18,9 +18,9 @@ use x509_cert::crl::{RevokedCert, TbsCertList};
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BaseCrlNumber, CrlNumber};
 use zeroize::Zeroizing;
 
-/// Maximum number of certificates in a list. The list and its record fit in one transaction.
+/// Maximum number of revoked certificates per CRL. A CRL is written in one transaction.
 pub(super) const REVOKED_MAX: usize = 100_000;
-/// Largest size of an entry in a list, in bytes: a serial number of 21 bytes and a date.
+/// Maximum size of a CRL entry in bytes: a serial number of 21 bytes and a date.
 const ENTRY_BYTES_MAX: usize = 42;
 /// Size of the parts of a list in bytes.
 const PART_BYTES: usize = 900_000;

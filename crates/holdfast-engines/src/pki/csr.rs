@@ -14,7 +14,7 @@ use x509_cert::name::Name;
 use x509_cert::request::{CertReq, ExtensionReq};
 use x509_cert::{Certificate, SubjectPublicKeyInfo};
 
-/// Maximum size of a request in bytes.
+/// Maximum size of a certificate signing request (CSR) in bytes.
 const CSR_BYTES_MAX: usize = 64 * 1024;
 const EXTENSION_REQUEST: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.14");
 /// Extensions that the issuer decides: key identifiers, constraints, addresses.

@@ -1,12 +1,12 @@
 //! Certificates and revocation lists. They are public, so these routes need no token.
 
 use super::authority::{self, Authority, Issuer};
-use super::certify::StoredCertificate;
+use super::certify::CERTIFICATES;
 use super::crl::{self, Kind};
-use super::fields::in_path;
 use super::issue::ISSUER;
 use super::revoke::{issuer_of, revocation};
 use super::x509::{encoded, pem, serial_from};
+use crate::support::fields::in_path;
 use crate::support::listing::{AFTER, LIMIT, page};
 use data_encoding::BASE64;
 use der::Decode;
@@ -14,7 +14,7 @@ use holdfast_contract::{
     Call, Context, Field, Guard, Handler, Method, Object, Refusal, Reply, Route,
 };
 use holdfast_types::rfc3339_sortable;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use x509_cert::Certificate;
 
 const SERIAL: Field = in_path(
@@ -38,43 +38,43 @@ const fn read(handler: Handler) -> [Method; 1] {
 pub(super) static ROUTES: &[Route] = &[
     open(
         "ca",
-        "The default issuer's certificate in DER.",
+        "The default CA certificate in DER.",
         &[],
         &read(ca_der),
     ),
     open(
         "ca/pem",
-        "The default issuer's certificate in PEM.",
+        "The default CA certificate in PEM.",
         &[],
         &read(ca_pem),
     ),
     open(
         "ca_chain",
-        "The default issuer's chain in PEM.",
+        "The default CA chain in PEM.",
         &[],
         &read(ca_chain),
     ),
     open(
         "crl",
-        "The default issuer's revocation list in DER.",
+        "The default issuer's CRL in DER.",
         &[],
         &read(crl_der),
     ),
     open(
         "crl/pem",
-        "The default issuer's revocation list in PEM.",
+        "The default issuer's CRL in PEM.",
         &[],
         &read(crl_pem),
     ),
     open(
         "crl/delta",
-        "The default issuer's delta list in DER.",
+        "The default issuer's delta CRL in DER.",
         &[],
         &read(delta_der),
     ),
     open(
         "crl/delta/pem",
-        "The default issuer's delta list in PEM.",
+        "The default issuer's delta CRL in PEM.",
         &[],
         &read(delta_pem),
     ),
@@ -116,37 +116,37 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     open(
         "issuer/{issuer_ref}/crl",
-        "An issuer's revocation list.",
+        "An issuer's CRL.",
         &[ISSUER],
         &read(crl_json),
     ),
     open(
         "issuer/{issuer_ref}/crl/der",
-        "An issuer's revocation list in DER.",
+        "An issuer's CRL in DER.",
         &[ISSUER],
         &read(crl_der),
     ),
     open(
         "issuer/{issuer_ref}/crl/pem",
-        "An issuer's revocation list in PEM.",
+        "An issuer's CRL in PEM.",
         &[ISSUER],
         &read(crl_pem),
     ),
     open(
         "issuer/{issuer_ref}/crl/delta",
-        "An issuer's delta list.",
+        "An issuer's delta CRL.",
         &[ISSUER],
         &read(delta_json),
     ),
     open(
         "issuer/{issuer_ref}/crl/delta/der",
-        "An issuer's delta list in DER.",
+        "An issuer's delta CRL in DER.",
         &[ISSUER],
         &read(delta_der),
     ),
     open(
         "issuer/{issuer_ref}/crl/delta/pem",
-        "An issuer's delta list in PEM.",
+        "An issuer's delta CRL in PEM.",
         &[ISSUER],
         &read(delta_pem),
     ),
@@ -160,7 +160,7 @@ pub(super) static ROUTES: &[Route] = &[
         "certs",
         "Lists the serial numbers of the stored certificates.",
         &[AFTER, LIMIT],
-        &[Method::list(list_certificates)],
+        &[Method::list(|ctx, call| CERTIFICATES.list(ctx, call))],
     ),
 ];
 
@@ -275,8 +275,7 @@ fn delta_json(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 /// The stored certificate with the serial number in the path.
 fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Vec<u8>, Refusal> {
     let serial = serial_from(call.param("serial")).ok_or(Refusal::NotFound)?;
-    let name = ctx.root().with("cert").with(serial);
-    let stored = ctx.txn.load::<StoredCertificate>(&name)?;
+    let stored = CERTIFICATES.load(ctx, &serial)?;
     Ok(stored.ok_or(Refusal::NotFound)?.der.clone())
 }
 
@@ -360,14 +359,5 @@ fn list_issuers(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             details.insert(issuer.id.clone(), detail);
         }
     }
-    let mut reply = Reply::keys(ids)?;
-    if let Some(data) = &mut reply.data {
-        data.insert("key_info".to_owned(), Json::Object(details));
-    }
-    Ok(reply)
-}
-
-fn list_certificates(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = ctx.root().with("cert");
-    crate::support::listing::list(ctx, call, &name)
+    Ok(Reply::keys(ids)?.with("key_info", details))
 }

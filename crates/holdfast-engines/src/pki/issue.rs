@@ -6,14 +6,18 @@
 use super::authority::{Ca, ISSUE};
 use super::certify::{Content, Validity, certify, role_extensions, shown};
 use super::csr::Csr;
-use super::fields::{all_inert, in_path, joined, public, refused, texts, updated};
 use super::keys::{
     self, FORMAT_FIELDS, KEY_FIELDS, Output, PUBLIC_FORMAT_FIELDS, key_type, public_kind,
 };
 use super::names::{Names, Rules, alternative_names};
-use super::role::{self, ROLE, Role};
+use super::role::Role;
 use super::subject::{requested, subject};
 use super::x509::{extension, public_key};
+use crate::support::fields::{
+    ROLE, all_inert, duration, flag, in_path, joined, list, number, refused, text,
+};
+use crate::support::input::{texts, updated};
+use crate::support::named::Named;
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, NewLease, Object, Refusal, Reply, Route,
@@ -25,14 +29,12 @@ use x509_cert::SubjectPublicKeyInfo;
 use x509_cert::ext::pkix::KeyUsage;
 use x509_cert::name::Name;
 
-pub(super) const ISSUER: Field = in_path("issuer_ref", "Id or name of the issuer, or `default`.");
-pub(super) const CSR: Field =
-    public("csr", FieldKind::Text, "A PKCS #10 request in PEM.").required();
+pub(super) const ISSUER: Field = in_path("issuer_ref", "ID or name of the issuer, or `default`.");
+pub(super) const CSR: Field = text("csr", "A PKCS #10 CSR in PEM.").required();
 /// For routes without a role and without an issuer in the path.
-pub(super) const ISSUER_CHOICE: Field = public(
+pub(super) const ISSUER_CHOICE: Field = text(
     "issuer_ref",
-    FieldKind::Text,
-    "Id or name of the issuer; the default one if missing.",
+    "ID or name of the issuer; the default one if missing.",
 );
 /// As in Vault, the body cannot override a role: policies grant other issuers by path.
 const ISSUER_OF_ROLE: Field = Field::inert(
@@ -44,61 +46,35 @@ const ISSUER_OF_ROLE: Field = Field::inert(
 
 /// The names of a certificate.
 pub(super) const NAME_FIELDS: [Field; 6] = [
-    public(
-        "common_name",
-        FieldKind::Text,
-        "Common name in the subject.",
-    ),
-    public(
-        "alt_names",
-        FieldKind::TextList,
-        "Host names and email addresses.",
-    ),
-    public("ip_sans", FieldKind::TextList, "IP addresses."),
-    public("uri_sans", FieldKind::TextList, "URIs."),
-    public(
-        "other_sans",
-        FieldKind::TextList,
-        "Other names, as `OID;UTF8:VALUE`.",
-    ),
-    public(
+    text("common_name", "Common name in the subject."),
+    list("alt_names", "DNS and email SANs."),
+    list("ip_sans", "IP SANs."),
+    list("uri_sans", "URIs."),
+    list("other_sans", "Other SANs, as `OID;UTF8:VALUE`."),
+    flag(
         "exclude_cn_from_sans",
-        FieldKind::Boolean,
-        "Do not repeat the common name in the alternative names.",
+        "Do not add the common name to the SANs.",
     ),
 ];
 pub(super) const VALIDITY_FIELDS: [Field; 2] = [
-    public("ttl", FieldKind::Duration, "Time to live."),
-    public(
-        "not_after",
-        FieldKind::Text,
-        "End of validity, such as `2030-01-01T00:00:00Z`.",
-    ),
+    duration("ttl", "TTL of the certificate."),
+    text("not_after", "Expiry, such as `2030-01-01T00:00:00Z`."),
 ];
 
 pub(super) const SIGNATURE_FIELDS: [Field; 2] = [
-    public(
-        "signature_bits",
-        FieldKind::Integer,
-        "Size of the hash that an RSA key signs.",
-    ),
-    public("use_pss", FieldKind::Boolean, "RSA keys sign with PSS."),
+    number("signature_bits", "Size of the hash that an RSA key signs."),
+    flag("use_pss", "RSA keys sign with PSS."),
 ];
 const SUBJECT_IDS: [Field; 2] = [
-    public(
-        "serial_number",
-        FieldKind::Text,
-        "Serial number in the subject.",
-    ),
-    public("user_ids", FieldKind::TextList, "User ids in the subject."),
+    text("serial_number", "Serial number in the subject."),
+    list("user_ids", "User IDs in the subject."),
 ];
 const LEAF_FIELDS: [Field; 5] = [
     ROLE,
     VALIDITY_FIELDS[0],
     VALIDITY_FIELDS[1],
-    public(
+    flag(
         "remove_roots_from_chain",
-        FieldKind::Boolean,
         "Leave root certificates out of `ca_chain`.",
     ),
     refused(
@@ -127,20 +103,11 @@ const VERBATIM_NAMES: &[Field] = joined![
     all_inert(SUBJECT_IDS, VERBATIM)
 ];
 const VERBATIM_USAGES: [Field; 3] = [
-    public(
-        "key_usage",
-        FieldKind::TextList,
-        "Usages of the key, if the request names none.",
-    ),
-    public(
-        "ext_key_usage",
-        FieldKind::TextList,
-        "Extended usages, if the request names none.",
-    ),
-    public(
+    list("key_usage", "Key usages, if the CSR has none."),
+    list("ext_key_usage", "Extended key usages, if the CSR has none."),
+    list(
         "ext_key_usage_oids",
-        FieldKind::TextList,
-        "Extended usages as object identifiers, if the request names none.",
+        "Extended key usage OIDs, if the CSR has none.",
     ),
 ];
 const VERBATIM_FIELDS: &[Field] = joined![
@@ -161,43 +128,43 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "issuer/{issuer_ref}/issue/{name}",
-        "Issues a certificate with a new private key, by a chosen issuer.",
+        "Issues a certificate and a new private key with a chosen issuer.",
         joined![[ISSUER], ISSUE_FIELDS],
         &[Method::write(issue)],
     ),
     Route::new(
         "sign/{name}",
-        "Issues a certificate for a client's own key.",
+        "Signs a CSR.",
         joined![[ISSUER_OF_ROLE], SIGN_FIELDS],
         &[Method::write(sign)],
     ),
     Route::new(
         "issuer/{issuer_ref}/sign/{name}",
-        "Issues a certificate for a client's own key, by a chosen issuer.",
+        "Signs a CSR with a chosen issuer.",
         joined![[ISSUER], SIGN_FIELDS],
         &[Method::write(sign)],
     ),
     Route::new(
         "sign-verbatim",
-        "Issues any certificate that a request asks for, except those of CAs.",
+        "Signs a CSR verbatim, except for CA certificates.",
         joined![[ISSUER_CHOICE], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
     ),
     Route::new(
         "sign-verbatim/{name}",
-        "Like `sign-verbatim`, with the times and storage of a role.",
+        "Signs a CSR verbatim, with the TTLs and storage settings of a role.",
         joined![[ISSUER_OF_ROLE], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
     ),
     Route::new(
         "issuer/{issuer_ref}/sign-verbatim",
-        "Like `sign-verbatim`, by a chosen issuer.",
+        "Signs a CSR verbatim with a chosen issuer.",
         joined![[ISSUER], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
     ),
     Route::new(
         "issuer/{issuer_ref}/sign-verbatim/{name}",
-        "Like `sign-verbatim`, by a chosen issuer and with the times and storage of a role.",
+        "Signs a CSR verbatim with a chosen issuer, and with the TTLs and storage settings of a role.",
         joined![[ISSUER], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
     ),
@@ -211,8 +178,7 @@ pub(super) struct LeaseData {
 
 /// The role of a request and the issuer that it selects.
 fn role_and_ca(ctx: &mut Context<'_>, call: &Call) -> Result<(Arc<Role>, Ca), Refusal> {
-    let unknown = || Refusal::Invalid("the role does not exist".to_owned());
-    let role = role::load(ctx, call.param("name"))?.ok_or_else(unknown)?;
+    let role = Role::ALL.require(ctx, call.param("name"), "the role does not exist")?;
     let reference = match call.param("issuer_ref") {
         "" => &role.issuer_ref,
         chosen => chosen,
@@ -359,8 +325,7 @@ fn sign_verbatim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
     let mut role = Role::unrestricted();
     if !call.param("name").is_empty() {
-        let named = role::load(ctx, call.param("name"))?;
-        let named = named.ok_or_else(|| Refusal::Invalid("the role does not exist".to_owned()))?;
+        let named = Role::ALL.require(ctx, call.param("name"), "the role does not exist")?;
         role.ttl = named.ttl;
         role.max_ttl = named.max_ttl;
         role.generate_lease = named.generate_lease;

@@ -2,26 +2,21 @@
 
 use super::authority::{self, Authority, Issuer, IssuerSettings, signer_id};
 use super::config::URL_FIELDS;
-use super::crl;
-use super::fields::{public, updated};
 use super::issue::ISSUER;
-use super::keys;
-use super::request_ms;
 use super::revoke::{self, issuer_of};
 use super::signing::SigningKey;
 use super::x509::pem;
-use crate::support::input::pem_error;
-use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Method, Object, Refusal, Reply, Route,
-};
+use super::{crl, keys, request_ms};
+use crate::support::fields::{flag, list, secret, text};
+use crate::support::input::{pem_error, updated};
+use holdfast_contract::{Call, Context, Field, Guard, Method, Object, Refusal, Reply, Route};
 use holdfast_keys::{PemKind, pem_blocks};
 use serde_json::json;
 
-pub(super) const DEFAULT: Field = public("default", FieldKind::Text, "Id or name.");
-pub(super) const BUNDLE: Field = Field::new(
+pub(super) const DEFAULT: Field = text("default", "ID or name.");
+pub(super) const BUNDLE: Field = secret(
     "pem_bundle",
-    FieldKind::Text,
-    "Certificates of CAs and unencrypted private keys in PEM.",
+    "CA certificates and unencrypted private keys in PEM.",
 )
 .required();
 
@@ -31,36 +26,28 @@ pub(super) static ROUTES: &[Route] = &[
         "An issuer and its settings.",
         &[
             ISSUER,
-            public("issuer_name", FieldKind::Text, "Name of the issuer."),
-            public(
+            text("issuer_name", "Name of the issuer."),
+            text(
                 "leaf_not_after_behavior",
-                FieldKind::Text,
                 "For certificates that would outlive the issuer: `err` (default), `truncate` or `permit`.",
             ),
-            public(
+            list(
                 "manual_chain",
-                FieldKind::TextList,
                 "The issuers of the chain, beginning with this one.",
             ),
-            public(
+            list(
                 "usage",
-                FieldKind::TextList,
                 "Allowed uses: `read-only`, `issuing-certificates`, `crl-signing`, `ocsp-signing`.",
             ),
-            public(
+            text(
                 "revocation_signature_algorithm",
-                FieldKind::Text,
-                "How an RSA key signs revocation lists, such as `SHA384WithRSA` or `SHA256WithRSAPSS`.",
+                "How an RSA key signs CRLs, such as `SHA384WithRSA` or `SHA256WithRSAPSS`.",
             ),
             URL_FIELDS[0],
             URL_FIELDS[1],
             URL_FIELDS[2],
             URL_FIELDS[3],
-            public(
-                "enable_aia_url_templating",
-                FieldKind::Boolean,
-                "The addresses contain templates.",
-            ),
+            flag("enable_aia_url_templating", "The URLs contain templates."),
         ],
         &[
             Method::read(read),
@@ -80,9 +67,8 @@ pub(super) static ROUTES: &[Route] = &[
         "The default issuer.",
         &[
             DEFAULT,
-            public(
+            flag(
                 "default_follows_latest_issuer",
-                FieldKind::Boolean,
                 "New issuers become the default one.",
             ),
         ],
@@ -103,31 +89,26 @@ pub(super) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "config/ca",
-        "Imports certificates of CAs and keys.",
+        "Imports CA certificates and keys.",
         &[BUNDLE],
         &[Method::write(import)],
     ),
     Route::new(
         "issuers/import/bundle",
-        "Imports certificates of CAs and keys.",
+        "Imports CA certificates and keys.",
         &[BUNDLE],
         &[Method::write(import)],
     ),
     Route::new(
         "issuers/import/cert",
-        "Imports certificates of CAs.",
+        "Imports CA certificates.",
         &[BUNDLE],
         &[Method::write(import_certificates)],
     ),
     Route::new(
         "intermediate/set-signed",
-        "Imports the certificate that another CA issued for a request.",
-        &[public(
-            "certificate",
-            FieldKind::Text,
-            "The certificate and its chain in PEM.",
-        )
-        .required()],
+        "Imports a signed intermediate CA certificate.",
+        &[text("certificate", "The certificate and its chain in PEM.").required()],
         &[Method::write(import_certificates)],
     ),
 ];

@@ -1,11 +1,11 @@
 //! Private keys: generating, importing and returning them.
 
 use super::authority::{self, Authority};
-use super::fields::{in_path, public};
 use super::issuers::{BUNDLE, DEFAULT};
 use super::signing::SigningKey;
 use super::x509::{pem, public_key};
 use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
+use crate::support::fields::{in_path, number, text};
 use crate::support::input::pem_error;
 use crate::support::listing::{AFTER, LIMIT, page};
 pub(super) use crate::support::new_key::{generate, key_type};
@@ -15,34 +15,27 @@ use holdfast_contract::{
 };
 use holdfast_keys::der::read_integers;
 use holdfast_keys::{KeyType, PemBlock, PemKind, PrivateKey, pem as secret_pem, pem_block};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use x509_cert::SubjectPublicKeyInfo;
 use zeroize::Zeroizing;
 
 /// The type and size of a key.
 pub(super) const KEY_FIELDS: [Field; 2] = [
-    public(
-        "key_type",
-        FieldKind::Text,
-        "Type of the key: `rsa`, `ec` or `ed25519`.",
-    ),
-    public(
+    text("key_type", "Type of the key: `rsa`, `ec` or `ed25519`."),
+    number(
         "key_bits",
-        FieldKind::Integer,
         "Size of the key: 2048 (default), 3072 or 4096 for `rsa`; 256 (default), 384 or 521 for `ec`.",
     ),
 ];
 
 /// The form of certificates and keys in responses.
 pub(super) const FORMAT_FIELDS: [Field; 2] = [
-    public(
+    text(
         "format",
-        FieldKind::Text,
-        "Form of the results: `pem` (default), `der` for base 64, or `pem_bundle` for everything in `certificate`.",
+        "Form of the results: `pem` (default), `der` for base64, or `pem_bundle` for everything in `certificate`.",
     ),
-    public(
+    text(
         "private_key_format",
-        FieldKind::Text,
         "Form of the private key: `der` (default) for the traditional one, or `pkcs8`.",
     ),
 ];
@@ -58,8 +51,8 @@ pub(super) const PUBLIC_FORMAT_FIELDS: [Field; 2] = [
     ),
 ];
 
-const KEY: Field = in_path("key_ref", "Id or name of the key, or `default`.");
-const KEY_NAME: Field = public("key_name", FieldKind::Text, "Name of the key.");
+const KEY: Field = in_path("key_ref", "ID or name of the key, or `default`.");
+const KEY_NAME: Field = text("key_name", "Name of the key.");
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
@@ -271,11 +264,7 @@ fn list_keys(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let detail = json!({ "key_name": key.name, "is_default": is_default });
         details.insert(key.id.clone(), detail);
     }
-    let mut reply = Reply::keys(ids)?;
-    if let Some(data) = &mut reply.data {
-        data.insert("key_info".to_owned(), Json::Object(details));
-    }
-    Ok(reply)
+    Ok(Reply::keys(ids)?.with("key_info", details))
 }
 
 fn shown_key(authority: &Authority, reference: &str) -> Result<Reply, Refusal> {

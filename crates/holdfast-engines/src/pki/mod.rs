@@ -41,7 +41,6 @@ mod x509;
 pub(crate) use authority::new_id;
 pub(crate) use x509::{LAST_S, envelope};
 
-use crate::support::fields;
 use holdfast_barrier::Txn;
 use holdfast_contract::{Class, Context, Job, Kind, Refusal};
 use std::time::Duration;
@@ -50,7 +49,7 @@ use std::time::Duration;
 pub(crate) static PKI: Kind = Kind::new(
     "pki",
     Class::Secret,
-    "Certificate authorities: issue and revoke certificates.",
+    "X.509 certificate authorities (CAs): issue and revoke certificates.",
     &[
         issue::ROUTES,
         fetch::ROUTES,

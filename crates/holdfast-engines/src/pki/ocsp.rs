@@ -8,12 +8,11 @@ use super::request_ms;
 use super::revoke::revocation;
 use super::signing::{SigningKey, module_failure};
 use super::x509::{RsaOptions, Signer, der, encoded, key_id, serial_text};
+use crate::support::fields::{in_path, text};
 use data_encoding::{BASE64, BASE64URL};
 use der::asn1::{Any, GeneralizedTime, ObjectIdentifier, OctetString};
 use der::{Decode, Encode, Tag, TagNumber};
-use holdfast_contract::{
-    BINARY_BODY, Call, Context, FieldKind, Guard, Method, Refusal, Reply, Route,
-};
+use holdfast_contract::{BINARY_BODY, Call, Context, Guard, Method, Refusal, Reply, Route};
 use holdfast_keys::ocsp::{
     BASIC, CertificateId, OcspRequest, ResponseBytes, ResponseData, SingleResponse,
 };
@@ -23,27 +22,23 @@ use x509_cert::serial_number::SerialNumber;
 
 const TYPE: &str = "application/ocsp-response";
 const NONCE: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1.2");
-/// Maximum number of certificates in a request.
+/// Maximum number of certificates per OCSP request.
 const CERTIFICATES_MAX: usize = 16;
-/// Maximum length of a nonce in bytes, with its tag (RFC 9654).
+/// Maximum size of an OCSP nonce in bytes, including its tag (RFC 9654).
 const NONCE_BYTES_MAX: usize = 131;
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "ocsp",
         "Answers an OCSP request.",
-        &[super::fields::public(
-            BINARY_BODY,
-            FieldKind::Text,
-            "The request in DER.",
-        )],
+        &[text(BINARY_BODY, "The request in DER.")],
         &[Method::query(respond), Method::read(respond)],
     )
     .guard(Guard::Open),
     Route::new(
         "ocsp/{request*}",
         "Answers an OCSP request.",
-        &[super::fields::in_path("request", "The request in base 64.")],
+        &[in_path("request", "The request in base64.")],
         &[Method::read(respond)],
     )
     .guard(Guard::Open),

@@ -1,31 +1,25 @@
 //! Revokes certificates.
 
 use super::authority::{self, Authority, Issuer, is_issued_by, signer_id};
-use super::certify::{Issued, StoredCertificate, store};
+use super::certify::{CERTIFICATES, Issued, store};
 use super::crl::{self, REVOKED_MAX, Revoked};
 use super::csr::only_certificate;
-use super::fields::public;
 use super::issue::LeaseData;
-use super::keys;
-use super::request_ms;
 use super::x509::{Signed, encoded, not_after_s, serial_from, serial_of};
+use super::{keys, request_ms};
+use crate::support::fields::{secret, text};
 use crate::support::listing::{AFTER, LIMIT, page};
 use der::Decode;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Lease, LeaseHandlers, Method, Refusal, Reply, Route,
+    Call, Context, Field, Lease, LeaseHandlers, Method, Refusal, Reply, Route,
 };
 use holdfast_types::rfc3339_sortable;
 use serde_json::json;
 use x509_cert::Certificate;
 
-const SERIAL: Field = public(
-    "serial_number",
-    FieldKind::Text,
-    "Serial number of the certificate.",
-);
-const CERTIFICATE: Field = public(
+const SERIAL: Field = text("serial_number", "Serial number of the certificate.");
+const CERTIFICATE: Field = text(
     "certificate",
-    FieldKind::Text,
     "The certificate in PEM, if it is not stored here.",
 );
 
@@ -42,7 +36,7 @@ pub(super) static ROUTES: &[Route] = &[
         &[
             SERIAL,
             CERTIFICATE,
-            Field::new("private_key", FieldKind::Text, "The private key in PEM.").required(),
+            secret("private_key", "The private key in PEM.").required(),
         ],
         &[Method::write(revoke_with_key)],
     ),
@@ -54,13 +48,13 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "crl/rotate",
-        "Builds the revocation lists again.",
+        "Rebuilds the CRLs.",
         &[],
         &[Method::generate(rotate), Method::write(rotate)],
     ),
     Route::new(
         "crl/rotate-delta",
-        "Builds the delta revocation lists again.",
+        "Rebuilds the delta CRLs.",
         &[],
         &[
             Method::generate(rotate_deltas),
@@ -116,8 +110,7 @@ fn named(ctx: &mut Context<'_>, call: &Call) -> Result<(Vec<u8>, Certificate), R
             let what = "must be hexadecimal digits, with colons or hyphens between bytes";
             let serial =
                 serial_from(serial).ok_or_else(|| Refusal::field("serial_number", what))?;
-            let name = ctx.root().with("cert").with(serial);
-            let stored = ctx.txn.load::<StoredCertificate>(&name)?;
+            let stored = CERTIFICATES.load(ctx, &serial)?;
             let what = "no certificate with this number is stored; send the certificate itself";
             let stored = stored.ok_or_else(|| Refusal::field("serial_number", what))?;
             let certificate = encoded(Certificate::from_der(&stored.der))?;
@@ -203,8 +196,7 @@ pub(super) fn add(
         return Ok((revoked.at_ms, Some(text.to_owned())));
     }
     ctx.txn.store(&name, &revoked)?;
-    let stored = ctx.root().with("cert").with(&serial);
-    if !ctx.txn.contains(&stored)? {
+    if !CERTIFICATES.contains(ctx, &serial)? {
         let issued = Issued {
             der: der.to_vec(),
             serial: serial.clone(),
@@ -218,8 +210,7 @@ pub(super) fn add(
 
 fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let LeaseData { serial } = lease.data()?;
-    let name = ctx.root().with("cert").with(serial);
-    let Some(stored) = ctx.txn.load::<StoredCertificate>(&name)? else {
+    let Some(stored) = CERTIFICATES.load(ctx, &serial)? else {
         return Ok(());
     };
     if stored.not_after_s <= ctx.now_ms() / 1000 {

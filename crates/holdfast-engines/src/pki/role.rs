@@ -1,58 +1,36 @@
 //! Roles: which certificates may be requested.
 
-use super::fields::{in_path, inert, public, updated};
 use super::keys::key_type;
 use super::subject::{extended_usages, key_usages, oids};
-use crate::support::listing::{self, AFTER, LIMIT};
-use holdfast_barrier::{Appended, Name, Stored};
+use crate::support::fields::{ROLE, duration, flag, inert, list, number, shown, text};
+use crate::support::input::{self, updated};
+use crate::support::named::{self, Named};
+use crate::support::storage::Collection;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Operation, Refusal, Reply, Route, check_networks,
 };
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 
-pub(super) const ROLE: Field = in_path("name", "Name of the role.");
-
-/// Maximum length of a role's name in bytes.
+/// Maximum size of a PKI role name in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
 const JSON_CSR: &str = "json-csr";
 
-const fn flag(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Boolean, help)
-}
-
-const fn list(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::TextList, help)
-}
-
-const fn text(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Text, help)
-}
-
-const fn time(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Duration, help)
-}
-
 pub(super) static ROUTES: &[Route] = &[
-    Route::new(
-        "roles",
-        "Lists the roles.",
-        &[AFTER, LIMIT],
-        &[Method::list(list_roles)],
-    ),
+    named::list::<Role>("roles", "Lists the roles."),
     Route::new(
         "roles/{name}",
         "A role: which certificates may be requested.",
         FIELDS,
         &[
-            Method::read(read),
-            Method::write(write),
+            Method::read(named::read::<Role>),
+            Method::write(Role::write),
             Method::patch(patch),
-            Method::delete(delete),
+            Method::delete(Role::delete),
         ],
     )
-    .exists(exists),
+    .exists(Role::exists),
 ];
 
 /// The members of [`Role`] have the same names.
@@ -60,13 +38,10 @@ static FIELDS: &[Field] = &[
     ROLE,
     text(
         "issuer_ref",
-        "Issuer of the certificates; the default one if missing.",
+        "Issuer that signs; the default one if missing.",
     ),
-    time("ttl", "Default time to live; that of the mount if missing."),
-    time(
-        "max_ttl",
-        "Maximum time to live; that of the mount if missing.",
-    ),
+    duration("ttl", "Default TTL; the mount's by default."),
+    duration("max_ttl", "Maximum TTL; the mount's by default."),
     flag("allow_localhost", "Allow `localhost`; true by default."),
     list(
         "allowed_domains",
@@ -91,14 +66,14 @@ static FIELDS: &[Field] = &[
         "enforce_hostnames",
         "Accept only valid host names; true by default.",
     ),
-    flag("allow_ip_sans", "Allow IP addresses; true by default."),
+    flag("allow_ip_sans", "Allow IP SANs; true by default."),
     list(
         "allowed_ip_sans_cidr",
-        "Networks that contain the allowed IP addresses; all if empty.",
+        "CIDR blocks of the allowed IP SANs; all if empty.",
     ),
     list(
         "allowed_uri_sans",
-        "Allowed URIs, in which `*` stands for any text within host or path.",
+        "Allowed URI SANs, in which `*` matches any text within host or path.",
     ),
     flag(
         "allowed_uri_sans_template",
@@ -106,7 +81,7 @@ static FIELDS: &[Field] = &[
     ),
     list(
         "allowed_other_sans",
-        "Allowed other names, as `OID;UTF8:VALUE`; `*` for all.",
+        "Allowed other SANs, as `OID;UTF8:VALUE`; `*` for all.",
     ),
     list(
         "allowed_serial_numbers",
@@ -114,7 +89,7 @@ static FIELDS: &[Field] = &[
     ),
     list(
         "allowed_user_ids",
-        "Allowed user ids in the subject, with `*` for any text.",
+        "Allowed user IDs in the subject, with `*` for any text.",
     ),
     flag(
         "server_flag",
@@ -130,37 +105,23 @@ static FIELDS: &[Field] = &[
         "key_type",
         "Type of the keys: `rsa` (default), `ec`, `ed25519` or `any`.",
     ),
-    public(
-        "key_bits",
-        FieldKind::Integer,
-        "Size of the keys; 0 for the default.",
-    ),
-    public(
+    number("key_bits", "Size of the keys; 0 for the default."),
+    number(
         "signature_bits",
-        FieldKind::Integer,
         "Size of the hash that an RSA issuer signs: 256 (default), 384 or 512.",
     ),
     flag("use_pss", "RSA issuers sign with PSS."),
-    list(
-        "key_usage",
-        "Usages of the keys, such as `DigitalSignature`.",
-    ),
+    list("key_usage", "Key usages, such as `DigitalSignature`."),
     list(
         "ext_key_usage",
-        "Further extended usages, such as `TimeStamping`.",
+        "Further extended key usages, such as `TimeStamping`.",
     ),
-    list(
-        "ext_key_usage_oids",
-        "Further extended usages as object identifiers.",
-    ),
+    list("ext_key_usage_oids", "Further extended key usage OIDs."),
     flag(
         "use_csr_common_name",
-        "Take the common name from the client's request; true by default.",
+        "Take the common name from the CSR; true by default.",
     ),
-    flag(
-        "use_csr_sans",
-        "Take alternative names from the client's request; true by default.",
-    ),
+    flag("use_csr_sans", "Take SANs from the CSR; true by default."),
     list("ou", "Organizational units in the subject."),
     list("organization", "Organizations in the subject."),
     list("country", "Countries in the subject."),
@@ -177,22 +138,16 @@ static FIELDS: &[Field] = &[
         "Do not store certificates. They are then not listed.",
     ),
     flag("require_cn", "Require a common name; true by default."),
-    list(
-        "policy_identifiers",
-        "Object identifiers of certificate policies.",
-    ),
+    list("policy_identifiers", "Certificate policy OIDs."),
     flag(
         "basic_constraints_valid_for_non_ca",
-        "State that certificates are not those of a CA.",
+        "Add basic constraints with `CA:FALSE`.",
     ),
-    time(
+    duration(
         "not_before_duration",
-        "How far validity begins in the past; 30 seconds by default.",
+        "How far certificates are backdated; 30 seconds by default.",
     ),
-    text(
-        "not_after",
-        "A fixed end of validity, such as `2030-01-01T00:00:00Z`.",
-    ),
+    text("not_after", "Fixed expiry, such as `2030-01-01T00:00:00Z`."),
     list(
         "cn_validations",
         "What a common name may be: `email`, `hostname` (both by default), or `disabled`.",
@@ -386,54 +341,30 @@ impl Role {
     }
 }
 
-fn roles(ctx: &Context<'_>) -> Name {
-    ctx.root().with("role")
-}
+impl Named for Role {
+    const ALL: Collection<Self> = Collection::new("role");
 
-/// The role with this name.
-pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = roles(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
-
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = roles(ctx).with(call.param("name"));
-    Ok(ctx.txn.contains(&name)?)
-}
-
-fn list_roles(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = roles(ctx);
-    listing::list(ctx, call, &name)
-}
-
-fn shown(role: &Role) -> Result<Reply, Refusal> {
-    let mut data =
-        serde_json::to_value(role).map_err(|_| Refusal::Internal("role without a JSON form"))?;
-    if !role.uses_csr_serial_number() {
-        data["serial_number_source"] = "json".into();
+    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+        let source = if self.uses_csr_serial_number() {
+            JSON_CSR
+        } else {
+            "json"
+        };
+        Ok(shown(self)?.with("serial_number_source", source))
     }
-    Ok(Reply::json(data))
-}
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?;
-    shown(&*role.ok_or(Refusal::NotFound)?)
-}
-
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    replace(ctx, call, &Role::default())
+    fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        replace(ctx, call, &Self::default())
+    }
 }
 
 fn patch(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    replace(ctx, call, &role)
+    let role = Role::ALL.load(ctx, call.param("name"))?;
+    replace(ctx, call, &*role.ok_or(Refusal::NotFound)?)
 }
 
 fn replace(ctx: &mut Context<'_>, call: &Call, base: &Role) -> Result<Reply, Refusal> {
-    if call.param("name").len() > NAME_BYTES_MAX {
-        let text = format!("is longer than {NAME_BYTES_MAX} bytes");
-        return Err(Refusal::field("name", &text));
-    }
+    input::check_length("name", call.param("name"), NAME_BYTES_MAX)?;
     let mut role = updated(base, &call.fields)?;
     let takes_default = match call.fields.text("serial_number_source") {
         None => call.operation != Operation::Patch,
@@ -444,13 +375,6 @@ fn replace(ctx: &mut Context<'_>, call: &Call, base: &Role) -> Result<Reply, Ref
         JSON_CSR.clone_into(&mut role.serial_number_source);
     }
     role.check()?;
-    let name = roles(ctx).with(call.param("name"));
-    ctx.txn.store(&name, &role)?;
-    shown(&role)
-}
-
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = roles(ctx).with(call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
+    Role::ALL.store(ctx, call.param("name"), &role)?;
+    role.show(call.param("name"))
 }

@@ -6,7 +6,6 @@ use super::certify::{self, Issued, Validity, new_serial, shown, sign_template};
 use super::constraints::{EXCLUDED, PERMITTED};
 use super::crl;
 use super::csr::{Csr, only_certificate};
-use super::fields::{all_inert, in_path, inert, joined, public, texts, updated};
 use super::issue::{
     self, CSR, ISSUER, ISSUER_CHOICE, NAME_FIELDS, SIGNATURE_FIELDS, VALIDITY_FIELDS, given_names,
 };
@@ -19,6 +18,10 @@ use super::x509::{
     RsaOptions, Signer, Template, encoded, extension, key_id, not_after_s, serial_of,
 };
 use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
+use crate::support::fields::{
+    all_inert, duration, flag, in_path, inert, joined, list, number, text,
+};
+use crate::support::input::{texts, updated};
 use der::asn1::{OctetString, SetOfVec};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Guard, Method, Object, Refusal, Reply, Route,
@@ -37,21 +40,18 @@ const CA_FIELDS: &[Field] = joined![NAME_FIELDS, SUBJECT_FIELDS, SIGNATURE_FIELD
 const CA_VALIDITY: [Field; 3] = [
     VALIDITY_FIELDS[0],
     VALIDITY_FIELDS[1],
-    public(
+    duration(
         "not_before_duration",
-        FieldKind::Duration,
-        "How far validity begins in the past; 30 seconds by default.",
+        "How far certificates are backdated; 30 seconds by default.",
     ),
 ];
 const CA_USAGE: [Field; 2] = [
-    public(
+    number(
         "max_path_length",
-        FieldKind::Integer,
         "Maximum number of CAs below this one; unlimited by default.",
     ),
-    public(
+    list(
         "key_usage",
-        FieldKind::TextList,
         "Key usages. `CertSign` and `CRLSign` are always set; `DigitalSignature` if it is listed or the list is empty.",
     ),
 ];
@@ -63,14 +63,14 @@ const KIND: Field = in_path(
 );
 const KEY_CHOICE: [Field; 7] = [
     KIND,
-    public("key_name", FieldKind::Text, "Name of the new key."),
-    public("key_ref", FieldKind::Text, "Id or name of an existing key."),
+    text("key_name", "Name of the new key."),
+    text("key_ref", "ID or name of an existing key."),
     KEY_FIELDS[0],
     KEY_FIELDS[1],
     MANAGED_KEY_NAME,
     MANAGED_KEY_ID,
 ];
-const ISSUER_NAME: Field = public("issuer_name", FieldKind::Text, "Name of the new issuer.");
+const ISSUER_NAME: Field = text("issuer_name", "Name of the new issuer.");
 const ROOT_FIELDS: &[Field] = joined![
     [ISSUER_NAME],
     KEY_CHOICE,
@@ -79,16 +79,11 @@ const ROOT_FIELDS: &[Field] = joined![
     FORMAT_FIELDS
 ];
 const CSR_EXTENSIONS: [Field; 2] = [
-    public(
+    flag(
         "add_basic_constraints",
-        FieldKind::Boolean,
-        "Also ask for the constraints of a CA.",
+        "Add basic constraints with `CA:TRUE` to the CSR.",
     ),
-    public(
-        "key_usage",
-        FieldKind::TextList,
-        "Key usages to ask for; none by default.",
-    ),
+    list("key_usage", "Key usages to ask for; none by default."),
 ];
 const CSR_VALIDITY: [Field; 3] = all_inert(
     CA_VALIDITY,
@@ -108,19 +103,16 @@ const EXPORTED: Field = inert(
 );
 const SIGN_OPTIONS: [Field; 5] = [
     CSR,
-    public(
+    flag(
         "use_csr_values",
-        FieldKind::Boolean,
-        "Take subject, extensions, key usages and name constraints from the request.",
+        "Take subject, extensions, key usages and name constraints from the CSR.",
     ),
-    public(
+    text(
         "skid",
-        FieldKind::Text,
         "Subject key identifier in hexadecimal, for cross-signing; computed from the key by default.",
     ),
-    public(
+    flag(
         "enforce_leaf_not_after_behavior",
-        FieldKind::Boolean,
         "Apply the issuer's `leaf_not_after_behavior`. By default the validity is truncated to the issuer's.",
     ),
     inert(
@@ -134,62 +126,62 @@ const SIGN_FIELDS: &[Field] = joined![SIGN_OPTIONS, CA_FIELDS, CA_LIMITS, PUBLIC
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "root/generate/{type}",
-        "Creates a root certificate.",
+        "Generates a root CA.",
         ROOT_FIELDS,
         &[Method::write(generate_root)],
     ),
     Route::new(
         "issuers/generate/root/{type}",
-        "Creates a root certificate.",
+        "Generates a root CA.",
         ROOT_FIELDS,
         &[Method::write(generate_root)],
     ),
     Route::new(
         "root/rotate/{type}",
-        "Creates the next root certificate, named `next` by default.",
+        "Generates the next root CA for a rotation, named `next` by default.",
         ROOT_FIELDS,
         &[Method::write(generate_root)],
     ),
     Route::new(
         "intermediate/generate/{type}",
-        "Creates a request that another CA signs.",
+        "Generates the CSR of an intermediate CA.",
         INTERMEDIATE_FIELDS,
         &[Method::write(generate_intermediate)],
     ),
     Route::new(
         "issuers/generate/intermediate/{type}",
-        "Creates a request that another CA signs.",
+        "Generates the CSR of an intermediate CA.",
         INTERMEDIATE_FIELDS,
         &[Method::write(generate_intermediate)],
     ),
     Route::new(
         "intermediate/cross-sign",
-        "Creates a request with an existing key, so that a second CA can certify it.",
+        "Generates a CSR with an existing key, for cross-signing.",
         joined![INTERMEDIATE_FIELDS, [EXPORTED]],
         &[Method::write(generate_intermediate)],
     ),
     Route::new(
         "root/sign-intermediate",
-        "Issues the certificate of a CA.",
+        "Signs an intermediate CA.",
         joined![[ISSUER_CHOICE], SIGN_FIELDS],
         &[Method::write(sign_intermediate)],
     ),
     Route::new(
         "issuer/{issuer_ref}/sign-intermediate",
-        "Issues the certificate of a CA, by a chosen issuer.",
+        "Signs an intermediate CA with a chosen issuer.",
         joined![[ISSUER], SIGN_FIELDS],
         &[Method::write(sign_intermediate)],
     ),
     Route::new(
         "root/sign-self-issued",
-        "Signs a root certificate of another CA as it is.",
+        "Signs a self-issued CA certificate.",
         joined![[ISSUER_CHOICE], SELF_ISSUED],
         &[Method::write(sign_self_issued)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "issuer/{issuer_ref}/sign-self-issued",
-        "Signs a root certificate of another CA as it is, by a chosen issuer.",
+        "Signs a self-issued CA certificate with a chosen issuer.",
         joined![[ISSUER], SELF_ISSUED],
         &[Method::write(sign_self_issued)],
     )
@@ -197,10 +189,9 @@ pub(super) static ROUTES: &[Route] = &[
 ];
 
 const SELF_ISSUED: [Field; 2] = [
-    public("certificate", FieldKind::Text, "The certificate in PEM.").required(),
-    public(
+    text("certificate", "The certificate in PEM.").required(),
+    flag(
         "require_matching_certificate_algorithms",
-        FieldKind::Boolean,
         "Refuse a certificate whose key has another algorithm than the issuer's.",
     ),
 ];

@@ -186,7 +186,7 @@ impl Lookup for Signing {
     fn run(&self) -> BoxFuture<'_, Result<Vec<u8>, LookupError>> {
         Box::pin(async {
             let signature = self.key.key.sign(self.scheme, &self.message);
-            signature.map_err(|why| LookupError::Failed(why.to_string()))
+            signature.map_err(LookupError::failed)
         })
     }
 }

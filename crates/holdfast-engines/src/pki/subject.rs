@@ -1,48 +1,27 @@
 //! Subjects of certificates, and usages of their keys.
 
-use super::fields::public;
 use super::role::Role;
 use super::x509::{der, encoded};
+use crate::support::fields::{list, text};
 use der::asn1::{Any, ObjectIdentifier, PrintableStringRef};
 use der::flagset::FlagSet;
 use der::{Decode, Tag};
-use holdfast_contract::{Field, FieldKind, Refusal};
+use holdfast_contract::{Field, Refusal};
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::ext::pkix::KeyUsages;
 use x509_cert::name::{Name, RdnSequence, RelativeDistinguishedName};
 
 /// The parts of the subject of a CA's certificate.
 pub(super) const SUBJECT_FIELDS: [Field; 8] = [
-    public(
-        "ou",
-        FieldKind::TextList,
-        "Organizational units in the subject.",
-    ),
-    public(
-        "organization",
-        FieldKind::TextList,
-        "Organizations in the subject.",
-    ),
-    public("country", FieldKind::TextList, "Countries in the subject."),
-    public(
-        "locality",
-        FieldKind::TextList,
-        "Localities in the subject.",
-    ),
-    public("province", FieldKind::TextList, "Provinces in the subject."),
-    public(
-        "street_address",
-        FieldKind::TextList,
-        "Street addresses in the subject.",
-    ),
-    public(
-        "postal_code",
-        FieldKind::TextList,
-        "Postal codes in the subject.",
-    ),
-    public(
+    list("ou", "Organizational units in the subject."),
+    list("organization", "Organizations in the subject."),
+    list("country", "Countries in the subject."),
+    list("locality", "Localities in the subject."),
+    list("province", "Provinces in the subject."),
+    list("street_address", "Street addresses in the subject."),
+    list("postal_code", "Postal codes in the subject."),
+    text(
         "serial_number",
-        FieldKind::Text,
         "Serial number in the subject. The certificate's own one is random.",
     ),
 ];

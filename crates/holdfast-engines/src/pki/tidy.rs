@@ -3,12 +3,13 @@
 //! A run consists of steps, each a transaction that reads a limited number of records. Its record contains the position,
 //! so that any node can continue it.
 
-use super::acme;
-use super::authority;
-use super::certify::StoredCertificate;
+use super::certify::{CERTIFICATES, StoredCertificate};
 use super::crl::{self, Revoked};
-use super::fields::{inert, joined, public, shown_with, updated};
 use super::x509::not_after_s;
+use super::{acme, authority};
+use crate::support::fields::{duration, flag, inert, joined, shown_with};
+use crate::support::input::updated;
+use crate::support::storage::Singleton;
 use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route,
@@ -16,6 +17,7 @@ use holdfast_contract::{
 use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+use std::sync::Arc;
 
 /// Maximum number of records that a step reads.
 const STEP: usize = 1000;
@@ -23,40 +25,27 @@ const STEP: usize = 1000;
 const PATIENCE_MS: u64 = 20_000;
 
 const SETTINGS: [Field; 7] = [
-    public(
-        "tidy_cert_store",
-        FieldKind::Boolean,
-        "Delete expired certificates.",
-    ),
-    public(
+    flag("tidy_cert_store", "Delete expired certificates."),
+    flag(
         "tidy_revoked_certs",
-        FieldKind::Boolean,
         "Delete the revocations of expired certificates.",
     )
     .formerly(&["tidy_revocation_list"]),
-    public(
+    flag(
         "tidy_expired_issuers",
-        FieldKind::Boolean,
         "Delete expired issuers, except the default one.",
     ),
-    public(
-        "tidy_acme",
-        FieldKind::Boolean,
-        "Delete unused ACME accounts.",
-    ),
-    public(
+    flag("tidy_acme", "Delete unused ACME accounts."),
+    duration(
         "safety_buffer",
-        FieldKind::Duration,
         "How long to keep expired certificates; 72 hours by default.",
     ),
-    public(
+    duration(
         "issuer_safety_buffer",
-        FieldKind::Duration,
         "How long to keep expired issuers; a year by default.",
     ),
-    public(
+    duration(
         "acme_account_safety_buffer",
-        FieldKind::Duration,
         "How long to keep unused ACME accounts; 30 days by default.",
     ),
 ];
@@ -94,10 +83,9 @@ const INERT: [Field; 8] = [
 const NO_COUNTS: &str = "The mount keeps no counts of certificates; list `certs` to count them.";
 const NO_STARTUP: &str = "Runs follow the cluster's schedule, not the start of a node.";
 const AUTOMATIC: [Field; 6] = [
-    public("enabled", FieldKind::Boolean, "Run regularly."),
-    public(
+    flag("enabled", "Enable auto-tidy."),
+    duration(
         "interval_duration",
-        FieldKind::Duration,
         "Time between runs; 12 hours by default.",
     ),
     inert(
@@ -128,25 +116,25 @@ const CONFIG_FIELDS: &[Field] = joined![AUTOMATIC, SETTINGS, INERT];
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "tidy",
-        "Deletes expired records.",
+        "Tidies the mount: deletes expired records.",
         joined![SETTINGS, INERT],
         &[Method::write(start)],
     ),
     Route::new(
         "tidy-status",
-        "Shows the current or last run.",
+        "Shows the current or last tidy operation.",
         &[],
         &[Method::read(status)],
     ),
     Route::new(
         "tidy-cancel",
-        "Stops the current run.",
+        "Cancels the current tidy operation.",
         &[],
         &[Method::write(cancel)],
     ),
     Route::new(
         "config/auto-tidy",
-        "Settings of regular runs.",
+        "Settings of auto-tidy.",
         CONFIG_FIELDS,
         &[Method::read(read_config), Method::write(write_config)],
     ),
@@ -179,6 +167,8 @@ impl Stored for AutoTidy {
         members: &["inert"],
     }];
 }
+
+const AUTO_TIDY: Singleton<AutoTidy> = Singleton::new("auto-tidy");
 
 impl Default for Settings {
     fn default() -> Self {
@@ -222,6 +212,8 @@ impl Stored for Progress {
     const VERSION: u8 = 1;
 }
 
+const PROGRESS: Singleton<Progress> = Singleton::new("tidy");
+
 impl Progress {
     const fn new(settings: Settings, started_ms: u64) -> Self {
         Self {
@@ -246,7 +238,7 @@ impl Progress {
         let is_old = |end_s: u64| end_s + settings.safety_buffer < now_s;
         let (read, next) = match self.phase {
             Phase::Certificates if settings.tidy_cert_store => {
-                let below = ctx.root().with("cert");
+                let below = CERTIFICATES.parent(ctx);
                 let page =
                     ctx.txn
                         .read_below::<StoredCertificate>(&below, &mut self.cursor, STEP)?;
@@ -339,32 +331,16 @@ fn remove_issuers(ctx: &mut Context<'_>, keep_s: u64) -> Result<(), Refusal> {
     authority::store(ctx, &authority)
 }
 
-fn load(ctx: &mut Context<'_>) -> Result<Option<Progress>, Refusal> {
-    let name = ctx.root().with("tidy");
-    Ok(ctx
-        .txn
-        .load::<Progress>(&name)?
-        .map(|found| (*found).clone()))
-}
-
-fn store(ctx: &mut Context<'_>, progress: &Progress) -> Result<(), Refusal> {
-    let name = ctx.root().with("tidy");
-    Ok(ctx.txn.store(&name, progress)?)
-}
-
-fn auto_tidy(ctx: &mut Context<'_>) -> Result<AutoTidy, Refusal> {
-    let name = ctx.root().with("auto-tidy");
-    let found = ctx.txn.load::<AutoTidy>(&name)?;
-    Ok(found.map(|found| (*found).clone()).unwrap_or_default())
-}
-
 fn start(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let wanted = updated(&Settings::default(), &call.fields)?;
     let now_ms = ctx.stamp_ms();
-    let running = load(ctx)?.filter(Progress::is_running);
+    let running = PROGRESS
+        .load(ctx)?
+        .map(Arc::unwrap_or_clone)
+        .filter(Progress::is_running);
     let mut progress = running.unwrap_or_else(|| Progress::new(wanted, now_ms));
     progress.step(ctx)?;
-    store(ctx, &progress)?;
+    PROGRESS.store(ctx, &progress)?;
     if !progress.is_running() {
         return Ok(Reply::none().warn("finished; see tidy-status"));
     }
@@ -377,31 +353,31 @@ fn start(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    match load(ctx)? {
+    match PROGRESS.load(ctx)? {
         Some(progress) => progress.shown(),
         None => Ok(Reply::json(serde_json::json!({ "state": "Inactive" }))),
     }
 }
 
 fn cancel(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let Some(mut progress) = load(ctx)? else {
+    let Some(mut progress) = PROGRESS.load(ctx)?.map(Arc::unwrap_or_clone) else {
         return Ok(Reply::json(serde_json::json!({ "state": "Inactive" })));
     };
     if progress.is_running() {
         progress.phase = Phase::Cancelled;
         progress.finished_ms = ctx.stamp_ms();
-        store(ctx, &progress)?;
+        PROGRESS.store(ctx, &progress)?;
     }
     progress.shown()
 }
 
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let config = auto_tidy(ctx)?;
+    let config = AUTO_TIDY.draft(ctx)?;
     shown_with(&config.settings, &config.inert, CONFIG_FIELDS)
 }
 
 fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut config = auto_tidy(ctx)?;
+    let mut config = AUTO_TIDY.draft(ctx)?;
     config.settings = updated(&config.settings, &call.fields)?;
     config.inert.update(CONFIG_FIELDS, &call.fields);
     if config.settings.interval_duration < 60 {
@@ -410,19 +386,18 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             "must be at least a minute",
         ));
     }
-    let name = ctx.root().with("auto-tidy");
-    ctx.txn.store(&name, &config)?;
+    AUTO_TIDY.store(ctx, &config)?;
     shown_with(&config.settings, &config.inert, CONFIG_FIELDS)
 }
 
 /// Continues a run, or starts one that is due. Returns whether more is to be done.
 pub(super) fn maintain(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
     let now_ms = ctx.now_ms();
-    let last = load(ctx)?;
+    let last = PROGRESS.load(ctx)?.map(Arc::unwrap_or_clone);
     let mut progress = match last {
         Some(running) if running.is_running() => running,
         last => {
-            let settings = auto_tidy(ctx)?.settings;
+            let settings = AUTO_TIDY.draft(ctx)?.settings;
             let last_ms = last.map_or(0, |last| last.finished_ms);
             if !settings.enabled || last_ms + settings.interval_duration * 1000 > now_ms {
                 return Ok(false);
@@ -431,6 +406,6 @@ pub(super) fn maintain(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
         }
     };
     progress.step(ctx)?;
-    store(ctx, &progress)?;
+    PROGRESS.store(ctx, &progress)?;
     Ok(progress.is_running())
 }

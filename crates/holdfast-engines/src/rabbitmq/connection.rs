@@ -1,10 +1,9 @@
 //! `config/connection` and `config/lease`.
 
-use crate::support::input;
-use crate::support::template;
-use holdfast_access::passwords;
+use crate::support::storage::Singleton;
+use crate::support::{input, password, template};
 use holdfast_barrier::Stored;
-use holdfast_connectors::rabbitmq::{Error, Server};
+use holdfast_connectors::rabbitmq::Server;
 use holdfast_contract::{BoxFuture, Call, Context, Lookup, LookupError, Refusal, Reply, Work};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -27,6 +26,8 @@ impl Stored for Connection {
     const VERSION: u8 = 1;
 }
 
+const CONNECTION: Singleton<Connection> = Singleton::new("connection");
+
 /// Seconds; 0 = those of the mount.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Terms {
@@ -38,6 +39,8 @@ impl Stored for Terms {
     const VERSION: u8 = 1;
 }
 
+pub(super) const TERMS: Singleton<Terms> = Singleton::new("lease");
+
 #[derive(Clone, PartialEq)]
 struct Check(Server);
 
@@ -46,22 +49,12 @@ impl Lookup for Check {
     const WORK: Work = Work::Network;
 
     fn run(&self) -> BoxFuture<'_, Result<(), LookupError>> {
-        Box::pin(async { self.0.check().await.map_err(failed) })
+        Box::pin(async { self.0.check().await.map_err(LookupError::failed) })
     }
 }
 
-pub(super) fn failed(why: Error) -> LookupError {
-    LookupError::Failed(why.to_string())
-}
-
-fn find(ctx: &mut Context<'_>) -> Result<Option<Arc<Connection>>, Refusal> {
-    let name = ctx.root().with("connection");
-    Ok(ctx.txn.load(&name)?)
-}
-
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Connection>, Refusal> {
-    let missing = || Refusal::Invalid("config/connection must be written first".to_owned());
-    find(ctx)?.ok_or_else(missing)
+    CONNECTION.require(ctx, "config/connection must be written first")
 }
 
 impl Connection {
@@ -86,15 +79,12 @@ impl Connection {
     }
 
     pub(super) fn new_password(&self, ctx: &mut Context<'_>) -> Result<Zeroizing<String>, Refusal> {
-        match passwords::generate(ctx.txn, ctx.namespace, &self.password_policy) {
-            Err(Refusal::NotFound) => Err(Refusal::field("password_policy", "does not exist")),
-            generated => generated,
-        }
+        password::generate(ctx, &self.password_policy)
     }
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let found = find(ctx)?.ok_or(Refusal::NotFound)?;
+    let found = CONNECTION.load(ctx)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(json!({
         "connection_uri": found.uri,
         "username": found.username,
@@ -104,8 +94,7 @@ pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let known = find(ctx)?;
-    let mut connection = known.map_or_else(Connection::default, |known| (*known).clone());
+    let mut connection = CONNECTION.draft(ctx)?;
     let before = (connection.uri.clone(), !connection.password.is_empty());
     for (field, target) in [
         ("connection_uri", &mut connection.uri),
@@ -135,8 +124,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     if call.fields.boolean("verify_connection").unwrap_or(true) {
         ctx.lookup(&Check(server))?;
     }
-    let name = ctx.root().with("connection");
-    ctx.txn.store(&name, &connection)?;
+    CONNECTION.store(ctx, &connection)?;
     Ok(if is_encrypted {
         Reply::none()
     } else {
@@ -144,29 +132,21 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     })
 }
 
-pub(super) fn terms(ctx: &mut Context<'_>) -> Result<Terms, Refusal> {
-    let name = ctx.root().with("lease");
-    let known = ctx.txn.load::<Terms>(&name)?;
-    Ok(known.map_or_else(Terms::default, |known| (*known).clone()))
-}
-
 pub(super) fn read_terms(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let terms = terms(ctx)?;
+    let terms = TERMS.draft(ctx)?;
     Ok(Reply::json(
         json!({ "ttl": terms.ttl_s, "max_ttl": terms.max_ttl_s }),
     ))
 }
 
 pub(super) fn write_terms(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut terms = terms(ctx)?;
-    for (field, target) in [("ttl", &mut terms.ttl_s), ("max_ttl", &mut terms.max_ttl_s)] {
-        let given = call.fields.duration(field);
-        *target = given.map_or(*target, |time| time.as_secs());
-    }
-    if terms.max_ttl_s > 0 && terms.ttl_s > terms.max_ttl_s {
-        return Err(Refusal::field("ttl", "must not exceed max_ttl"));
-    }
-    let name = ctx.root().with("lease");
-    ctx.txn.store(&name, &terms)?;
+    let mut terms = TERMS.draft(ctx)?;
+    input::ttls(
+        &call.fields,
+        input::TTLS,
+        &mut terms.ttl_s,
+        &mut terms.max_ttl_s,
+    )?;
+    TERMS.store(ctx, &terms)?;
     Ok(Reply::none())
 }

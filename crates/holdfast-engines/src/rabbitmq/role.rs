@@ -1,9 +1,10 @@
 //! `roles/{name}` and `creds/{name}`.
 
-use super::connection::{self, failed};
-use crate::support::input;
-use crate::support::listing;
-use holdfast_barrier::{Name, Stored};
+use super::connection;
+use crate::support::named::Named;
+use crate::support::storage::Collection;
+use crate::support::{input, object};
+use holdfast_barrier::Stored;
 use holdfast_connectors::rabbitmq::{Account, Permission, Server};
 use holdfast_contract::{
     BoxFuture, Call, Context, Fields, Lease, LeaseHandlers, Lookup, LookupError, NewLease, Object,
@@ -13,12 +14,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Maximum number of permissions of a role. Each is a request to the server.
+/// Maximum number of permissions per RabbitMQ role. Each costs a request to the server.
 const PERMISSIONS_MAX: usize = 64;
-/// Longest permissions of a role as JSON, in bytes.
+/// Maximum size of `vhosts` or `vhost_topics` of a RabbitMQ role in bytes, if sent as a string.
 const JSON_BYTES_MAX: usize = 64 * 1024;
 
 pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
@@ -45,7 +45,7 @@ struct TopicRights {
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Role {
+pub(super) struct Role {
     tags: String,
     vhosts: BTreeMap<String, Rights>,
     /// By virtual host and exchange.
@@ -79,7 +79,7 @@ impl Lookup for Change {
                 Self::Create(server, account) => server.create(account).await,
                 Self::Remove(server, name) => server.remove(name).await,
             };
-            done.map_err(failed)
+            done.map_err(LookupError::failed)
         })
     }
 }
@@ -106,37 +106,6 @@ impl Role {
     }
 }
 
-fn all(ctx: &Context<'_>) -> Name {
-    ctx.root().with("role")
-}
-
-fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = all(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
-
-pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    Ok(load(ctx, call.param("name"))?.is_some())
-}
-
-pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let all = all(ctx);
-    listing::list(ctx, call, &all)
-}
-
-pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(json!({
-        "tags": role.tags, "vhosts": role.vhosts, "vhost_topics": role.topics,
-    })))
-}
-
-pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = all(ctx).with(call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
-}
-
 /// Replaces a map if the field is given: as an object, or as its JSON text.
 fn map<T: DeserializeOwned + Default>(
     fields: &Fields,
@@ -158,41 +127,47 @@ fn map<T: DeserializeOwned + Default>(
     Ok(())
 }
 
-pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let known = load(ctx, call.param("name"))?;
-    let mut role = known.map_or_else(Role::default, |known| (*known).clone());
-    input::text(&call.fields, "tags", &mut role.tags)?;
-    map(&call.fields, "vhosts", &mut role.vhosts)?;
-    map(&call.fields, "vhost_topics", &mut role.topics)?;
-    let number = role.permissions().len();
-    if number == 0 && role.tags.is_empty() {
-        return Err(Refusal::field(
-            "vhosts",
-            "is required, unless there are tags",
-        ));
+impl Named for Role {
+    const ALL: Collection<Self> = Collection::new("role");
+
+    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+        Ok(Reply::json(json!({
+            "tags": self.tags, "vhosts": self.vhosts, "vhost_topics": self.topics,
+        })))
     }
-    if number > PERMISSIONS_MAX {
-        let text = format!("a role can have {PERMISSIONS_MAX} permissions");
-        return Err(Refusal::field("vhosts", &text));
+
+    fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        let mut role = Self::ALL.draft(ctx, call.param("name"))?;
+        input::text(&call.fields, "tags", &mut role.tags)?;
+        map(&call.fields, "vhosts", &mut role.vhosts)?;
+        map(&call.fields, "vhost_topics", &mut role.topics)?;
+        let number = role.permissions().len();
+        if number == 0 && role.tags.is_empty() {
+            return Err(Refusal::field(
+                "vhosts",
+                "is required, unless there are tags",
+            ));
+        }
+        if number > PERMISSIONS_MAX {
+            let text = format!("a role can have {PERMISSIONS_MAX} permissions");
+            return Err(Refusal::field("vhosts", &text));
+        }
+        Self::ALL.store(ctx, call.param("name"), &role)?;
+        Ok(Reply::none())
     }
-    let name = all(ctx).with(call.param("name"));
-    ctx.txn.store(&name, &role)?;
-    Ok(Reply::none())
 }
 
 /// Chooses name and password of a new account. The pipeline commits them, then calls [`create`].
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = call.param("name");
-    if load(ctx, role)?.is_none() {
-        return Err(Refusal::Invalid("unknown role".to_owned()));
-    }
+    Role::ALL.require(ctx, role, "unknown role")?;
     let connection = connection::load(ctx)?;
     let mut lease = NewLease::new(&Leased {
         name: connection.new_name(ctx, role)?,
         role: role.to_owned(),
     });
     lease.secret = connection.new_password(ctx)?;
-    let terms = connection::terms(ctx)?;
+    let terms = connection::TERMS.draft(ctx)?;
     (lease.ttl_s, lease.max_ttl_s) = (terms.ttl_s, terms.max_ttl_s);
     Ok(Reply::leased(Object::new(), lease))
 }
@@ -200,7 +175,7 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
 fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let leased: Leased = lease.data()?;
     // The role may have been changed since the lease was committed.
-    let role = load(ctx, &leased.role)?.ok_or(Refusal::Denied)?;
+    let role = Role::ALL.load(ctx, &leased.role)?.ok_or(Refusal::Denied)?;
     let account = Account {
         name: leased.name.clone(),
         password: Zeroizing::new(lease.secret.clone()),
@@ -209,9 +184,9 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     };
     let server = connection::load(ctx)?.server();
     ctx.lookup(&Change::Create(server, account))?;
-    Ok(Object::from_iter([
-        ("username".to_owned(), Json::from(leased.name)),
-        ("password".to_owned(), Json::from(lease.secret.as_str())),
+    Ok(object::of([
+        ("username", leased.name.into()),
+        ("password", lease.secret.as_str().into()),
     ]))
 }
 

@@ -1,16 +1,16 @@
 //! Who has read a credential since its last change. Times are recorded some minutes after the reads.
 
-use super::{Rotating, Rotation, all};
+use super::{Rotating, Rotation};
 use holdfast_barrier::Name;
 use holdfast_contract::{Context, LastRead, Refusal, SecretRead};
 
 /// Stands for tokens without an identity.
 const NOBODY: &str = "tokens without identity";
-/// Maximum number of consumers in a list.
+/// Maximum number of consumers per credential that `sys/rotations` checks for a stale read.
 const SHOWN_MAX: usize = 100;
 
 fn reads<R: Rotating>(ctx: &Context<'_>, name: &str) -> Name {
-    let kind = format!("{}-read", R::RECORDS);
+    let kind = format!("{}-read", R::RECORDS.folder);
     ctx.root().with(kind).with(name)
 }
 
@@ -19,7 +19,7 @@ pub(crate) fn read_by<R: Rotating>(ctx: &Context<'_>, name: &str) -> SecretRead 
     let identity = ctx.caller.and_then(|caller| caller.identity.as_ref());
     let consumer = identity.map_or(NOBODY, |identity| &identity.name);
     SecretRead {
-        secret: all::<R>(ctx).with(name),
+        secret: R::RECORDS.parent(ctx).with(name),
         time: reads::<R>(ctx, name).with(consumer),
         at_ms: ctx.stamp_ms(),
         place: None,

@@ -17,31 +17,33 @@
 mod consumers;
 mod safeguards;
 mod schedule;
+pub(crate) mod static_role;
 mod status;
 mod steps;
 
 pub(crate) use consumers::read_by;
-pub(crate) use safeguards::{GRACE, SAFEGUARDS};
+pub(crate) use safeguards::SAFEGUARDS;
 pub(crate) use schedule::{SCHEDULE, Schedule};
 pub(crate) use status::list;
 pub(crate) use steps::{advance, run_due, store};
 
-use holdfast_barrier::{Name, Stored};
+use crate::support::storage::Collection;
+use holdfast_barrier::Stored;
 use holdfast_contract::{Context, Fields, Object, Pause, Refusal};
-use safeguards::Safeguards;
+use safeguards::{GRACE, Safeguards};
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of records of a mount. The job reads all of them.
+/// Maximum number of static roles, KV rotations or root rotations per mount. The rotation job reads
+/// all of them.
 const RECORDS_MAX: usize = 1_000;
 /// How often a client's request waits for the end of a change. This takes two seconds.
 const PAUSES: u32 = 20;
 
 /// A record with a credential that is changed regularly.
 pub(crate) trait Rotating: Stored + Clone {
-    /// The name below that of the mount that contains the records.
-    const RECORDS: &'static str;
+    /// Where the records are stored.
+    const RECORDS: Collection<Self>;
     /// The job that calls [`run_due`].
     const JOB: &'static str;
     /// The route on which clients read the credential, without the record's name.
@@ -282,34 +284,25 @@ impl Rotation {
     }
 }
 
-/// The name that contains all records.
-pub(crate) fn all<R: Rotating>(ctx: &Context<'_>) -> Name {
-    ctx.root().with(R::RECORDS)
-}
-
-pub(crate) fn load<R: Rotating>(
-    ctx: &mut Context<'_>,
-    name: &str,
-) -> Result<Option<Arc<R>>, Refusal> {
-    let name = all::<R>(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
-
 /// Deletes a record. The accounts remain in the other system.
 pub(crate) fn delete<R: Rotating>(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
     consumers::forget_all::<R>(ctx, name)?;
-    let name = all::<R>(ctx).with(name);
-    Ok(ctx.txn.delete(&name)?)
+    R::RECORDS.delete(ctx, name)
 }
 
 /// Refuses a new record if the mount has too many.
 pub(crate) fn check_number<R: Rotating>(ctx: &mut Context<'_>) -> Result<(), Refusal> {
-    let all = all::<R>(ctx);
-    if ctx.txn.count_below(&all, RECORDS_MAX)? < RECORDS_MAX {
+    if !R::RECORDS.has_at_least(ctx, RECORDS_MAX)? {
         return Ok(());
     }
     let text = format!("a mount can have {RECORDS_MAX} of these; use another mount");
     Err(Refusal::Invalid(text))
+}
+
+/// The job of an engine that only rotates records of one type. Returns the time until the next run.
+pub(crate) fn run_job<R: Rotating>(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
+    let next_ms = run_due::<R>(ctx)?;
+    Ok(wait(ctx, next_ms))
 }
 
 /// The time from now until a job's next work.

@@ -1,60 +1,52 @@
 //! What limits the harm of a change: a grace period, a canary that gets the new credential first, a check, and a webhook.
 
+use crate::support::fields::{duration, secret, text};
 use crate::support::input;
 use holdfast_connectors::http::{Request, origin};
 use holdfast_contract::{
-    BoxFuture, Context, Field, FieldKind, Fields, Lookup, LookupError, Object, Refusal, Work,
+    BoxFuture, Context, Field, Fields, Lookup, LookupError, Object, Refusal, Work,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 const GRACE_S: u64 = 60 * 60;
 const CANARY_S: u64 = 10 * 60;
+/// Maximum `canary_period` of a rotation in seconds.
 const CANARY_S_MAX: u64 = 24 * 60 * 60;
-/// How often a notice is sent until the webhook accepts it, and the time between attempts.
+/// Maximum number of attempts to deliver a rotation notification. It is then logged and dropped.
 const NOTICES_MAX: u32 = 5;
 const NOTICE_RETRY_MS: u64 = 60 * 1000;
 
 /// For engines whose accounts have one credential at a time.
 pub(crate) const SAFEGUARDS: [Field; 3] = [
-    Field::new(
+    secret(
         "check_url",
-        FieldKind::Text,
-        "Address that must answer GET with a status of 200 to 299 after a change, except the first one; otherwise the old credential is restored.",
+        "Health check URL that must answer GET with 2xx after each rotation but the first; otherwise the rotation is rolled back.",
     ),
-    Field::new(
+    secret(
         "notify_url",
-        FieldKind::Text,
-        "Address that gets a POST after each change and each failed one. It contains no secret.",
+        "Webhook URL that gets a POST after each successful or failed rotation. The body contains no secret.",
     ),
-    Field::new(
+    text(
         "webhook_ca",
-        FieldKind::Text,
-        "CA certificates of these addresses (PEM); by default those of the operating system.",
-    )
-    .public(),
+        "CA certificates for the webhook URLs (PEM); by default those of the operating system.",
+    ),
 ];
 
 /// For engines in which the previous credential can stay valid.
 pub(crate) const GRACE: [Field; 3] = [
-    Field::new(
+    duration(
         "grace_period",
-        FieldKind::Duration,
-        "How long the previous credential stays valid after a change, if it is not replaced; an hour by default.",
-    )
-    .public(),
-    Field::new(
+        "How long the previous credential stays valid after a rotation, if it is not replaced; an hour by default.",
+    ),
+    text(
         "canary",
-        FieldKind::Text,
         "Name of the entity that gets a new credential before all others.",
-    )
-    .public(),
-    Field::new(
+    ),
+    duration(
         "canary_period",
-        FieldKind::Duration,
         "How long only the canary gets the new credential; ten minutes by default.",
-    )
-    .public(),
+    ),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -87,9 +79,8 @@ pub(super) struct Notice {
 impl Safeguards {
     /// Changes what the fields contain.
     pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        let seconds = |field| fields.duration(field).map(|time| time.as_secs());
-        self.grace_s = seconds("grace_period").or(self.grace_s);
-        self.canary_s = seconds("canary_period").or(self.canary_s);
+        self.grace_s = fields.seconds("grace_period").or(self.grace_s);
+        self.canary_s = fields.seconds("canary_period").or(self.canary_s);
         if self.canary_s.is_some_and(|time| time > CANARY_S_MAX) {
             return Err(Refusal::field("canary_period", "must be at most 24 hours"));
         }
@@ -178,7 +169,7 @@ impl Safeguards {
             Err(Refusal::Upstream(why)) => {
                 notice.attempts += 1;
                 if notice.attempts == NOTICES_MAX {
-                    tracing::warn!(path = message.path, error = %why, "notice of a rotation not delivered");
+                    tracing::warn!(path = message.path, error = %why, "failed to deliver a rotation notification");
                     return Ok(None);
                 }
                 notice.due_ms = ctx.now_ms().saturating_add(NOTICE_RETRY_MS);
@@ -253,7 +244,5 @@ impl Lookup for Message {
 /// Sends a request that must succeed.
 async fn answered(request: Request) -> Result<(), LookupError> {
     let answer = request.send().await.and_then(|answer| answer.successful());
-    answer
-        .map(drop)
-        .map_err(|why| LookupError::Failed(why.to_string()))
+    answer.map(drop).map_err(LookupError::failed)
 }

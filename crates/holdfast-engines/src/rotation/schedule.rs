@@ -1,37 +1,34 @@
 //! When credentials are changed: after a period, or at scheduled times.
 
+use crate::support::fields::{duration, text};
 use chrono::{DateTime, Utc};
 use croner::Cron;
-use holdfast_contract::{Field, FieldKind, Fields, Object, Refusal};
+use holdfast_contract::{Field, Fields, Object, Refusal};
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
+/// Minimum `rotation_period` in seconds.
 const PERIOD_S_MIN: u64 = 5;
+/// Minimum `rotation_window` in seconds.
 const WINDOW_S_MIN: u64 = 60 * 60;
-/// Longest schedule, in bytes.
+/// Maximum size of a `rotation_schedule` in bytes.
 const CRON_BYTES_MAX: usize = 256;
 /// Stands for schedules without a next time, such as the 30th of February.
 const YEAR_MS: u64 = 365 * 24 * 60 * 60 * 1000;
 
 pub(crate) const SCHEDULE: [Field; 3] = [
-    Field::new(
+    duration(
         "rotation_period",
-        FieldKind::Duration,
-        "Time between changes; at least 5 seconds.",
-    )
-    .public(),
-    Field::new(
+        "Time between rotations; at least 5 seconds.",
+    ),
+    text(
         "rotation_schedule",
-        FieldKind::Text,
-        "Times of the changes in the form of cron, in UTC; instead of a period.",
-    )
-    .public(),
-    Field::new(
+        "Cron schedule of rotations in UTC, instead of a period.",
+    ),
+    duration(
         "rotation_window",
-        FieldKind::Duration,
-        "How long after a scheduled time a change can begin; at least an hour.",
-    )
-    .public(),
+        "How long after a scheduled time a rotation may begin; at least an hour.",
+    ),
 ];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,15 +43,11 @@ pub(crate) struct Schedule {
 impl Schedule {
     /// Changes what the fields contain.
     pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        let period = fields
-            .duration("rotation_period")
-            .map(|time| time.as_secs());
+        let period = fields.seconds("rotation_period");
         let cron = fields
             .text("rotation_schedule")
             .filter(|text| !text.is_empty());
-        let window = fields
-            .duration("rotation_window")
-            .map(|time| time.as_secs());
+        let window = fields.seconds("rotation_window");
         if period.is_some_and(|period| period > 0) && cron.is_some() {
             let text = "cannot be combined with rotation_period";
             return Err(Refusal::field("rotation_schedule", text));
@@ -89,12 +82,8 @@ impl Schedule {
         fields: &Fields,
     ) -> Result<Option<Self>, Refusal> {
         let mut schedule = known.unwrap_or_default();
-        let period = fields
-            .duration("rotation_period")
-            .map(|time| time.as_secs());
-        let window = fields
-            .duration("rotation_window")
-            .map(|time| time.as_secs());
+        let period = fields.seconds("rotation_period");
+        let window = fields.seconds("rotation_window");
         let cron = fields.text("rotation_schedule");
         if period == Some(0) {
             schedule.period_s = 0;

@@ -1,11 +1,11 @@
 //! The state of all rotated credentials of a mount, for `sys/rotations`.
 
-use super::{RECORDS_MAX, Rotating, Rotation, Stage, all, consumers};
+use super::{RECORDS_MAX, Rotating, Rotation, Stage, consumers};
 use holdfast_contract::{Context, Refusal, RotationStatus};
 
 /// The state of each credential of one kind of record, by name.
 pub(crate) fn list<R: Rotating>(ctx: &mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal> {
-    let all = all::<R>(ctx);
+    let all = R::RECORDS.parent(ctx);
     let mut found = Vec::new();
     // A transaction cannot verify the reads of so many records, and a list does not need it.
     let mut records = ctx

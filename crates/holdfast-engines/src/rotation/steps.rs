@@ -1,19 +1,19 @@
 //! The steps of a change. Each runs in its own transaction.
 
 use super::safeguards::Event;
-use super::{Credential, Rotating, Rotation, Stage, all, consumers, load};
+use super::{Credential, Rotating, Rotation, Stage, consumers};
 use holdfast_barrier::Tally;
 use holdfast_contract::{Context, Refusal, Reply};
 use holdfast_lease::jobs;
-use serde_json::json;
 
 /// Maximum number of records for which one run of the job does a step.
 const STEPS_AT_ONCE: usize = 8;
 /// Base delay after a failure. It doubles with each consecutive failure.
 pub(super) const RETRY_MS: u64 = 10_000;
-/// Number of attempts to set the same secret. Repeating it is safer than another one while an attempt may still arrive.
+/// Maximum number of attempts to set one new password of a static role before another is generated.
+/// Retrying is safer than a new password while an earlier attempt may still arrive.
 const SAME_SECRET_MAX: u32 = 4;
-/// Maximum delay after a failure.
+/// Maximum backoff after a failed rotation in milliseconds.
 const RETRY_MS_MAX: u64 = 60 * 60 * 1000;
 
 /// Stores a record and makes sure that the job runs when it is due.
@@ -22,8 +22,7 @@ pub(crate) fn store<R: Rotating>(
     name: &str,
     record: &R,
 ) -> Result<(), Refusal> {
-    let name = all::<R>(ctx).with(name);
-    ctx.txn.store(&name, record)?;
+    R::RECORDS.store(ctx, name, record)?;
     let wake_ms = record.rotation().wake_ms(ctx);
     let (namespace, mount) = (ctx.namespace, ctx.mount.id);
     Ok(jobs::run_by(ctx.txn, namespace, mount, R::JOB, wake_ms)?)
@@ -46,7 +45,7 @@ pub(crate) fn advance<R: Rotating>(
             // The next credential may replace this one.
             (rotation.previous, rotation.ends_ms) = (Credential::default(), 0);
             rotation.stage = Stage::Chosen;
-            again()
+            Reply::again()
         }
         Stage::Chosen => {
             let next = record.rotation().next.clone();
@@ -66,12 +65,12 @@ pub(crate) fn advance<R: Rotating>(
                 return finish(ctx, name, record);
             }
             rotation.stage = Stage::Trial;
-            again()
+            Reply::again()
         }
         // A snapshot from during the trial was restored, and this credential may have been replaced after it.
         Stage::Trial if record.rotation().is_outdated(ctx) => {
             record.rotation_mut().stage = Stage::Chosen;
-            again()
+            Reply::again()
         }
         Stage::Trial => match record.rotation().safeguards.check(ctx) {
             Err(Refusal::Upstream(why)) => undo(record.rotation_mut(), why),
@@ -103,17 +102,10 @@ pub(crate) fn advance<R: Rotating>(
     Ok(reply)
 }
 
-fn again() -> Reply {
-    Reply {
-        again: true,
-        ..Reply::none()
-    }
-}
-
 fn undo(rotation: &mut Rotation, why: String) -> Reply {
     rotation.stage = Stage::Undone;
     rotation.error = why;
-    again()
+    Reply::again()
 }
 
 /// Offers the next credential to the canary only.
@@ -171,17 +163,15 @@ pub(crate) fn run_due<R: Rotating>(ctx: &mut Context<'_>) -> Result<Option<u64>,
     let now_ms = ctx.now_ms();
     let mut next_ms = None;
     let mut left = STEPS_AT_ONCE;
-    let all = all::<R>(ctx);
-    for child in ctx.txn.list(&all)? {
-        let name = &child.segment;
-        let Some(record) = load::<R>(ctx, name)? else {
+    for name in &R::RECORDS.names(ctx)? {
+        let Some(record) = R::RECORDS.load(ctx, name)? else {
             continue;
         };
         let mut wake_ms = record.rotation().wake_ms(ctx);
         if wake_ms <= now_ms && left > 0 {
             left -= 1;
             run_one(ctx, name, (*record).clone())?;
-            let stored = load::<R>(ctx, name)?;
+            let stored = R::RECORDS.load(ctx, name)?;
             wake_ms = stored.map_or(u64::MAX, |record| record.rotation().wake_ms(ctx));
         }
         next_ms = Some(next_ms.unwrap_or(u64::MAX).min(wake_ms));
@@ -257,10 +247,7 @@ fn give_up<R: Rotating>(
     record.settle(ctx, name, false)?;
     ctx.txn.tally(Tally::RotationFailed);
     store(ctx, name, &record)?;
-    Ok(Reply {
-        status: Some(502),
-        ..Reply::bare(json!({ "errors": [text] }))
-    })
+    Ok(Reply::bad_gateway(&text))
 }
 
 impl Rotation {

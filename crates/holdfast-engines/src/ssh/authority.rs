@@ -1,20 +1,19 @@
 //! `config/ca` and `public_key`: the key that signs certificates.
 
 use super::key::{Signer, parse_private, public_key, public_text};
-use crate::support::fields::{SNAPSHOT, public, refused};
-use crate::support::input::pem_error;
+use crate::support::fields::{SNAPSHOT, flag, number, refused, secret, text};
+use crate::support::input::{self, pem_error};
 use crate::support::new_key::{generate, key_type};
-use holdfast_barrier::{Name, Stored};
-use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Guard, Method, Refusal, Reply, Route,
-};
+use crate::support::storage::Singleton;
+use holdfast_barrier::Stored;
+use holdfast_contract::{Call, Context, FieldKind, Fields, Guard, Method, Refusal, Reply, Route};
 use holdfast_keys::{KeyType, PemKind, PrivateKey, pem_block};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use ssh_key::{HashAlg, PublicKey};
 use std::sync::Arc;
 
-/// Maximum length of a key in bytes.
+/// Maximum size of an SSH key in a request in bytes.
 pub(super) const KEY_BYTES_MAX: usize = 16 * 1024;
 
 const NO_MANAGED_KEY: &str = "The SSH CA cannot use a key in a hardware security module.";
@@ -22,31 +21,23 @@ const NO_MANAGED_KEY: &str = "The SSH CA cannot use a key in a hardware security
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "config/ca",
-        "The key that signs certificates. It is generated or imported, and cannot be read.",
+        "The SSH CA key. It is generated or imported, and only its public key can be read.",
         &[
-            public(
-                "generate_signing_key",
-                FieldKind::Boolean,
-                "Generate the key; true by default.",
-            ),
-            public(
+            flag("generate_signing_key", "Generate the key; true by default."),
+            text(
                 "key_type",
-                FieldKind::Text,
                 "Type of a generated key: `ssh-rsa` (default), `ssh-ed25519`, `ecdsa-sha2-nistp256`, `-nistp384` or `-nistp521`; also `rsa`, `ed25519` or `ec`.",
             ),
-            public(
+            number(
                 "key_bits",
-                FieldKind::Integer,
                 "Size of a generated key: 2048, 3072 or 4096 (default) for RSA; 256 (default), 384 or 521 for `ec`.",
             ),
-            Field::new(
+            secret(
                 "private_key",
-                FieldKind::Text,
                 "A private key to import, in OpenSSH's format or PEM, without a passphrase.",
             ),
-            public(
+            text(
                 "public_key",
-                FieldKind::Text,
                 "The public key of an imported private key; checked if given.",
             ),
             refused("managed_key_name", FieldKind::Text, NO_MANAGED_KEY),
@@ -81,6 +72,8 @@ impl Stored for Authority {
     const VERSION: u8 = 1;
 }
 
+const CA: Singleton<Authority> = Singleton::new("ca");
+
 impl Authority {
     /// Signs with this key. `algorithm` is a role's `algorithm_signer`.
     pub(super) fn signer(&self, algorithm: &str) -> Result<Signer<'_>, Refusal> {
@@ -98,15 +91,9 @@ impl Authority {
     }
 }
 
-fn name(ctx: &Context<'_>) -> Name {
-    ctx.root().with("ca")
-}
-
 /// The signing key. Terraform recognises the text of the error.
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Authority>, Refusal> {
-    let name = name(ctx);
-    let missing = || Refusal::Invalid("keys haven't been configured yet".to_owned());
-    ctx.txn.load(&name)?.ok_or_else(missing)
+    CA.require(ctx, "keys haven't been configured yet")
 }
 
 fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -115,21 +102,18 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn read_text(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let name = name(ctx);
-    let authority = ctx.txn.load::<Authority>(&name)?;
+    let authority = CA.load(ctx)?;
     let authority = authority.ok_or(Refusal::NotFound)?;
     Ok(Reply::text("text/plain", authority.public_key.as_str()))
 }
 
 fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let name = name(ctx);
-    ctx.txn.delete(&name)?;
+    CA.delete(ctx)?;
     Ok(Reply::none())
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = name(ctx);
-    if ctx.txn.contains(&name)? {
+    if CA.exists(ctx)? {
         let text = "keys are already configured; delete them before reconfiguring";
         return Err(Refusal::Invalid(text.to_owned()));
     }
@@ -152,7 +136,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let broken = |_| Refusal::Internal("the key has no SSH form");
     let public_key = public_text(public_key(&key).map_err(broken)?).map_err(broken)?;
     let reply = Reply::json(json!({ "public_key": public_key }));
-    ctx.txn.store(&name, &Authority { key, public_key })?;
+    CA.store(ctx, &Authority { key, public_key })?;
     Ok(reply)
 }
 
@@ -172,10 +156,7 @@ fn generated_type(fields: &Fields) -> Result<KeyType, Refusal> {
 
 fn import(fields: &Fields) -> Result<PrivateKey, Refusal> {
     let text = fields.text("private_key").unwrap_or_default();
-    if text.len() > KEY_BYTES_MAX {
-        let what = format!("is longer than {KEY_BYTES_MAX} bytes");
-        return Err(Refusal::field("private_key", &what));
-    }
+    input::check_length("private_key", text, KEY_BYTES_MAX)?;
     let what = "must be an RSA key with 2048, 3072 or 4096 bits, an ECDSA or an Ed25519 key in PEM, without a passphrase";
     let block = pem_block(text, &[PemKind::PrivateKey]).map_err(pem_error("private_key"))?;
     let key = parse_private(&block).map_err(|_| Refusal::field("private_key", what))?;

@@ -3,13 +3,14 @@
 use super::authority::{self, KEY_BYTES_MAX};
 use super::key::{private_text, public_key};
 use super::principals::principals;
-use super::role::{self, ROLE, Role};
-use crate::support::fields::{public, text_map};
+use super::role::{self, Role};
+use crate::support::fields::{ROLE, duration, list, map, number, secret, text};
+use crate::support::input::text_map;
 use crate::support::new_key::{generate, key_type};
 use data_encoding::HEXLOWER;
 use holdfast_access::templates;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Identity, Method, Refusal, Reply, Route, join,
+    Call, Context, Field, Fields, Identity, Method, Refusal, Reply, Route, join,
 };
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -18,45 +19,30 @@ use ssh_key::certificate::{Builder, CertType};
 use ssh_key::public::KeyData;
 use std::collections::BTreeMap;
 
-/// Maximum length of a key id in bytes.
+/// Maximum size of the key ID of an SSH certificate in bytes.
 const KEY_ID_BYTES_MAX: usize = 1024;
 
 static COMMON: [Field; 7] = [
     ROLE,
-    public(
+    list(
         "valid_principals",
-        FieldKind::TextList,
-        "Users or hosts for which the certificate is valid.",
+        "Principals (users or hosts) of the certificate.",
     ),
-    public("cert_type", FieldKind::Text, "`user` (default) or `host`."),
-    public(
-        "ttl",
-        FieldKind::Duration,
-        "Time to live; that of the role if missing.",
-    ),
-    public(
-        "key_id",
-        FieldKind::Text,
-        "The certificate's id in the logs of sshd.",
-    ),
-    public(
+    text("cert_type", "`user` (default) or `host`."),
+    duration("ttl", "TTL; the role's by default."),
+    text("key_id", "The certificate's ID in the logs of sshd."),
+    map(
         "critical_options",
-        FieldKind::TextMap,
         "Critical options, such as `force-command`.",
     ),
-    public(
-        "extensions",
-        FieldKind::TextMap,
-        "Extensions, such as `permit-pty`.",
-    ),
+    map("extensions", "Extensions, such as `permit-pty`."),
 ];
 
 static SIGN: [Field; 8] = join(
     // Not public, because people paste private keys by mistake.
-    [Field::new(
+    [secret(
         "public_key",
-        FieldKind::Text,
-        "The public key to certify, as in `authorized_keys`.",
+        "The public key to sign, as in `authorized_keys`.",
     )
     .required()],
     COMMON,
@@ -64,14 +50,12 @@ static SIGN: [Field; 8] = join(
 
 static ISSUE: [Field; 9] = join(
     [
-        public(
+        text(
             "key_type",
-            FieldKind::Text,
             "Type of the key: `rsa` (default), `ec` or `ed25519`.",
         ),
-        public(
+        number(
             "key_bits",
-            FieldKind::Integer,
             "Size of the key: 2048 (default), 3072 or 4096 for `rsa`; 256 (default), 384 or 521 for `ec`.",
         ),
     ],
@@ -81,13 +65,13 @@ static ISSUE: [Field; 9] = join(
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "sign/{name}",
-        "Certifies a public key.",
+        "Signs an SSH public key.",
         &SIGN,
         &[Method::write(sign)],
     ),
     Route::new(
         "issue/{name}",
-        "Generates a key and certifies it.",
+        "Generates an SSH key pair and signs it.",
         &ISSUE,
         &[Method::write(issue)],
     ),

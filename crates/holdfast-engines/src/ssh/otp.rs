@@ -3,23 +3,27 @@
 //! A password is usable once: `verify` reads and deletes its record in one transaction. Only a hash of it is stored.
 
 use super::principals::{allows_user, default_users};
-use super::role::{self, ROLE, Role};
-use crate::support::fields::{public, texts};
+use super::role::{self, Role};
+use crate::support::fields::{ROLE, list, secret, text};
+use crate::support::input::texts;
+use crate::support::named::Named;
+use crate::support::object;
+use crate::support::storage::Singleton;
 use data_encoding::HEXLOWER;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Lease, LeaseHandlers, Method, NewLease, Refusal, Reply,
-    Route, admits,
+    Call, Context, Field, Guard, Lease, LeaseHandlers, Method, NewLease, Refusal, Reply, Route,
+    admits,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::net::IpAddr;
 
 /// With this text instead of a password, Vault's PAM helper tests its connection.
 const ECHO: (&str, &str) = ("verify-echo-request", "verify-echo-response");
 
-const IP: Field = public("ip", FieldKind::Text, "IP address of the host.").required();
+const IP: Field = text("ip", "IP address of the host.").required();
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
@@ -28,9 +32,8 @@ pub(super) static ROUTES: &[Route] = &[
         &[
             ROLE,
             IP,
-            public(
+            text(
                 "username",
-                FieldKind::Text,
                 "User on the host; the role's default_user if missing.",
             ),
         ],
@@ -39,7 +42,7 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "verify",
         "Checks a one-time password. It is then no longer valid.",
-        &[Field::new("otp", FieldKind::Text, "The one-time password.").required()],
+        &[secret("otp", "The one-time password.").required()],
         &[Method::write(verify)],
     )
     .guard(Guard::Open),
@@ -52,9 +55,8 @@ pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "config/zeroaddress",
         "The roles whose one-time passwords may be requested for any address.",
-        &[public(
+        &[list(
             "roles",
-            FieldKind::TextList,
             "Names of the roles. Their cidr_list is ignored.",
         )],
         &[
@@ -105,6 +107,8 @@ impl Stored for ZeroAddress {
     const VERSION: u8 = 1;
 }
 
+const ZERO_ADDRESS: Singleton<ZeroAddress> = Singleton::new("zero-address");
+
 fn unused(ctx: &Context<'_>, hash: &str) -> Name {
     ctx.root().with("otp").with(hash)
 }
@@ -129,7 +133,7 @@ fn admits_address(zero: &ZeroAddress, name: &str, role: &Role, ip: IpAddr) -> bo
 fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::require(ctx, call, "otp")?;
     let ip = address(call)?;
-    let zero = load_zero(ctx)?;
+    let zero = ZERO_ADDRESS.draft(ctx)?;
     if !admits_address(&zero, call.param("name"), &role, ip) {
         let text = "is not in the role's cidr_list, and the role is not in config/zeroaddress";
         return Err(Refusal::field("ip", text));
@@ -163,18 +167,15 @@ fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         created_ms: ctx.stamp_ms(),
         expires_ms: ctx.stamp_ms().saturating_add(valid_ms),
     };
-    let data = json!({
-        "key": password,
-        "key_type": "otp",
-        "username": record.user,
-        "ip": record.ip,
-        "port": role.port,
-    });
     let name = unused(ctx, &hash(&password));
     ctx.txn.store(&name, &record)?;
-    let Json::Object(data) = data else {
-        return Err(Refusal::Internal("a response is an object"));
-    };
+    let data = object::of([
+        ("key", password.into()),
+        ("key_type", "otp".into()),
+        ("username", record.user.into()),
+        ("ip", record.ip.into()),
+        ("port", role.port.into()),
+    ]);
     Ok(Reply::leased(data, lease))
 }
 
@@ -204,11 +205,11 @@ fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
 
 fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let ip = address(call)?;
-    let zero = load_zero(ctx)?;
+    let zero = ZERO_ADDRESS.draft(ctx)?;
     let mut found = Vec::new();
-    for name in role::names(ctx)? {
+    for name in Role::ALL.names(ctx)? {
         let denied = (ctx.denies)(&format!("{}creds/{name}", ctx.mount.path));
-        let role = role::load(ctx, &name)?;
+        let role = Role::ALL.load(ctx, &name)?;
         if !denied && role.is_some_and(|role| admits_address(&zero, &name, &role, ip)) {
             found.push(name);
         }
@@ -216,18 +217,8 @@ fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::json(json!({ "roles": found })))
 }
 
-fn zero_name(ctx: &Context<'_>) -> Name {
-    ctx.root().with("zero-address")
-}
-
-fn load_zero(ctx: &mut Context<'_>) -> Result<ZeroAddress, Refusal> {
-    let name = zero_name(ctx);
-    let found = ctx.txn.load::<ZeroAddress>(&name)?;
-    Ok(found.map_or_else(ZeroAddress::default, |found| (*found).clone()))
-}
-
 fn read_zero(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let zero = load_zero(ctx)?;
+    let zero = ZERO_ADDRESS.draft(ctx)?;
     if zero.roles.is_empty() {
         return Err(Refusal::NotFound);
     }
@@ -237,30 +228,27 @@ fn read_zero(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn write_zero(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let roles = texts(&call.fields, "roles")?.to_vec();
     for name in &roles {
-        let role = role::load(ctx, name)?;
+        let role = Role::ALL.load(ctx, name)?;
         if role.is_none_or(|role| role.key_type != "otp") {
             let text = "contains a name that is not a role with the key_type otp";
             return Err(Refusal::field("roles", text));
         }
     }
-    let name = zero_name(ctx);
-    ctx.txn.store(&name, &ZeroAddress { roles })?;
+    ZERO_ADDRESS.store(ctx, &ZeroAddress { roles })?;
     Ok(Reply::none())
 }
 
 fn delete_zero(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let name = zero_name(ctx);
-    ctx.txn.delete(&name)?;
+    ZERO_ADDRESS.delete(ctx)?;
     Ok(Reply::none())
 }
 
 /// Removes a deleted role from the list, so that a new role with its name does not inherit the right.
 pub(super) fn forget_role(ctx: &mut Context<'_>, role: &str) -> Result<(), Refusal> {
-    let mut zero = load_zero(ctx)?;
+    let mut zero = ZERO_ADDRESS.draft(ctx)?;
     if zero.roles.iter().any(|name| name == role) {
         zero.roles.retain(|name| name != role);
-        let name = zero_name(ctx);
-        ctx.txn.store(&name, &zero)?;
+        ZERO_ADDRESS.store(ctx, &zero)?;
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! The users and hosts that a role allows.
 
 use super::role::Role;
-use crate::support::fields::texts;
+use crate::support::input::texts;
 use holdfast_access::templates;
 use holdfast_contract::{Fields, Identity, Refusal};
 

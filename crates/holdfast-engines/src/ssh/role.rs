@@ -1,9 +1,12 @@
 //! Roles: which certificates and one-time passwords may be requested.
 
 use super::otp;
-use crate::support::fields::{in_path, public, updated};
+use crate::support::fields::{ROLE, duration, flag, list, map, number, public, text, to_object};
+use crate::support::input::{self, updated};
 use crate::support::listing::{self, AFTER, LIMIT};
-use holdfast_barrier::{Name, Stored};
+use crate::support::named::{self, Named};
+use crate::support::storage::Collection;
+use holdfast_barrier::Stored;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, check_networks,
 };
@@ -12,32 +15,10 @@ use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) const ROLE: Field = in_path("name", "Name of the role.");
-
-/// Maximum length of a role's name in bytes.
+/// Maximum size of an SSH role name in bytes.
 const NAME_BYTES_MAX: usize = 256;
-/// Maximum number of key types and of sizes for each.
+/// Maximum number of sizes per key type in `allowed_user_key_lengths` of an SSH role.
 const KEY_LENGTHS_MAX: usize = 32;
-
-const fn flag(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Boolean, help)
-}
-
-const fn list(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::TextList, help)
-}
-
-const fn text(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Text, help)
-}
-
-const fn map(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::TextMap, help)
-}
-
-const fn time(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Duration, help)
-}
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
@@ -46,17 +27,11 @@ pub(super) static ROUTES: &[Route] = &[
         &[AFTER, LIMIT],
         &[Method::list(list_roles)],
     ),
-    Route::new(
+    named::route::<Role>(
         "roles/{name}",
         "A role: which certificates or one-time passwords may be requested.",
         FIELDS,
-        &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
-        ],
-    )
-    .exists(exists),
+    ),
 ];
 
 /// The members of [`Role`] have the same names, except `allowed_user_key_lengths`.
@@ -121,7 +96,7 @@ static FIELDS: &[Field] = &[
     flag("allow_host_certificates", "Allow certificates of hosts."),
     flag(
         "allow_user_key_ids",
-        "Allow requests to choose the key id, which sshd logs.",
+        "Allow requests to choose the key ID, which sshd logs.",
     ),
     flag(
         "allow_empty_principals",
@@ -129,31 +104,27 @@ static FIELDS: &[Field] = &[
     ),
     text(
         "key_id_format",
-        "Template for key ids, with `{{token_display_name}}`, `{{role_name}}` and `{{public_key_hash}}`.",
+        "Template for key IDs, with `{{token_display_name}}`, `{{role_name}}` and `{{public_key_hash}}`.",
     ),
     text(
         "algorithm_signer",
         "How an RSA key signs: `rsa-sha2-256` (default) or `rsa-sha2-512`.",
     ),
-    time(
+    duration(
         "not_before_duration",
-        "How far validity begins in the past; 30 seconds by default.",
+        "How far certificates are backdated; 30 seconds by default.",
     ),
-    time("ttl", "Default time to live; that of the mount if missing."),
-    time(
-        "max_ttl",
-        "Maximum time to live; that of the mount if missing.",
-    ),
-    public(
+    duration("ttl", "Default TTL; the mount's by default."),
+    duration("max_ttl", "Maximum TTL; the mount's by default."),
+    number(
         "port",
-        FieldKind::Integer,
         "Port of the hosts, as information for clients; 22 by default.",
     ),
     list(
         "cidr_list",
-        "Networks of the hosts for which one-time passwords may be requested.",
+        "CIDR blocks of the hosts for which one-time passwords may be requested.",
     ),
-    list("exclude_cidr_list", "Networks within them to exclude."),
+    list("exclude_cidr_list", "CIDR blocks to exclude."),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -219,31 +190,6 @@ impl Role {
         check_networks("cidr_list", &self.cidr_list)?;
         check_networks("exclude_cidr_list", &self.exclude_cidr_list)
     }
-
-    /// The role as Vault shows it: lists are texts with commas, and only members that apply.
-    fn show(&self) -> Result<Object, Refusal> {
-        let Ok(Json::Object(mut data)) = serde_json::to_value(self) else {
-            return Err(Refusal::Internal("role without a JSON form"));
-        };
-        for value in data.values_mut() {
-            if let Json::Array(list) = value {
-                let texts: Vec<&str> = list.iter().filter_map(Json::as_str).collect();
-                *value = Json::from(texts.join(","));
-            }
-        }
-        let lengths = data.shift_remove("key_lengths").unwrap_or_default();
-        if self.key_type == "ca" {
-            data.insert("allowed_user_key_lengths".to_owned(), lengths);
-            data.retain(|name, _| !name.contains("cidr") && name != "port");
-        } else {
-            data.retain(|name, value| match name.as_str() {
-                "key_type" | "default_user" | "allowed_users" | "port" => true,
-                "ttl" | "max_ttl" => *value != 0,
-                name => name.contains("cidr"),
-            });
-        }
-        Ok(data)
-    }
 }
 
 /// The sizes in the field `allowed_user_key_lengths`.
@@ -280,24 +226,13 @@ fn key_lengths(fields: &Fields) -> Result<BTreeMap<String, Vec<u64>>, Refusal> {
     })
 }
 
-fn roles(ctx: &Context<'_>) -> Name {
-    ctx.root().with("role")
-}
-
-/// The role with this name.
-pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = roles(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
-
 /// The role of a request for credentials of this type.
 pub(super) fn require(
     ctx: &mut Context<'_>,
     call: &Call,
     kind: &str,
 ) -> Result<Arc<Role>, Refusal> {
-    let role = load(ctx, call.param("name"))?;
-    let role = role.ok_or_else(|| Refusal::Invalid("the role does not exist".to_owned()))?;
+    let role = Role::ALL.require(ctx, call.param("name"), "the role does not exist")?;
     if role.key_type != kind {
         let text = format!("the role does not have the key_type {kind}");
         return Err(Refusal::Invalid(text));
@@ -305,61 +240,61 @@ pub(super) fn require(
     Ok(role)
 }
 
-/// The names of all roles.
-pub(super) fn names(ctx: &mut Context<'_>) -> Result<Vec<String>, Refusal> {
-    let roles = roles(ctx);
-    let found = ctx.txn.list(&roles)?;
-    Ok(found.into_iter().map(|child| child.segment).collect())
-}
-
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = roles(ctx).with(call.param("name"));
-    Ok(ctx.txn.contains(&name)?)
-}
-
 fn list_roles(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let all = roles(ctx);
-    let names = listing::children(ctx, call, &all)?;
+    let names = listing::children(ctx, call, &Role::ALL.parent(ctx))?;
     let mut details = Object::new();
     for name in &names {
-        if let Some(role) = load(ctx, name)? {
+        if let Some(role) = Role::ALL.load(ctx, name)? {
             details.insert(name.clone(), json!({ "key_type": role.key_type }));
         }
     }
-    let mut reply = Reply::keys(names)?;
-    if let Some(data) = &mut reply.data {
-        data.insert("key_info".to_owned(), Json::Object(details));
+    Ok(Reply::keys(names)?.with("key_info", details))
+}
+
+impl Named for Role {
+    const ALL: Collection<Self> = Collection::new("role");
+
+    /// The role as Vault shows it: lists are texts with commas, and only members that apply.
+    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+        let mut data = to_object(self)?;
+        for value in data.values_mut() {
+            if let Json::Array(list) = value {
+                let texts: Vec<&str> = list.iter().filter_map(Json::as_str).collect();
+                *value = Json::from(texts.join(","));
+            }
+        }
+        let lengths = data.shift_remove("key_lengths").unwrap_or_default();
+        if self.key_type == "ca" {
+            data.insert("allowed_user_key_lengths".to_owned(), lengths);
+            data.retain(|name, _| !name.contains("cidr") && name != "port");
+        } else {
+            data.retain(|name, value| match name.as_str() {
+                "key_type" | "default_user" | "allowed_users" | "port" => true,
+                "ttl" | "max_ttl" => *value != 0,
+                name => name.contains("cidr"),
+            });
+        }
+        Ok(Reply::data(data))
     }
-    Ok(reply)
-}
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::data(role.show()?))
-}
-
-/// Replaces the whole role, as in Vault.
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    if call.param("name").len() > NAME_BYTES_MAX {
-        let text = format!("is longer than {NAME_BYTES_MAX} bytes");
-        return Err(Refusal::field("name", &text));
+    /// Replaces the whole role, as in Vault.
+    fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        input::check_length("name", call.param("name"), NAME_BYTES_MAX)?;
+        let initial = Self {
+            not_before_duration: 30,
+            port: 22,
+            ..Self::default()
+        };
+        let mut role = updated(&initial, &call.fields)?;
+        role.key_lengths = key_lengths(&call.fields)?;
+        role.check()?;
+        Self::ALL.store(ctx, call.param("name"), &role)?;
+        Ok(Reply::none())
     }
-    let initial = Role {
-        not_before_duration: 30,
-        port: 22,
-        ..Role::default()
-    };
-    let mut role: Role = updated(&initial, &call.fields)?;
-    role.key_lengths = key_lengths(&call.fields)?;
-    role.check()?;
-    let name = roles(ctx).with(call.param("name"));
-    ctx.txn.store(&name, &role)?;
-    Ok(Reply::none())
-}
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = roles(ctx).with(call.param("name"));
-    ctx.txn.delete(&name)?;
-    otp::forget_role(ctx, call.param("name"))?;
-    Ok(Reply::none())
+    fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        Self::ALL.delete(ctx, call.param("name"))?;
+        otp::forget_role(ctx, call.param("name"))?;
+        Ok(Reply::none())
+    }
 }

@@ -19,6 +19,7 @@ pub(crate) trait Task<By>: Clone + PartialEq + Send + Sync + 'static {
     fn run(&self, by: &By) -> impl Future<Output = Result<Self::Answer, Error>> + Send;
 }
 
+#[derive(PartialEq)]
 struct Question<By, T>(Arc<By>, T);
 
 impl<By, T: Clone> Clone for Question<By, T> {
@@ -27,21 +28,12 @@ impl<By, T: Clone> Clone for Question<By, T> {
     }
 }
 
-impl<By: PartialEq, T: PartialEq> PartialEq for Question<By, T> {
-    fn eq(&self, other: &Self) -> bool {
-        (&self.0, &self.1) == (&other.0, &other.1)
-    }
-}
-
 impl<By: PartialEq + Send + Sync + 'static, T: Task<By>> Lookup for Question<By, T> {
     type Answer = T::Answer;
     const WORK: Work = T::WORK;
 
     fn run(&self) -> BoxFuture<'_, Result<T::Answer, LookupError>> {
-        Box::pin(async {
-            let done = self.1.run(&self.0).await;
-            done.map_err(|why| LookupError::Failed(why.to_string()))
-        })
+        Box::pin(async { self.1.run(&self.0).await.map_err(LookupError::failed) })
     }
 }
 

@@ -1,26 +1,55 @@
-//! Declarations of fields, and settings whose members are named like the fields.
+//! Declarations of fields. [`super::input`] reads their values.
 
-use holdfast_contract::{Field, FieldKind, Fields, InertFields, Refusal, Reply, Value};
+use holdfast_contract::{Field, FieldKind, InertFields, Object, Refusal, Reply};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
-use std::collections::BTreeMap;
 
-/// Maximum number of entries in a list.
-const LIST_MAX: usize = 256;
-/// Maximum length of a text in bytes.
-const TEXT_BYTES_MAX: usize = 2048;
-/// Maximum length of a list in bytes, so that a role fits in a record many times.
-const LIST_BYTES_MAX: usize = 32 * 1024;
-
+/// A field whose value may appear in audit records. The functions below are short forms of it.
 pub(crate) const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
     Field::new(name, kind, help).public()
 }
 
+pub(crate) const fn text(name: &'static str, help: &'static str) -> Field {
+    public(name, FieldKind::Text, help)
+}
+
+pub(crate) const fn flag(name: &'static str, help: &'static str) -> Field {
+    public(name, FieldKind::Boolean, help)
+}
+
+pub(crate) const fn number(name: &'static str, help: &'static str) -> Field {
+    public(name, FieldKind::Integer, help)
+}
+
+pub(crate) const fn duration(name: &'static str, help: &'static str) -> Field {
+    public(name, FieldKind::Duration, help)
+}
+
+pub(crate) const fn list(name: &'static str, help: &'static str) -> Field {
+    public(name, FieldKind::TextList, help)
+}
+
+pub(crate) const fn map(name: &'static str, help: &'static str) -> Field {
+    public(name, FieldKind::TextMap, help)
+}
+
+/// A string that audit records show only as a keyed hash.
+pub(crate) const fn secret(name: &'static str, help: &'static str) -> Field {
+    Field::new(name, FieldKind::Text, help)
+}
+
+/// Like [`secret`], for a list of database statements.
+pub(crate) const fn statements(name: &'static str, help: &'static str) -> Field {
+    Field::new(name, FieldKind::StatementList, help)
+}
+
 /// Name of a role, issuer or key.
 pub(crate) const fn in_path(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Text, help).in_path()
+    text(name, help).in_path()
 }
+
+/// The path parameter of all routes with a role.
+pub(crate) const ROLE: Field = in_path("name", "Name of the role.");
 
 /// Go's zero value of a type, as JSON. It is Vault's default of most fields.
 const fn zero(kind: FieldKind) -> &'static str {
@@ -116,9 +145,8 @@ pub(crate) const FEDERATION: [Field; 2] = [
 
 /// Vault Enterprise's access to a loaded snapshot. The pipeline handles `read_snapshot_id`.
 pub(crate) const SNAPSHOT: [Field; 2] = [
-    public(
+    text(
         "read_snapshot_id",
-        FieldKind::Text,
         "Read from this loaded snapshot; only for key-value secrets.",
     )
     .in_query(),
@@ -130,96 +158,26 @@ pub(crate) const SNAPSHOT: [Field; 2] = [
     .in_query(),
 ];
 
+/// The members of `settings` as a JSON object.
+pub(crate) fn to_object(settings: &impl Serialize) -> Result<Object, Refusal> {
+    match serde_json::to_value(settings) {
+        Ok(Json::Object(data)) => Ok(data),
+        _ => Err(Refusal::Internal("settings have no JSON form")),
+    }
+}
+
+/// A response with settings.
+pub(crate) fn shown(settings: &impl Serialize) -> Result<Reply, Refusal> {
+    to_object(settings).map(Reply::data)
+}
+
 /// A response with settings, and with the inert and refused fields among `declared`.
 pub(crate) fn shown_with(
     settings: &impl Serialize,
     inert: &InertFields,
     declared: &[Field],
 ) -> Result<Reply, Refusal> {
-    let mut data = serde_json::to_value(settings)
-        .map_err(|_| Refusal::Internal("settings have no JSON form"))?;
+    let mut data = Json::Object(to_object(settings)?);
     inert.show(declared, &mut data);
     Ok(Reply::json(data))
-}
-
-/// Replaces the members that a request contains. The members of `settings` must have the types of the fields. Fields with
-/// any JSON are left to the caller.
-pub(crate) fn updated<T: Serialize + DeserializeOwned>(
-    settings: &T,
-    fields: &Fields,
-) -> Result<T, Refusal> {
-    let broken = |_| Refusal::Internal("settings differ from their fields");
-    let mut json = serde_json::to_value(settings).map_err(broken)?;
-    for (name, value) in fields.iter() {
-        let member = json.get_mut(name);
-        if let Some(member) = member.filter(|_| !matches!(value, Value::Json(_))) {
-            check_size(name, value)?;
-            *member = to_json(name, value)?;
-        }
-    }
-    serde_json::from_value(json).map_err(broken)
-}
-
-fn check_size(name: &str, value: &Value) -> Result<(), Refusal> {
-    let (longest, total, count) = match value {
-        Value::Text(text) => (text.len(), text.len(), 1),
-        Value::TextList(list) => {
-            let longest = list.iter().map(String::len).max().unwrap_or_default();
-            (longest, list.iter().map(String::len).sum(), list.len())
-        }
-        Value::TextMap(map) => {
-            let sizes = map.iter().map(|(key, value)| key.len() + value.len());
-            (
-                sizes.clone().max().unwrap_or_default(),
-                sizes.sum(),
-                map.len(),
-            )
-        }
-        _ => return Ok(()),
-    };
-    if count > LIST_MAX || longest > TEXT_BYTES_MAX || total > LIST_BYTES_MAX {
-        let text = format!(
-            "has more than {LIST_MAX} entries, {TEXT_BYTES_MAX} bytes in one, or {LIST_BYTES_MAX} in all"
-        );
-        return Err(Refusal::field(name, &text));
-    }
-    Ok(())
-}
-
-fn to_json(name: &str, value: &Value) -> Result<Json, Refusal> {
-    Ok(match value {
-        Value::Text(text) => Json::from(text.as_str()),
-        Value::Integer(number) => {
-            let number = u64::try_from(*number);
-            Json::from(number.map_err(|_| Refusal::field(name, "must not be negative"))?)
-        }
-        Value::Boolean(flag) => Json::from(*flag),
-        Value::Duration(duration) => Json::from(duration.as_secs()),
-        Value::TextList(list) => Json::from(list.clone()),
-        Value::IntegerList(list) => Json::from(list.clone()),
-        Value::TextMap(map) => {
-            let members = map
-                .iter()
-                .map(|(key, value)| (key.clone(), value.as_str().into()));
-            Json::Object(members.collect())
-        }
-        Value::Json(json) => json.clone(),
-    })
-}
-
-/// A list in a request, within the limits of settings.
-pub(crate) fn texts<'a>(fields: &'a Fields, name: &str) -> Result<&'a [String], Refusal> {
-    if let Some(value) = fields.get(name) {
-        check_size(name, value)?;
-    }
-    Ok(fields.texts(name).unwrap_or_default())
-}
-
-/// An object with texts in a request, within the limits of settings.
-pub(crate) fn text_map(fields: &Fields, name: &str) -> Result<BTreeMap<String, String>, Refusal> {
-    if let Some(value) = fields.get(name) {
-        check_size(name, value)?;
-    }
-    let given = fields.text_map(name).unwrap_or_default();
-    Ok(given.iter().cloned().collect())
 }

@@ -1,24 +1,18 @@
 //! LIST and SCAN: sorted keys with paging. Directories have a trailing slash.
 
+use crate::support::fields::{number, text};
 use holdfast_barrier::Name;
-use holdfast_contract::{Call, Context, Field, FieldKind, Refusal, Reply};
+use holdfast_contract::{Call, Context, Field, Refusal, Reply};
 use holdfast_types::limits::LIST_KEYS_MAX;
 
 /// The field `after`.
-pub(crate) const AFTER: Field = Field::new(
-    "after",
-    FieldKind::Text,
-    "For lists: return only keys after this one.",
-)
-.public()
-.in_query();
+pub(crate) const AFTER: Field =
+    text("after", "For lists: return only keys after this one.").in_query();
 /// The field `limit`.
-pub(crate) const LIMIT: Field = Field::new(
+pub(crate) const LIMIT: Field = number(
     "limit",
-    FieldKind::Integer,
     "For lists: maximum number of keys to return; unlimited if missing, zero or negative.",
 )
-.public()
 .in_query();
 
 /// A page of the keys directly below a name.

@@ -21,7 +21,7 @@ pub(crate) fn key_type(kind: &str, bits: u64) -> Result<KeyType, Refusal> {
 
 /// A new RSA key. Finding its primes takes up to seconds.
 #[derive(Clone, PartialEq)]
-struct GenerateRsa(KeyType);
+struct GenerateRsa(KeyType, String);
 
 impl Lookup for GenerateRsa {
     type Answer = PrivateKey;
@@ -38,10 +38,20 @@ impl Lookup for GenerateRsa {
     }
 }
 
+/// Generates an RSA key in a lookup. `purpose` must differ for each key of a request, because equal
+/// lookups get the same answer.
+pub(crate) fn rsa(
+    ctx: &mut Context<'_>,
+    kind: KeyType,
+    purpose: String,
+) -> Result<PrivateKey, Refusal> {
+    Ok((*ctx.lookup(&GenerateRsa(kind, purpose))?).clone())
+}
+
 /// Generates a key. A request gets one key of each type: a certificate for it may be signed by a lookup.
 pub(crate) fn generate(ctx: &mut Context<'_>, kind: KeyType) -> Result<PrivateKey, Refusal> {
     if matches!(kind, KeyType::Rsa2048 | KeyType::Rsa3072 | KeyType::Rsa4096) {
-        return Ok((*ctx.lookup(&GenerateRsa(kind))?).clone());
+        return rsa(ctx, kind, String::new());
     }
     let key = ctx.once(kind.name(), |txn| {
         PrivateKey::generate(kind, &mut |buffer| txn.fill_random(buffer))

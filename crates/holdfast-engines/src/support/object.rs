@@ -1,8 +1,14 @@
-//! Stores JSON objects as text, so that numbers keep their exact digits.
+//! JSON objects. They are stored as text, so that numbers keep their exact digits.
 
 use holdfast_barrier::{Name, Txn};
-use holdfast_contract::{Object, Refusal};
+use holdfast_contract::{Call, Object, Refusal, Reply};
+use serde_json::Value as Json;
 use zeroize::Zeroizing;
+
+/// An object with these members, for the data of a response.
+pub(crate) fn of<const N: usize>(members: [(&str, Json); N]) -> Object {
+    Object::from_iter(members.map(|(name, value)| (name.to_owned(), value)))
+}
 
 /// Reads an object, if it exists.
 pub(crate) fn read(txn: &mut Txn, name: &Name) -> Result<Option<Object>, Refusal> {
@@ -20,4 +26,13 @@ pub(crate) fn read(txn: &mut Txn, name: &Name) -> Result<Option<Object>, Refusal
 pub(crate) fn write(txn: &mut Txn, name: &Name, object: &Object) -> Result<(), Refusal> {
     let text = serde_json::to_vec(object).expect("a JSON object can always be serialized");
     Ok(txn.put(name, Zeroizing::new(text))?)
+}
+
+/// Handles a write whose payload replaces the whole object.
+pub(crate) fn replace(txn: &mut Txn, name: &Name, call: &Call) -> Result<Reply, Refusal> {
+    if call.fields.payload().is_empty() {
+        return Err(Refusal::Invalid("missing data fields".to_owned()));
+    }
+    write(txn, name, call.fields.payload())?;
+    Ok(Reply::none())
 }

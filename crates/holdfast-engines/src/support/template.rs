@@ -13,15 +13,15 @@ use sha2::{Digest, Sha256};
 use std::cell::Cell;
 use time::OffsetDateTime;
 
-/// Longest template, in bytes.
+/// Maximum size of a username, name or LDIF template in bytes.
 const TEMPLATE_BYTES_MAX: usize = 64 * 1024;
-/// Most bytes of all values that one evaluation computes, including intermediate ones.
+/// Maximum total size of the values that one evaluation of a template computes in bytes.
 pub(crate) const COMPUTED_BYTES_MAX: usize = 256 * 1024;
-/// Deepest nesting of parentheses.
+/// Maximum nesting depth of parentheses in a template.
 const DEPTH_MAX: u32 = 8;
-/// Longest name, in characters.
+/// Maximum length of a generated username in characters.
 const NAME_MAX: usize = 255;
-/// Minimum number of random characters in a name.
+/// Minimum number of random characters in a generated username.
 const RANDOM_MIN: usize = 8;
 const LETTERS: &[u8; 62] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789";
 

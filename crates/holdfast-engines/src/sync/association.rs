@@ -1,14 +1,13 @@
 //! `associations`: which secrets are copied, and whether the copies are up to date.
 
 use super::copy::{self, Copy, Status};
-use super::{ASSOCIATIONS_MAX, NAMESPACES_MAX, destination, root, source, used, with_name};
-use crate::support::fields::public;
+use super::{ASSOCIATIONS_MAX, NAME, NAMESPACES_MAX, destination, root, source, used};
+use crate::support::fields::{flag, in_path, text};
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, MountEntry, Object, Refusal, Reply, Route, mounts,
+    Call, Context, Field, Method, MountEntry, Object, Refusal, Reply, Route, mounts,
 };
-use holdfast_types::rfc3339_sortable;
-use holdfast_types::{MountId, NamespaceId};
+use holdfast_types::{MountId, NamespaceId, rfc3339_sortable};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
@@ -18,76 +17,65 @@ const CHECK_MS: u64 = 30 * 60 * 1000;
 /// Base delay after an error. It doubles with each further one.
 pub(super) const RETRY_MS: u64 = 10_000;
 
-const TYPE: Field = public("type", FieldKind::Text, "Type of the destination.").in_path();
-const MOUNT: Field = public(
-    "mount",
-    FieldKind::Text,
-    "Path of the KV engine, such as `secret`.",
-)
-.required();
-const SECRET_NAME: Field = public(
-    "secret_name",
-    FieldKind::Text,
-    "Path of the secret in the engine.",
-)
-.required();
+const TYPE: Field = in_path("type", "Type of the destination.");
+const MOUNT: Field = text("mount", "Path of the KV engine, such as `secret`.").required();
+const SECRET_NAME: Field = text("secret_name", "Path of the secret in the engine.").required();
 
-static ALL_FIELDS: [Field; 2] = with_name::<1, 2>([TYPE]);
-static SET_FIELDS: [Field; 5] = with_name::<4, 5>([
+static ALL_FIELDS: &[Field] = &[TYPE, NAME];
+static SET_FIELDS: &[Field] = &[
     TYPE,
     MOUNT,
     SECRET_NAME,
-    public(
+    flag(
         "force",
-        FieldKind::Boolean,
-        "Replace what somebody else has stored or changed there.",
+        "Overwrite a value that was created or changed outside of sync.",
     ),
-]);
-static REMOVE_FIELDS: [Field; 6] = with_name::<5, 6>([
+    NAME,
+];
+static REMOVE_FIELDS: &[Field] = &[
     TYPE,
     MOUNT,
     SECRET_NAME,
-    public(
+    flag(
         "delete_copy",
-        FieldKind::Boolean,
-        "Delete the copy. Otherwise it stays, and is not kept up to date any more.",
+        "Delete the synced copy. Otherwise it stays and is no longer updated.",
     ),
-    public(
+    flag(
         "force",
-        FieldKind::Boolean,
         "Delete the copy even if somebody else has changed it.",
     ),
-]);
+    NAME,
+];
 
 /// The routes for secrets with copies, below `sys/`.
 pub static ROUTES: &[Route] = &[
     Route::new(
         "sync/destinations/{type}/{name}/associations",
-        "Shows which secrets are copied to a destination, and whether the copies are up to date.",
-        &ALL_FIELDS,
+        "Shows the associations of a destination and their sync status.",
+        ALL_FIELDS,
         &[Method::read(read)],
     ),
     Route::new(
         "sync/destinations/{type}/{name}/associations/set",
-        "Copies a secret and keeps the copy up to date, or compares it now. The caller must be allowed to read the secret.",
-        &SET_FIELDS,
+        "Syncs a secret to a destination, or checks an existing association now. The caller must be allowed to read the secret.",
+        SET_FIELDS,
         &[Method::write(set)],
     ),
     Route::new(
         "sync/destinations/{type}/{name}/associations/remove",
-        "Ends the copying of a secret.",
-        &REMOVE_FIELDS,
+        "Removes an association, which stops the sync of a secret.",
+        REMOVE_FIELDS,
         &[Method::write(remove)],
     ),
     Route::new(
         "sync/associations",
-        "Lists all secrets with copies.",
+        "Lists all synced secrets.",
         &[],
         &[Method::list(list)],
     ),
     Route::new(
         "sync/associations/destinations",
-        "Shows where a secret is copied to.",
+        "Shows the sync destinations of a secret.",
         &[MOUNT, SECRET_NAME],
         &[Method::read(destinations)],
     ),
@@ -362,10 +350,7 @@ pub(super) fn end(ctx: &mut Context<'_>, associations: &[Association]) -> Result
         ends.due_ms = due_ms;
         store(ctx, &ends)?;
     }
-    Ok(Reply {
-        again: true,
-        ..Reply::none()
-    })
+    Ok(Reply::again())
 }
 
 /// Deletes an association. Its copies stay.
@@ -481,13 +466,10 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         info.insert(path.clone(), secret);
     }
     let secrets = info.len();
-    let mut reply = Reply::keys(info.keys().cloned().collect())?;
-    if let Some(data) = &mut reply.data {
-        data.insert("key_info".to_owned(), Json::Object(info));
-        data.insert("total_associations".to_owned(), total.into());
-        data.insert("total_secrets".to_owned(), secrets.into());
-    }
-    Ok(reply)
+    Ok(Reply::keys(info.keys().cloned().collect())?
+        .with("key_info", info)
+        .with("total_associations", total)
+        .with("total_secrets", secrets))
 }
 
 fn destinations(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -15,11 +15,12 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use zeroize::Zeroizing;
 
-/// Most keys of a secret with copies of their own.
+/// Maximum number of keys per secret that is synced with the granularity `secret-key`.
 const KEYS_MAX: usize = 100;
-/// Most copies of a secret, with those of former keys.
+/// Maximum number of synced copies per secret and destination, including those of removed keys.
 const COPIES_MAX: usize = 1000;
-/// How long after its announcement a write can reach a destination that only shows times. Includes differences between clocks.
+/// Maximum time in milliseconds that a sync write may take to reach a destination that reports only
+/// modification times, including clock skew. A later write counts as an outside change.
 const WRITE_MS_MAX: u64 = 60_000;
 
 /// What is known about a copy.

@@ -6,12 +6,13 @@ use super::kinds::{
     self, AWS_FIELDS, AZURE_FIELDS, GITHUB_FIELDS, GITLAB_FIELDS, GOOGLE_FIELDS, KUBERNETES_FIELDS,
     Kind,
 };
-use super::{copy, names, root, source, with_name};
-use crate::support::fields::public;
+use super::{NAME, copy, names, root, source};
+use crate::support::fields::{flag, in_path};
+use crate::support::input;
 use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, Value, mounts,
+    Call, Context, Field, Method, Object, Refusal, Reply, Route, Value, mounts,
 };
 use holdfast_types::{MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -19,31 +20,29 @@ use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Most destinations in a namespace.
+/// Maximum number of sync destinations per namespace.
 const DESTINATIONS_MAX: usize = 1000;
-/// Longest name in bytes.
+/// Maximum size of the name of a sync destination in bytes.
 const NAME_BYTES_MAX: usize = 128;
-/// Longest setting in bytes.
+/// Maximum size of a setting of a sync destination in bytes.
 const TEXT_BYTES_MAX: usize = 32 * 1024;
 /// Copies that are deleted before the next transaction.
 const DELETED_AT_ONCE: usize = 8;
 
-const TYPE: Field = public(
+const TYPE: Field = in_path(
     "type",
-    FieldKind::Text,
     "Type: `aws-sm`, `azure-kv`, `gcp-sm`, `gh`, `gitlab` or `k8s`.",
-)
-.in_path();
+);
 
-static DELETE_FIELDS: [Field; 4] = with_name::<3, 4>([
+static DELETE_FIELDS: &[Field] = &[
     TYPE,
-    public("purge", FieldKind::Boolean, "Delete the copies too."),
-    public(
+    flag("purge", "Delete the copies too."),
+    flag(
         "force_delete",
-        FieldKind::Boolean,
-        "Forget the secrets that are copied there. Their copies stay.",
+        "Remove the associations too. The synced copies stay.",
     ),
-]);
+    NAME,
+];
 
 static WRITE: [Method; 1] = [Method::write(write)];
 
@@ -55,7 +54,7 @@ const fn of_kind(pattern: &'static str, summary: &'static str, fields: &'static 
 pub static ROUTES: &[Route] = &[
     Route::new(
         "sync/destinations",
-        "Lists the systems that get copies of secrets.",
+        "Lists the sync destinations.",
         &[],
         &[Method::list(list)],
     ),
@@ -67,38 +66,38 @@ pub static ROUTES: &[Route] = &[
     ),
     of_kind(
         "sync/destinations/aws-sm/{name}",
-        "Copies secrets to AWS Secrets Manager.",
-        &AWS_FIELDS,
+        "Syncs secrets to AWS Secrets Manager.",
+        AWS_FIELDS,
     ),
     of_kind(
         "sync/destinations/azure-kv/{name}",
-        "Copies secrets to Azure Key Vault.",
-        &AZURE_FIELDS,
+        "Syncs secrets to Azure Key Vault.",
+        AZURE_FIELDS,
     ),
     of_kind(
         "sync/destinations/gcp-sm/{name}",
-        "Copies secrets to Google Secret Manager.",
-        &GOOGLE_FIELDS,
+        "Syncs secrets to Google Secret Manager.",
+        GOOGLE_FIELDS,
     ),
     of_kind(
         "sync/destinations/gh/{name}",
-        "Copies secrets to GitHub Actions.",
-        &GITHUB_FIELDS,
+        "Syncs secrets to GitHub Actions.",
+        GITHUB_FIELDS,
     ),
     of_kind(
         "sync/destinations/gitlab/{name}",
-        "Copies secrets to masked variables of GitLab CI/CD.",
-        &GITLAB_FIELDS,
+        "Syncs secrets to masked variables of GitLab CI/CD.",
+        GITLAB_FIELDS,
     ),
     of_kind(
         "sync/destinations/k8s/{name}",
-        "Copies secrets to Kubernetes Secrets.",
-        &KUBERNETES_FIELDS,
+        "Syncs secrets to Kubernetes Secrets.",
+        KUBERNETES_FIELDS,
     ),
     Route::new(
         "sync/destinations/{type}/{name}",
         "Shows or deletes a destination.",
-        &DELETE_FIELDS,
+        DELETE_FIELDS,
         &[Method::read(read), Method::delete(delete)],
     ),
 ];
@@ -149,17 +148,11 @@ impl Destination {
                 Some(Value::Boolean(flag)) => flag.to_string(),
                 _ => continue,
             };
-            if text.len() > TEXT_BYTES_MAX {
-                let text = format!("is longer than {TEXT_BYTES_MAX} bytes");
-                return Err(Refusal::field(field.name, &text));
-            }
+            input::check_length(field.name, &text, TEXT_BYTES_MAX)?;
             self.settings.insert(field.name.to_owned(), text);
         }
         if let Some(template) = fields.text("secret_name_template") {
-            if template.len() > 1024 {
-                let text = "is longer than 1024 bytes";
-                return Err(Refusal::field("secret_name_template", text));
-            }
+            input::check_length("secret_name_template", template, 1024)?;
             template.clone_into(&mut self.template);
         }
         self.by_key = match fields.text("granularity") {
@@ -193,10 +186,7 @@ fn name(namespace: NamespaceId, id: &(String, String)) -> Name {
 pub(super) fn id(call: &Call) -> Result<(String, String), Refusal> {
     let kind = call.path.segments().nth(2).unwrap_or_default();
     let name = call.param("name");
-    if name.len() > NAME_BYTES_MAX {
-        let text = format!("is longer than {NAME_BYTES_MAX} bytes");
-        return Err(Refusal::field("name", &text));
-    }
+    input::check_length("name", name, NAME_BYTES_MAX)?;
     Ok((kinds::find(kind)?.name.to_owned(), name.to_owned()))
 }
 
@@ -238,23 +228,16 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         total += names.len();
         kinds.insert(format!("{}/", kind.segment), names.into());
     }
-    let mut reply = Reply::keys(kinds.keys().cloned().collect())?;
-    if let Some(data) = &mut reply.data {
-        data.insert("key_info".to_owned(), Json::Object(kinds));
-        data.insert("total_destinations".to_owned(), total.into());
-    }
-    Ok(reply)
+    Ok(Reply::keys(kinds.keys().cloned().collect())?
+        .with("key_info", kinds)
+        .with("total_destinations", total))
 }
 
 fn list_kind(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let names = ctx.txn.list(&all(ctx.namespace).with(call.param("type")))?;
     let names: Vec<String> = names.into_iter().map(|name| name.segment).collect();
     let total = names.len();
-    let mut reply = Reply::keys(names)?;
-    if let Some(data) = &mut reply.data {
-        data.insert("total_destinations".to_owned(), total.into());
-    }
-    Ok(reply)
+    Ok(Reply::keys(names)?.with("total_destinations", total))
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -307,7 +290,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut destination = known.as_deref().cloned().unwrap_or_default();
     kind.name.clone_into(&mut destination.kind);
     destination.change(kind, call)?;
-    crate::support::input::ca_pem(&call.fields, "ca_cert", &mut String::new())?;
+    input::ca_pem(&call.fields, "ca_cert", &mut String::new())?;
     destination.connect(ctx.namespace)?;
     let present = association::of_destination(ctx, &id)?;
     if let Some(known) = &known {

@@ -1,11 +1,11 @@
 //! The types of destinations, with their settings.
 
+use super::NAME;
 use super::connect::{self, Settings};
 use super::names::{Case, Names};
-use super::with_name;
-use crate::support::fields::public;
+use crate::support::fields::{flag, joined, list, secret, text};
 use holdfast_connectors::secret_store::SecretStore;
-use holdfast_contract::{Field, FieldKind, Refusal, join};
+use holdfast_contract::{Field, Refusal};
 
 /// A type of destinations.
 pub(super) struct Kind {
@@ -24,14 +24,6 @@ pub(super) struct Kind {
     pub(super) connect: fn(&Settings<'_>) -> Result<SecretStore, Refusal>,
 }
 
-const fn credential(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Text, help)
-}
-
-const fn text(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Text, help)
-}
-
 const CA_CERT: Field = text(
     "ca_cert",
     "Trusted CA certificates (PEM); by default those of the operating system.",
@@ -41,42 +33,32 @@ const CA_CERT: Field = text(
 const OPTIONS: [Field; 3] = [
     text(
         "secret_name_template",
-        "Template for the names of new copies, such as `{{ .MountPath }}/{{ .SecretPath }}`.",
+        "Template for the names of synced secrets, such as `{{ .MountPath }}/{{ .SecretPath }}`.",
     ),
     text(
         "granularity",
         "`secret-path`: one copy contains all keys of a secret. `secret-key`: each key has a copy of its own.",
     ),
-    public(
+    list(
         "secrets",
-        FieldKind::TextList,
-        "The secrets that are copied, such as `secret/app/db`, in place of the present ones.",
+        "The secrets to sync, such as `secret/app/db`. Replaces the current associations.",
     ),
 ];
 
-const fn with_options<const A: usize, const B: usize, const SUM: usize>(
-    settings: [Field; A],
-) -> [Field; SUM] {
-    with_name::<B, SUM>(join(settings, OPTIONS))
-}
-
 const AWS: [Field; 4] = [
     text("region", "Region, such as `eu-west-1`."),
-    text("access_key_id", "Id of the access key."),
-    credential("secret_access_key", "The secret of the access key."),
-    text(
-        "endpoint",
-        "Address of AWS Secrets Manager, if it is not that of the region.",
-    ),
+    text("access_key_id", "ID of the access key."),
+    secret("secret_access_key", "The secret of the access key."),
+    text("endpoint", "Custom endpoint of AWS Secrets Manager."),
 ];
 const AZURE: [Field; 7] = [
     text(
         "key_vault_uri",
         "Address of the vault, such as `https://NAME.vault.azure.net`.",
     ),
-    text("tenant_id", "Id of the tenant."),
-    text("client_id", "Client id of the application."),
-    credential("client_secret", "Secret of the application."),
+    text("tenant_id", "ID of the tenant."),
+    text("client_id", "Client ID of the application."),
+    secret("client_secret", "Secret of the application."),
     text(
         "cloud",
         "`AzurePublicCloud` (default), `AzureUSGovernmentCloud` or `AzureChinaCloud`.",
@@ -88,13 +70,13 @@ const AZURE: [Field; 7] = [
     CA_CERT,
 ];
 const GOOGLE: [Field; 4] = [
-    credential(
+    secret(
         "credentials",
         "The JSON file with a key of the service account.",
     ),
     text(
         "project_id",
-        "Id of the project; by default that of the service account.",
+        "ID of the project; by default that of the service account.",
     ),
     text(
         "endpoint",
@@ -117,7 +99,7 @@ const GITHUB: [Field; 8] = [
         "organization_visibility",
         "Repositories of the organization that see the secrets: `private` (default) or `all`.",
     ),
-    credential(
+    secret(
         "access_token",
         "Token with read and write access to secrets.",
     ),
@@ -126,18 +108,17 @@ const GITHUB: [Field; 8] = [
 ];
 const GITLAB: [Field; 7] = [
     text("url", "Address of GitLab; `https://gitlab.com` by default."),
-    text("project", "Path or id of the project."),
-    text("group", "Path or id of a group in place of a project."),
+    text("project", "Path or ID of the project."),
+    text("group", "Path or ID of a group in place of a project."),
     text(
         "environment_scope",
         "Environments that see the variables; all by default.",
     ),
-    public(
+    flag(
         "protected",
-        FieldKind::Boolean,
         "Only pipelines of protected branches and tags see the variables; true by default.",
     ),
-    credential("access_token", "Access token with the scope `api`."),
+    secret("access_token", "Access token with the scope `api`."),
     CA_CERT,
 ];
 const KUBERNETES: [Field; 4] = [
@@ -146,19 +127,19 @@ const KUBERNETES: [Field; 4] = [
         "URL of the API server; by default that of the cluster in which this server runs.",
     ),
     text("kubernetes_namespace", "Namespace of the Secrets."),
-    credential(
+    secret(
         "service_account_jwt",
         "Token that may get, create, update and delete Secrets; by default that of this server's pod.",
     ),
     CA_CERT,
 ];
 
-pub(super) static AWS_FIELDS: [Field; 8] = with_options::<4, 7, 8>(AWS);
-pub(super) static AZURE_FIELDS: [Field; 11] = with_options::<7, 10, 11>(AZURE);
-pub(super) static GOOGLE_FIELDS: [Field; 8] = with_options::<4, 7, 8>(GOOGLE);
-pub(super) static GITHUB_FIELDS: [Field; 12] = with_options::<8, 11, 12>(GITHUB);
-pub(super) static GITLAB_FIELDS: [Field; 11] = with_options::<7, 10, 11>(GITLAB);
-pub(super) static KUBERNETES_FIELDS: [Field; 8] = with_options::<4, 7, 8>(KUBERNETES);
+pub(super) static AWS_FIELDS: &[Field] = joined![AWS, OPTIONS, [NAME]];
+pub(super) static AZURE_FIELDS: &[Field] = joined![AZURE, OPTIONS, [NAME]];
+pub(super) static GOOGLE_FIELDS: &[Field] = joined![GOOGLE, OPTIONS, [NAME]];
+pub(super) static GITHUB_FIELDS: &[Field] = joined![GITHUB, OPTIONS, [NAME]];
+pub(super) static GITLAB_FIELDS: &[Field] = joined![GITLAB, OPTIONS, [NAME]];
+pub(super) static KUBERNETES_FIELDS: &[Field] = joined![KUBERNETES, OPTIONS, [NAME]];
 
 static KINDS: [Kind; 6] = [
     Kind {

@@ -30,24 +30,18 @@ pub use association::ROUTES as ASSOCIATIONS;
 pub use destination::ROUTES as DESTINATIONS;
 pub(crate) use source::on_delete;
 
+use crate::support::fields::in_path;
 use association::Association;
 use holdfast_barrier::{Name, Txn, TxnError};
-use holdfast_contract::{Context, Field, FieldKind, Refusal, join, mounts};
+use holdfast_contract::{Context, Field, Refusal, mounts};
 use holdfast_types::{Class, MountId, NamespaceId};
 
-/// Most secrets with copies in a namespace. One transaction can change all of them.
+/// Maximum number of sync associations per namespace. One transaction can change all of them.
 const ASSOCIATIONS_MAX: usize = 1000;
-/// Most namespaces whose copies are kept up to date.
+/// Maximum number of namespaces that use secrets sync.
 const NAMESPACES_MAX: usize = 10_000;
 
-/// Joins the fields of a route with the name of a destination.
-const fn with_name<const A: usize, const SUM: usize>(fields: [Field; A]) -> [Field; SUM] {
-    join(fields, [NAME])
-}
-
-const NAME: Field = Field::new("name", FieldKind::Text, "Name of the destination.")
-    .public()
-    .in_path();
+const NAME: Field = in_path("name", "Name of the destination.");
 
 /// Everything that `sys/` stores.
 fn root(namespace: NamespaceId) -> Name {
@@ -149,7 +143,7 @@ pub fn advance(ctx: &mut Context<'_>, due: &Due) -> Result<bool, Refusal> {
                 kind,
                 name,
                 error = association.error,
-                "a copy of a secret is not up to date; see `holdfast sync`"
+                "secret is not synced to its destination; see `holdfast sync`"
             );
         }
     }

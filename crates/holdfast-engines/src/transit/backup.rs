@@ -1,7 +1,9 @@
 //! Backup and restore, in Vault's format: keys can be moved between Vault and Holdfast in both directions.
 
 use super::cipher::Cipher;
-use super::key::{self, Algorithm, Key, Material, Secret, Version, check_name, go_ed25519_key};
+use super::key::{
+    self, Algorithm, KEYS, Key, Material, Secret, Version, check_name, go_ed25519_key,
+};
 use super::manage::{self, SHOWN_MAX};
 use super::{decimal, rotation};
 use data_encoding::BASE64;
@@ -66,7 +68,7 @@ pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         return invalid("the key has more than 1,000 versions; trim it first");
     }
     key.backup = Some(rotation::event(ctx, &key));
-    key::store(ctx, name, &key)?;
+    KEYS.store(ctx, name, &key)?;
 
     let mut keys = Object::new();
     // The position in the archive is the version, minus the lowest one that is available.
@@ -222,7 +224,7 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
         let stored = policy["keys"].get(number.to_string()).or(archived);
         versions.push((number, read_version(&key, stored.ok_or_else(invalid)?)?));
     }
-    if let Some(existing) = key::find(ctx, name)? {
+    if let Some(existing) = KEYS.load(ctx, name)? {
         if !call.fields.boolean("force").unwrap_or(false) {
             let text = "a key with this name already exists; force=true replaces it";
             return Err(Refusal::Invalid(text.to_owned()));
@@ -239,7 +241,7 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
     }
     key.restore = Some(rotation::event(ctx, &key));
     rotation::schedule(ctx, name, &mut key, created_ms)?;
-    key::store(ctx, name, &key)?;
+    KEYS.store(ctx, name, &key)?;
     Ok(Reply::none())
 }
 

@@ -1,13 +1,13 @@
 //! Requests with one input or with a list of inputs in `batch_input`.
 
 use super::work::{Results, item};
-use crate::support::fields::refused;
+use crate::support::fields::{number, refused};
 use data_encoding::BASE64;
 use holdfast_contract::{Call, Field, FieldKind, Fields, Object, Refusal, Reply};
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
-/// Maximum number of items of `batch_input`.
+/// Maximum number of items in the `batch_input` of a transit request.
 const ITEMS_MAX: usize = 10_000;
 
 pub(super) const BATCH_INPUT: Field = Field::new(
@@ -15,12 +15,10 @@ pub(super) const BATCH_INPUT: Field = Field::new(
     FieldKind::Any,
     "A list of up to 10,000 objects with the fields of single requests, to process together. Other input fields are then ignored.",
 );
-pub(super) const PARTIAL_FAILURE: Field = Field::new(
+pub(super) const PARTIAL_FAILURE: Field = number(
     "partial_failure_response_code",
-    FieldKind::Integer,
     "HTTP status if some items of a batch fail and others succeed; 400 by default.",
-)
-.public();
+);
 pub(super) const NONCE: Field = refused(
     "nonce",
     FieldKind::Text,

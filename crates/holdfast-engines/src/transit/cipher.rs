@@ -34,7 +34,7 @@ impl Cipher {
     }
 
     /// Encrypts. The nonce must be unique for the key. `None` if the length of the key or nonce is wrong.
-    pub(super) fn seal(
+    pub(super) fn encrypt(
         self,
         key: &[u8],
         nonce: &[u8],
@@ -43,27 +43,27 @@ impl Cipher {
     ) -> Option<Vec<u8>> {
         let (key, iv) = self.prepare(key, nonce)?;
         // Large enough from the start, so that no copy of the plaintext stays behind.
-        let mut sealed = Vec::with_capacity(nonce.len() + plaintext.len() + TAG_BYTES);
-        sealed.extend_from_slice(nonce);
-        sealed.extend_from_slice(plaintext);
-        let text = &mut sealed[nonce.len()..];
+        let mut ciphertext = Vec::with_capacity(nonce.len() + plaintext.len() + TAG_BYTES);
+        ciphertext.extend_from_slice(nonce);
+        ciphertext.extend_from_slice(plaintext);
+        let text = &mut ciphertext[nonce.len()..];
         let tag = key.seal_in_place_separate_tag(iv, Aad::from(associated_data), text);
-        sealed.extend_from_slice(tag.ok()?.as_ref());
-        Some(sealed)
+        ciphertext.extend_from_slice(tag.ok()?.as_ref());
+        Some(ciphertext)
     }
 
     /// Decrypts. `None` if anything does not match.
-    pub(super) fn open(
+    pub(super) fn decrypt(
         self,
         key: &[u8],
         associated_data: &[u8],
-        sealed: &[u8],
+        ciphertext: &[u8],
     ) -> Option<Zeroizing<Vec<u8>>> {
-        let (nonce, text) = sealed.split_at_checked(self.nonce_bytes())?;
+        let (nonce, text) = ciphertext.split_at_checked(self.nonce_bytes())?;
         let (key, iv) = self.prepare(key, nonce)?;
         let mut text = Zeroizing::new(text.to_vec());
-        let opened = key.open_in_place(iv, Aad::from(associated_data), &mut text);
-        let length = opened.ok()?.len();
+        let decrypted = key.open_in_place(iv, Aad::from(associated_data), &mut text);
+        let length = decrypted.ok()?.len();
         text.truncate(length);
         Some(text)
     }
@@ -113,17 +113,23 @@ mod tests {
         let text = hex(
             "d9313225f88406e5a55909c5aff5269a86a7a9531534f7da2e4c303d8a318a721c3c0c95956809532fcf0e2449a6b525b16aedf5aa0de657ba637b39",
         );
-        let sealed = Cipher::Aes256Gcm.seal(&key, &nonce, &associated, &text);
-        let sealed = sealed.unwrap();
-        assert_eq!(sealed[..12], nonce);
+        let ciphertext = Cipher::Aes256Gcm.encrypt(&key, &nonce, &associated, &text);
+        let ciphertext = ciphertext.unwrap();
+        assert_eq!(ciphertext[..12], nonce);
         assert_eq!(
-            sealed[sealed.len() - 16..],
+            ciphertext[ciphertext.len() - 16..],
             hex("76fc6ece0f4e1768cddf8853bb2d551b")
         );
-        let opened = Cipher::Aes256Gcm.open(&key, &associated, &sealed).unwrap();
-        assert_eq!(*opened, text);
-        assert!(Cipher::Aes256Gcm.open(&key, &[], &sealed).is_none());
-        assert!(Cipher::Aes128Gcm.open(&key, &associated, &sealed).is_none());
+        let decrypted = Cipher::Aes256Gcm
+            .decrypt(&key, &associated, &ciphertext)
+            .unwrap();
+        assert_eq!(*decrypted, text);
+        assert!(Cipher::Aes256Gcm.decrypt(&key, &[], &ciphertext).is_none());
+        assert!(
+            Cipher::Aes128Gcm
+                .decrypt(&key, &associated, &ciphertext)
+                .is_none()
+        );
     }
 
     #[test]
@@ -132,22 +138,22 @@ mod tests {
         let key: Vec<u8> = (0x80..0xa0).collect();
         let nonce: Vec<u8> = (0x40..0x58).collect();
         let associated = hex("50515253c0c1c2c3c4c5c6c7");
-        let sealed = Cipher::XChaCha20Poly1305.seal(&key, &nonce, &associated, TEXT);
-        let sealed = sealed.unwrap();
-        assert_eq!(sealed[24..32], hex("bd6d179d3e83d43b"));
+        let ciphertext = Cipher::XChaCha20Poly1305.encrypt(&key, &nonce, &associated, TEXT);
+        let ciphertext = ciphertext.unwrap();
+        assert_eq!(ciphertext[24..32], hex("bd6d179d3e83d43b"));
         assert_eq!(
-            sealed[sealed.len() - 16..],
+            ciphertext[ciphertext.len() - 16..],
             hex("c0875924c1c7987947deafd8780acf49")
         );
-        let opened = Cipher::XChaCha20Poly1305.open(&key, &associated, &sealed);
-        assert_eq!(**opened.unwrap(), *TEXT);
+        let decrypted = Cipher::XChaCha20Poly1305.decrypt(&key, &associated, &ciphertext);
+        assert_eq!(**decrypted.unwrap(), *TEXT);
     }
 
     #[test]
     fn short_ciphertexts_are_refused() {
         for cipher in [Cipher::Aes256Gcm, Cipher::XChaCha20Poly1305] {
             for length in [0, 11, 12, 24, 27] {
-                assert!(cipher.open(&[0; 32], &[], &vec![0; length]).is_none());
+                assert!(cipher.decrypt(&[0; 32], &[], &vec![0; length]).is_none());
             }
         }
     }

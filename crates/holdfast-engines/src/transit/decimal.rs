@@ -5,7 +5,7 @@ use zeroize::Zeroizing;
 /// Digits that are converted at once.
 const DIGITS: usize = 9;
 const BASE: u64 = 1_000_000_000;
-/// Most digits of a number: those of an RSA-4096 modulus.
+/// Maximum number of decimal digits of a number in a transit backup, enough for RSA-4096.
 const DIGITS_MAX: usize = 1_240;
 
 /// Converts decimal digits to a big-endian number.

@@ -2,7 +2,7 @@
 
 use super::batch::{Batch, IV, Item, NONCE, base64, split};
 use super::cipher::Cipher;
-use super::key::{self, Algorithm, Key, Material};
+use super::key::{self, Algorithm, KEYS, Key, Material};
 use super::work::{self, Results, Task, item};
 use super::{manage, managed};
 use data_encoding::BASE64;
@@ -70,7 +70,7 @@ impl Plain {
 }
 
 /// Something to decrypt.
-struct Sealed {
+struct Ciphertext {
     bytes: Zeroizing<Vec<u8>>,
     context: Zeroizing<Vec<u8>>,
     associated: Zeroizing<Vec<u8>>,
@@ -78,7 +78,7 @@ struct Sealed {
     padding: Padding,
 }
 
-impl Sealed {
+impl Ciphertext {
     fn read(item: &Item<'_>, padding: Padding) -> Result<Self, Refusal> {
         let (version, text) = split(item.required("ciphertext")?)?;
         let wrong = || Refusal::field("ciphertext", "must be base 64 after the version");
@@ -113,13 +113,13 @@ impl PartialEq for With {
 }
 
 #[derive(Clone, PartialEq)]
-struct Seal {
+struct Encrypt {
     with: With,
     text: Zeroizing<Vec<u8>>,
     version: u32,
 }
 
-impl Task for Seal {
+impl Task for Encrypt {
     type Output = (String, u32);
 
     fn cost_us(&self) -> u64 {
@@ -130,13 +130,13 @@ impl Task for Seal {
     }
 
     fn run(&self) -> Result<Self::Output, String> {
-        let sealed = match &self.with {
+        let encrypted = match &self.with {
             With::Symmetric {
                 cipher,
                 key,
                 nonce,
                 associated,
-            } => cipher.seal(key, nonce, associated, &self.text),
+            } => cipher.encrypt(key, nonce, associated, &self.text),
             With::Rsa(material, padding) => {
                 let public = material
                     .public()
@@ -144,28 +144,28 @@ impl Task for Seal {
                 let hash = material.oaep();
                 let hash =
                     hash.ok_or("the hardware security module does not decrypt with this key")?;
-                let sealed = match padding {
+                let encrypted = match padding {
                     Padding::Oaep => public.encrypt_oaep(hash, &self.text),
                     Padding::Pkcs1v15 => public.encrypt_pkcs1v15(&self.text),
                 };
-                Some(sealed.map_err(|why| why.to_string())?)
+                Some(encrypted.map_err(|why| why.to_string())?)
             }
         };
-        let sealed = sealed.ok_or("the key version has the wrong length")?;
-        let text = format!("vault:v{}:{}", self.version, BASE64.encode(&sealed));
+        let encrypted = encrypted.ok_or("the key version has the wrong length")?;
+        let text = format!("vault:v{}:{}", self.version, BASE64.encode(&encrypted));
         Ok((text, self.version))
     }
 }
 
 #[derive(Clone, PartialEq)]
-struct Open {
+struct Decrypt {
     with: With,
-    sealed: Zeroizing<Vec<u8>>,
+    ciphertext: Zeroizing<Vec<u8>>,
 }
 
-const CANNOT_OPEN: &str = "the ciphertext cannot be decrypted: it was changed, or key, context or associated data are not those that encrypted it";
+const CANNOT_DECRYPT: &str = "the ciphertext cannot be decrypted: it was changed, or key, context or associated data are not those that encrypted it";
 
-impl Task for Open {
+impl Task for Decrypt {
     type Output = Zeroizing<Vec<u8>>;
 
     fn cost_us(&self) -> u64 {
@@ -186,18 +186,18 @@ impl Task for Open {
                 associated,
                 ..
             } => {
-                let opened = cipher.open(key, associated, &self.sealed);
-                opened.ok_or_else(|| CANNOT_OPEN.to_owned())
+                let decrypted = cipher.decrypt(key, associated, &self.ciphertext);
+                decrypted.ok_or_else(|| CANNOT_DECRYPT.to_owned())
             }
             With::Rsa(material, padding) => {
                 let private = material.private();
                 let private = private.ok_or("the key version has no private key")?;
-                let opened = match padding {
-                    Padding::Oaep => private.decrypt_oaep(Hash::Sha256, &self.sealed),
-                    Padding::Pkcs1v15 => private.decrypt_pkcs1v15(&self.sealed),
+                let decrypted = match padding {
+                    Padding::Oaep => private.decrypt_oaep(Hash::Sha256, &self.ciphertext),
+                    Padding::Pkcs1v15 => private.decrypt_pkcs1v15(&self.ciphertext),
                 };
-                opened.map_err(|why| match why {
-                    KeyError::Cipher => CANNOT_OPEN.to_owned(),
+                decrypted.map_err(|why| match why {
+                    KeyError::Cipher => CANNOT_DECRYPT.to_owned(),
                     other => other.to_string(),
                 })
             }
@@ -222,7 +222,7 @@ fn check_associated(key: &Key, associated: &[u8]) -> Result<(), Refusal> {
 }
 
 /// Encrypts with a key.
-fn seal(
+fn encrypt_all(
     ctx: &mut Context<'_>,
     name: &str,
     key: &Key,
@@ -232,19 +232,19 @@ fn seal(
     let mut tasks = Vec::with_capacity(inputs.len());
     for input in inputs {
         tasks.push(match input {
-            Ok(input) => item(prepare_seal(ctx, name, key, input))?,
+            Ok(input) => item(prepare_encrypt(ctx, name, key, input))?,
             Err(error) => Err(error),
         });
     }
     work::run(ctx, &Arc::new(tasks))
 }
 
-fn prepare_seal(
+fn prepare_encrypt(
     ctx: &mut Context<'_>,
     name: &str,
     key: &Key,
     input: Plain,
-) -> Result<Seal, Refusal> {
+) -> Result<Encrypt, Refusal> {
     check_associated(key, &input.associated)?;
     input.padding.check(key)?;
     let version = key.version_to_use(input.version)?;
@@ -287,7 +287,7 @@ fn prepare_seal(
             With::Rsa(Arc::clone(&stored.material), input.padding)
         }
     };
-    Ok(Seal {
+    Ok(Encrypt {
         with,
         text: input.text,
         version,
@@ -295,18 +295,18 @@ fn prepare_seal(
 }
 
 /// Decrypts with a key.
-fn open(
+fn decrypt_all(
     ctx: &mut Context<'_>,
     name: &str,
     key: &Key,
-    inputs: &Results<Sealed>,
+    inputs: &Results<Ciphertext>,
 ) -> Result<Arc<Results<Zeroizing<Vec<u8>>>>, Refusal> {
     check_type(key)?;
     if let Algorithm::Managed(_) = key.algorithm {
         return managed::run(ctx, inputs, |ctx, input| {
             check_associated(key, &input.associated)?;
             input.padding.check(key)?;
-            let version = key.version_to_open(input.version)?;
+            let version = key.version_to_decrypt_or_verify(input.version)?;
             let stored = key::version(ctx, name, version)?;
             managed::of(ctx, &stored.material)?.to_decrypt(ctx, &input.bytes)
         });
@@ -314,22 +314,22 @@ fn open(
     let mut tasks = Vec::with_capacity(inputs.len());
     for input in inputs {
         tasks.push(match input {
-            Ok(input) => item(prepare_open(ctx, name, key, input))?,
+            Ok(input) => item(prepare_decrypt(ctx, name, key, input))?,
             Err(error) => Err(error.clone()),
         });
     }
     work::run(ctx, &Arc::new(tasks))
 }
 
-fn prepare_open(
+fn prepare_decrypt(
     ctx: &mut Context<'_>,
     name: &str,
     key: &Key,
-    input: &Sealed,
-) -> Result<Open, Refusal> {
+    input: &Ciphertext,
+) -> Result<Decrypt, Refusal> {
     check_associated(key, &input.associated)?;
     input.padding.check(key)?;
-    let version = key.version_to_open(input.version)?;
+    let version = key.version_to_decrypt_or_verify(input.version)?;
     let stored = key::version(ctx, name, version)?;
     let with = match (key.algorithm, &*stored.material) {
         (Algorithm::Symmetric(cipher), Material::Symmetric(secret)) => With::Symmetric {
@@ -344,33 +344,28 @@ fn prepare_open(
         },
         _ => With::Rsa(Arc::clone(&stored.material), input.padding),
     };
-    Ok(Open {
+    Ok(Decrypt {
         with,
-        sealed: input.bytes.clone(),
+        ciphertext: input.bytes.clone(),
     })
 }
 
-fn objects(sealed: &Results<(String, u32)>) -> Results<Object> {
-    let object = |sealed: &Result<(String, u32), String>| {
-        let (text, version) = sealed.as_ref().map_err(Clone::clone)?;
+fn objects(encrypted: &Results<(String, u32)>) -> Results<Object> {
+    let object = |encrypted: &Result<(String, u32), String>| {
+        let (text, version) = encrypted.as_ref().map_err(Clone::clone)?;
         let mut object = Object::new();
         object.insert("ciphertext".to_owned(), text.as_str().into());
         object.insert("key_version".to_owned(), (*version).into());
         Ok(object)
     };
-    sealed.iter().map(object).collect()
-}
-
-pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = key::keys(ctx).with(call.param("name"));
-    Ok(ctx.txn.contains(&name)?)
+    encrypted.iter().map(object).collect()
 }
 
 pub(super) fn encrypt(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let batch = Batch::of(call)?;
     let name = call.param("name");
     let inputs = batch.each(Plain::read)?;
-    if key::find(ctx, name)?.is_none() {
+    if KEYS.load(ctx, name)?.is_none() {
         let contexts = inputs
             .iter()
             .flatten()
@@ -384,23 +379,24 @@ pub(super) fn encrypt(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
         manage::create_to_encrypt(ctx, call, name, derived)?;
     }
     let key = key::usable(ctx, name)?;
-    let sealed = seal(ctx, name, &key, inputs)?;
-    batch.strict_reply(call, objects(&sealed))
+    let encrypted = encrypt_all(ctx, name, &key, inputs)?;
+    batch.strict_reply(call, objects(&encrypted))
 }
 
 pub(super) fn decrypt(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let batch = Batch::of(call)?;
     let name = call.param("name");
     let key = key::usable(ctx, name)?;
-    let inputs = batch.each(|item| Sealed::read(item, Padding::read(item, "padding_scheme")?))?;
-    let opened = open(ctx, name, &key, &inputs)?;
-    let object = |opened: &Result<Zeroizing<Vec<u8>>, String>| {
-        let opened = opened.as_ref().map_err(Clone::clone)?;
+    let inputs =
+        batch.each(|item| Ciphertext::read(item, Padding::read(item, "padding_scheme")?))?;
+    let decrypted = decrypt_all(ctx, name, &key, &inputs)?;
+    let object = |decrypted: &Result<Zeroizing<Vec<u8>>, String>| {
+        let decrypted = decrypted.as_ref().map_err(Clone::clone)?;
         let mut object = Object::new();
-        object.insert("plaintext".to_owned(), BASE64.encode(opened).into());
+        object.insert("plaintext".to_owned(), BASE64.encode(decrypted).into());
         Ok(object)
     };
-    batch.strict_reply(call, opened.iter().map(object).collect())
+    batch.strict_reply(call, decrypted.iter().map(object).collect())
 }
 
 pub(super) fn rewrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -410,7 +406,7 @@ pub(super) fn rewrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let inputs = batch.each(|item| {
         item.check_refused(&NONCE)?;
         item.check_refused(&DECRYPT_PADDING)?;
-        Sealed::read(item, Padding::Oaep)
+        Ciphertext::read(item, Padding::Oaep)
     })?;
     let targets = batch.each(|item| {
         Ok((
@@ -418,8 +414,8 @@ pub(super) fn rewrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
             Padding::read(item, "encrypt_padding_scheme")?,
         ))
     })?;
-    let opened = open(ctx, name, &key, &inputs)?;
-    let again = inputs.into_iter().zip(targets).zip(opened.iter());
+    let decrypted = decrypt_all(ctx, name, &key, &inputs)?;
+    let again = inputs.into_iter().zip(targets).zip(decrypted.iter());
     let again = again.map(|((input, target), text)| {
         let (input, (version, padding)) = (input?, target?);
         Ok(Plain {
@@ -430,8 +426,8 @@ pub(super) fn rewrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
             padding,
         })
     });
-    let sealed = seal(ctx, name, &key, again.collect())?;
-    batch.reply(objects(&sealed))
+    let encrypted = encrypt_all(ctx, name, &key, again.collect())?;
+    batch.reply(objects(&encrypted))
 }
 
 pub(super) fn data_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -458,8 +454,8 @@ pub(super) fn data_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
         version: item.key_version()?,
         padding: Padding::read(&item, "padding_scheme")?,
     };
-    let sealed = seal(ctx, name, &key, vec![Ok(plain)])?;
-    let mut only = objects(&sealed)
+    let encrypted = encrypt_all(ctx, name, &key, vec![Ok(plain)])?;
+    let mut only = objects(&encrypted)
         .pop()
         .ok_or(Refusal::Internal("no result"))?;
     if let (Ok(object), true) = (&mut only, shown) {

@@ -1,6 +1,6 @@
 //! Exports keys that allow it, and public keys.
 
-use super::key::{self, Key, Material, Version, failed, go_ed25519_key};
+use super::key::{self, KEYS, Key, Material, Version, failed, go_ed25519_key};
 use super::manage;
 use data_encoding::BASE64;
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
@@ -48,7 +48,7 @@ pub(super) fn export(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         "pem" => Format::Pem,
         _ => return Err(Refusal::field("format", "must be raw, der or pem")),
     };
-    let key = key::find(ctx, name)?.ok_or(Refusal::NotFound)?;
+    let key = KEYS.load(ctx, name)?.ok_or(Refusal::NotFound)?;
     key::check_deleted(&key)?;
     if !key.exportable && part != Part::Public {
         return Err(Refusal::Invalid(

@@ -5,9 +5,10 @@
 
 use super::batch::base64;
 use super::export::selected;
-use super::key::{self, Algorithm, Material, Secret, Version, check_name, failed};
+use super::key::{self, Algorithm, KEYS, Material, Secret, Version, check_name, failed};
 use super::{manage, rotation};
 use crate::support::input::pem_error;
+use crate::support::new_key;
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded};
 use data_encoding::BASE64;
 use holdfast_barrier::Name;
@@ -29,10 +30,10 @@ pub(super) fn wrapping_key(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Ref
     let version = match ctx.txn.load::<Version>(&name)? {
         Some(version) => version,
         None => {
-            let material = rotation::generate_rsa(ctx, KeyType::Rsa4096, "wrapping".to_owned())?;
+            let private = new_key::rsa(ctx, KeyType::Rsa4096, "wrapping".to_owned())?;
             let version = Version {
                 created_ms: ctx.stamp_ms(),
-                material: Arc::new(material),
+                material: Arc::new(Material::pair(private)?),
                 hmac: Secret::default(),
             };
             ctx.txn.store(&name, &version)?;
@@ -129,7 +130,7 @@ fn unwrap(
 pub(super) fn import(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     check_name(name)?;
-    if key::find(ctx, name)?.is_some() {
+    if KEYS.load(ctx, name)?.is_some() {
         let text = "a key with this name already exists; add a version with import_version";
         return Err(Refusal::Invalid(text.to_owned()));
     }

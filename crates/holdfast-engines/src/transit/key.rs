@@ -2,6 +2,7 @@
 //! versions. Using a key writes nothing.
 
 use super::cipher::Cipher;
+use crate::support::storage::Collection;
 use hkdf::Hkdf;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{Context, Refusal};
@@ -11,7 +12,7 @@ use sha2::Sha256;
 use std::sync::Arc;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-/// Longest name of a key in bytes.
+/// Maximum size of a transit key name in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
 /// Bytes that are erased when they are dropped.
@@ -200,7 +201,7 @@ impl Key {
     }
 
     /// Checks the version of a ciphertext or signature.
-    pub(super) fn version_to_open(&self, version: u32) -> Result<u32, Refusal> {
+    pub(super) fn version_to_decrypt_or_verify(&self, version: u32) -> Result<u32, Refusal> {
         // Vault's first release counted from 0.
         let version = version.max(1);
         let invalid = |text: &str| Err(Refusal::Invalid(text.to_owned()));
@@ -345,10 +346,8 @@ pub(super) fn failed(_: holdfast_keys::KeyError) -> Refusal {
     Refusal::Internal("cryptographic library failed")
 }
 
-/// The directory of keys.
-pub(super) fn keys(ctx: &Context<'_>) -> Name {
-    ctx.root().with("key")
-}
+/// The settings of the keys.
+pub(super) const KEYS: Collection<Key> = Collection::new("key");
 
 /// The directory of a key's versions.
 pub(super) fn versions(ctx: &Context<'_>, name: &str) -> Name {
@@ -369,16 +368,9 @@ pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     Err(Refusal::field("name", what))
 }
 
-/// The settings of a key, if it exists.
-pub(super) fn find(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Key>>, Refusal> {
-    let name = keys(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
-}
-
 /// The settings of a key that is to be used.
 pub(super) fn usable(ctx: &mut Context<'_>, name: &str) -> Result<Arc<Key>, Refusal> {
-    let key = find(ctx, name)?;
-    let key = key.ok_or_else(|| Refusal::Invalid("encryption key not found".to_owned()))?;
+    let key = KEYS.require(ctx, name, "encryption key not found")?;
     check_deleted(&key)?;
     Ok(key)
 }
@@ -400,12 +392,6 @@ pub(super) fn version(
     let name = versions(ctx, name).with(version.to_string());
     let found = ctx.txn.load(&name)?;
     found.ok_or_else(|| Refusal::Invalid("no such key version".to_owned()))
-}
-
-/// Stores the settings of a key.
-pub(super) fn store(ctx: &mut Context<'_>, name: &str, key: &Key) -> Result<(), Refusal> {
-    let name = keys(ctx).with(name);
-    Ok(ctx.txn.store(&name, key)?)
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! Creates, shows, configures, trims and deletes keys.
 
 use super::batch::base64;
-use super::key::{self, Algorithm, Event, Key, Material, check_deleted, check_name};
+use super::key::{self, Algorithm, Event, KEYS, Key, Material, check_deleted, check_name};
 use super::{managed, rotation, sign};
-use crate::support::listing;
+use crate::support::input;
+use crate::support::storage::Singleton;
 use data_encoding::BASE64;
 use holdfast_barrier::Stored;
 use holdfast_contract::{Call, Context, Fields, Object, Refusal, Reply};
@@ -12,13 +13,13 @@ use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-/// Shortest time between automatic rotations in seconds.
+/// Minimum `auto_rotate_period` of a transit key in seconds.
 const AUTO_ROTATE_S_MIN: u64 = 60 * 60;
 /// Lengths of HMAC keys in bytes.
 const HMAC_BYTES: std::ops::RangeInclusive<i64> = 32..=512;
-/// Maximum number of versions that a response contains: the latest ones.
+/// Maximum number of transit key versions per response or backup. A read shows the latest ones.
 pub(super) const SHOWN_MAX: u32 = 1_000;
-/// Maximum number of versions that one transaction deletes.
+/// Maximum number of transit key versions deleted per transaction. More take several transactions.
 const DELETED_AT_ONCE_MAX: u32 = 1_000;
 
 /// Settings of the mount.
@@ -34,40 +35,35 @@ impl Stored for Settings {
     const VERSION: u8 = 1;
 }
 
-fn settings(ctx: &mut Context<'_>) -> Result<Settings, Refusal> {
-    let name = ctx.root().with("settings");
-    let stored = ctx.txn.load::<Settings>(&name)?;
-    Ok(stored.map_or_else(Settings::default, |stored| (*stored).clone()))
-}
+const SETTINGS: Singleton<Settings> = Singleton::new("settings");
 
 pub(super) fn read_keys_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let settings = settings(ctx)?;
+    let settings = SETTINGS.draft(ctx)?;
     Ok(Reply::json(
         json!({ "disable_upsert": settings.disable_upsert }),
     ))
 }
 
 pub(super) fn write_keys_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut settings = settings(ctx)?;
+    let mut settings = SETTINGS.draft(ctx)?;
     if let Some(disable) = call.fields.boolean("disable_upsert") {
         settings.disable_upsert = disable;
     }
-    let name = ctx.root().with("settings");
-    ctx.txn.store(&name, &settings)?;
+    SETTINGS.store(ctx, &settings)?;
     read_keys_config(ctx, call)
 }
 
 pub(super) fn read_cache_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    Ok(Reply::json(json!({ "size": settings(ctx)?.cache_size })))
+    let settings = SETTINGS.draft(ctx)?;
+    Ok(Reply::json(json!({ "size": settings.cache_size })))
 }
 
 pub(super) fn write_cache_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut settings = settings(ctx)?;
+    let mut settings = SETTINGS.draft(ctx)?;
     let size = u32::try_from(call.fields.integer("size").unwrap_or(0)).ok();
     let size = size.filter(|size| *size == 0 || *size >= 10);
     settings.cache_size = size.ok_or_else(|| Refusal::field("size", "must be 0 or at least 10"))?;
-    let name = ctx.root().with("settings");
-    ctx.txn.store(&name, &settings)?;
+    SETTINGS.store(ctx, &settings)?;
     read_cache_config(ctx, call)
 }
 
@@ -103,9 +99,7 @@ pub(super) fn new_key(fields: &Fields) -> Result<Key, Refusal> {
 }
 
 fn auto_rotate(fields: &Fields) -> Result<Option<u64>, Refusal> {
-    let seconds = fields
-        .duration("auto_rotate_period")
-        .map(|period| period.as_secs());
+    let seconds = fields.seconds("auto_rotate_period");
     if seconds.is_some_and(|seconds| (1..AUTO_ROTATE_S_MIN).contains(&seconds)) {
         let what = "must be 0 or at least one hour";
         return Err(Refusal::field("auto_rotate_period", what));
@@ -120,7 +114,7 @@ pub(super) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         Some((key, material)) => (key, Some(material)),
         None => (new_key(&call.fields)?, None),
     };
-    if let Some(existing) = key::find(ctx, name)? {
+    if let Some(existing) = KEYS.load(ctx, name)? {
         let reply = Reply::data(describe(ctx, name, &existing, &[])?);
         return Ok(reply.warn(format!("key {name} already existed and was not changed")));
     }
@@ -139,7 +133,7 @@ pub(super) fn create_to_encrypt(
     name: &str,
     derived: bool,
 ) -> Result<(), Refusal> {
-    if settings(ctx)?.disable_upsert {
+    if SETTINGS.draft(ctx)?.disable_upsert {
         return Err(Refusal::Invalid("encryption key not found".to_owned()));
     }
     check_name(name)?;
@@ -159,14 +153,9 @@ pub(super) fn create_to_encrypt(
     rotation::rotate_key(ctx, name, &mut key)
 }
 
-pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = key::keys(ctx);
-    listing::list(ctx, call, &name)
-}
-
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let key = key::find(ctx, name)?.ok_or(Refusal::NotFound)?;
+    let key = KEYS.load(ctx, name)?.ok_or(Refusal::NotFound)?;
     let context = base64(call.fields.text("context").unwrap_or_default());
     let context = context.ok_or_else(|| Refusal::field("context", "must be base 64"))?;
     describe(ctx, name, &key, &context).map(Reply::data)
@@ -289,8 +278,7 @@ fn describe_version(
 
 /// A key that is to be changed.
 fn existing(ctx: &mut Context<'_>, name: &str) -> Result<Key, Refusal> {
-    let key = key::find(ctx, name)?;
-    let key = key.ok_or_else(|| Refusal::Invalid("no existing key with this name".to_owned()))?;
+    let key = KEYS.require(ctx, name, "no existing key with this name")?;
     Ok((*key).clone())
 }
 
@@ -325,9 +313,7 @@ pub(super) fn configure(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
         let text = "min_decryption_version and min_encryption_version must not be lower than min_available_version";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    if let Some(allowed) = fields.boolean("deletion_allowed") {
-        key.deletion_allowed = allowed;
-    }
+    input::flag(fields, "deletion_allowed", &mut key.deletion_allowed);
     // These two cannot be disabled again: somebody may already have a copy of the key.
     key.exportable |= fields.boolean("exportable").unwrap_or(false);
     key.allow_backup |= fields.boolean("allow_plaintext_backup").unwrap_or(false);
@@ -336,7 +322,7 @@ pub(super) fn configure(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
         let latest = key::version(ctx, name, key.latest)?;
         rotation::schedule(ctx, name, &mut key, latest.created_ms)?;
     }
-    key::store(ctx, name, &key)?;
+    KEYS.store(ctx, name, &key)?;
     describe(ctx, name, &key, &[]).map(Reply::data)
 }
 
@@ -372,7 +358,7 @@ pub(super) fn trim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     }
     key.min_available = version;
     let done = delete_versions(ctx, name, &mut key, version)?;
-    key::store(ctx, name, &key)?;
+    KEYS.store(ctx, name, &key)?;
     let mut reply = Reply::data(describe(ctx, name, &key, &[])?);
     reply.again = !done;
     Ok(reply)
@@ -380,7 +366,7 @@ pub(super) fn trim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let Some(found) = key::find(ctx, name)? else {
+    let Some(found) = KEYS.load(ctx, name)? else {
         return Ok(Reply::none());
     };
     let mut key = (*found).clone();
@@ -396,17 +382,13 @@ pub(super) fn remove(ctx: &mut Context<'_>, name: &str, key: &mut Key) -> Result
     let end = key.latest + 1;
     if delete_versions(ctx, name, key, end)? {
         rotation::unschedule(ctx, name, key)?;
-        let record = key::keys(ctx).with(name);
-        ctx.txn.delete(&record)?;
+        KEYS.delete(ctx, name)?;
         return Ok(Reply::none());
     }
     // The key must not be used while only a part of it exists.
     key.soft_deleted = true;
-    key::store(ctx, name, key)?;
-    Ok(Reply {
-        again: true,
-        ..Reply::none()
-    })
+    KEYS.store(ctx, name, key)?;
+    Ok(Reply::again())
 }
 
 pub(super) fn soft_delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -421,6 +403,6 @@ fn mark_deleted(ctx: &mut Context<'_>, call: &Call, deleted: bool) -> Result<Rep
     let name = call.param("name");
     let mut key = existing(ctx, name)?;
     key.soft_deleted = deleted;
-    key::store(ctx, name, &key)?;
+    KEYS.store(ctx, name, &key)?;
     describe(ctx, name, &key, &[]).map(Reply::data)
 }

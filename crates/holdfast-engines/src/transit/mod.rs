@@ -40,7 +40,7 @@ use holdfast_contract::{Class, Kind};
 pub(crate) static TRANSIT: Kind = Kind::new(
     "transit",
     Class::Secret,
-    "Encryption and signatures with keys that stay on the server.",
+    "Encryption as a service: encrypt, sign and HMAC with keys that stay on the server.",
     &[routes::ROUTES, crate::tools::ROUTES],
 )
 .jobs(rotation::JOBS)

@@ -3,22 +3,21 @@
 //! Keys with automatic rotation have an entry in the directory `rotation`, whose name begins with the time of the next
 //! rotation. So the job reads nothing of the other keys.
 
-use super::key::{self, Algorithm, Event, Key, Material, Secret, Version, failed};
+use super::key::{self, Algorithm, Event, KEYS, Key, Material, Secret, Version, failed};
 use super::managed;
+use crate::support::new_key;
 use holdfast_barrier::{Name, Stored};
-use holdfast_contract::{
-    BoxFuture, Call, Context, Job, Lookup, LookupError, Refusal, Reply, RotationStatus, Work,
-};
-use holdfast_keys::{KeyType, MlDsaKey, PrivateKey, PublicKey};
+use holdfast_contract::{Call, Context, Job, Refusal, Reply, RotationStatus};
+use holdfast_keys::{MlDsaKey, PrivateKey, PublicKey};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The time between runs if no key is due earlier.
 const EVERY: Duration = Duration::from_secs(60 * 60);
-/// Maximum number of keys in a list.
+/// Maximum number of transit keys per mount that `sys/rotations` lists.
 const LISTED_MAX: usize = 1_000;
-/// Maximum number of keys that one run rotates.
+/// Maximum number of transit keys rotated per run of the job. The rest follow a second later.
 const ROTATED_AT_ONCE_MAX: usize = 50;
 
 /// Rotates keys that are due.
@@ -42,45 +41,14 @@ fn due_name(ctx: &Context<'_>, at_ms: u64, name: &str) -> Name {
         .with(format!("{at_ms:016x}-{name}"))
 }
 
-/// Generates an RSA key.
-#[derive(Clone, PartialEq)]
-struct GenerateRsa {
-    key_type: KeyType,
-    /// The key and version. Two of them must never get the same answer.
-    purpose: String,
-}
-
-impl Lookup for GenerateRsa {
-    type Answer = PrivateKey;
-    const WORK: Work = Work::Cpu;
-
-    fn run(&self) -> BoxFuture<'_, Result<PrivateKey, LookupError>> {
-        Box::pin(async {
-            // RSA keys use the library's randomness.
-            PrivateKey::generate(self.key_type, &mut |_| ())
-                .map_err(|why| LookupError::Failed(why.to_string()))
-        })
-    }
-}
-
-/// Generates an RSA key in a lookup. `purpose` must differ for each key of a request.
-pub(super) fn generate_rsa(
-    ctx: &mut Context<'_>,
-    key_type: KeyType,
-    purpose: String,
-) -> Result<Material, Refusal> {
-    let question = GenerateRsa { key_type, purpose };
-    let private = ctx.lookup(&question)?;
-    Material::pair((*private).clone())
-}
-
 fn generate(ctx: &mut Context<'_>, name: &str, key: &Key) -> Result<Material, Refusal> {
     let mut random = |buffer: &mut [u8]| ctx.txn.fill_random(buffer);
     let length = match key.algorithm {
         Algorithm::Symmetric(cipher) => cipher.key_bytes(),
         Algorithm::Hmac => usize::try_from(key.key_size).unwrap_or_default(),
         Algorithm::Asymmetric(key_type) if key_type.rsa_bits().is_some() => {
-            return generate_rsa(ctx, key_type, format!("{name}/{}", key.latest + 1));
+            let purpose = format!("{name}/{}", key.latest + 1);
+            return Material::pair(new_key::rsa(ctx, key_type, purpose)?);
         }
         Algorithm::Asymmetric(key_type) => {
             return Material::pair(PrivateKey::generate(key_type, &mut random).map_err(failed)?);
@@ -124,7 +92,7 @@ pub(super) fn add_version(
     let place = key::versions(ctx, name).with(key.latest.to_string());
     ctx.txn.store(&place, &version)?;
     schedule(ctx, name, key, version.created_ms)?;
-    key::store(ctx, name, key)
+    KEYS.store(ctx, name, key)
 }
 
 /// Schedules the next automatic rotation. The caller stores the key.
@@ -189,7 +157,9 @@ fn rotate_due(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
         if count == ROTATED_AT_ONCE_MAX {
             return Ok(Some(Duration::from_secs(1)));
         }
-        let found = key::find(ctx, name)?.filter(|key| key.rotate_at_ms == at_ms);
+        let found = KEYS
+            .load(ctx, name)?
+            .filter(|key| key.rotate_at_ms == at_ms);
         let Some(found) = found else {
             ctx.txn.delete(&directory.clone().with(&entry.segment))?;
             continue;
@@ -197,7 +167,7 @@ fn rotate_due(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
         let mut key = (*found).clone();
         if key.soft_deleted || key.imported && !key.allow_rotation {
             schedule(ctx, name, &mut key, now_ms)?;
-            key::store(ctx, name, &key)?;
+            KEYS.store(ctx, name, &key)?;
             continue;
         }
         let slow =
@@ -223,7 +193,7 @@ pub(super) fn list(ctx: &mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal
         let Some((_, name)) = entry.segment.split_once('-') else {
             continue;
         };
-        let Some(key) = key::find(ctx, name)? else {
+        let Some(key) = KEYS.load(ctx, name)? else {
             continue;
         };
         let changed_ms = key.rotate_at_ms.saturating_sub(key.auto_rotate_s * 1000);

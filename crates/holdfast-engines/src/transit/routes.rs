@@ -1,23 +1,14 @@
 //! The routes of the transit engine.
 
 use super::batch::{BATCH_INPUT, IV, NONCE, PARTIAL_FAILURE, SIGNATURE_CONTEXT};
+use super::key::KEYS;
 use super::{backup, encrypt, export, import, manage, rotation, sign};
 use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
-use crate::support::fields::{inert, joined, refused};
+use crate::support::fields::{
+    duration, flag, in_path, inert, joined, number, refused, secret, text,
+};
 use crate::support::listing::{AFTER, LIMIT};
 use holdfast_contract::{Field, FieldKind, Method, Route, Sensitivity};
-
-const fn text(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Text, help)
-}
-
-const fn flag(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Boolean, help).public()
-}
-
-const fn number(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Integer, help).public()
-}
 
 /// An inert field whose value must not appear in audit records.
 const fn inert_secret(name: &'static str, why: &'static str) -> Field {
@@ -27,17 +18,15 @@ const fn inert_secret(name: &'static str, why: &'static str) -> Field {
     }
 }
 
-const NAME: Field = text("name", "Name of the key.").public().in_path();
+const NAME: Field = in_path("name", "Name of the key.");
 const TYPE: Field = text(
     "type",
     "`aes256-gcm96` (default), `aes128-gcm96`, `chacha20-poly1305`, `xchacha20-poly1305`, `ed25519`, `ecdsa-p256`, `ecdsa-p384`, `ecdsa-p521`, `rsa-2048`, `rsa-3072`, `rsa-4096`, `hmac`, `ml-dsa`, or `managed_key` for one in a hardware security module.",
-)
-.public();
+);
 const PARAMETER_SET: Field = text(
     "parameter_set",
     "Parameter set for the type `ml-dsa`: `44`, `65` (default) or `87`.",
-)
-.public();
+);
 const KEY_SIZE: Field = number(
     "key_size",
     "Size in bytes for the type `hmac`: 32 (default) to 512.",
@@ -48,7 +37,7 @@ const DERIVED: Field = flag(
 );
 const CONVERGENT: Field = flag(
     "convergent_encryption",
-    "Encrypt equal plaintexts with equal contexts to equal ciphertexts. This reveals which values are equal. Requires `derived`.",
+    "Convergent encryption: equal plaintexts and contexts give equal ciphertexts, which reveals equal values. Requires `derived`.",
 );
 const EXPORTABLE: Field = flag(
     "exportable",
@@ -58,30 +47,25 @@ const ALLOW_BACKUP: Field = flag(
     "allow_plaintext_backup",
     "Allow backups that contain the key as plaintext. Cannot be disabled again.",
 );
-const AUTO_ROTATE: Field = Field::new(
+const AUTO_ROTATE: Field = duration(
     "auto_rotate_period",
-    FieldKind::Duration,
     "Time between automatic rotations: at least one hour, or 0 for none.",
-)
-.public();
-const CONTEXT: Field = text("context", "Context in base 64. Required for derived keys.");
-const ASSOCIATED: Field = text(
+);
+const CONTEXT: Field = secret("context", "Context in base64. Required for derived keys.");
+const ASSOCIATED: Field = secret(
     "associated_data",
-    "Data in base 64 that is authenticated but not encrypted. Decryption requires the same data.",
+    "Data in base64 that is authenticated but not encrypted. Decryption requires the same data.",
 );
 const KEY_VERSION: Field = number("key_version", "Version of the key; the latest by default.");
-const PLAINTEXT: Field = text("plaintext", "The data in base 64.");
-const CIPHERTEXT: Field = text("ciphertext", "The ciphertext, which begins with `vault:v`.");
-const INPUT: Field = text("input", "The data in base 64.");
-const HASH_IN_PATH: Field = text("urlalgorithm", "The same as `hash_algorithm`, in the path.")
-    .public()
-    .in_path();
+const PLAINTEXT: Field = secret("plaintext", "The data in base64.");
+const CIPHERTEXT: Field = secret("ciphertext", "The ciphertext, which begins with `vault:v`.");
+const INPUT: Field = secret("input", "The data in base64.");
+const HASH_IN_PATH: Field = in_path("urlalgorithm", "The same as `hash_algorithm`, in the path.");
 const HASH: Field = text(
     "hash_algorithm",
     "Hash function, such as `sha2-256` (default), `sha2-512` or `sha3-256`. Ed25519 and ML-DSA ignore it.",
-)
-.public();
-const HASH_OLD: Field = text("algorithm", "Older name of `hash_algorithm`.").public();
+);
+const HASH_OLD: Field = text("algorithm", "Older name of `hash_algorithm`.");
 const PREHASHED: Field = flag(
     "prehashed",
     "The input is already hashed; only for RSA and ECDSA.",
@@ -89,69 +73,54 @@ const PREHASHED: Field = flag(
 const PADDING: Field = text(
     "signature_algorithm",
     "Padding for RSA: `pss` (default) or `pkcs1v15`.",
-)
-.public();
+);
 const ENCODING: Field = text(
     "marshaling_algorithm",
     "Encoding of the signature: `asn1` (default), or `jws` for JSON Web Tokens.",
-)
-.public();
+);
 const SALT: Field = text(
     "salt_length",
     "Length of the salt for RSA-PSS: `auto` (default: the longest to sign, any usual one to verify), `hash` or a number of bytes.",
-)
-.public();
-const SIGNATURE: Field = text("signature", "The signature to verify.");
-const HMAC: Field = text("hmac", "The HMAC to verify.");
-const WRAPPED: Field = text(
-    "ciphertext",
-    "The key in base 64: an AES-256 key that is encrypted with the wrapping key and RSA-OAEP, then the key itself, wrapped with AES-KWP.",
 );
-const PUBLIC_KEY: Field = text(
+const SIGNATURE: Field = secret("signature", "The signature to verify.");
+const HMAC: Field = secret("hmac", "The HMAC to verify.");
+const WRAPPED: Field = secret(
+    "ciphertext",
+    "The key in base64: an AES-256 key that is encrypted with the wrapping key and RSA-OAEP, then the key itself, wrapped with AES-KWP.",
+);
+const PUBLIC_KEY: Field = secret(
     "public_key",
     "A public key in PEM, in place of `ciphertext`.",
 );
 const HASH_FUNCTION: Field = text(
     "hash_function",
     "Hash function of RSA-OAEP: `SHA256` (default), `SHA1`, `SHA384` or `SHA512`.",
-)
-.public();
-const EXPORT_TYPE: Field = text(
+);
+const EXPORT_TYPE: Field = in_path(
     "type",
     "`encryption-key`, `signing-key`, `hmac-key` or `public-key`.",
-)
-.public()
-.in_path();
-const VERSION: Field = text("version", "A version of the key, or `latest`.")
-    .public()
-    .in_path();
+);
+const VERSION: Field = in_path("version", "A version of the key, or `latest`.");
 const FORMAT: Field = text(
     "format",
     "`raw`, `der` or `pem`; depends on the type by default.",
-)
-.public();
-const BACKUP: Field = text("backup", "The output of the backup path.");
+);
+const BACKUP: Field = secret("backup", "The output of the backup path.");
 const FORCE: Field = flag("force", "Replace an existing key.");
-const SOURCE: Field = text("source", "Name of the key to export.")
-    .public()
-    .in_path();
-const DESTINATION: Field = text(
+const SOURCE: Field = in_path("source", "Name of the key to export.");
+const DESTINATION: Field = in_path(
     "destination",
     "Name of the RSA key that encrypts it, usually the imported wrapping key of another server.",
-)
-.public()
-.in_path();
+);
 const EXPORT_HASH: Field = text(
     "hash",
     "Hash function of RSA-OAEP: `SHA256` (default), `SHA1`, `SHA384` or `SHA512`.",
-)
-.public();
+);
 
 const PADDING_SCHEME: Field = text(
     "padding_scheme",
     "Padding for RSA: `oaep` (default) or `pkcs1v15`.",
-)
-.public();
+);
 const NO_HYBRID: &str =
     "Hybrid keys are not available; use an `ml-dsa` key beside a classical one.";
 const NO_CMAC: &str = "CMAC is not available; use `hmac`.";
@@ -203,7 +172,7 @@ pub(super) static ROUTES: &[Route] = &[
         ],
         &[Method::upsert(encrypt::encrypt)],
     )
-    .exists(encrypt::exists),
+    .exists(|ctx, call| KEYS.contains(ctx, call.param("name"))),
     Route::new(
         "decrypt/{name}",
         "Decrypts data.",
@@ -221,7 +190,7 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "rewrap/{name}",
-        "Encrypts data again with the latest version of the key, without showing it.",
+        "Rewraps a ciphertext with the latest key version, without returning the plaintext.",
         &[
             NAME,
             CIPHERTEXT,
@@ -232,8 +201,7 @@ pub(super) static ROUTES: &[Route] = &[
             text(
                 "encrypt_padding_scheme",
                 "Padding of the new RSA ciphertext: `oaep` (default) or `pkcs1v15`.",
-            )
-            .public(),
+            ),
             encrypt::DECRYPT_PADDING,
             BATCH_INPUT,
         ],
@@ -241,11 +209,9 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "datakey/{plaintext}/{name}",
-        "Generates a key for use outside, encrypted and (with `plaintext` in the path) as plaintext.",
+        "Generates a data key. Returns it encrypted and, with `plaintext` in the path, as plaintext.",
         &[
-            text("plaintext", "`plaintext` or `wrapped`.")
-                .public()
-                .in_path(),
+            in_path("plaintext", "`plaintext` or `wrapped`."),
             NAME,
             CONTEXT,
             ASSOCIATED,
@@ -304,7 +270,7 @@ pub(super) static ROUTES: &[Route] = &[
         "keys",
         "Lists the keys.",
         &[AFTER, LIMIT],
-        &[Method::list(manage::list)],
+        &[Method::list(|ctx, call| KEYS.list(ctx, call))],
     ),
     Route::new(
         "keys/{name}",
@@ -353,13 +319,13 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "keys/{name}/rotate",
-        "Adds a version to a key, which then encrypts and signs. Older versions can still decrypt and verify.",
+        "Rotates a key. The new version encrypts and signs; older ones can still decrypt and verify.",
         &[NAME, MANAGED_KEY_NAME, MANAGED_KEY_ID],
         &[Method::write(rotation::rotate)],
     ),
     Route::new(
         "keys/{name}/trim",
-        "Deletes old versions of a key for good.",
+        "Deletes old versions of a key permanently.",
         &[
             NAME,
             number("min_available_version", "The lowest version to keep."),
@@ -398,10 +364,7 @@ pub(super) static ROUTES: &[Route] = &[
             EXPORTABLE,
             ALLOW_BACKUP,
             AUTO_ROTATE,
-            flag(
-                "allow_rotation",
-                "Allow new versions that are generated here.",
-            ),
+            flag("allow_rotation", "Allow rotation of the key."),
             inert_secret("context", "Importing derives no key."),
         ],
         &[Method::write(import::import)],

@@ -384,7 +384,7 @@ fn to_verify(
     check_type(key, options)?;
     item.check_refused(&SIGNATURE_CONTEXT)?;
     let (version, text) = split(signature)?;
-    let stored = key::version(ctx, name, key.version_to_open(version)?)?;
+    let stored = key::version(ctx, name, key.version_to_decrypt_or_verify(version)?)?;
     let material = material(key, &stored, &item.bytes("context")?)?;
     let message = item.required_bytes("input")?;
     let Some(signature) = options.decode(text, &material)? else {
@@ -416,7 +416,7 @@ fn verify_hmac(
 ) -> Result<bool, Refusal> {
     check_hmac(key)?;
     let (version, text) = split(hmac)?;
-    let stored = key::version(ctx, name, key.version_to_open(version)?)?;
+    let stored = key::version(ctx, name, key.version_to_decrypt_or_verify(version)?)?;
     let given = base64(text).ok_or_else(|| Refusal::field("hmac", "must be base 64"))?;
     let own = hash.hmac(stored.hmac_key(), &item.required_bytes("input")?);
     Ok(own.ct_eq(&given).into())

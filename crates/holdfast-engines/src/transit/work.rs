@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 /// The longest time that a request computes without a lookup, in microseconds. One signature with RSA-4096.
 const AT_ONCE_US: u64 = 5_000;
-/// The longest time that the operations of one request may take, in microseconds.
+/// Maximum estimated CPU time per transit request in microseconds. A larger batch must be split.
 const ALL_US_MAX: u64 = 5_000_000;
 
 /// An operation with everything that its result depends on.

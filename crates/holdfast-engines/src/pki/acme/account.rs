@@ -17,8 +17,9 @@ use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use x509_cert::SubjectPublicKeyInfo;
 
-/// Maximum number of contacts of an account, and length of each in bytes.
+/// Maximum number of contacts per ACME account.
 const CONTACTS_MAX: usize = 10;
+/// Maximum size of a contact of an ACME account in bytes.
 const CONTACT_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -267,11 +268,7 @@ pub(super) fn list_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
             details.insert(id.clone(), detail);
         }
     }
-    let mut reply = Reply::keys(ids)?;
-    if let Some(data) = &mut reply.data {
-        data.insert("key_info".to_owned(), Json::Object(details));
-    }
-    Ok(reply)
+    Ok(Reply::keys(ids)?.with("key_info", details))
 }
 
 pub(super) fn delete_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

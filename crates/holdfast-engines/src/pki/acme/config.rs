@@ -1,10 +1,10 @@
 //! Settings of ACME.
 
-use crate::pki::fields::{public, updated};
+use crate::support::fields::{duration, flag, list, text, to_object};
+use crate::support::input::updated;
+use crate::support::storage::Singleton;
 use holdfast_barrier::{Appended, Stored};
-use holdfast_contract::{
-    Call, Context, Field, FieldKind, Refusal, Reply, check_networks, contains_networks,
-};
+use holdfast_contract::{Call, Context, Field, Refusal, Reply, check_networks, contains_networks};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -13,54 +13,44 @@ use std::sync::Arc;
 const MAX_TTL_S: u64 = 90 * 24 * 3600;
 
 pub(super) static FIELDS: &[Field] = &[
-    public(
+    flag(
         "enabled",
-        FieldKind::Boolean,
         "Answer ACME requests. Requires `path` in `config/cluster`.",
     ),
-    public(
+    list(
         "allowed_issuers",
-        FieldKind::TextList,
         "Issuers that may sign for ACME clients; `*` (default) for all.",
     ),
-    public(
+    list(
         "allowed_roles",
-        FieldKind::TextList,
         "Roles that clients may choose; `*` (default) for all.",
     ),
-    public(
+    flag(
         "allow_role_ext_key_usage",
-        FieldKind::Boolean,
-        "Certificates have the role's extended usages, not only that of TLS servers.",
+        "Use the role's extended key usages, not only ServerAuth.",
     ),
-    public(
+    text(
         "default_directory_policy",
-        FieldKind::Text,
         "Directories without a role: `sign-verbatim` (default), `role:NAME` or `forbid`.",
     ),
-    public(
+    text(
         "dns_resolver",
-        FieldKind::Text,
         "Address of the DNS server for challenges; that of the operating system by default.",
     ),
-    public(
+    text(
         "eab_policy",
-        FieldKind::Text,
-        "Who needs an external account: `not-required` (default), `new-account-required` or `always-required`.",
+        "Policy for external account binding (EAB): `not-required` (default), `new-account-required` or `always-required`.",
     ),
-    public(
+    duration(
         "max_ttl",
-        FieldKind::Duration,
         "Maximum TTL of certificates; 90 days by default.",
     ),
-    public(
+    list(
         "challenge_permitted_ip_ranges",
-        FieldKind::TextList,
         "Addresses and CIDR ranges to which `http-01` validation may connect; all if empty.",
     ),
-    public(
+    list(
         "challenge_excluded_ip_ranges",
-        FieldKind::TextList,
         "Addresses and CIDR ranges to which `http-01` validation never connects.",
     ),
 ];
@@ -91,6 +81,8 @@ impl Stored for Config {
         ],
     }];
 }
+
+const CONFIG: Singleton<Config> = Singleton::new("acme");
 
 impl Default for Config {
     fn default() -> Self {
@@ -167,15 +159,11 @@ impl Config {
 }
 
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
-    let name = ctx.root().with("acme");
-    Ok(ctx.txn.load(&name)?.unwrap_or_default())
+    Ok(CONFIG.load(ctx)?.unwrap_or_default())
 }
 
 fn shown(config: &Config) -> Result<Reply, Refusal> {
-    let mut data = serde_json::to_value(config)
-        .map_err(|_| Refusal::Internal("settings have no JSON form"))?;
-    data["max_ttl"] = config.max_ttl_s().into();
-    Ok(Reply::json(data))
+    Ok(Reply::data(to_object(config)?).with("max_ttl", config.max_ttl_s()))
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -192,8 +180,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         let text = "requires the field path of config/cluster";
         return Err(Refusal::field("enabled", text));
     }
-    let name = ctx.root().with("acme");
-    ctx.txn.store(&name, &config)?;
+    CONFIG.store(ctx, &config)?;
     shown(&config)
 }
 

@@ -15,7 +15,7 @@ use x509_cert::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
 /// How long a nonce can be used, in milliseconds.
 const NONCE_MS: u64 = 3_600_000;
-/// Maximum length of a message's parts in bytes.
+/// Maximum size of the protected header and payload of an ACME request together in bytes.
 const PART_BYTES_MAX: usize = 64 * 1024;
 /// Separates the keyed hashes of nonces from others under the same key.
 const NONCE_DOMAIN: &[u8] = b"pki acme nonce\0";

@@ -14,16 +14,22 @@ use holdfast_contract::{Context, Refusal};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Number of groups, and of accounts in each.
+/// Number of groups of new accounts.
 const GROUPS: u8 = 128;
+/// Maximum number of ACME accounts without a certificate per group of client networks. Beyond it,
+/// the oldest account of the network with the most accounts is deleted.
 const GROUP_MAX: usize = 128;
-/// Maximum number of names in the open orders of a new account: one order of the largest size, or many small ones.
+/// Maximum number of names in the open orders of an ACME account that has no certificate yet.
+/// Beyond it, the oldest order is deleted.
 const NEW_NAMES_MAX: usize = 100;
-/// The same for other accounts.
+/// Maximum number of names in the open orders of an ACME account that has had a certificate. Beyond
+/// it, the oldest order is deleted.
 const NAMES_MAX: usize = 1000;
-/// Number of records with an account's used nonces, and of nonces in each. With more records, there are fewer conflicts
-/// between concurrent requests.
+/// Number of records with an account's used nonces. More records mean fewer conflicts between
+/// concurrent requests.
 const NONCE_RECORDS: u8 = 4;
+/// Maximum number of used nonces per nonce record of an ACME account. Beyond it, the oldest nonces
+/// are forgotten and no longer accepted.
 const NONCES_MAX: usize = 32;
 
 /// What an account uses.

@@ -19,14 +19,13 @@ pub(super) use order::maintain;
 
 use super::authority::{self, Authority};
 use super::config as mount;
-use super::fields::in_path;
 use super::issue::ISSUER;
-use super::role::{self, Role};
+use super::role::Role;
+use crate::support::fields::{in_path, secret};
+use crate::support::named::Named;
 use config::Config;
 use holdfast_barrier::Name;
-use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route, join,
-};
+use holdfast_contract::{Call, Context, Field, Guard, Method, Refusal, Reply, Route, join};
 use problem::{Failure, Problem};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -35,13 +34,9 @@ const ROLE: Field = in_path("role", "Name of the role.");
 const PATH: Field = in_path("path", "The resource, such as `directory`.");
 const JWS: [Field; 4] = [
     PATH,
-    Field::new(
-        "protected",
-        FieldKind::Text,
-        "Header of the signed message.",
-    ),
-    Field::new("payload", FieldKind::Text, "Content of the signed message."),
-    Field::new("signature", FieldKind::Text, "Signature of the message."),
+    secret("protected", "Protected header of the JWS."),
+    secret("payload", "Payload of the JWS."),
+    secret("signature", "Signature of the JWS."),
 ];
 const BOTH: [Field; 2] = [ISSUER, ROLE];
 
@@ -54,7 +49,7 @@ const fn directory(pattern: &'static str, fields: &'static [Field]) -> Route {
 }
 
 const fn new_eab(pattern: &'static str, fields: &'static [Field]) -> Route {
-    let summary = "Creates a key with which a client can bind one ACME account.";
+    let summary = "Creates an external account binding (EAB) key for one ACME account.";
     Route::new(pattern, summary, fields, &NEW_EAB)
 }
 
@@ -75,7 +70,7 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "eab",
-        "Lists the unused keys for external accounts.",
+        "Lists the unused EAB keys.",
         &[
             crate::support::listing::AFTER,
             crate::support::listing::LIMIT,
@@ -84,8 +79,8 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "eab/{key_id}",
-        "Deletes an unused key for an external account.",
-        &[in_path("key_id", "Id of the key.")],
+        "Deletes an unused EAB key.",
+        &[in_path("key_id", "ID of the key.")],
         &[Method::delete(account::delete_eab)],
     ),
     Route::new(
@@ -143,7 +138,7 @@ impl Directory {
                 ..Role::unrestricted()
             }
         } else {
-            let role = role::load(ctx, named)?;
+            let role = Role::ALL.load(ctx, named)?;
             let role = role.filter(|role| allowed(&config.allowed_roles, named) && !role.no_store);
             (*role.ok_or(Refusal::NotFound)?).clone()
         };

@@ -7,7 +7,7 @@ use super::jws::{Message, Signer};
 use super::problem::{Failure, Problem};
 use super::{Directory, document, limits, records};
 use crate::pki::authority::{self, Ca, ISSUE, new_id};
-use crate::pki::certify::{Content, StoredCertificate, Validity, certify, role_extensions};
+use crate::pki::certify::{CERTIFICATES, Content, Validity, certify, role_extensions};
 use crate::pki::csr::Csr;
 use crate::pki::issue::check_key;
 use crate::pki::names::{Names, Rules, alternative_names, host};
@@ -25,7 +25,7 @@ use serde_json::{Value as Json, json};
 use std::net::IpAddr;
 use x509_cert::Certificate;
 
-/// Maximum number of names in an order.
+/// Maximum number of identifiers per ACME order.
 const NAMES_MAX: usize = 100;
 /// How long a client has to complete an order, in milliseconds.
 const ORDER_MS: u64 = 24 * 3600 * 1000;
@@ -403,12 +403,8 @@ pub(super) fn certificate(
     id: &str,
 ) -> Result<Reply, Failure> {
     let order = load(ctx, account, id)?;
-    let name = ctx.root().with("cert").with(&order.serial);
     let missing = || Problem::new(404, "malformed", "the order has no certificate");
-    let stored = ctx
-        .txn
-        .load::<StoredCertificate>(&name)?
-        .ok_or_else(missing)?;
+    let stored = CERTIFICATES.load(ctx, &order.serial)?.ok_or_else(missing)?;
     let authority = authority::load(ctx)?;
     let parsed = encoded(Certificate::from_der(&stored.der))?;
     let issuer = crate::pki::revoke::issuer_of(&authority, &stored.der, &parsed)?;

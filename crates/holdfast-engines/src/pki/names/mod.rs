@@ -18,7 +18,7 @@ use x509_cert::ext::pkix::name::{GeneralName, OtherName};
 
 /// Maximum number of names in a certificate.
 const NAMES_MAX: usize = 256;
-/// Maximum length of a URI or other name in bytes.
+/// Maximum size of a URI SAN or other SAN in bytes.
 const NAME_BYTES_MAX: usize = 2048;
 /// Characters of identity values that could extend a domain or URI pattern.
 const FORBIDDEN: &[char] = &['*', '/', '@', ':', '?', '#', '\\'];

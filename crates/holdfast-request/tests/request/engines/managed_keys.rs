@@ -190,12 +190,12 @@ async fn transit_uses_keys_in_a_module() {
     let new = json!({ "type": "managed_key", "managed_key_name": "box" });
     node.post(token, "transit/keys/box", new).await;
     let body = json!({ "plaintext": "c2VjcmV0" });
-    let sealed = other.post(token, "transit/encrypt/box", body).await;
-    let sealed = json!({ "ciphertext": sealed.data.unwrap()["ciphertext"] });
-    let opened = node.call(token, Write, "transit/decrypt/box", sealed.clone());
-    let opened = expect_ok(opened.await).data.unwrap();
-    assert_eq!(opened["plaintext"], json!("c2VjcmV0"));
-    let shown = refusal(other, token, "transit/decrypt/box", sealed).await;
+    let encrypted = other.post(token, "transit/encrypt/box", body).await;
+    let encrypted = json!({ "ciphertext": encrypted.data.unwrap()["ciphertext"] });
+    let decrypted = node.call(token, Write, "transit/decrypt/box", encrypted.clone());
+    let decrypted = expect_ok(decrypted.await).data.unwrap();
+    assert_eq!(decrypted["plaintext"], json!("c2VjcmV0"));
+    let shown = refusal(other, token, "transit/decrypt/box", encrypted).await;
     assert!(shown.contains("[[seal]]"), "{shown}");
     // Nobody could decrypt what a forgotten key encrypts.
     let forgotten = "sys/managed-keys/pkcs11/box";

@@ -173,10 +173,10 @@ async fn failed_items_do_not_affect_others() {
     let results = partly.data.unwrap()["batch_results"].clone();
     assert_eq!(results[0]["reference"], "x");
     assert!(results[1]["error"].is_string() && results[1]["ciphertext"].is_null());
-    let sealed = results[0]["ciphertext"].as_str().unwrap();
-    let other = format!("{}AAAA", &sealed[..sealed.len() - 4]);
+    let encrypted = results[0]["ciphertext"].as_str().unwrap();
+    let other = format!("{}AAAA", &encrypted[..encrypted.len() - 4]);
     let body = json!({
-        "batch_input": [{ "ciphertext": other }, { "ciphertext": sealed }],
+        "batch_input": [{ "ciphertext": other }, { "ciphertext": encrypted }],
         "partial_failure_response_code": 207,
     });
     let partly = cluster
@@ -198,14 +198,14 @@ async fn failed_items_do_not_affect_others() {
 async fn associated_data_cannot_be_combined_with_convergent_encryption() {
     let cluster = open().await;
     let mut body = json!({ "plaintext": TEXT, "context": CONTEXT, "associated_data": TEXT });
-    let sealed = cluster.transit("encrypt/derived", body.clone()).await;
-    let mut open = json!({ "ciphertext": sealed["ciphertext"], "context": CONTEXT });
+    let encrypted = cluster.transit("encrypt/derived", body.clone()).await;
+    let mut request = json!({ "ciphertext": encrypted["ciphertext"], "context": CONTEXT });
     cluster
-        .transit_refuses("decrypt/derived", open.clone())
+        .transit_refuses("decrypt/derived", request.clone())
         .await;
-    open["associated_data"] = TEXT.into();
+    request["associated_data"] = TEXT.into();
     assert_eq!(
-        cluster.transit("decrypt/derived", open).await["plaintext"],
+        cluster.transit("decrypt/derived", request).await["plaintext"],
         TEXT
     );
     body["convergent_encryption"] = true.into();
@@ -353,17 +353,17 @@ async fn key_moves_to_another_mount_without_being_shown() {
             .post(root, &format!("there/keys/{name}/import"), body)
             .await;
     }
-    let sealed = cluster
+    let encrypted = cluster
         .transit("encrypt/a", json!({ "plaintext": TEXT }))
         .await;
-    let body = json!({ "ciphertext": sealed["ciphertext"] });
-    let opened = cluster
+    let body = json!({ "ciphertext": encrypted["ciphertext"] });
+    let decrypted = cluster
         .node
         .post(root, "there/decrypt/a", body)
         .await
         .data
         .unwrap();
-    assert_eq!(opened["plaintext"], TEXT);
+    assert_eq!(decrypted["plaintext"], TEXT);
     let ours = cluster.node.data(root, "transit/export/public-key/b").await;
     let theirs = cluster.node.data(root, "there/export/public-key/b").await;
     assert_eq!(ours["keys"], theirs["keys"]);

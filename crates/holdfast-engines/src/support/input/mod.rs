@@ -1,27 +1,43 @@
-//! Settings from the fields of a request: a field that is not given leaves the stored value.
+//! Reads settings from the fields of a request. A field that is not given leaves the stored value.
+
+mod bulk;
+
+pub(crate) use bulk::{text_map, texts, updated};
 
 use holdfast_connectors::http::{is_ca_pem, is_protected};
 use holdfast_contract::{Fields, Refusal};
 use holdfast_keys::{PemError, check_ca_pem};
 
-/// Maximum length of a text in bytes.
+/// The usual field names for [`ttls`].
+pub(crate) const TTLS: [&str; 2] = ["ttl", "max_ttl"];
+
+/// Maximum size of a string or list setting of the database, LDAP, RabbitMQ and cloud engines and
+/// of rotations in bytes.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
-/// Maximum number of entries of a list.
+/// Maximum number of entries per list setting of the database, LDAP and cloud engines.
 const LIST_MAX: usize = 256;
+
+/// Refuses a text that is longer than `bytes_max`.
+pub(crate) fn check_length(field: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
+    if text.len() > bytes_max {
+        let what = format!("is longer than {bytes_max} bytes");
+        return Err(Refusal::field(field, &what));
+    }
+    Ok(())
+}
 
 /// Replaces a text if the field is given.
 pub(crate) fn text(fields: &Fields, field: &str, target: &mut String) -> Result<(), Refusal> {
-    match fields.text(field) {
-        Some(text) if text.len() > TEXT_BYTES_MAX => Err(Refusal::field(
-            field,
-            &format!("is longer than {TEXT_BYTES_MAX} bytes"),
-        )),
-        Some(text) => {
-            text.clone_into(target);
-            Ok(())
-        }
-        None => Ok(()),
+    if let Some(text) = fields.text(field) {
+        check_length(field, text, TEXT_BYTES_MAX)?;
+        text.clone_into(target);
     }
+    Ok(())
+}
+
+/// Replaces a boolean if the field is given.
+pub(crate) fn flag(fields: &Fields, field: &str, target: &mut bool) {
+    *target = fields.boolean(field).unwrap_or(*target);
 }
 
 /// Replaces a list if the field is given.
@@ -63,13 +79,22 @@ pub(crate) fn pem_error(field: &str) -> impl Fn(PemError) -> Refusal {
     move |why| Refusal::field(field, &why.to_string())
 }
 
-/// Replaces the times to live `ttl` and `max_ttl`, in seconds, as far as they are given.
-pub(crate) fn ttls(fields: &Fields, ttl_s: &mut u64, max_ttl_s: &mut u64) -> Result<(), Refusal> {
-    for (field, target) in [("ttl", &mut *ttl_s), ("max_ttl", &mut *max_ttl_s)] {
-        *target = fields.duration(field).map_or(*target, |ttl| ttl.as_secs());
-    }
+/// Replaces a duration in seconds if the field is given.
+pub(crate) fn seconds(fields: &Fields, field: &str, target: &mut u64) {
+    *target = fields.seconds(field).unwrap_or(*target);
+}
+
+/// Replaces a TTL and its maximum, in seconds, as far as their fields are given.
+pub(crate) fn ttls(
+    fields: &Fields,
+    [ttl, max_ttl]: [&str; 2],
+    ttl_s: &mut u64,
+    max_ttl_s: &mut u64,
+) -> Result<(), Refusal> {
+    seconds(fields, ttl, ttl_s);
+    seconds(fields, max_ttl, max_ttl_s);
     if *max_ttl_s > 0 && *ttl_s > *max_ttl_s {
-        return Err(Refusal::field("ttl", "must not exceed max_ttl"));
+        return Err(Refusal::field(ttl, &format!("must not exceed {max_ttl}")));
     }
     Ok(())
 }

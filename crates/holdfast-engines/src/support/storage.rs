@@ -1,0 +1,171 @@
+//! Typed access to the records of a mount. The names given to `new` are stored: never change one.
+
+use crate::support::listing;
+use holdfast_barrier::{Name, Stored};
+use holdfast_contract::{Call, Context, Refusal, Reply};
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+/// The records of one type in a folder of the mount, such as `role/{name}`.
+pub(crate) struct Collection<T> {
+    pub(crate) folder: &'static str,
+    record: PhantomData<T>,
+}
+
+impl<T: Stored> Collection<T> {
+    pub(crate) const fn new(folder: &'static str) -> Self {
+        Self {
+            folder,
+            record: PhantomData,
+        }
+    }
+
+    /// The parent name of all records.
+    pub(crate) fn parent(&self, ctx: &Context<'_>) -> Name {
+        ctx.root().with(self.folder)
+    }
+
+    pub(crate) fn contains(&self, ctx: &mut Context<'_>, name: &str) -> Result<bool, Refusal> {
+        Ok(ctx.txn.contains(&self.parent(ctx).with(name))?)
+    }
+
+    pub(crate) fn load(
+        &self,
+        ctx: &mut Context<'_>,
+        name: &str,
+    ) -> Result<Option<Arc<T>>, Refusal> {
+        Ok(ctx.txn.load(&self.parent(ctx).with(name))?)
+    }
+
+    /// Loads a record that a request refers to. If it is missing, fails with 400 and `error`.
+    pub(crate) fn require(
+        &self,
+        ctx: &mut Context<'_>,
+        name: &str,
+        error: &str,
+    ) -> Result<Arc<T>, Refusal> {
+        let found = self.load(ctx, name)?;
+        found.ok_or_else(|| Refusal::Invalid(error.to_owned()))
+    }
+
+    /// A copy of a record to change, or the default if there is none.
+    pub(crate) fn draft(&self, ctx: &mut Context<'_>, name: &str) -> Result<T, Refusal>
+    where
+        T: Clone + Default,
+    {
+        Ok(self
+            .load(ctx, name)?
+            .map(Arc::unwrap_or_clone)
+            .unwrap_or_default())
+    }
+
+    pub(crate) fn store(
+        &self,
+        ctx: &mut Context<'_>,
+        name: &str,
+        record: &T,
+    ) -> Result<(), Refusal> {
+        Ok(ctx.txn.store(&self.parent(ctx).with(name), record)?)
+    }
+
+    pub(crate) fn delete(&self, ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
+        Ok(ctx.txn.delete(&self.parent(ctx).with(name))?)
+    }
+
+    /// The names of all records.
+    pub(crate) fn names(&self, ctx: &mut Context<'_>) -> Result<Vec<String>, Refusal> {
+        let children = ctx.txn.list(&self.parent(ctx))?;
+        Ok(children.into_iter().map(|child| child.segment).collect())
+    }
+
+    pub(crate) fn has_at_least(
+        &self,
+        ctx: &mut Context<'_>,
+        count: usize,
+    ) -> Result<bool, Refusal> {
+        Ok(ctx.txn.count_below(&self.parent(ctx), count)? >= count)
+    }
+
+    /// Whether any record satisfies a condition.
+    pub(crate) fn any(
+        &self,
+        ctx: &mut Context<'_>,
+        matches: impl Fn(&T) -> bool,
+    ) -> Result<bool, Refusal> {
+        for name in self.names(ctx)? {
+            if self.load(ctx, &name)?.is_some_and(|found| matches(&found)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The response to LIST.
+    pub(crate) fn list(&self, ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+        listing::list(ctx, call, &self.parent(ctx))
+    }
+
+    /// The response to LIST, without the records of the page that are not `visible`.
+    pub(crate) fn list_visible(
+        &self,
+        ctx: &mut Context<'_>,
+        call: &Call,
+        visible: fn(&T) -> bool,
+    ) -> Result<Reply, Refusal> {
+        let mut names = Vec::new();
+        for name in listing::children(ctx, call, &self.parent(ctx))? {
+            if self.load(ctx, &name)?.is_some_and(|found| visible(&found)) {
+                names.push(name);
+            }
+        }
+        Reply::keys(names)
+    }
+}
+
+/// A record of which a mount has at most one, such as `config`.
+pub(crate) struct Singleton<T> {
+    name: &'static str,
+    record: PhantomData<T>,
+}
+
+impl<T: Stored> Singleton<T> {
+    pub(crate) const fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            record: PhantomData,
+        }
+    }
+
+    pub(crate) fn exists(&self, ctx: &mut Context<'_>) -> Result<bool, Refusal> {
+        Ok(ctx.txn.contains(&ctx.root().with(self.name))?)
+    }
+
+    pub(crate) fn load(&self, ctx: &mut Context<'_>) -> Result<Option<Arc<T>>, Refusal> {
+        Ok(ctx.txn.load(&ctx.root().with(self.name))?)
+    }
+
+    /// Loads the record. If it is missing, fails with 400 and `error`.
+    pub(crate) fn require(&self, ctx: &mut Context<'_>, error: &str) -> Result<Arc<T>, Refusal> {
+        let found = self.load(ctx)?;
+        found.ok_or_else(|| Refusal::Invalid(error.to_owned()))
+    }
+
+    /// A copy of the record to change, or the default if there is none.
+    pub(crate) fn draft(&self, ctx: &mut Context<'_>) -> Result<T, Refusal>
+    where
+        T: Clone + Default,
+    {
+        Ok(self
+            .load(ctx)?
+            .map(Arc::unwrap_or_clone)
+            .unwrap_or_default())
+    }
+
+    pub(crate) fn store(&self, ctx: &mut Context<'_>, record: &T) -> Result<(), Refusal> {
+        Ok(ctx.txn.store(&ctx.root().with(self.name), record)?)
+    }
+
+    pub(crate) fn delete(&self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
+        Ok(ctx.txn.delete(&ctx.root().with(self.name))?)
+    }
+}
