@@ -28,6 +28,7 @@ mod import;
 mod incident;
 mod kubernetes;
 mod lifecycle;
+mod manual;
 mod members;
 mod monitoring;
 mod oidc;
