@@ -194,7 +194,7 @@ fn commands_and_flags_exist() {
     for line in script.split(['\n', '|', ';', '&', '(', ')']) {
         let arguments = line.trim().trim_start_matches("sudo -u holdfast ");
         let words = arguments.strip_prefix("holdfast ").unwrap_or_default();
-        let mut command = Vec::new();
+        let (mut command, mut previous) = (Vec::new(), "");
         for word in words.split(' ').take_while(|w| !["--", "#"].contains(w)) {
             let help = helps.entry(command.clone()).or_insert_with(|| {
                 let run = Command::new(binary()).args(&command).arg("--help").output();
@@ -206,10 +206,13 @@ fn commands_and_flags_exist() {
                 assert!(exists, "unknown flag {word} in: {line}");
             } else if !word.is_empty() && word.chars().all(|c| c.is_lowercase() || c == '-') {
                 let is_command = help.contains("COMMAND") && help.contains(&format!("\n  {word} "));
-                let is_argument = !help.contains(" <COMMAND>\n");
+                let usage = help.lines().find(|text| text.starts_with("Usage:"));
+                let needs_command = usage.expect("a usage line").ends_with("<COMMAND>");
+                let is_argument = previous.starts_with("--") || !needs_command;
                 assert!(is_command || is_argument, "no command {word} in: {line}");
                 command.extend(is_command.then_some(word));
             }
+            previous = word;
         }
     }
     assert!(helps.len() > 1, "no command was checked");
