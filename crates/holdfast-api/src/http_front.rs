@@ -154,18 +154,7 @@ pub(crate) fn request_id() -> String {
     if getrandom::fill(&mut bytes).is_err() {
         bytes = [0; 16];
     }
-    let number =
-        u128::from_be_bytes(bytes) & !(0xf << 76) & !(0x3 << 62) | (0x4 << 76) | (0x2 << 62);
-    let hex = format!("{number:032x}");
-    let part = |from: usize, to: usize| hex.get(from..to).unwrap_or_default();
-    format!(
-        "{}-{}-{}-{}-{}",
-        part(0, 8),
-        part(8, 12),
-        part(12, 16),
-        part(16, 20),
-        part(20, 32)
-    )
+    holdfast_types::uuid_v4(bytes)
 }
 
 #[cfg(test)]

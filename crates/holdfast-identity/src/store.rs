@@ -15,7 +15,7 @@
 use crate::mfa;
 use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Context, InertFields, MountEntry, Refusal, mounts, normal_name};
-use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
+use holdfast_types::{CanonPath, Class, MountId, NamespaceId, hyphenated};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -374,5 +374,5 @@ fn alias_key(kind: &str, name: &str) -> String {
 pub(crate) fn new_id(txn: &Txn) -> String {
     let mut bytes = [0; 16];
     txn.fill_random(&mut bytes);
-    MountId(bytes).to_string()
+    hyphenated(bytes)
 }

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
+use uuid::fmt::Hyphenated;
+use uuid::{Builder, Uuid};
 
 /// Number of a node in its cluster: at least 1, set in the configuration, never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -33,18 +35,7 @@ macro_rules! uuid_id {
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                let mut text = [b'-'; 36];
-                let mut at = 0;
-                for (i, byte) in self.0.iter().enumerate() {
-                    if matches!(i, 4 | 6 | 8 | 10) {
-                        at += 1;
-                    }
-                    for digit in [byte >> 4, byte & 15] {
-                        text[at] = b"0123456789abcdef"[usize::from(digit)];
-                        at += 1;
-                    }
-                }
-                f.write_str(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
+                fmt::Display::fmt(&Uuid::from_bytes(self.0), f)
             }
         }
 
@@ -57,7 +48,8 @@ macro_rules! uuid_id {
         impl FromStr for $name {
             type Err = IdError;
             fn from_str(text: &str) -> Result<Self, IdError> {
-                parse_hyphenated(text).map(Self)
+                let id = Hyphenated::from_str(text).map_err(|_| IdError::Malformed)?;
+                Ok(Self(id.into_uuid().into_bytes()))
             }
         }
     };
@@ -111,26 +103,16 @@ impl NamespaceId {
     pub const ROOT: Self = Self([0; 16]);
 }
 
-fn parse_hyphenated(text: &str) -> Result<[u8; 16], IdError> {
-    let bytes = text.as_bytes();
-    if bytes.len() != 36 {
-        return Err(IdError::Malformed);
-    }
-    let mut out = [0u8; 16];
-    let mut nibbles = 0usize;
-    for (i, byte) in bytes.iter().enumerate() {
-        if matches!(i, 8 | 13 | 18 | 23) {
-            if *byte != b'-' {
-                return Err(IdError::Malformed);
-            }
-            continue;
-        }
-        let digit = char::from(*byte).to_digit(16).ok_or(IdError::Malformed)?;
-        let digit = u8::try_from(digit).map_err(|_| IdError::Malformed)?;
-        out[nibbles / 2] = (out[nibbles / 2] << 4) | digit;
-        nibbles += 1;
-    }
-    Ok(out)
+/// Any 16 bytes in the form of a UUID.
+#[must_use]
+pub fn hyphenated(bytes: [u8; 16]) -> String {
+    Uuid::from_bytes(bytes).to_string()
+}
+
+/// A version 4 UUID. The caller provides the randomness, so that simulations can be repeated.
+#[must_use]
+pub fn uuid_v4(random: [u8; 16]) -> String {
+    Builder::from_random_bytes(random).into_uuid().to_string()
 }
 
 #[cfg(test)]

@@ -12,7 +12,9 @@ mod timestamp;
 
 pub use canon_path::{CanonPath, PathError};
 pub use duration::{DurationError, format_go_duration, parse_duration};
-pub use ids::{ClusterId, IdError, MountId, NamespaceId, NodeId, StoreId, TxnId};
+pub use ids::{
+    ClusterId, IdError, MountId, NamespaceId, NodeId, StoreId, TxnId, hyphenated, uuid_v4,
+};
 pub use record::{
     Class, RECORD_HEADER_LEN, RECORD_OVERHEAD, RecordHeader, RecordHeaderError, Suite, TxnHash,
 };

@@ -49,15 +49,7 @@ impl Stored for RoleId {
 pub(super) fn random_id(ctx: &Context<'_>) -> String {
     let mut random = [0; 16];
     ctx.txn.fill_random(&mut random);
-    hyphenated(random)
-}
-
-pub(super) fn hyphenated(bytes: [u8; 16]) -> String {
-    let mut text = format!("{:032x}", u128::from_be_bytes(bytes));
-    for at in [20, 16, 12, 8] {
-        text.insert(at, '-');
-    }
-    text
+    holdfast_types::hyphenated(random)
 }
 
 fn names(ctx: &Context<'_>) -> Name {

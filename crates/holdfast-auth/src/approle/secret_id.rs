@@ -48,7 +48,7 @@ pub(super) fn accessor(ctx: &Context<'_>, role_key: &str, secret_id: &str) -> St
     let digest = ctx.txn.lasting_hmac(&Zeroizing::new(parts.concat()));
     let mut start = [0; 16];
     start.copy_from_slice(&digest[..16]);
-    role::hyphenated(start)
+    holdfast_types::hyphenated(start)
 }
 
 fn names(ctx: &Context<'_>, role_key: &str) -> Name {

@@ -377,17 +377,7 @@ pub(super) fn is_ca(certificate: &Certificate) -> bool {
 pub(crate) fn new_id(ctx: &Context<'_>) -> String {
     let mut random = [0; 16];
     ctx.txn.fill_random(&mut random);
-    random[6] = random[6] & 0x0f | 0x40;
-    random[8] = random[8] & 0x3f | 0x80;
-    let hex = data_encoding::HEXLOWER.encode(&random);
-    let parts = [
-        &hex[..8],
-        &hex[8..12],
-        &hex[12..16],
-        &hex[16..20],
-        &hex[20..],
-    ];
-    parts.join("-")
+    holdfast_types::uuid_v4(random)
 }
 
 /// Identifies an issuer's name and key. Issuers with the same name and key share their revocations, as clients cannot

@@ -365,17 +365,7 @@ impl Evaluation<'_> {
     fn uuid(&self) -> String {
         let mut bytes = [0; 16];
         (self.facts.fill)(&mut bytes);
-        bytes[6] = bytes[6] & 0x0f | 0x40;
-        bytes[8] = bytes[8] & 0x3f | 0x80;
-        let text = HEXLOWER.encode(&bytes);
-        [
-            &text[..8],
-            &text[8..12],
-            &text[12..16],
-            &text[16..20],
-            &text[20..],
-        ]
-        .join("-")
+        holdfast_types::uuid_v4(bytes)
     }
 }
 

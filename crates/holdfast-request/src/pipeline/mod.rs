@@ -38,7 +38,7 @@ use holdfast_audit::Settings;
 use holdfast_barrier::{CommitError, Freshness, Txn};
 use holdfast_contract::{Effect, Incoming, Kind, MountEntry, Refusal, Reply, Work};
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
-use holdfast_types::{MountId, NamespaceId};
+use holdfast_types::{NamespaceId, hyphenated};
 use std::sync::Arc;
 use steps::{RateState, Then, Totals};
 use tokio::time::Instant;
@@ -303,7 +303,7 @@ impl Core {
     async fn carry_out(&self, approved: &Request, state: &mut State) -> Result<Reply, Refusal> {
         let mut id = [0; 16];
         self.barrier().environment().fill(&mut id);
-        let outer = std::mem::replace(&mut state.trail, Trail::new(&MountId(id).to_string()));
+        let outer = std::mem::replace(&mut state.trail, Trail::new(&hyphenated(id)));
         let result = Box::pin(self.run(approved, state)).await;
         let inner = std::mem::replace(&mut state.trail, outer);
         self.audit_response(inner, result).await

@@ -9,7 +9,7 @@ use holdfast_barrier::snapshot::{OpenError, OpenSnapshot};
 use holdfast_contract::{
     Call, Client, Context, Effect, Handler, Lookups, Method, Refusal, Reply, Upload, mounts,
 };
-use holdfast_types::MountId;
+use holdfast_types::hyphenated;
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl Snapshots {
         let beginning = beginning.map_err(not_received)?;
         let mut random = [0; 16];
         barrier.environment().fill(&mut random);
-        let id = MountId(random).to_string();
+        let id = hyphenated(random);
         let path = self.upload_path(barrier)?;
         let work = move || {
             let (_, file) = files::receive(&path, beginning, parts)?;
