@@ -166,8 +166,6 @@ impl Node {
 pub(crate) struct TestCluster {
     /// The replica of `node`. Its lag and faults do not affect `other`.
     pub(crate) replica: Arc<MemoryReplica>,
-    /// The same as `replica`.
-    pub(crate) node_replica: Arc<MemoryReplica>,
     pub(crate) node: Node,
     pub(crate) other: Arc<Node>,
     pub(crate) root: String,
@@ -187,7 +185,6 @@ impl TestCluster {
         let root = made["root_token"].as_str().unwrap().to_owned();
         let share = made["keys"][0].as_str().unwrap().to_owned();
         let cluster = Self {
-            node_replica: Arc::clone(&replica),
             replica,
             node,
             other,

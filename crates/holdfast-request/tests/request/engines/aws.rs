@@ -172,7 +172,7 @@ async fn aws_user_exists_as_long_as_its_lease() {
 
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         tokio::select! {
             _ = creds() => panic!("the node did not crash"),
             crashed = &mut reached => crashed.unwrap(),
@@ -265,7 +265,7 @@ async fn changed_access_keys_are_known_after_any_crash() {
     assert!(keys.len() == 2 && keys.contains(&before[0]) && keys.contains(&known));
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         tokio::select! {
             _ = node.call(root, Write, "aws/rotate-role/app", json!({})) => panic!("no crash"),
             crashed = &mut reached => crashed.unwrap(),
@@ -282,7 +282,7 @@ async fn changed_access_keys_are_known_after_any_crash() {
     let mut admin = aws.admin.0.clone();
     for proposal in 0..=4 {
         if proposal < 4 {
-            let mut reached = cluster.node_replica.crash_at(proposal, proposal == 3);
+            let mut reached = cluster.replica.crash_at(proposal, proposal == 3);
             tokio::select! {
                 _ = node.call(root, Write, "aws/config/rotate-root", json!({})) => panic!("no crash"),
                 crashed = &mut reached => crashed.unwrap(),

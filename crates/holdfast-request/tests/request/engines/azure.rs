@@ -296,7 +296,7 @@ async fn crash_at_any_step_leaves_nothing_in_azure() {
     let mut from_ms = 10 * MINUTE_MS;
     for role in ["existing", "new"] {
         for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-            let mut reached = cluster.node_replica.crash_at(proposal, committed);
+            let mut reached = cluster.replica.crash_at(proposal, committed);
             tokio::select! {
                 _ = new_secret(&cluster, role) => panic!("the node did not crash"),
                 crashed = &mut reached => crashed.unwrap(),
@@ -318,7 +318,7 @@ async fn crash_at_any_step_leaves_nothing_in_azure() {
 async fn root_secret_is_replaced_after_interrupted_rotation() {
     let (cluster, microsoft) = open().await;
     let rotate = "azure/rotate-root";
-    let mut reached = cluster.node_replica.crash_at(1, false);
+    let mut reached = cluster.replica.crash_at(1, false);
     tokio::select! {
         _ = cluster.node.call(&cluster.root, Write, rotate, json!({})) => panic!("no crash"),
         crashed = &mut reached => crashed.unwrap(),

@@ -127,7 +127,7 @@ async fn crash_at_any_step_leaves_no_postgres_account() {
     let before = cluster.records();
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, false), (0, true), (1, false), (1, true)] {
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         tokio::select! {
             _ = credentials(&cluster) => panic!("the node did not crash"),
             crashed = &mut reached => crashed.unwrap(),
@@ -179,7 +179,7 @@ async fn static_password_is_known_after_any_crash() {
 
     let mut from_ms = 2 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         tokio::select! {
             _ = cluster.node.call(root, Write, "db/rotate-role/app", json!({})) => panic!("no crash"),
             crashed = &mut reached => crashed.unwrap(),
@@ -219,7 +219,7 @@ async fn reader_waits_for_the_end_of_an_interrupted_change() {
     };
     // Before and after the password is set.
     for (proposal, committed, later_ms) in [(0, true, 2_000), (1, false, 4_000)] {
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         tokio::select! {
             _ = cluster.node.call(root, Write, "db/rotate-role/app", json!({})) => panic!("no crash"),
             crashed = &mut reached => crashed.unwrap(),
@@ -294,7 +294,7 @@ async fn connection_works_after_interrupted_root_rotation() {
     let cluster = open_postgres(&server).await;
     let root = &cluster.root;
     let rotate = "db/rotate-root/main";
-    let mut reached = cluster.node_replica.crash_at(1, false);
+    let mut reached = cluster.replica.crash_at(1, false);
     tokio::select! {
         _ = cluster.node.call(root, Write, rotate, json!({})) => panic!("no crash"),
         crashed = &mut reached => crashed.unwrap(),

@@ -102,7 +102,7 @@ async fn crash_at_any_step_leaves_no_key() {
     let before = cluster.records();
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, false), (0, true), (1, false), (1, true)] {
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         tokio::select! {
             _ = new_key(&cluster) => panic!("the node did not crash"),
             crashed = &mut reached => crashed.unwrap(),
@@ -119,7 +119,7 @@ async fn crash_at_any_step_leaves_no_key() {
 async fn root_key_is_replaced_after_interrupted_rotation() {
     let (cluster, google) = open().await;
     let rotate = "gcp/config/rotate-root";
-    let mut reached = cluster.node_replica.crash_at(1, false);
+    let mut reached = cluster.replica.crash_at(1, false);
     tokio::select! {
         _ = cluster.node.call(&cluster.root, Write, rotate, json!({})) => panic!("no crash"),
         crashed = &mut reached => crashed.unwrap(),
@@ -268,7 +268,7 @@ async fn interrupted_rolesets_leave_no_unknown_account() {
     let before = cluster.records();
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         tokio::select! {
             _ = write_roleset(&cluster, "projects/proj") => panic!("the node did not crash"),
             crashed = &mut reached => crashed.unwrap(),
@@ -279,7 +279,7 @@ async fn interrupted_rolesets_leave_no_unknown_account() {
         if proposal == 1 && committed {
             let first = only_account(&google);
             // The account is replaced, but the old one is not deleted yet.
-            let mut reached = cluster.node_replica.crash_at(1, true);
+            let mut reached = cluster.replica.crash_at(1, true);
             let rotate = "gcp/roleset/My_Team/rotate";
             tokio::select! {
                 _ = cluster.node.call(&cluster.root, Write, rotate, json!({})) => panic!("no crash"),

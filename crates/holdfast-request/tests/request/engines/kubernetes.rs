@@ -214,7 +214,7 @@ async fn crash_at_any_step_leaves_no_kubernetes_object() {
     };
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed, made) in [(0, true, 0), (1, false, 3)] {
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         tokio::select! {
             _ = credentials() => panic!("the node did not crash"),
             crashed = &mut reached => crashed.unwrap(),

@@ -133,7 +133,7 @@ async fn crash_at_any_step_leaves_no_directory_account() {
     let before = cluster.records();
     let mut from_ms = 10 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         tokio::select! {
             _ = credentials(&cluster) => panic!("the node did not crash"),
             crashed = &mut reached => crashed.unwrap(),
@@ -181,7 +181,7 @@ async fn static_directory_password_is_known_after_any_crash() {
     let mut known = String::new();
     let mut from_ms = 2 * MINUTE_MS;
     for (proposal, committed) in [(0, true), (1, false), (1, true)] {
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         let rotate = "ldap/rotate-role/team/alice";
         tokio::select! {
             _ = cluster.node.call(root, Write, rotate, json!({})) => panic!("no crash"),
@@ -207,7 +207,7 @@ async fn static_directory_password_is_known_after_any_crash() {
     assert!(!accepts(&directory, ALICE, &known).await);
 
     // The engine's own password.
-    let mut reached = cluster.node_replica.crash_at(1, false);
+    let mut reached = cluster.replica.crash_at(1, false);
     tokio::select! {
         _ = cluster.node.call(root, Write, "ldap/rotate-root", json!({})) => panic!("no crash"),
         crashed = &mut reached => crashed.unwrap(),
@@ -333,7 +333,7 @@ async fn borrowed_account_comes_back_after_any_crash() {
         if path.ends_with("check-in") {
             other.post(root, out, json!({})).await;
         }
-        let mut reached = cluster.node_replica.crash_at(proposal, committed);
+        let mut reached = cluster.replica.crash_at(proposal, committed);
         tokio::select! {
             _ = cluster.node.call(root, Write, path, body) => panic!("no crash"),
             crashed = &mut reached => crashed.unwrap(),
@@ -345,7 +345,7 @@ async fn borrowed_account_comes_back_after_any_crash() {
     }
     // An operator need not wait for the end of a check-out that was interrupted, and its end does not concern the next one.
     cluster.set_time_ms(from_ms).await;
-    let mut reached = cluster.node_replica.crash_at(0, true);
+    let mut reached = cluster.replica.crash_at(0, true);
     tokio::select! {
         _ = cluster.node.call(root, Write, out, json!({})) => panic!("no crash"),
         crashed = &mut reached => crashed.unwrap(),

@@ -170,7 +170,7 @@ async fn rabbitmq_account_exists_as_long_as_its_lease() {
     cluster.other.post(root, "sys/leases/revoke", id).await;
     assert!(server.get(name, password, "whoami").is_none());
 
-    let mut reached = cluster.node_replica.crash_at(1, false);
+    let mut reached = cluster.replica.crash_at(1, false);
     tokio::select! {
         _ = creds() => panic!("the node did not crash"),
         crashed = &mut reached => crashed.unwrap(),

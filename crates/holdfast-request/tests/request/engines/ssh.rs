@@ -343,7 +343,7 @@ async fn one_time_password_is_accepted_once() {
     // Another node accepts the password between this node's evaluation and its commit.
     let (other, accepted) = (Arc::clone(&cluster.other), Arc::new(AtomicBool::new(false)));
     let (seen, body) = (Arc::clone(&accepted), password.clone());
-    cluster.node_replica.before_next_proposal(async move {
+    cluster.replica.before_next_proposal(async move {
         let data = other.post("", "ssh/verify", body).await.data.unwrap();
         let expected = json!({ "username": "deploy", "ip": "10.1.2.3", "role_name": "web" });
         assert_eq!(Json::from(data), expected);

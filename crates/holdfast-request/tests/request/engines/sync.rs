@@ -275,7 +275,7 @@ async fn interrupted_write_is_recognised() {
     copies.set("gitlab", false).await;
     copies.put("canary-2").await;
     // The value is announced in the first transaction, and written before the second one.
-    let mut reached = cluster.node_replica.crash_at(1, false);
+    let mut reached = cluster.replica.crash_at(1, false);
     let body = json!({ "mount": "secret", "secret_name": "app/db" });
     let path = "sys/sync/destinations/gitlab/prod/associations/set";
     tokio::select! {
