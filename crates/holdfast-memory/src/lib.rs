@@ -18,6 +18,9 @@
 
 #![warn(missing_docs, clippy::undocumented_unsafe_blocks)]
 
+#[cfg(not(target_os = "linux"))]
+compile_error!("Holdfast supports only Linux; see docs/install.md");
+
 mod hardening;
 mod pages;
 mod secret_box;
