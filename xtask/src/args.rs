@@ -20,7 +20,7 @@ Usage: cargo xtask <COMMAND>
       --list             list the steps
       -- ARGS            pass ARGS to the test binaries, for example a filter
   STEP                 Same as `ci --only STEP`, for example `tidy` or `deny`
-  docs                 Regenerate the pages in docs/reference
+  reference            Regenerate the pages in docs/reference
   rocksdb              Build RocksDB into the cache if needed, and print its path
   sim [ARGS]           Run deterministic simulations: --seeds A..B --jobs N, --replay SEED, --mutant all
       --release          optimized build: takes longer to build, runs twice as fast

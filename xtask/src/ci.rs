@@ -33,7 +33,7 @@ const STEPS: [Step; 14] = [
     ("deny", "check bans, licenses, sources", Ci::deny),
     ("binary", "check the server as users build it", Ci::binary),
     ("unit", "run unit, model and documentation tests", Ci::unit),
-    ("rustdoc", "build the crates' documentation", Ci::rustdoc),
+    ("docs", "build the crates' documentation", Ci::docs),
     ("system", "run system tests on real clusters", Ci::system),
     ("sim", "run simulations, check determinism", Ci::sim),
     ("mutants", "check that seeded bugs are found", Ci::mutants),
@@ -193,10 +193,10 @@ impl Ci {
         self.cargo(progress, "binary", "check --locked --package holdfast")
     }
 
-    fn rustdoc(&mut self, progress: &mut Progress) -> Result<String> {
+    fn docs(&mut self, progress: &mut Progress) -> Result<String> {
         let flags = r#"--config build.rustdocflags=["-D","warnings"]"#;
         let args = "doc --locked --workspace --no-deps --document-private-items";
-        self.cargo(progress, "rustdoc", &format!("{flags} {args}"))
+        self.cargo(progress, "docs", &format!("{flags} {args}"))
     }
 
     fn unit(&mut self, progress: &mut Progress) -> Result<String> {

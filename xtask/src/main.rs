@@ -59,9 +59,9 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
             cargo::ready(places)?;
             println!("{}", rocksdb::ensure(places)?.display());
         }
-        "docs" => args
+        "reference" => args
             .finish()
-            .and_then(|()| tests_run::update_docs(places))?,
+            .and_then(|()| tests_run::update_reference(places))?,
         "test" | "ci" => ci::run(places, args)?,
         step => ci::run(places, args.only(step))?,
     }

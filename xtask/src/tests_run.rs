@@ -136,12 +136,12 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// `cargo xtask docs`: runs the tests that generate `docs/reference`, and lets them rewrite it.
-pub(crate) fn update_docs(places: &Places) -> Result<()> {
+/// `cargo xtask reference`: runs the tests that generate `docs/reference`, and lets them rewrite it.
+pub(crate) fn update_reference(places: &Places) -> Result<()> {
     let mut command = cargo::ready(places)?;
     command.args("test --locked --workspace --tests reference_is_current".split(' '));
     command.env("HOLDFAST_UPDATE_DOCS", "1");
-    Progress::start(places, "docs").finish("docs", cargo::LIMIT, &mut command)
+    Progress::start(places, "reference").finish("reference", cargo::LIMIT, &mut command)
 }
 
 #[cfg(test)]
