@@ -6,64 +6,74 @@ use std::time::Duration;
 /// Limits of one listener.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Most connections at once. At the limit, a new connection replaces the one that has been idle longest.
+    /// Maximum number of open connections. At the limit, a new connection replaces the one that has
+    /// been idle longest.
     pub connections: usize,
-    /// Most connections from one IPv4 address or IPv6 /64 network. Proxies and NAT share one address among many
-    /// clients.
+    /// Maximum number of connections per IPv4 address or IPv6 /64 network. Clients behind a proxy
+    /// or NAT share one address.
     pub connections_per_source: usize,
-    /// Most requests in memory, at most half of them from one source. At the limit, a new one replaces the one that has waited
-    /// longest, for example for its body. That is answered 503.
+    /// Maximum number of requests in memory, at most half of them from one source. At the limit,
+    /// the request that has waited longest, for example for its body, is rejected with 503.
     pub open_requests: usize,
-    /// Most requests evaluated at once.
+    /// Maximum number of requests evaluated concurrently.
     pub requests: usize,
-    /// Most requests at once for `sys/health`, `sys/seal-status`, `sys/unseal`, `sys/init`, `sys/leader` and
-    /// `sys/recover`, so that other requests cannot block them.
+    /// Maximum number of concurrent requests to the reserved routes, which other requests cannot
+    /// block: `sys/health`, `sys/seal-status`, `sys/unseal`, `sys/init`, `sys/leader` and
+    /// `sys/recover`.
     pub reserved_requests: usize,
-    /// Most reads that wait at once for the index they ask for. At the limit, the one that has waited longest is
-    /// answered 412.
+    /// Maximum number of reads that wait for the index in `X-Vault-Index`. At the limit, the read
+    /// that has waited longest is rejected with 412.
     pub waiting_reads: usize,
-    /// How long a read waits for the index it asks for before it is answered 412.
+    /// Maximum time that a read waits for its index before it is rejected with 412.
     pub index_time: Duration,
-    /// How long a request waits for its turn before it is answered 503.
+    /// Maximum time that a request is queued before it is rejected with 503.
     pub queue_time: Duration,
-    /// Largest body; more is answered 413.
+    /// Maximum size of a request body in bytes. A larger body is rejected with 413.
     pub body_bytes: usize,
-    /// Largest body of a request without a token.
+    /// Maximum size of the body of a request without a token, in bytes.
     pub body_bytes_without_token: usize,
-    /// Largest small body. Small bodies have memory that larger ones cannot take; reserved routes accept no others.
+    /// Maximum size in bytes of a small request body. Small bodies have their own memory pool, and
+    /// reserved routes accept only small bodies.
     pub small_body_bytes: usize,
-    /// Most small bodies in memory. At the limit, a new one replaces the one that has been arriving longest.
+    /// Maximum number of small request bodies in memory. At the limit, a new body replaces the one
+    /// that has been arriving longest.
     pub small_bodies: usize,
-    /// Most bodies of reserved routes in memory, with the same rule.
+    /// Maximum number of request bodies of reserved routes in memory. At the limit, a new body
+    /// replaces the one that has been arriving longest.
     pub reserved_bodies: usize,
-    /// Most bytes of all larger bodies in memory; more is answered 503.
+    /// Maximum total size in bytes of the large request bodies in memory. Beyond it, a request is
+    /// rejected with 503.
     pub body_bytes_total: usize,
-    /// Longest silence while a body arrives.
+    /// Maximum time without data while a request body is received.
     pub body_silence: Duration,
-    /// Lowest rate at which a body may arrive and a response may be received, bytes per second.
+    /// Minimum transfer rate of a request body or a response, in bytes per second.
     pub body_rate_min: u64,
-    /// How long a client may take to receive a part of a response, besides the time that the lowest rate allows. Then the
-    /// connection is closed.
+    /// Maximum time for a client to receive a part of a response, in addition to the time that the
+    /// minimum transfer rate allows. Then the connection is closed.
     pub response_time: Duration,
-    /// Most bytes of responses that clients have not received. Beyond it, each has only seconds.
+    /// Maximum total size in bytes of the responses that clients have not yet received. Beyond it,
+    /// clients have only seconds to receive them.
     pub response_bytes_total: usize,
-    /// Longest time of one request, from its head to its answer.
+    /// Maximum duration of a request, from its headers to its response.
     pub request_time: Duration,
-    /// Longest time from a new connection to the head of its first request, the TLS handshake included.
+    /// Maximum time from a new connection to the headers of its first request, including the TLS
+    /// handshake.
     pub first_request_time: Duration,
-    /// Longest time from an answer to the head of the next request. Longer than the 90 s for which common clients keep
-    /// an idle connection, so that the server does not close one that a client is about to use.
+    /// Maximum idle time between requests. It exceeds the 90 s idle timeout of common clients, so
+    /// that the server does not close a connection that a client is about to use.
     pub idle_time: Duration,
-    /// Largest head.
+    /// Maximum size of the request line and headers in bytes.
     pub head_bytes: u32,
-    /// Most headers. Each uses far more memory than the byte for which HTTP/2 can repeat it.
+    /// Maximum number of headers per request. HTTP/2 can repeat a header with a single byte, so the
+    /// size limit alone does not bound memory.
     pub headers: usize,
-    /// Most requests at once on one HTTP/2 connection.
+    /// Maximum number of concurrent streams per HTTP/2 connection.
     pub streams: u32,
-    /// How long requests may take to finish after the listener is asked to stop.
+    /// Maximum time for in-flight requests to finish during a graceful shutdown.
     pub drain_time: Duration,
-    /// How long connections without a running request stay open then. An answer in that time tells the client to connect
-    /// anew. If they were closed at once, a client that is just sending could not know whether its request was done.
+    /// Time for which idle connections stay open during a graceful shutdown. A response in that
+    /// time tells the client to reconnect. Closing them immediately would leave a client that is
+    /// sending unsure whether its request was executed.
     pub last_request_time: Duration,
 }
 

@@ -23,21 +23,21 @@ const METADATA_TIME: Duration = Duration::from_secs(2);
 
 /// A key of AWS KMS.
 ///
-/// The credentials are those of `credentials_file`, or of the environment (`AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`,
-/// `AWS_SESSION_TOKEN`), or of the virtual machine's role.
+/// Credentials come from `credentials_file`, the environment (`AWS_ACCESS_KEY_ID`,
+/// `AWS_SECRET_ACCESS_KEY`, `AWS_SESSION_TOKEN`) or the EC2 instance profile.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AwsKms {
     /// Name of the seal.
     pub name: String,
-    /// Id, ARN or alias (`alias/NAME`) of a symmetric key.
+    /// ID, ARN or alias (`alias/NAME`) of a symmetric KMS key.
     pub kms_key_id: String,
-    /// The region of the key.
+    /// AWS region of the key.
     pub region: String,
-    /// Address of KMS, for a VPC endpoint. By default that of the region.
+    /// KMS endpoint URL, such as a VPC endpoint. The default is the regional endpoint.
     #[serde(default)]
     pub endpoint: String,
-    /// File with credentials in AWS's format, with mode 0600. Its profile `default` is used.
+    /// AWS shared credentials file, with mode 0600. Its `default` profile is used.
     pub credentials_file: Option<PathBuf>,
 }
 

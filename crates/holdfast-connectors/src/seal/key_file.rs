@@ -11,14 +11,14 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-/// A key in a file. Whoever has this file and a copy of the cluster's data can read every secret, so it protects only data
-/// that are stolen without the file, such as backups.
+/// A static key in a file. An attacker with this file and a copy of the cluster's data can read
+/// every secret, so the seal protects only data stolen without the file, such as backups.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyFile {
     /// Name of the seal.
     pub name: String,
-    /// The file: 32 bytes in hexadecimal, with mode 0600.
+    /// File that contains the key as 32 bytes in hexadecimal, with mode 0600.
     pub path: PathBuf,
 }
 

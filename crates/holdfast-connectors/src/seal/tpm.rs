@@ -14,16 +14,16 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use zeroize::Zeroizing;
 
-/// The TPM 2.0 of this node's machine. Each node needs a seal with a name of its own.
+/// The TPM 2.0 of this node's machine. The seal must have a different name on each node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tpm {
     /// Name of the seal.
     pub name: String,
-    /// Registers that must not have changed, such as `sha256:7`. By default none.
+    /// PCRs to which the key is bound, such as `sha256:7`. The default is none.
     #[serde(default)]
     pub pcrs: String,
-    /// The TPM, as tpm2-tools names it, such as `device:/dev/tpmrm0`. By default the first one.
+    /// TCTI string as in tpm2-tools, such as `device:/dev/tpmrm0`. The default is the first TPM.
     #[serde(default)]
     pub tcti: String,
 }

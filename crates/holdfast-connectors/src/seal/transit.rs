@@ -23,24 +23,24 @@ const TOKEN_WARNING_S: u64 = 24 * 3600;
 pub struct Transit {
     /// Name of the seal.
     pub name: String,
-    /// Address of the other cluster. Several, separated by commas, are tried in turn.
+    /// Address of the other cluster. Several comma-separated addresses are tried in order.
     pub address: String,
-    /// Name of the key. It must exist.
+    /// Name of the transit key, which must exist.
     pub key_name: String,
-    /// Path of the transit engine.
+    /// Mount path of the transit engine.
     #[serde(default = "default_mount")]
     pub mount_path: String,
     /// Namespace of the transit engine.
     #[serde(default)]
     pub namespace: String,
-    /// File with the token, with mode 0600. It is read again at each use.
+    /// File that contains the token, with mode 0600. It is read again on each use.
     pub token_file: Option<PathBuf>,
-    /// Environment variable with the token, if there is no file.
+    /// Environment variable that contains the token, if `token_file` is not set.
     pub token_env: Option<String>,
-    /// Do not renew the token, because another program replaces it.
+    /// Disables token renewal, for a token that another program rotates.
     #[serde(default)]
     pub disable_renewal: bool,
-    /// CA certificates of the other cluster, PEM. By default those of the operating system.
+    /// CA certificates of the other cluster, in PEM. The default is the system trust store.
     pub ca_file: Option<PathBuf>,
 }
 

@@ -33,16 +33,16 @@ const fn text(name: &'static str, about: &'static str) -> Field {
 
 pub(crate) static ROUTES: &[Route] = &[Route::new(
     "audit-search",
-    "Searches the audit files of all nodes, newest requests first. Says what is missing if the answer is incomplete.",
+    "Searches the audit logs of all nodes, newest first. An incomplete result says what is missing.",
     &[
         text(
             "since",
-            "Only requests from this time on: RFC 3339, or a duration before now such as `2h`.",
+            "Start of the time range: RFC 3339, or a duration before now such as `2h`.",
         ),
-        text("until", "Only requests until this time, in the same forms."),
+        text("until", "End of the time range, in the same formats as `since`."),
         text(
             "path",
-            "Beginning of the path, with the path of the namespace.",
+            "Path prefix, including the namespace.",
         ),
         text(
             "operation",
@@ -51,20 +51,20 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         Field::new(
             "accessor",
             FieldKind::Text,
-            "Accessor of the token, or its hash in a record.",
+            "Token accessor, or its HMAC from an audit record.",
         ),
-        text("entity_id", "Id of the entity."),
-        text("request_id", "Id of the request."),
+        text("entity_id", "Entity ID."),
+        text("request_id", "Request ID."),
         Field::new(
             "errors",
             FieldKind::Boolean,
-            "Only requests that were refused or failed.",
+            "Return only requests that were denied or failed.",
         )
         .public(),
         Field::new(
             "limit",
             FieldKind::Integer,
-            "Most requests to return, 1 to 1000; by default 100.",
+            "Maximum number of requests to return, 1 to 1000; 100 by default.",
         )
         .public(),
     ],

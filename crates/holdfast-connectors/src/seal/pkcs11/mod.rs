@@ -39,21 +39,22 @@ const GENERATE_TIME: Duration = Duration::from_secs(25);
 /// Maximum number of concurrent HSM operations per PKCS #11 library for unauthenticated requests.
 const OPEN_MAX: usize = 4;
 
-/// A token of a hardware security module.
+/// A PKCS#11 token in a hardware security module (HSM).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pkcs11 {
-    /// Name of the seal, and of the module for engines.
+    /// Name of the seal. Secrets engines refer to the HSM by this name.
     pub name: String,
-    /// The vendor's library.
+    /// Path of the vendor's PKCS#11 library.
     pub library: PathBuf,
-    /// Label of the token.
+    /// Label of the PKCS#11 token.
     pub token_label: String,
-    /// Label of the AES key that unseals the cluster. It must exist. Without it, the module only has keys of engines.
+    /// Label of the existing AES key that unseals the cluster. If it is not set, the HSM holds only
+    /// keys of secrets engines.
     pub key_label: Option<String>,
-    /// File with the PIN, with mode 0600.
+    /// File that contains the PIN, with mode 0600.
     pub pin_file: Option<PathBuf>,
-    /// Environment variable with the PIN, if there is no file.
+    /// Environment variable that contains the PIN, if `pin_file` is not set.
     pub pin_env: Option<String>,
     #[serde(skip)]
     worker: Worker,

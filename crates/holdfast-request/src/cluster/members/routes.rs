@@ -15,30 +15,30 @@ const fn action(operation: Operation, action: MembersAction) -> Method {
     Method::node(operation, NodeAction::Members(action))
 }
 
-const SERVER: [Field; 1] = [field("server_id", FieldKind::Text, "Id of the node.").required()];
+const SERVER: [Field; 1] = [field("server_id", FieldKind::Text, "Node ID.").required()];
 
 /// Routes that are answered by the node itself.
 pub(crate) static NODE_ROUTES: &[Route] = &[
     Route::new(
         "cluster/join",
-        "Gives a new machine its identity, for an invitation. When it runs, the same request with `node_id` makes it a member.",
+        "Issues a node ID and a certificate in exchange for an invitation. Once the node runs, the same request with `node_id` adds it to the cluster.",
         &[
-            Field::new("token", FieldKind::Text, "The invitation."),
+            Field::new("token", FieldKind::Text, "The invitation token from `sys/cluster/invite`."),
             field(
                 "certificate_request",
                 FieldKind::Text,
-                "A request for a certificate, PEM. Only its key is used.",
+                "CSR in PEM. Only its public key is used.",
             ),
             field(
                 "peer_address",
                 FieldKind::Text,
-                "HOST:PORT for the other nodes.",
+                "Peer address of the node, as HOST:PORT.",
             ),
-            field("api_address", FieldKind::Text, "https://HOST:PORT for clients."),
+            field("api_address", FieldKind::Text, "API address of the node, as `https://HOST:PORT`."),
             field(
                 "node_id",
                 FieldKind::Integer,
-                "Id with which the node runs. It then becomes a member and gets a certificate for its address.",
+                "ID of the running node. It then becomes a member and gets a certificate for its address.",
             ),
             field("region", FieldKind::Text, "Region of the node."),
             field("zone", FieldKind::Text, "Zone of the node within the region."),
@@ -48,40 +48,40 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
     .guard(Guard::Open),
     Route::new(
         "cluster/nodes",
-        "Lists the addresses of the nodes, for clients that try another one when theirs fails.",
+        "Lists the API addresses of the nodes, for client failover.",
         &[],
         &[Method::node(Operation::Read, NodeAction::Nodes)],
     )
     .guard(Guard::AnyToken),
     Route::new(
         "storage/raft/configuration",
-        "Lists the members.",
+        "Shows the Raft configuration: the voters and non-voters.",
         &[],
         &[action(Operation::Read, MembersAction::Configuration)],
     ),
     Route::new(
         "storage/raft/autopilot/state",
-        "Shows the health of the members.",
+        "Shows the autopilot state: the health of each node.",
         &[],
         &[action(Operation::Read, MembersAction::State)],
     ),
     Route::new(
         "storage/raft/remove-peer",
-        "Removes a node for good.",
+        "Removes a node from the cluster permanently.",
         &SERVER,
         &[action(Operation::Write, MembersAction::Remove)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "storage/raft/promote",
-        "Gives a node a vote.",
+        "Promotes a non-voter to a voter.",
         &SERVER,
         &[action(Operation::Write, MembersAction::Promote)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "storage/raft/demote",
-        "Takes a node's vote. It still replicates and answers reads.",
+        "Demotes a voter to a non-voter, which still replicates the log and serves reads.",
         &SERVER,
         &[action(Operation::Write, MembersAction::Demote)],
     )
@@ -91,7 +91,7 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "cluster/authority",
-        "Shows the certificate of the cluster's authority, which signs the certificates of its nodes.",
+        "Shows the certificate of the cluster CA, which signs the node certificates.",
         &[],
         &[Method::read(show_authority)],
     )
@@ -99,22 +99,22 @@ pub(crate) static ROUTES: &[Route] = &[
     .ignores_namespace(),
     Route::new(
         "cluster/invite",
-        "Creates a token with which one new machine can join the cluster.",
+        "Creates an invitation token with which one new node can join the cluster.",
         &[
             field(
                 "ttl",
                 FieldKind::Duration,
-                "How long it is valid; 1 hour by default.",
+                "TTL of the invitation; 1 hour by default.",
             ),
             field(
                 "standby",
                 FieldKind::Boolean,
-                "The node gets no vote: it replicates and answers reads.",
+                "Join as a permanent non-voter, which replicates the log and serves reads.",
             ),
             field(
                 "replaces",
                 FieldKind::Integer,
-                "Id of a node that is removed when the new one has caught up.",
+                "ID of a node to remove once the new node has caught up.",
             ),
         ],
         &[Method::write(members::invite)],
@@ -122,37 +122,37 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "storage/raft/autopilot/configuration",
-        "Settings for what the leader does with new and dead nodes.",
+        "Configures autopilot, which promotes new nodes and removes dead ones.",
         &[
             field(
                 "cleanup_dead_servers",
                 FieldKind::Boolean,
-                "Remove nodes that do not answer any more.",
+                "Remove dead nodes automatically.",
             ),
             field(
                 "dead_server_last_contact_threshold",
                 FieldKind::Duration,
-                "Time after which they are removed; 24 hours by default.",
+                "Time without contact after which a node is dead; 24 hours by default.",
             ),
             field(
                 "last_contact_threshold",
                 FieldKind::Duration,
-                "Time without an answer after which a node is unhealthy.",
+                "Time without contact with the leader after which a node is unhealthy.",
             ),
             field(
                 "max_trailing_logs",
                 FieldKind::Integer,
-                "Log entries that a healthy node may lack.",
+                "Maximum number of log entries by which a healthy node may trail the leader.",
             ),
             field(
                 "min_quorum",
                 FieldKind::Integer,
-                "Number of voters that automatic removals leave; at least 3.",
+                "Minimum number of voters that autopilot keeps when it removes dead nodes; at least 3.",
             ),
             field(
                 "server_stabilization_time",
                 FieldKind::Duration,
-                "How long a new node must be healthy before it gets a vote; 3 seconds by default.",
+                "How long a new node must be healthy before autopilot promotes it to a voter; 3 seconds by default.",
             ),
             Field::inert("disable_upgrade_migration", FieldKind::Boolean, "false", "Autopilot never replaces voters because of their version."),
         ],

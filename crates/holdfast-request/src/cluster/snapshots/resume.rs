@@ -6,14 +6,14 @@ use serde_json::json;
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "storage/raft/snapshot-secret-ids",
-        "Ends all AppRole secret IDs from before the last restore of a snapshot.",
+        "Revokes all AppRole secret IDs that were issued before the last snapshot restore.",
         &[],
         &[Method::delete(end)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "outbound/resume",
-        "Resumes the outgoing work that the restore of another cluster's snapshot has paused.",
+        "Resumes outbound work, which is paused after a restore of another cluster's snapshot.",
         &[],
         &[Method::write(resume)],
     )

@@ -6,7 +6,7 @@ use holdfast_contract::{Field, FieldKind, Guard, Method, NodeAction, Operation, 
 pub(crate) static NODE_ROUTES: &[Route] = &[
     Route::new(
         "storage/raft/snapshot",
-        "Returns a snapshot of the whole state, or replaces the state with one.",
+        "Saves or restores a snapshot of the cluster.",
         &[],
         &[
             Method::node(Operation::Read, NodeAction::SaveSnapshot),
@@ -19,7 +19,7 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "storage/raft/snapshot-force",
-        "Replaces the state with a snapshot, also if it is of another cluster or needs former key shares.",
+        "Restores a snapshot, even if it is from another cluster or requires previous key shares.",
         &[],
         &[Method::node(
             Operation::Write,
@@ -39,8 +39,8 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "storage/raft/snapshot-load/{id}",
-        "Forgets a loaded snapshot.",
-        &[Field::new("id", FieldKind::Text, "Id of the snapshot.")
+        "Unloads a loaded snapshot.",
+        &[Field::new("id", FieldKind::Text, "Snapshot ID.")
             .public()
             .in_path()],
         &[Method::node(Operation::Delete, NodeAction::UnloadSnapshot)],

@@ -40,17 +40,17 @@ const SETTINGS: [Field; 17] = [
     field(
         "storage_type",
         FieldKind::Text,
-        "`local` for the snapshot directory of the node that leads, or `aws-s3`.",
+        "`local` for the snapshot directory of the leader, or `aws-s3`.",
     ),
     field(
         "path_prefix",
         FieldKind::Text,
-        "Folder in the node's snapshot directory, or beginning of the names in the bucket.",
+        "Subdirectory of the node's snapshot directory, or key prefix in the bucket.",
     ),
     field(
         "file_prefix",
         FieldKind::Text,
-        "Beginning of the file names; `holdfast-` and the name of the schedule by default.",
+        "File name prefix; `holdfast-` and the name of the schedule by default.",
     ),
     field("aws_s3_bucket", FieldKind::Text, "Name of the bucket."),
     field(
@@ -61,42 +61,38 @@ const SETTINGS: [Field; 17] = [
     field(
         "aws_s3_endpoint",
         FieldKind::Text,
-        "URL of the storage, if it is not that of AWS.",
+        "Endpoint URL of S3-compatible storage other than AWS.",
     ),
     field(
         "aws_s3_force_path_style",
         FieldKind::Boolean,
-        "Name the bucket in the path of URLs. Always so with `aws_s3_endpoint`.",
+        "Use path-style URLs. They are always used with `aws_s3_endpoint`.",
     ),
-    field(
-        "aws_access_key_id",
-        FieldKind::Text,
-        "Id of the access key.",
-    ),
+    field("aws_access_key_id", FieldKind::Text, "AWS access key ID."),
     Field::new(
         "aws_secret_access_key",
         FieldKind::Text,
-        "The access key's secret.",
+        "AWS secret access key.",
     ),
     Field::new(
         "aws_session_token",
         FieldKind::Text,
-        "The token of a temporary access key.",
+        "AWS session token of temporary credentials.",
     ),
     field(
         "aws_s3_server_side_encryption",
         FieldKind::Boolean,
-        "Have AWS encrypt the files with its own keys (AES256).",
+        "Use server-side encryption with S3 managed keys (AES256).",
     ),
     field(
         "aws_s3_enable_kms",
         FieldKind::Boolean,
-        "Have AWS encrypt the files with a KMS key.",
+        "Use server-side encryption with a KMS key.",
     ),
     field(
         "aws_s3_kms_key",
         FieldKind::Text,
-        "Id of the KMS key; the default one if empty.",
+        "ID of the KMS key; the default key if empty.",
     ),
     field(
         "aws_s3_disable_tls",
@@ -109,14 +105,14 @@ const SETTINGS: [Field; 17] = [
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "storage/raft/snapshot-auto/config",
-        "Lists the scheduled snapshots.",
+        "Lists the automated snapshot schedules.",
         &[],
         &[Method::list(list)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "storage/raft/snapshot-auto/config/{name}",
-        "Settings of scheduled snapshots. The first one is saved at once.",
+        "Configures an automated snapshot schedule. The first snapshot is saved immediately.",
         &SETTINGS,
         &[
             Method::read(read),
@@ -127,14 +123,14 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "storage/raft/snapshot-auto/status/{name}",
-        "Shows the last and the next scheduled snapshot.",
+        "Shows the last and the next automated snapshot.",
         &[NAME],
         &[Method::read(read_status)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "storage/raft/snapshot-auto/run/{name}",
-        "Saves a scheduled snapshot now.",
+        "Saves an automated snapshot immediately.",
         &[NAME],
         &[Method::write(run_now)],
     )

@@ -24,25 +24,25 @@ const SHOWN_MAX: usize = 1_000;
 /// mistake could turn off all findings.
 const LEARNING_S_MAX: u64 = 90 * 24 * 60 * 60;
 
-const ID: Field = Field::new("id", FieldKind::Text, "Id of the finding.")
+const ID: Field = Field::new("id", FieldKind::Text, "ID of the anomaly.")
     .public()
     .in_path();
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "unusual-access",
-        "Lists unusual accesses to secrets: by a caller, from a network or at an hour that is new for the secret, or many at once. Includes the namespaces below.",
+        "Lists anomalies in this namespace and its descendants: reads by a caller, from a network or at an hour that is new for the secret, and bulk reads.",
         &[],
         &[Method::read(list)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "unusual-access/config",
-        "How unusual accesses are found.",
+        "Configures anomaly detection.",
         &[Field::new(
             "learning_time",
             FieldKind::Duration,
-            "How long a new secret is watched before anything is reported about it; by default 14 days.",
+            "Learning period of a new secret, in which no anomalies are reported; 14 days by default.",
         )
         .public()],
         &[Method::read(read_config), Method::write(write_config)],
@@ -50,14 +50,14 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "unusual-access/{id}",
-        "Removes a finding. The same access is reported again when it happens again.",
+        "Deletes an anomaly. The same access is reported again if it recurs.",
         &[ID],
         &[Method::delete(remove)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "unusual-access/{id}/expect",
-        "Marks a finding as expected, so that such accesses to its secrets become usual.",
+        "Marks an anomaly as expected, so that such access to its secrets is no longer reported.",
         &[ID],
         &[Method::write(expect)],
     )

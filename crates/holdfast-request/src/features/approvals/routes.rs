@@ -25,7 +25,7 @@ const ACCESSOR: &[Field] = &[Field::new(
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "control-group/request",
-        "Shows a request that waits for approval. LIST shows those that the caller can approve.",
+        "Shows the status of a control group request. LIST shows those that the caller can authorize.",
         &[Field::new(
             "accessor",
             FieldKind::Text,
@@ -36,21 +36,21 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::AnyToken),
     Route::new(
         "control-group/authorize",
-        "Approves a request. The caller must be in one of the groups that the policy names.",
+        "Authorizes a control group request. The caller must be in a group that the policy names.",
         ACCESSOR,
         &[Method::write(authorize)],
     )
     .guard(Guard::AnyToken),
     Route::new(
         "control-group/reject",
-        "Ends a request that waits for approval. Those who could approve it can do this, and its requester.",
+        "Rejects a pending control group request. The caller must be an approver or the requester.",
         ACCESSOR,
         &[Method::write(reject)],
     )
     .guard(Guard::AnyToken),
     Route::new(
         "config/control-group",
-        "Settings for requests that wait for approval.",
+        "Configures control groups.",
         SETTINGS,
         &[
             Method::read(read_settings),
@@ -64,23 +64,23 @@ const SETTINGS: &[Field] = &[
     Field::new(
         "max_ttl",
         FieldKind::Duration,
-        "Longest time that a request waits.",
+        "Maximum TTL of a control group request.",
     )
     .public(),
     Field::new(
         "webhook_url",
         FieldKind::Text,
-        "Address that gets a POST for each request that begins to wait. It contains no secret.",
+        "Webhook URL that receives a POST for each new control group request. The body contains no secret.",
     ),
     Field::new(
         "webhook_key",
         FieldKind::Text,
-        "Key of the header X-Holdfast-Signature: `sha256=` and the HMAC of the body.",
+        "HMAC key for the X-Holdfast-Signature header, which is `sha256=` and the HMAC of the body.",
     ),
     Field::new(
         "webhook_ca",
         FieldKind::Text,
-        "CA certificates of the address (PEM); by default those of the operating system.",
+        "CA certificates of the webhook, in PEM; the system trust store by default.",
     )
     .public(),
 ];

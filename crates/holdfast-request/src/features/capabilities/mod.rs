@@ -50,13 +50,13 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "internal/ui/resultant-acl",
-        "Shows all rights of the calling token.",
+        "Shows the resultant ACL of the calling token.",
         &[],
         &[Method::read(resultant)],
     ),
     Route::new(
         TEST,
-        "Shows whether policies allow a request, and which rule decides. Asking about others requires `sudo`.",
+        "Shows whether policies allow a request, and which rule decides. Testing anything but the calling token requires `sudo`.",
         TEST_FIELDS,
         &[Method::query(test)],
     ),
@@ -121,24 +121,19 @@ const TEST_FIELDS: &[Field] = &[
     Field::new(
         "wrap_ttl",
         FieldKind::Duration,
-        "Time to live of the wrapped response, if it is wrapped.",
+        "Response wrapping TTL of the request, if any.",
     )
     .public(),
     Field::new(
         "accessor",
         FieldKind::Text,
-        "Ask about the token with this accessor.",
+        "Test the token with this accessor.",
     ),
-    Field::new(
-        "entity",
-        FieldKind::Text,
-        "Ask about the entity with this id.",
-    )
-    .public(),
+    Field::new("entity", FieldKind::Text, "Test the entity with this ID.").public(),
     Field::new(
         "policies",
         FieldKind::NameList,
-        "Ask about a token with these policies.",
+        "Test a token with these policies.",
     )
     .public(),
     Field::new(

@@ -13,12 +13,12 @@ const BYTES_MAX: usize = 8192;
 
 pub(crate) static ROUTES: &[Route] = &[Route::new(
     "events/subscribe/{type*}",
-    "Sends changes of secrets over a WebSocket as they happen. Policies must also grant `subscribe` on the paths of the secrets.",
+    "Streams events about secrets over a WebSocket. Policies must also grant `subscribe` on the paths of the secrets.",
     &[
         Field::new(
             "type",
             FieldKind::Text,
-            "Types of events, such as `kv-v2/data-write`; `*` stands for any text.",
+            "Event type, such as `kv-v2/data-write`; `*` is a wildcard.",
         )
         .public()
         .in_path(),
@@ -32,21 +32,21 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         Field::new(
             "path",
             FieldKind::Text,
-            "Only secrets at or below this path, such as `secret/app/`.",
+            "Send only events of secrets at or below this path, such as `secret/app/`.",
         )
         .public()
         .in_query(),
         Field::new(
             "namespaces",
             FieldKind::TextList,
-            "Also send events of these namespaces below this one; `*` stands for any text.",
+            "Also send events of these descendant namespaces; `*` is a wildcard.",
         )
         .public()
         .in_query(),
         Field::new(
             "index",
             FieldKind::Text,
-            "Send what happened after this index: that of an earlier event, or the `X-Vault-Index` of a response.",
+            "Resume after this index: that of an earlier event, or the `X-Vault-Index` of a response.",
         )
         .public()
         .in_query(),

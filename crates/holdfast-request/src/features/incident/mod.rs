@@ -14,14 +14,14 @@ use holdfast_contract::{Field, FieldKind, Guard, Method, Route};
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "incident/reach",
-        "Shows the tokens and leases of a credential, and the secrets it may read that can be changed automatically.",
+        "Shows the tokens and leases of a credential, and the secrets it can read that can be rotated automatically.",
         &[ACCESSOR, TOKEN, ENTITY, PATH],
         &[Method::query(reach::reach)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "incident/stored",
-        "Lists the secrets that a credential may read and that only clients can change.",
+        "Lists the secrets that a credential can read and that must be rotated manually.",
         &[ACCESSOR, TOKEN, ENTITY, AFTER, SINCE],
         &[Method::query(reach::stored)],
     )
@@ -35,7 +35,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "incident/open/{id*}",
-        "Shows what is left to do about a leaked credential, stores the plan, and closes the incident.",
+        "Shows the remediation status of a leaked credential, stores the plan, or closes the incident.",
         &[ID, TOKEN, SECRETS, LEASES, BY_HAND, CONTAINED],
         &[
             Method::read(open::read),
@@ -46,13 +46,13 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "incident/report-key",
-        "Shows the public key with which the cluster signs reports.",
+        "Shows the public key that verifies incident reports.",
         &[],
         &[Method::read(report::key)],
     ),
     Route::new(
         "incident/sign",
-        "Signs a report, given by its hash.",
+        "Signs the hash of an incident report.",
         &[
             Field::new("digest", FieldKind::Text, "SHA-256 hash of the report, hexadecimal.")
                 .public()
@@ -72,32 +72,32 @@ const TOKEN: Field = Field::new("token", FieldKind::Text, "The leaked token.");
 const ENTITY: Field = Field::new(
     "entity",
     FieldKind::Text,
-    "The id of the entity whose credentials leaked.",
+    "The ID of the entity whose credentials leaked.",
 )
 .public();
 const PATH: Field = Field::new("path", FieldKind::Text, "The path of a leaked secret.").public();
 const AFTER: Field = Field::new(
     "after",
     FieldKind::Text,
-    "Continue after this mount: `next` in the last response.",
+    "Pagination cursor: the mount in `next` of the previous response.",
 )
 .public();
 const SINCE: Field = Field::new(
     "since",
     FieldKind::Integer,
-    "Leave out secrets without a recorded read since this time, in seconds since the Unix epoch.",
+    "Omit secrets without a recorded read since this time, in seconds since the Unix epoch.",
 )
 .public();
 const ID: Field = Field::new(
     "id",
     FieldKind::Text,
-    "The accessor, the id of the entity, or the path.",
+    "The token accessor, the entity ID or the path of the secret.",
 )
 .in_path();
 const SECRETS: Field = Field::new(
     "secrets",
     FieldKind::StatementList,
-    "The secrets to change automatically.",
+    "The secrets to rotate automatically.",
 )
 .public();
 const LEASES: Field =
@@ -105,12 +105,12 @@ const LEASES: Field =
 const BY_HAND: Field = Field::new(
     "by_hand",
     FieldKind::StatementList,
-    "The secrets that only clients can change.",
+    "The secrets to rotate manually.",
 )
 .public();
 const CONTAINED: Field = Field::new(
     "contained",
     FieldKind::Boolean,
-    "The credential was revoked. Secrets count as changed from now on.",
+    "Marks the credential as revoked. Only later rotations count as remediation.",
 )
 .public();

@@ -27,20 +27,20 @@ const REVOKED: &str = "lease_count";
 /// The warning for a path without mounts.
 const NO_MOUNT: &str = "there is no secrets engine at or below this path";
 
-const ID: Field = Field::new("lease_id", FieldKind::Text, "Id of the lease.").public();
-const ID_IN_PATH: Field = Field::new("id", FieldKind::Text, "Id of the lease.")
+const ID: Field = Field::new("lease_id", FieldKind::Text, "Lease ID.").public();
+const ID_IN_PATH: Field = Field::new("id", FieldKind::Text, "Lease ID.")
     .public()
     .in_path();
 const INCREMENT: Field = Field::new(
     "increment",
     FieldKind::Duration,
-    "New time to live; by default the initial one.",
+    "Requested TTL from now; the initial TTL by default.",
 )
 .public();
 const SYNC: Field = Field::new(
     "sync",
     FieldKind::Boolean,
-    "Wait until the secret is removed; true by default.",
+    "Wait until the secret is revoked; true by default.",
 )
 .public();
 const PREFIX: Field = Field::new(
@@ -53,7 +53,7 @@ const PREFIX: Field = Field::new(
 const REMOVED: Field = Field::new(
     "removed",
     FieldKind::Boolean,
-    "Only leases of removed mounts. True by default if there is no other mount at or below the path.",
+    "Select only leases of disabled mounts. True by default if there is no other mount at or below the path.",
 )
 .public();
 
@@ -66,7 +66,7 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "leases/lookup/{prefix*}",
-        "Lists the leases below a path.",
+        "Lists the leases under a prefix.",
         &[PREFIX],
         &[Method::list(list)],
     )
@@ -97,14 +97,14 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "leases/revoke-prefix/{prefix*}",
-        "Revokes all leases below a path.",
+        "Revokes all leases under a prefix.",
         &[PREFIX, SYNC],
         &[Method::write(revoke_prefix)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "leases/revoke-force/{prefix*}",
-        "Deletes all leases below a path without removing their secrets, for systems that no longer exist.",
+        "Deletes all leases under a prefix without revoking their secrets, for systems that no longer exist.",
         &[PREFIX, REMOVED],
         &[Method::write(revoke_force)],
     )
@@ -118,14 +118,14 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "leases/count",
-        "Counts the leases of each mount, also of removed ones whose secrets are not removed yet.",
+        "Counts the leases of each mount, including disabled mounts whose leases are not yet revoked.",
         &[],
         &[Method::read(count)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "leases",
-        "Lists leases whose revocation failed.",
+        "Lists irrevocable leases, whose revocation failed.",
         &[Field::new("type", FieldKind::Text, "Must be `irrevocable`.").public()],
         &[Method::new(Operation::Read, Effect::Read, irrevocable)],
     )

@@ -30,7 +30,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "locked-users/{mount_accessor}/unlock/{alias_identifier}",
-        "Lets a locked-out user log in again.",
+        "Unlocks a locked-out user.",
         &[MOUNT.in_path(), USER],
         &[Method::write(unlock)],
     )

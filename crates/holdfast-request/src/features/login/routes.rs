@@ -13,13 +13,13 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         Field::new(
             "mfa_request_id",
             FieldKind::Text,
-            "The id in the response to the login.",
+            "The MFA request ID from the login response.",
         )
         .required(),
         Field::new(
             "mfa_payload",
             FieldKind::Object,
-            "A list with one code for each MFA method, by the method's id.",
+            "Map from each MFA method ID to a list with one passcode.",
         )
         .required(),
     ],

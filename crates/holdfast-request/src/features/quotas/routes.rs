@@ -28,29 +28,29 @@ const NAME: Field = field("name", FieldKind::Text, "Name of the quota.").in_path
 const INHERITABLE: Field = field(
     "inheritable",
     FieldKind::Boolean,
-    "For the path of a namespace: also limit the namespaces below it. By default only a quota for the whole cluster does.",
+    "Apply a namespace quota to its descendants too. By default, only a global quota is inherited.",
 );
 const RATE: [Field; 10] = [
     NAME,
     field(
         "path",
         FieldKind::Text,
-        "What is limited: a namespace, a mount, a path in a mount, or this namespace if empty. `*` at the end stands for any characters.",
+        "Scope of the quota: a namespace, a mount, a path in a mount, or this namespace if empty. A trailing `*` is a wildcard.",
     ),
     field(
         "rate",
         FieldKind::Any,
-        "Number of requests that each client can send to each node per interval.",
+        "Maximum number of requests per client, node and interval.",
     ),
     field(
         "interval",
         FieldKind::Duration,
-        "The interval; 1 second by default.",
+        "Interval to which the rate applies; 1 second by default.",
     ),
     field(
         "block_interval",
         FieldKind::Duration,
-        "How long a client that exceeds the limit is refused; by default until the interval ends.",
+        "How long a client that exceeds the rate is blocked; until the interval ends by default.",
     ),
     field(
         "role",
@@ -61,7 +61,7 @@ const RATE: [Field; 10] = [
     field(
         "group_by",
         FieldKind::Text,
-        "What a client is: `ip` (default), `none` for all requests together, or `entity_then_ip` and `entity_then_none` for each entity and then the other requests.",
+        "How requests are grouped: by `ip` (default), `none` for one group, or `entity_then_ip` and `entity_then_none` by entity with a fallback for requests without one.",
     ),
     field(
         "secondary_rate",
@@ -80,7 +80,7 @@ const LEASES: [Field; 5] = [
     field(
         "path",
         FieldKind::Text,
-        "What is limited: the leases of a namespace, a secrets engine or a path in one, the tokens of an auth method, or the leases of this namespace if empty. `*` at the end stands for any characters.",
+        "Scope of the quota: the leases of a namespace, a secrets engine or a path in one, the tokens of an auth method, or the leases of this namespace if empty. A trailing `*` is a wildcard.",
     ),
     field(
         "role",
@@ -98,17 +98,17 @@ const CONFIG: [Field; 4] = [
     field(
         "rate_limit_exempt_paths",
         FieldKind::TextList,
-        "Paths without a rate limit, in addition to those that operators need in an emergency.",
+        "Paths exempt from rate limit quotas, in addition to those that operators need in an emergency.",
     ),
     field(
         "absolute_rate_limit_exempt_paths",
         FieldKind::TextList,
-        "More paths without a rate limit. Both lists are relative to the root namespace.",
+        "More paths exempt from rate limit quotas. Both lists are relative to the root namespace.",
     ),
     field(
         "enable_rate_limit_response_headers",
         FieldKind::Boolean,
-        "Show the limit in the headers of all responses, not only of refused requests.",
+        "Add rate limit headers to all responses, not only to those of rejected requests.",
     ),
     field(
         "enable_rate_limit_audit_logging",
@@ -120,19 +120,19 @@ const CONFIG: [Field; 4] = [
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "quotas/config",
-        "Settings of all quotas.",
+        "Configures the settings that apply to all quotas.",
         &CONFIG,
         &[Method::read(read_config), Method::write(write_config)],
     ),
     Route::new(
         "quotas/rate-limit",
-        "Lists the rate limits.",
+        "Lists the rate limit quotas.",
         &[],
         &[Method::list(list_rates)],
     ),
     Route::new(
         "quotas/rate-limit/{name}",
-        "Limits how many requests a client can send.",
+        "Manages a rate limit quota.",
         &RATE,
         &[
             Method::read(read_rate),
@@ -142,13 +142,13 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "quotas/lease-count",
-        "Lists the limits on the number of leases.",
+        "Lists the lease count quotas.",
         &[],
         &[Method::list(list_leases)],
     ),
     Route::new(
         "quotas/lease-count/{name}",
-        "Limits the number of leases.",
+        "Manages a lease count quota.",
         &LEASES,
         &[
             Method::read(read_leases),

@@ -45,7 +45,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .ignores_namespace(),
     Route::new(
         "wrapping/rewrap",
-        "Moves the wrapped response to a new wrapping token with the same time to live.",
+        "Rewraps a response in a new wrapping token with the same TTL.",
         TOKEN,
         &[Method::write(rewrap)],
     ),

@@ -4,7 +4,7 @@ use holdfast_contract::{Field, FieldKind, Guard, Method, NodeAction, Operation, 
 
 pub(crate) static ROUTES: &[Route] = &[Route::new(
     "auto-unseal",
-    "Shows, adds and removes automatic seals: other systems that can unseal the nodes.",
+    "Lists, adds or removes auto-unseal seals.",
     &[Field::new(
         "name",
         FieldKind::Text,

@@ -17,34 +17,38 @@ const fn action(operation: Operation, action: CeremonyAction) -> Method {
     Method::node(operation, NodeAction::Ceremony(action))
 }
 
-const KEY: Field = Field::new("key", FieldKind::Text, "A share in hexadecimal or base64.");
+const KEY: Field = Field::new(
+    "key",
+    FieldKind::Text,
+    "A key share, in hexadecimal or base64.",
+);
 const NONCE: Field = Field::new("nonce", FieldKind::Text, "The nonce of the attempt.").public();
 const STARTING_KEY: Field = Field::new(
     "key",
     FieldKind::Text,
-    "A share, in place of a token with sudo. Counts as the first one.",
+    "A key share, in place of a token with sudo. It counts toward the threshold.",
 );
 const CANCELLING_KEY: Field = Field::new(
     "key",
     FieldKind::Text,
-    "A share, in place of a token with sudo.",
+    "A key share, in place of a token with sudo.",
 );
 
 const SHOW_ROOT: Route = Route::new(
     "generate-root/attempt",
-    "Shows the progress of creating a root token.",
+    "Shows the progress of root token generation.",
     &[],
     &[action(Operation::Read, CeremonyAction::RootStatus)],
 )
 .guard(Guard::Open);
 const START_ROOT: Route = Route::new(
     "generate-root/attempt",
-    "Starts to create a root token.",
+    "Starts root token generation.",
     &[
         Field::new(
             "otp",
             FieldKind::Text,
-            "One-time password that encodes the token, as long as a token. Made by the server if it is missing.",
+            "One-time password that encodes the token, of the same length as a token. The server generates one if it is omitted.",
         ),
         Field::new(
             "pgp_key",
@@ -55,7 +59,7 @@ const START_ROOT: Route = Route::new(
         Field::new(
             "ttl",
             FieldKind::Duration,
-            "Time to live of the token, at most 24h. Default: 1h.",
+            "TTL of the token, at most 24 hours; 1 hour by default.",
         )
         .public(),
         STARTING_KEY,
@@ -65,14 +69,14 @@ const START_ROOT: Route = Route::new(
 .guard(Guard::KeyHolder);
 const CANCEL_ROOT: Route = Route::new(
     "generate-root/attempt",
-    "Cancels the creation of a root token.",
+    "Cancels root token generation.",
     &[CANCELLING_KEY],
     &[action(Operation::Delete, CeremonyAction::RootCancel)],
 )
 .guard(Guard::KeyHolder);
 const UPDATE_ROOT: Route = Route::new(
     "generate-root/update",
-    "Submits a share. With the last one, returns the encoded root token.",
+    "Submits a key share. At the threshold, returns the encoded root token.",
     &[KEY, NONCE],
     &[action(Operation::Write, CeremonyAction::RootUpdate)],
 )
@@ -81,18 +85,18 @@ const UPDATE_ROOT: Route = Route::new(
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "ceremonies",
-        "Shows what waits for key holders: sealed nodes, new shares, a new root token.",
+        "Shows the ceremonies that wait for key holders: unseal, rekey and root token generation.",
         &[],
         &[action(Operation::Read, CeremonyAction::Pending)],
     )
     .guard(Guard::Open),
     Route::new(
         "ceremonies/transcripts",
-        "Returns a signed file that describes the last ceremonies: what was done, when, and with which shares.",
+        "Returns signed transcripts of recent ceremonies: what was done, when, and with which key shares.",
         &[Field::new(
             "key",
             FieldKind::Text,
-            "A share, in place of a token with sudo.",
+            "A key share, in place of a token with sudo.",
         )],
         &[Method::query(read_transcripts)],
     )
@@ -131,43 +135,43 @@ pub(crate) static ROUTES: &[Route] = &[
     .ignores_namespace(),
     Route::new(
         "rekey/init",
-        "Shows the progress of replacing the shares.",
+        "Shows the progress of the rekey.",
         &[],
         &[action(Operation::Read, CeremonyAction::RekeyStatus)],
     )
     .guard(Guard::Open),
     Route::new(
         "rekey/init",
-        "Starts to replace the shares.",
+        "Starts a rekey, which replaces the key shares.",
         &[
             Field::new(
                 "secret_shares",
                 FieldKind::Integer,
-                "Number of shares to create, 1 to 255.",
+                "Number of key shares to create, 1 to 255.",
             )
             .public(),
             Field::new(
                 "secret_threshold",
                 FieldKind::Integer,
-                "Number of shares required to unseal.",
+                "Number of key shares required to unseal.",
             )
             .public(),
             Field::new(
                 "pgp_keys",
                 FieldKind::TextList,
-                "PGP keys or age recipients, one for each share, that the shares are encrypted to.",
+                "PGP keys or age recipients that encrypt the key shares, one for each share.",
             )
             .public(),
             Field::new(
                 "backup",
                 FieldKind::Boolean,
-                "Keep the encrypted shares at rekey/backup. Only with pgp_keys.",
+                "Back up the encrypted key shares at `rekey/backup`. Requires `pgp_keys`.",
             )
             .public(),
             Field::new(
                 "require_verification",
                 FieldKind::Boolean,
-                "Keep the former shares valid until all holders have submitted the new ones to rekey/verify.",
+                "Keep the previous key shares valid until all holders have submitted the new ones to `rekey/verify`.",
             )
             .public(),
             Field::inert("stored_shares", FieldKind::Integer, "0", "Automatic seals have a key of their own and store no shares."),
@@ -178,21 +182,21 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::KeyHolder),
     Route::new(
         "rekey/init",
-        "Cancels the replacement of the shares. The former ones stay valid.",
+        "Cancels the rekey. The previous key shares stay valid.",
         &[CANCELLING_KEY, Field::inert("nonce", FieldKind::Text, "\"\"", "Cancelling requires a share or a token with sudo instead.")],
         &[action(Operation::Delete, CeremonyAction::RekeyCancel)],
     )
     .guard(Guard::KeyHolder),
     Route::new(
         "rekey/update",
-        "Submits a share. With the last one, returns the new shares.",
+        "Submits a key share for the rekey. At the threshold, returns the new key shares.",
         &[KEY, NONCE],
         &[action(Operation::Write, CeremonyAction::RekeyUpdate)],
     )
     .guard(Guard::Open),
     Route::new(
         "rekey/verify",
-        "Shows how many holders have shown their new shares, or submits one.",
+        "Shows the progress of rekey verification, or submits a new key share.",
         &[KEY, NONCE],
         &[
             action(Operation::Read, CeremonyAction::VerifyStatus),
@@ -202,7 +206,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Open),
     Route::new(
         "rekey/backup",
-        "Returns or deletes the encrypted shares of the last rekey.",
+        "Returns or deletes the backup of the encrypted key shares of the last rekey.",
         &[],
         &[
             Method::read(read_backup),
@@ -212,7 +216,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "rekey/verify",
-        "Starts the verification again.",
+        "Restarts rekey verification.",
         &[CANCELLING_KEY],
         &[action(Operation::Delete, CeremonyAction::VerifyRestart)],
     )

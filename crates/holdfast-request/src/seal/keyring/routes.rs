@@ -11,13 +11,13 @@ const CONFIG: &[Field] = &[
     Field::new(
         "enabled",
         FieldKind::Boolean,
-        "Rotate the key ring regularly.",
+        "Rotate the encryption key automatically.",
     )
     .public(),
     Field::new(
         "interval",
         FieldKind::Duration,
-        "Age of the active key at which it is replaced, at least 24 hours; 0 for never.",
+        "Age at which the active key is rotated, at least 24 hours; 0 for never.",
     )
     .public(),
     Field::refused(
@@ -29,15 +29,15 @@ const CONFIG: &[Field] = &[
     .public(),
 ];
 const CONFIG_METHODS: &[Method] = &[Method::read(show_schedule), Method::write(set_schedule)];
-const CONFIG_HELP: &str = "Shows or sets when the key ring is rotated.";
-const ROTATE_HELP: &str = "Adds a key to the key ring, which encrypts all new records. Older records are re-encrypted in the background.";
+const CONFIG_HELP: &str = "Configures automatic rotation of the encryption key.";
+const ROTATE_HELP: &str = "Rotates the encryption key: a new key in the keyring encrypts all new records. Older records are re-encrypted in the background.";
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new("rotate", ROTATE_HELP, &[], &[Method::write(rotate)]).guard(Guard::Sudo),
     Route::new("rotate/keyring", ROTATE_HELP, &[], &[Method::write(rotate)]).guard(Guard::Sudo),
     Route::new(
         "rotate/root",
-        "Replaces the root key, which encrypts the key ring. The shares stay valid.",
+        "Rotates the root key, which encrypts the keyring. The key shares stay valid.",
         &[],
         &[Method::write(rotate_root)],
     )
@@ -46,7 +46,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new("rotate/keyring/config", CONFIG_HELP, CONFIG, CONFIG_METHODS),
     Route::new(
         "rotate/keyring/status",
-        "Shows the keys of the key ring and the progress of re-encryption.",
+        "Shows the key terms in the keyring and the progress of re-encryption.",
         &[],
         &[Method::read(status)],
     ),
