@@ -28,8 +28,8 @@ pub(super) fn create(txn: &mut Txn, record: TokenRecord) -> Result<Created, Refu
     }
     let plain = postcard::to_extend(&record, vec![TokenRecord::VERSION]).map(Zeroizing::new);
     let plain = plain.map_err(|_| Refusal::Internal("token cannot be encoded"))?;
-    let sealed = txn.encrypt_for_client(&plain)?;
-    let token = Zeroizing::new(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(sealed)));
+    let ciphertext = txn.encrypt_for_client(&plain)?;
+    let token = Zeroizing::new(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(ciphertext)));
     if token.len() > TOKEN_BYTES_MAX {
         let text =
             "batch token is too long: use fewer policies or less metadata, or a service token";
@@ -44,9 +44,9 @@ pub(super) fn create(txn: &mut Txn, record: TokenRecord) -> Result<Created, Refu
 
 /// The record in a batch token, if the token and all its ancestors are valid.
 pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, TxnError> {
-    let sealed = token.strip_prefix(PREFIX);
-    let sealed = sealed.and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
-    let plain = sealed.and_then(|sealed| txn.decrypt_from_client(&sealed));
+    let ciphertext = token.strip_prefix(PREFIX);
+    let ciphertext = ciphertext.and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
+    let plain = ciphertext.and_then(|ciphertext| txn.decrypt_from_client(&ciphertext));
     let record = plain.and_then(|plain| {
         let (version, rest) = plain.split_first()?;
         TokenRecord::decode(*version, rest)

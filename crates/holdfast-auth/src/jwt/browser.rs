@@ -159,8 +159,8 @@ impl Attempt {
 
     fn state(&self, ctx: &Context<'_>) -> String {
         let mut bytes = self.encoded();
-        let seal = keyed(ctx, b"state   ", &bytes);
-        bytes.extend_from_slice(&seal);
+        let mac = keyed(ctx, b"state   ", &bytes);
+        bytes.extend_from_slice(&mac);
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
@@ -171,8 +171,8 @@ impl Attempt {
         let bytes = URL_SAFE_NO_PAD.decode(state).ok();
         let bytes = bytes.filter(|bytes| bytes.len() <= STATE_BYTES_MAX);
         let bytes = bytes.ok_or_else(invalid)?;
-        let (data, seal) = bytes.split_last_chunk::<32>().ok_or_else(invalid)?;
-        if !bool::from(keyed(ctx, b"state   ", data).ct_eq(seal)) {
+        let (data, mac) = bytes.split_last_chunk::<32>().ok_or_else(invalid)?;
+        if !bool::from(keyed(ctx, b"state   ", data).ct_eq(mac)) {
             return Err(invalid());
         }
         let attempt: Self = postcard::from_bytes(data).map_err(|_| invalid())?;

@@ -85,7 +85,7 @@ impl Builder {
             lengths.insert(form.len());
             slots.insert(hashes.slot(window));
             let tag = hex::encode(hashes.tag(form.as_bytes()));
-            entries.insert(tag, seal(&hashes, form.as_bytes(), owners)?);
+            entries.insert(tag, encrypt(&hashes, form.as_bytes(), owners)?);
         }
         let slots: Vec<u8> = slots
             .into_iter()
@@ -113,14 +113,14 @@ impl Drop for Builder {
     }
 }
 
-fn seal(hashes: &Hashes, value: &[u8], owners: &BTreeSet<&Owned>) -> Result<String, IndexError> {
+fn encrypt(hashes: &Hashes, value: &[u8], owners: &BTreeSet<&Owned>) -> Result<String, IndexError> {
     let mut plain = serde_json::to_vec(owners).map_err(|_| IndexError::Crypto)?;
     // JSON may end with spaces.
     plain.resize(plain.len().next_multiple_of(PADDING_BYTES), b' ');
-    let sealed = hashes
+    let encrypted = hashes
         .key(value)?
         .seal_in_place_append_tag(nonce(), Aad::empty(), &mut plain);
-    sealed.map_err(|_| IndexError::Crypto)?;
+    encrypted.map_err(|_| IndexError::Crypto)?;
     Ok(STANDARD.encode(plain))
 }
 

@@ -175,10 +175,10 @@ impl Index {
                 *word |= bit;
             }
         }
-        let entries = stored.entries.into_iter().map(|(tag, sealed)| {
+        let entries = stored.entries.into_iter().map(|(tag, ciphertext)| {
             let mut bytes = Tag::default();
             hex::decode_to_slice(tag, &mut bytes).map_err(|_| IndexError::Malformed)?;
-            Ok((bytes, decode(&sealed)?))
+            Ok((bytes, decode(&ciphertext)?))
         });
         Ok(Self {
             hashes: Hashes::new(salt),
@@ -194,9 +194,11 @@ impl Index {
 
     /// The secrets with this value. A tag can match by chance; then the key is wrong.
     fn open(&self, value: &[u8]) -> Option<Vec<Owned>> {
-        let mut sealed = self.entries.get(&self.hashes.tag(value))?.clone();
+        let mut ciphertext = self.entries.get(&self.hashes.tag(value))?.clone();
         let key = self.hashes.key(value).ok()?;
-        let plain = key.open_in_place(nonce(), Aad::empty(), &mut sealed).ok()?;
+        let plain = key
+            .open_in_place(nonce(), Aad::empty(), &mut ciphertext)
+            .ok()?;
         serde_json::from_slice(plain).ok()
     }
 }
