@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Most files and subdirectories of one directory tree.
+/// Maximum number of files and subdirectories in a directory tree that a command reads.
 const ENTRIES_MAX: usize = 100_000;
 /// Directories of other programs. They are not opened.
 const TOOL_DIRECTORIES: [&str; 9] = [

@@ -12,7 +12,8 @@ use std::io::{ErrorKind, IsTerminal, Write};
 
 /// Between two columns.
 const GAP: &str = "    ";
-/// Columns do not become narrower than this, so that addresses, ids and numbers stay complete.
+/// Minimum width in characters of a shortened table column, so that addresses and IDs stay
+/// complete.
 const NAME_CHARS_MIN: usize = 40;
 
 /// Output format of a command.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 const HOLDFAST_FILE: &str = ".holdfast-token";
 const VAULT_FILE: &str = ".vault-token";
-/// Larger files are ignored, in bytes.
+/// Maximum size of a token file in bytes. A larger file is ignored.
 const BYTES_MAX: u64 = 64 * 1024;
 
 /// Reads the stored token, if there is one.

@@ -23,7 +23,7 @@ const PORT: u16 = 8250;
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The same when the user must type a code on another device.
 const DEVICE_PATIENCE: Duration = Duration::from_secs(600);
-/// Largest request of a browser, in bytes.
+/// Maximum size in bytes of the browser's callback request in an OIDC login.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 /// Query or form fields from the identity provider.

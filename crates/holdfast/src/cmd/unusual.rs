@@ -9,7 +9,7 @@ use holdfast_client::Request;
 use serde_json::{Value as Json, json};
 
 const PATH: &str = "sys/unusual-access";
-/// Most secrets that are listed below a finding.
+/// Maximum number of secrets that `holdfast unusual` lists per finding.
 const LISTED_MAX: usize = 10;
 
 /// Show anomalies in the access to secrets, and how to respond.

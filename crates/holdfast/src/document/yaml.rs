@@ -4,9 +4,9 @@ use super::{Member, Value};
 use serde_saphyr::granit_parser::{ErrorKind, Event, Parser, ScanError, StrInput};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Deepest nesting, also through aliases.
+/// Maximum nesting depth of a YAML document, also through aliases.
 const DEPTH_MAX: usize = 64;
-/// Most bytes that anchors and aliases can copy.
+/// Maximum number of bytes that the anchors and aliases of a YAML document can copy.
 const COPIED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The key that includes the members of other mappings.
 const MERGE: &str = "<<";

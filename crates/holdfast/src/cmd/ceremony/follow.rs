@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Failed requests in a row after which the command ends.
+/// Maximum number of consecutive failed requests while the CLI follows a ceremony.
 const FAILURES_MAX: u32 = 30;
 /// How often a node is asked before its report that others are sealed counts: it learns later that they no longer are.
 const SEALED_ROUNDS: u32 = 10;

@@ -5,7 +5,7 @@ use super::samples::Samples;
 use serde::Serialize;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Log entries that a node may lack.
+/// Maximum lag of a node in log entries before the dashboard warns.
 const LAG_MAX: u64 = 10_000;
 const DAY_S: f64 = 24.0 * 60.0 * 60.0;
 /// When the end of a certificate becomes an alarm.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Time limit of an orderly shutdown. Transferring leadership takes up to two seconds.
+/// Maximum duration of the shutdown of a dev node. Transferring leadership takes up to two seconds.
 const STOP_MAX: Duration = Duration::from_secs(10);
 const STOP_POLL: Duration = Duration::from_millis(20);
 /// Lines of the log that are printed if a server exits by itself.

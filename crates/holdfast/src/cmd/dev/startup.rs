@@ -9,9 +9,10 @@ use holdfast_client::{CallError, Client, Token};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
-/// Time limit of one step.
+/// Maximum duration of one step of starting a dev cluster.
 const STEP_MAX: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(10);
+/// Maximum duration of a request to a node while a dev cluster starts.
 const CALL_MAX: Duration = Duration::from_secs(5);
 
 /// Waits until every node responds.

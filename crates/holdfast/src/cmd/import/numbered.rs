@@ -12,7 +12,7 @@ use crate::output::{print_stderr, printable};
 use serde_json::json;
 use time::OffsetDateTime;
 
-/// Greatest version number that is kept. Each number below it needs a write.
+/// Maximum version number that an import preserves. Each number below it needs a write.
 pub(super) const NUMBER_MAX: u64 = 10_000;
 const DELETE_AFTER: &str = "delete_version_after";
 

@@ -10,7 +10,7 @@ use holdfast_client::{CallError, Client, Request, Token};
 use holdfast_types::{CanonPath, limits::LIST_KEYS_MAX};
 use std::path::PathBuf;
 
-/// Most secrets of one import, so that a list without end does not fill the memory.
+/// Maximum number of secrets per import from Vault.
 const SECRETS_MAX: usize = 1_000_000;
 
 #[derive(Args)]

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const PAUSE: Duration = Duration::from_millis(250);
 /// The reason for waiting is shown after this time.
 const SHOWN_AFTER: Duration = Duration::from_secs(2);
-/// Longest wait. Key holders may have to come first.
+/// Maximum time that `operator members` waits for the nodes, which may need key holders first.
 const WAIT_MAX: Duration = Duration::from_hours(1);
 
 /// Waits until every node answers, is unsealed and has all that was written before.

@@ -2,7 +2,7 @@
 
 /// Unchanged lines printed around a change.
 const CONTEXT: usize = 2;
-/// Most steps of a comparison. Larger texts are printed as removed and added.
+/// Maximum number of steps of a line diff. Larger texts are printed as removed and added.
 const STEPS_MAX: usize = 16 * 1024 * 1024;
 
 /// The lines of both texts: `-` only in the old one, `+` only in the new one. Unchanged lines far from a change are

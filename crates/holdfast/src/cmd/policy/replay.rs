@@ -14,11 +14,11 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Longest line of an audit log, in bytes.
+/// Maximum size in bytes of a line of an audit log that is replayed against policies.
 const LINE_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Most different requests to report, and most callers to remember.
+/// Maximum number of distinct requests reported, and of callers tracked, per policy replay.
 const DIFFERENT_MAX: usize = 100_000;
-/// Most requests printed as a table.
+/// Maximum number of requests that a policy replay prints as a table.
 const ROWS_MAX: usize = 100;
 
 /// The part of an audit record that decides about access.

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 
 /// Variable with the path of an index.
 const INDEX: &str = "HOLDFAST_SCAN_INDEX";
-/// Warnings that are printed.
+/// Maximum number of warnings about skipped input that are printed.
 const SKIPPED_MAX: usize = 20;
 
 /// Scan files, Git history, container images and logs for leaked secrets.

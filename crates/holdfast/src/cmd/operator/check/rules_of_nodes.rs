@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A node that was not heard of for this long is unreachable.
 const SILENT_MS: u64 = 10_000;
-/// Entries that a node may lack.
+/// Maximum lag of a node in log entries before `operator check` reports it.
 const LAG_MAX: u64 = 10_000;
 const DAY_S: i64 = 24 * 60 * 60;
 /// Offsets of clocks, in milliseconds. A node that is off by more than the second one cannot lead.
