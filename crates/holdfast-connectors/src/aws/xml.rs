@@ -13,6 +13,7 @@ pub(super) fn all(xml: &str, name: &str) -> Vec<String> {
     let mut reader = Reader::from_str(xml);
     let config = reader.config_mut();
     config.check_end_names = false;
+    config.allow_unmatched_ends = true;
     config.allow_dangling_amp = true;
     let mut texts = Vec::new();
     let mut current: Option<String> = None;
@@ -60,6 +61,7 @@ mod tests {
             ("<K>a<![CDATA[</K>&amp;]]>b</K>", "a</K>&amp;b"),
             ("<!-- <K>no</K> --><s:K id='>'>a</s:K>", "a"),
             ("<!DOCTYPE K [<!ENTITY e 'x'>]><K>&e;</K>", "&e;"),
+            ("</p><K>a</K>", "a"),
             ("<p><br></p><K>a & b</K><K>cut", "a & b"),
         ] {
             assert_eq!(all(xml, "K"), [expected], "{xml}");
