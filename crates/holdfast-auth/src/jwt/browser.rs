@@ -81,6 +81,9 @@ static CALLBACK: [Field; 8] = [
     flag("confirm", "The user confirms the login."),
 ];
 
+/// Only a caller that knows the secret of a login gets these errors.
+const PENDING: &[&str] = &["authorization_pending", "slow_down"];
+
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
         "oidc/auth_url",
@@ -102,7 +105,8 @@ pub(super) static ROUTES: &[Route] = &[
         &CALLBACK,
         &[Method::generate(callback), Method::write(callback)],
     )
-    .guard(Guard::Open),
+    .guard(Guard::Open)
+    .pending_errors(PENDING),
     Route::new(
         "oidc/poll",
         "Asks whether the user has logged in.",
@@ -110,8 +114,7 @@ pub(super) static ROUTES: &[Route] = &[
         &[Method::generate(poll), Method::write(poll)],
     )
     .guard(Guard::Open)
-    // The caller knows the secret of this login.
-    .pending_errors(&["authorization_pending", "slow_down"]),
+    .pending_errors(PENDING),
 ];
 
 /// Deletes records of states that have expired.
