@@ -51,7 +51,7 @@ pub static MANAGED_KEYS: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "managed-keys/pkcs11/{name}",
-        "A managed key: a key pair in an HSM (HSM), for PKI and transit.",
+        "A managed key: a key pair in an HSM, for PKI and transit.",
         &[
             NAME,
             public(
