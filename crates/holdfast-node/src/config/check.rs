@@ -189,6 +189,15 @@ mod tests {
     }
 
     #[test]
+    fn invalid_api_tls_names_the_accepted_forms() {
+        let expected = "api.tls must be \"off\" or a table with cert_file and key_file";
+        for value in ["false", "\"on\"", "{ cert_file = \"api.pem\" }"] {
+            let error = Config::parse(&GOOD.replace("\"off\"", value)).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
     fn errors_for_invalid_values_name_the_key() {
         for (from, to, key) in [
             ("name = \"c1\"", "name = \"C 1\"", "cluster.name"),

@@ -183,7 +183,10 @@ pub struct ApiSection {
 
 /// TLS settings of the API.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(untagged)]
+#[serde(
+    untagged,
+    expecting = "api.tls must be \"off\" or a table with cert_file and key_file"
+)]
 pub enum TlsChoice {
     /// `"off"`: plain HTTP, only allowed on loopback addresses.
     Word(TlsWord),
