@@ -47,6 +47,10 @@ impl Man {
         let Some(dir) = self.dir else {
             return out.document(page(&root)?.trim_end());
         };
+        if dir.exists() && !dir.is_dir() {
+            let text = format!("{} is not a directory", dir.display());
+            return Err(Failure::local(text));
+        }
         std::fs::create_dir_all(&dir).map_err(cannot("create", &dir))?;
         write_pages(&root, &dir)?;
         out.done(&format!("Wrote the man pages to {}", dir.display()))
@@ -63,7 +67,10 @@ fn write_pages(command: &Command, dir: &Path) -> Result<(), Failure> {
 
 fn page(command: &Command) -> Result<String, Failure> {
     let source = concat!("holdfast ", env!("CARGO_PKG_VERSION"));
-    let man = clap_mangen::Man::new(command.clone()).source(source);
+    // clap_mangen's own synopsis lists the global flags, and omits the values of all flags.
+    let usage = command.clone().render_usage().to_string();
+    let usage = usage.trim_start_matches("Usage: ").to_owned();
+    let man = clap_mangen::Man::new(command.clone().override_usage(usage)).source(source);
     let mut roff = Vec::new();
     man.render(&mut roff)
         .map_err(|error| Failure::caused_by("cannot render the man page", &error))?;
