@@ -47,7 +47,7 @@ pub struct Config {
     /// Limits of namespaces. Use the same settings on all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub namespaces: NamespaceLimits,
-    /// Opt-ins to unsafe behavior of earlier releases. Use the same settings on all nodes.
+    /// Opt-ins to unsafe behavior of earlier versions. Use the same settings on all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compatibility: Compatibility,
     /// Auto-unseal providers and HSMs. Each has a unique `name`, and a `type` that selects its

@@ -163,10 +163,11 @@ impl Certs {
             );
         }
         out.line(&format!(
-            "Created certificates for cluster {} in {} ({} nodes). Keep ca.key away from the nodes: anyone who has it can join the cluster.",
+            "Created certificates for cluster {} in {} ({} node{}). Keep ca.key away from the nodes: anyone who has it can join the cluster.",
             self.name,
             directory.display(),
-            ids.len()
+            ids.len(),
+            if ids.len() == 1 { "" } else { "s" }
         ))
     }
 

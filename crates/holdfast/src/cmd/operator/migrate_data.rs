@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// Shortest time between two lines of progress in one phase.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Migrate a stopped node's data from storage format 0, which the first release wrote.
+/// Migrate a stopped node's data from storage format 0, which the first version wrote.
 ///
 /// Stop all nodes, run this on each as the owner of its data, and restart them. The same key shares
 /// unseal the cluster afterward. The old files are kept, and twice their size must be free. If the
@@ -26,7 +26,7 @@ pub(crate) struct MigrateData {
     /// `-` reads the key shares from standard input, one per line. Prompted for if omitted.
     #[arg(value_name = "-")]
     shares: Option<String>,
-    /// Migrate even if a later release that ran on the directory has dropped writes from its log.
+    /// Migrate even if a later version that ran on the directory has dropped writes from its log.
     #[arg(long)]
     allow_data_loss: bool,
     /// Abort the process at this step. For crash tests.

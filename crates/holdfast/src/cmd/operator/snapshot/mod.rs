@@ -46,8 +46,9 @@ pub(crate) struct OneFile {
 /// Restore the cluster from a snapshot, or individual secrets with --path.
 ///
 /// The current state is first saved on the restoring node. The cluster is then sealed, and the
-/// snapshot's key shares unseal it. Everything issued to clients before, such as tokens, becomes
-/// invalid. If the command fails midway, run it again against any node.
+/// snapshot's key shares unseal it. All tokens are revoked, but AppRole secret IDs stay valid, and
+/// accounts in external systems, such as database users, remain. If the command fails midway, run
+/// it again against any node.
 ///
 /// Restoring another cluster's snapshot pauses outbound work until `holdfast operator resume`.
 #[derive(Args)]
