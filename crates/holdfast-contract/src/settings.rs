@@ -24,7 +24,7 @@ impl NodeSettings {
     };
 }
 
-/// Unsafe behavior of earlier releases that an operator can re-enable.
+/// Unsafe behavior of earlier versions that an operator can re-enable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Compatibility {
