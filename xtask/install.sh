@@ -77,6 +77,17 @@ cargo-deny)
   fi
   echo "$home/bin/cargo-deny"
   ;;
+cargo-nextest)
+  home=$HOLDFAST_CACHE/tools/cargo-nextest-0.9.132
+  if command -v micromamba >/dev/null; then
+    conda cargo-nextest=0.9.132
+  elif [ ! -e "$home/bin/cargo-nextest" ]; then
+    CARGO_PROFILE_DEV_DEBUG=false cargo install --locked --debug --version 0.9.132 \
+      --root "$home" --target-dir "$home/build" cargo-nextest
+    rm -r "$home/build"
+  fi
+  echo "$home/bin/cargo-nextest"
+  ;;
 shellcheck)
   command -v shellcheck >/dev/null || packages shellcheck
   command -v shellcheck

@@ -18,7 +18,7 @@ Usage: cargo xtask <COMMAND>
       --only STEP        run only this step (can be repeated)
       --from STEP        run this step and all later ones
       --list             list the steps
-      -- ARGS            pass ARGS to the test binaries, for example a filter
+      -- ARGS            select tests by name, as with `cargo test`
   STEP                 Same as `ci --only STEP`, for example `tidy` or `deny`
   reference            Regenerate the pages in docs/reference
   rocksdb              Build RocksDB into the cache if needed, and print its path

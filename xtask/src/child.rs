@@ -176,7 +176,8 @@ impl Outcome {
         if self.success {
             return Ok(());
         }
-        let lines = self.output.lines().filter(|line| !line.ends_with("... ok"));
+        let passed = |line: &str| line.ends_with("... ok") || line.contains(" PASS [");
+        let lines = self.output.lines().filter(|line| !passed(line));
         let lines: Vec<&str> = lines.collect();
         for line in &lines[lines.len().saturating_sub(SHOWN_LINES_MAX)..] {
             eprintln!("    {line}");
@@ -209,7 +210,7 @@ fn last_line(log: &Path) -> Option<String> {
     Some(lines.next()?.rsplit("] ").next()?.trim().to_owned())
 }
 
-pub(crate) fn mark(success: bool) -> char {
+fn mark(success: bool) -> char {
     if success { '✓' } else { '✗' }
 }
 

@@ -12,7 +12,7 @@ use crate::args::Args;
 use crate::child::{Progress, duration};
 use crate::install::{install, install_clients};
 use crate::places::Places;
-use crate::tests_run::{self, Built, Count};
+use crate::tests_run::{self, Count};
 use crate::{cargo, chaos, sim, tidy};
 
 /// A name, a description, and a function that returns a note for the summary.
@@ -52,8 +52,8 @@ const ADVISORIES_LIMIT: Duration = Duration::from_mins(1);
 struct Ci {
     places: Places,
     test_args: Vec<String>,
-    /// Built by the first step that needs it.
-    built: Vec<Built>,
+    /// Whether a step has built the tests.
+    built: bool,
     count: Count,
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     let mut ci = Ci {
         places: places.clone(),
         test_args: std::mem::take(&mut args.after),
-        built: Vec::new(),
+        built: false,
         count: Count::default(),
     };
     args.finish()?;
@@ -211,20 +211,20 @@ impl Ci {
         let mut variables = install_clients(&self.places, system_tests, progress)?;
         let server = self.program("holdfast", progress)?;
         variables.push(("HOLDFAST_BIN", server.display().to_string()));
-        let mut tests = tests_run::commands(&self.built, system_tests);
-        for (_, command) in &mut tests {
-            command
-                .args(&self.test_args)
-                .envs(variables.iter().cloned());
-        }
+        let (places, count) = (&self.places, &mut self.count);
+        let mut command = tests_run::nextest(places, system_tests, &self.test_args, progress)?;
         let filtered = !self.test_args.is_empty();
+        let before = count.passed;
+        let log = if system_tests {
+            "test-system"
+        } else {
+            "test-unit"
+        };
+        let mut result = tests_run::run(places, log, command.envs(variables), count, progress);
         if !system_tests && !filtered {
-            let mut command = cargo::ready(&self.places)?;
-            command.args(["test", "--locked", "--workspace", "--doc"]);
-            tests.push(("documentation", command));
+            result = result.and(tests_run::documentation(places, count, progress));
         }
-        let before = self.count.passed;
-        tests_run::run(tests, &mut self.count, progress)?;
+        result?;
         let passed = self.count.passed - before;
         ensure!(passed > 0 || filtered, "no test ran");
         Ok(format!("{passed} tests"))
@@ -232,8 +232,9 @@ impl Ci {
 
     /// A program as it was built for the tests, so that both share all dependencies.
     fn program(&mut self, name: &str, progress: &mut Progress) -> Result<PathBuf> {
-        if self.built.is_empty() {
-            self.built = tests_run::build(&self.places, progress)?;
+        if !self.built {
+            tests_run::build(&self.places, progress)?;
+            self.built = true;
         }
         Ok(self.places.built(name, false))
     }

@@ -1,26 +1,18 @@
-//! Builds all test binaries with one cargo command and runs them one by one.
+//! Runs the tests with cargo-nextest, and counts them. `.config/nextest.toml` has its settings.
 //!
-//! Separate `cargo test` commands for unit tests and system tests would select different packages. That changes the
-//! features of shared dependencies, and cargo would compile many of them twice.
-//! cargo-nextest starts a process per test, which took 27 to 56 % more CPU time for `request`.
-//!
-//! Invariants: a step that runs no test fails. After a failure, the remaining binaries still run.
+//! Every command selects the whole workspace. Selecting packages would change the features of
+//! shared dependencies, and cargo would compile many of them twice.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::{fmt, fs};
 
-use anyhow::{Result, ensure};
-use serde_json::Value;
+use anyhow::{Context, Result};
 
 use crate::cargo;
-use crate::child::{Progress, duration, mark};
+use crate::child::Progress;
+use crate::install::install;
 use crate::places::Places;
-
-/// Time limit for one test binary.
-const BINARY_LIMIT: Duration = Duration::from_mins(15);
 
 /// Numbers of tests.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -32,21 +24,24 @@ pub(crate) struct Count {
 }
 
 impl Count {
-    /// Adds the numbers from libtest's last lines: `test result: ok. 5 passed; 0 failed; 1 ignored; …`.
-    ///
-    /// libtest counts those that `holdfast-skip` reports as passed. Ignored ones are child processes of other tests.
-    pub(crate) fn add(&mut self, output: &str) {
-        let results = output
+    /// Adds the numbers from the summaries of nextest, or from libtest's for documentation tests.
+    fn add(&mut self, output: &str, summary: &str) {
+        let summaries = output
             .lines()
-            .filter(|line| line.starts_with("test result: "));
-        for part in results.flat_map(|line| line.split(['.', ';'])) {
-            match part.trim().split_once(' ') {
-                Some((number, "passed")) => self.passed += number.parse().unwrap_or(0),
-                Some((number, "failed")) => self.failed += number.parse().unwrap_or(0),
+            .filter(|line| line.trim_start().starts_with(summary));
+        for part in summaries.flat_map(|line| line.split([':', '.', ',', ';'])) {
+            let mut words = part.split_whitespace();
+            match (words.next().map(str::parse::<u64>), words.next()) {
+                (Some(Ok(number)), Some("passed")) => self.passed += number,
+                (Some(Ok(number)), Some("failed" | "timed" | "exec")) => self.failed += number,
                 _ => {}
             }
         }
-        let reports = output.lines();
+    }
+
+    /// Counts the tests that `holdfast-skip` has reported as skipped, and not as passed.
+    fn skip(&mut self, reports: &str) {
+        let reports = reports.lines();
         let reports = reports.filter_map(|line| line.strip_prefix("SKIPPED ")?.split_once(": "));
         for (test, reason) in reports.collect::<BTreeMap<_, _>>() {
             self.passed = self.passed.saturating_sub(1);
@@ -65,75 +60,68 @@ impl fmt::Display for Count {
     }
 }
 
-/// A test binary that cargo has built.
-pub(crate) struct Built {
-    /// The main source file, relative to the clone.
-    source: String,
-    program: PathBuf,
-    package: PathBuf,
-}
-
 /// Builds every test of the workspace, and the programs that tests start.
-pub(crate) fn build(places: &Places, progress: &mut Progress) -> Result<Vec<Built>> {
+pub(crate) fn build(places: &Places, progress: &mut Progress) -> Result<()> {
     let mut command = cargo::ready(places)?;
     command.args(["test", "--locked", "--workspace", "--no-run"]);
-    command.arg("--message-format=json-render-diagnostics");
-    let messages = progress.output("test-build", cargo::LIMIT, &mut command)?;
-    let built = messages.lines().filter_map(|line| read(line, &places.root));
-    Ok(built.collect())
+    progress
+        .run("test-build", cargo::LIMIT, &mut command)?
+        .require_success()
 }
 
-/// Reads one of cargo's messages. Returns `None` if it is not about a test binary.
-fn read(message: &str, root: &Path) -> Option<Built> {
-    let message: Value = serde_json::from_str(message).ok()?;
-    (message["profile"]["test"] == true).then_some(())?;
-    let source = Path::new(message["target"]["src_path"].as_str()?);
-    let manifest = Path::new(message["manifest_path"].as_str()?);
-    Some(Built {
-        source: source.strip_prefix(root).ok()?.display().to_string(),
-        program: message["executable"].as_str()?.into(),
-        package: manifest.parent()?.to_owned(),
-    })
+/// The command that runs the system tests, or all others. `args` are those of libtest.
+pub(crate) fn nextest(
+    places: &Places,
+    system_tests: bool,
+    args: &[String],
+    progress: &mut Progress,
+) -> Result<Command> {
+    let tool = install(places, "cargo-nextest", progress)?;
+    let cargo = cargo::ready(places)?;
+    let mut command = Command::new(tool);
+    for (name, value) in cargo.get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    let not = if system_tests { "" } else { "not " };
+    command
+        .current_dir(&places.root)
+        .args("nextest run --locked --workspace --no-tests=pass --filterset".split(' '))
+        .arg(format!("{not}package(holdfast-tests)"))
+        .arg("--")
+        .args(args);
+    Ok(command)
 }
 
-/// The commands for the system tests, or for all others, with their names.
-pub(crate) fn commands(built: &[Built], system_tests: bool) -> Vec<(&str, Command)> {
-    built
-        .iter()
-        .filter(|one| one.source.starts_with("tests/") == system_tests)
-        .map(|one| {
-            let mut command = Command::new(&one.program);
-            command.current_dir(&one.package);
-            (one.source.as_str(), command)
-        })
-        .collect()
-}
-
-/// Runs the commands, prints one line for each, and counts their tests.
+/// Runs a command of [`nextest`].
 pub(crate) fn run(
-    tests: Vec<(&str, Command)>,
+    places: &Places,
+    log: &str,
+    command: &mut Command,
     total: &mut Count,
     progress: &mut Progress,
 ) -> Result<()> {
-    let mut failed = Vec::new();
-    for (name, mut command) in tests {
-        let started = Instant::now();
-        let log = format!("test-{}", name.replace('/', "-"));
-        let outcome = progress.run(&log, BINARY_LIMIT, &mut command)?;
-        let mut count = Count::default();
-        count.add(&outcome.output);
-        total.add(&outcome.output);
-        if count != Count::default() || !outcome.success {
-            let (mark, took) = (mark(outcome.success), duration(started.elapsed()));
-            eprintln!("    {mark} {name:<56} {took:>8}  {count}");
-        }
-        if let Err(error) = outcome.require_success() {
-            eprintln!("    {error}");
-            failed.push(name);
-        }
-    }
-    ensure!(failed.is_empty(), "tests failed in {}", failed.join(", "));
-    Ok(())
+    let skipped = places.target.join("skipped-tests");
+    fs::write(&skipped, "").context("cannot write to the target directory")?;
+    let outcome = progress.run(log, cargo::LIMIT, command.env("HOLDFAST_SKIPPED", &skipped))?;
+    total.add(&outcome.output, "Summary [");
+    total.skip(&fs::read_to_string(skipped)?);
+    outcome.require_success()
+}
+
+/// Runs the tests in documentation, which nextest does not support.
+pub(crate) fn documentation(
+    places: &Places,
+    total: &mut Count,
+    progress: &mut Progress,
+) -> Result<()> {
+    let mut command = cargo::ready(places)?;
+    command.args(["test", "--locked", "--workspace", "--doc"]);
+    let outcome = progress.run("test-documentation", cargo::LIMIT, &mut command)?;
+    total.add(&outcome.output, "test result: ");
+    outcome.require_success()
 }
 
 /// `cargo xtask reference`: runs the tests that generate `docs/reference`, and lets them rewrite it.
@@ -149,48 +137,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_of_several_binaries_are_added() {
+    fn summaries_are_added() {
         let mut count = Count::default();
+        let output = "    test result: FAILED. 0 passed; 1 failed\n     Summary [ 350.704s] 9 tests run: \
+            5 passed (1 slow, 2 leaky), 3 failed, 1 timed out, 3 skipped\n";
+        count.add(output, "Summary [");
+        assert_eq!(count.to_string(), "5 passed, 4 failed");
         count.add(
-            "test a ... ok\ntest result: ok. 5 passed; 0 failed; 1 ignored; 0 measured; \
-             2 filtered out; finished in 0.02s\n",
+            "test result: ok. 2 passed; 0 failed; 1 ignored",
+            "test result: ",
         );
-        count.add("test result: FAILED. 1 passed; 2 failed; 0 ignored");
-        assert_eq!(count.to_string(), "6 passed, 2 failed");
+        assert_eq!(count.to_string(), "7 passed, 4 failed");
     }
 
     #[test]
     fn test_that_could_not_run_is_skipped_and_not_passed() {
         let mut count = Count::default();
-        count.add(
-            "SKIPPED a::b: no slapd\nSKIPPED a::b: no slapd\ntest a::b ... ok\n\
-             test result: ok. 3 passed; 0 failed; 0 ignored",
-        );
+        count.add("Summary [ 1.0s] 3 tests run: 3 passed", "Summary [");
+        count.skip("\nSKIPPED a::b: no slapd\n\nSKIPPED a::b: no slapd\n");
         assert_eq!(count.to_string(), "2 passed, 0 failed, 1 skipped");
         assert_eq!(count.skipped, ["a::b: no slapd"]);
-    }
-
-    #[test]
-    fn test_binaries_are_read_from_cargo_messages() {
-        let message = |source: &str, test: bool, executable: &str| {
-            let text = format!(
-                r#"{{"reason":"compiler-artifact","manifest_path":"/c/a/Cargo.toml",
-                "target":{{"src_path":"/c/{source}"}},"profile":{{"test":{test}}},"executable":{executable}}}"#
-            );
-            read(&text, Path::new("/c"))
-        };
-        let built: Vec<Built> = [
-            message("a/src/lib.rs", true, "\"/t/deps/a-1\""),
-            message("a/src/main.rs", false, "\"/t/a\""),
-            message("tests/tests/system/main.rs", true, "\"/t/deps/system-1\""),
-            message("a/src/lib.rs", false, "null"),
-            read("not json", Path::new("/c")),
-        ]
-        .into_iter()
-        .flatten()
-        .collect();
-        assert_eq!(built.len(), 2);
-        assert_eq!(commands(&built, false)[0].0, "a/src/lib.rs");
-        assert_eq!(commands(&built, true)[0].0, "tests/tests/system/main.rs");
     }
 }

@@ -4,6 +4,7 @@
 //! Invariant: in CI, a missing program fails the test.
 
 use std::env;
+use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -43,8 +44,13 @@ pub fn unsupported(reason: &str) {
     let test = thread.name().unwrap_or("a test");
     // libtest hides what `eprintln!` prints in a test that passes. One write keeps the line whole.
     let line = format!("\nSKIPPED {test}: {reason}\n");
-    let written = io::stderr().write_all(line.as_bytes());
-    written.expect("standard error is open");
+    // nextest hides standard error too, so xtask names a file.
+    let written = match env::var_os("HOLDFAST_SKIPPED") {
+        Some(path) => (File::options().append(true).open(path))
+            .and_then(|mut file| file.write_all(line.as_bytes())),
+        None => io::stderr().write_all(line.as_bytes()),
+    };
+    written.expect("the report can be written");
 }
 
 fn missing(reason: &str) {
