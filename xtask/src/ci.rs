@@ -194,6 +194,11 @@ impl Ci {
     }
 
     fn docs(&mut self, progress: &mut Progress) -> Result<String> {
+        // rustdoc merges each crate into the old search index, which doubles its time.
+        let old = self.places.target.join("doc");
+        if old.exists() {
+            std::fs::remove_dir_all(old).context("cannot delete the old documentation")?;
+        }
         let flags = r#"--config build.rustdocflags=["-D","warnings"]"#;
         let args = "doc --locked --workspace --no-deps --document-private-items";
         self.cargo(progress, "docs", &format!("{flags} {args}"))
