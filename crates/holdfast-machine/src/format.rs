@@ -13,8 +13,9 @@ use std::fmt;
 const FIRST: u32 = 1;
 /// Rows that are written from then on are hashed faster; see `digest.rs`.
 pub(crate) const FASTER_DIGEST: u32 = 2;
-/// Records may contain appended fields; see `Stored::APPENDED` in `holdfast-barrier`.
-const APPENDED_FIELDS: u32 = 3;
+/// Formats from 3 on differ in the fields that records may contain; see `Stored::APPENDED` in
+/// `holdfast-barrier`.
+const NEWEST: u32 = 4;
 
 /// The formats that a version of the software supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,7 +30,7 @@ impl Formats {
     /// Those that this version supports. Always includes the newest format of the version before it.
     pub const SUPPORTED: Self = Self {
         oldest: FIRST,
-        newest: APPENDED_FIELDS,
+        newest: NEWEST,
     };
 
     /// Checks that this version can take part in a cluster with this format.
