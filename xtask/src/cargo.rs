@@ -36,6 +36,8 @@ pub(crate) fn plain(places: &Places) -> Command {
     if env::var_os("CI").is_some() {
         // CI compiles each crate once, so data for incremental builds would only cost time.
         command.env("CARGO_INCREMENTAL", "0");
+        // Nor does it run a debugger, and a panic names its line without debug information.
+        command.env("CARGO_PROFILE_DEV_DEBUG", "false");
     }
     command
         .current_dir(&places.root)

@@ -1,9 +1,12 @@
 //! `cargo xtask ci`: runs the steps in order, also after one has failed, and prints a summary.
 //!
-//! Invariant: CI runs the same code as a developer. Each step can run alone.
+//! Invariant: CI runs the same code as a developer. Each step can run alone. With `CI` set, the last
+//! steps overlap.
 
+use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::process::Command;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -23,7 +26,7 @@ type Step = (
 );
 
 /// Steps run in this order: fast ones first.
-const STEPS: [Step; 14] = [
+const STEPS: [Step; 15] = [
     ("setup", "install missing build requirements", Ci::setup),
     ("fmt", "check the formatting", Ci::fmt),
     ("tidy", "check the repository's conventions", Ci::tidy),
@@ -33,12 +36,18 @@ const STEPS: [Step; 14] = [
     ("deny", "check bans, licenses, sources", Ci::deny),
     ("binary", "check the server as users build it", Ci::binary),
     ("unit", "run unit, model and documentation tests", Ci::unit),
-    ("docs", "build the crates' documentation", Ci::docs),
+    ("simbuild", "build the simulator", Ci::simbuild),
     ("system", "run system tests on real clusters", Ci::system),
+    ("chaos", "run fault-injection scenarios", Ci::chaos),
     ("sim", "run simulations, check determinism", Ci::sim),
     ("mutants", "check that seeded bugs are found", Ci::mutants),
-    ("chaos", "run fault-injection scenarios", Ci::chaos),
+    ("docs", "build the crates' documentation", Ci::docs),
 ];
+
+/// These steps mostly wait for timers and other processes.
+const WAITING: [&str; 2] = ["system", "chaos"];
+/// These steps only compute, so a busy machine cannot change their results.
+const COMPUTING: [&str; 3] = ["sim", "mutants", "docs"];
 
 /// The scripts that shellcheck checks.
 const SCRIPTS: [&str; 1] = ["fuzz/instrument.sh"];
@@ -54,7 +63,17 @@ struct Ci {
     test_args: Vec<String>,
     /// Whether a step has built the tests.
     built: bool,
+    /// The simulator with the seeded bugs, once a step has built it.
+    simulator: Option<PathBuf>,
     count: Count,
+}
+
+/// The result of a step.
+struct Ended {
+    name: &'static str,
+    success: bool,
+    /// Its line in the summary.
+    line: String,
 }
 
 /// Runs the chosen steps.
@@ -70,28 +89,23 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
         places: places.clone(),
         test_args: std::mem::take(&mut args.after),
         built: false,
+        simulator: None,
         count: Count::default(),
     };
     args.finish()?;
     let started = Instant::now();
-    let mut summary = Vec::new();
-    let mut failed = Vec::new();
-    for (name, _, step) in steps {
-        let mut progress = Progress::start(places, name);
-        let ended = step(&mut ci, &mut progress);
-        summary.push(progress.end(ended.is_ok(), ended.as_deref().unwrap_or_default()));
-        if let Err(error) = ended {
-            eprintln!("error: step `{name}` failed: {error:#}");
-            failed.push(name);
-            if PREREQUISITES.contains(&name) {
-                break;
-            }
-        }
-    }
-    if summary.len() > 1 {
-        println!("\n{}", summary.join("\n"));
+    let results = if cfg!(target_os = "linux") && std::env::var_os("CI").is_some() {
+        ci.run_overlapping(&steps)
+    } else {
+        ci.run_in_order(&steps)
+    };
+    if results.len() > 1 {
+        let lines: Vec<&str> = results.iter().map(|ended| ended.line.as_str()).collect();
+        println!("\n{}", lines.join("\n"));
         println!("  total    {:>14}", duration(started.elapsed()));
     }
+    let failed = results.iter().filter(|ended| !ended.success);
+    let failed: Vec<&str> = failed.map(|ended| ended.name).collect();
     if !ci.count.skipped.is_empty() {
         println!("\nSkipped:\n  {}", ci.count.skipped.join("\n  "));
     }
@@ -127,6 +141,61 @@ fn check(progress: &mut Progress, log: &str, command: &mut Command) -> Result<St
 }
 
 impl Ci {
+    fn run_in_order(&mut self, steps: &[Step]) -> Vec<Ended> {
+        let mut results = Vec::new();
+        for &(name, _, step) in steps {
+            let mut progress = Progress::start(&self.places, name);
+            let ended = step(self, &mut progress);
+            let success = ended.is_ok();
+            let line = progress.end(success, ended.as_deref().unwrap_or_default());
+            results.push(Ended {
+                name,
+                success,
+                line,
+            });
+            if let Err(error) = ended {
+                eprintln!("error: step `{name}` failed: {error:#}");
+                if PREREQUISITES.contains(&name) {
+                    break;
+                }
+            }
+        }
+        results
+    }
+
+    /// Runs the computing steps beside the waiting ones, with the lowest priority.
+    fn run_overlapping(&mut self, steps: &[Step]) -> Vec<Ended> {
+        let (computing, others): (Vec<Step>, Vec<Step>) = steps
+            .iter()
+            .partition(|(name, ..)| COMPUTING.contains(name));
+        let (waiting, first): (Vec<Step>, Vec<Step>) =
+            others.iter().partition(|(name, ..)| WAITING.contains(name));
+        let mut results = self.run_in_order(&first);
+        if results
+            .iter()
+            .any(|ended| !ended.success && PREREQUISITES.contains(&ended.name))
+        {
+            return results;
+        }
+        let mut beside = Self {
+            places: self.places.clone(),
+            test_args: Vec::new(),
+            built: false,
+            simulator: self.simulator.clone(),
+            count: Count::default(),
+        };
+        thread::scope(|scope| {
+            let computed = scope.spawn(|| {
+                // On Linux, this concerns only this thread and the programs that it starts.
+                let _best_effort = rustix::process::nice(19);
+                beside.run_in_order(&computing)
+            });
+            results.extend(self.run_in_order(&waiting));
+            results.extend(computed.join().unwrap_or_else(|panic| resume_unwind(panic)));
+        });
+        results
+    }
+
     /// Runs cargo with everything needed to compile the workspace. The arguments are separated by spaces.
     fn cargo(&self, progress: &mut Progress, log: &str, args: &str) -> Result<String> {
         let mut command = cargo::ready(&self.places)?;
@@ -244,14 +313,27 @@ impl Ci {
         Ok(self.places.built(name, false))
     }
 
+    /// A copy of the simulator: each run of the tests puts their build of it in the original's place.
+    fn simulator(&mut self) -> Result<&PathBuf> {
+        if let Some(copy) = self.simulator.take() {
+            return Ok(self.simulator.insert(copy));
+        }
+        let built = sim::build_with_mutants(&self.places, false)?;
+        let copy = built.with_extension("ci");
+        std::fs::copy(built, &copy).context("cannot copy the simulator")?;
+        Ok(self.simulator.insert(copy))
+    }
+
+    fn simbuild(&mut self, _: &mut Progress) -> Result<String> {
+        self.simulator().map(|_| String::new())
+    }
+
     fn sim(&mut self, progress: &mut Progress) -> Result<String> {
-        // That of the next step.
-        let program = sim::build_with_mutants(&self.places, false)?;
-        sim::ci(&program, progress)
+        sim::ci(self.simulator()?, progress)
     }
 
     fn mutants(&mut self, progress: &mut Progress) -> Result<String> {
-        sim::ci_mutants(&self.places, progress)
+        sim::ci_mutants(self.simulator()?, progress)
     }
 
     fn chaos(&mut self, progress: &mut Progress) -> Result<String> {
@@ -275,7 +357,7 @@ mod tests {
     fn only_and_from_choose_steps() {
         assert_eq!(chosen("").unwrap().len(), STEPS.len());
         assert_eq!(chosen("--only sim --only unit").unwrap(), ["unit", "sim"]);
-        assert_eq!(chosen("--from mutants").unwrap(), ["mutants", "chaos"]);
+        assert_eq!(chosen("--from mutants").unwrap(), ["mutants", "docs"]);
         let unknown = chosen("--only dance").unwrap_err();
         assert!(unknown.to_string().contains("dance"));
         assert!(chosen("--from").is_err());

@@ -125,8 +125,8 @@ pub(crate) fn ci(program: &Path, progress: &mut Progress) -> Result<String> {
 }
 
 /// The CI step `mutants`: checks that some of the seeded bugs are found. Returns a note for the table.
-pub(crate) fn ci_mutants(places: &Places, progress: &mut Progress) -> Result<String> {
-    let mut command = Command::new(build_with_mutants(places, false)?);
+pub(crate) fn ci_mutants(program: &Path, progress: &mut Progress) -> Result<String> {
+    let mut command = Command::new(program);
     command.args(["--mutant", "daily", "--seeds", MUTANT_SEEDS]);
     let outcome = progress.run("mutants", LIMIT, &mut command)?;
     outcome.require_success()?;
