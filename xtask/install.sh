@@ -113,6 +113,7 @@ servers)
 /usr/bin/prometheus prometheus
 /usr/bin/amtool prometheus-alertmanager
 /usr/sbin/nft nftables
+/usr/sbin/ip iproute2
 /usr/bin/valgrind valgrind
 /usr/sbin/rsyslogd rsyslog
 /usr/bin/curl curl
@@ -148,6 +149,12 @@ oidc-provider)
 kubernetes)
   # The API server, its database, and a linter for the recipe of GitHub Actions.
   conda kubernetes-server=1.34.3 etcd=3.4.16 actionlint=1.7.12
+  ;;
+vault)
+  conda vault=2.0.1
+  ;;
+terraform)
+  conda terraform=1.15.5 terraform-provider-vault=5.9.0
   ;;
 cosign)
   conda cosign=3.0.4

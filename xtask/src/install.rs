@@ -16,13 +16,15 @@ const APT_NEEDED: &str = "system packages are needed: ";
 
 /// Programs of others that tests use, with the variables by which tests find them. If one cannot be installed, CI
 /// fails; elsewhere its tests are skipped. Unit tests use only moto.
-const CLIENTS: [(&str, &str); 7] = [
+const CLIENTS: [(&str, &str); 9] = [
     ("moto", "HOLDFAST_MOTO"),
     ("hvac", "HOLDFAST_PYTHON"),
     ("go", "HOLDFAST_GO"),
     ("oidc-provider", "HOLDFAST_OIDC_PROVIDER"),
     ("kubernetes", "HOLDFAST_KUBERNETES"),
     ("cosign", "HOLDFAST_COSIGN"),
+    ("vault", "HOLDFAST_VAULT"),
+    ("terraform", "HOLDFAST_TERRAFORM"),
     ("release", "HOLDFAST_RELEASE_BIN"),
 ];
 

@@ -4,6 +4,8 @@
     reason = "helpers of tests fail the test that calls them"
 )]
 
+mod directory;
 mod server;
 
+pub use directory::Directory;
 pub use server::{DatabaseServer, certificates, free_port, is_installed, is_root};

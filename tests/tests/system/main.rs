@@ -49,6 +49,7 @@ mod ui;
 mod unusual;
 mod upgrade;
 mod users_text;
+mod vault;
 mod vaultrs;
 mod watch;
 

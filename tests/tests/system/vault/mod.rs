@@ -1,0 +1,9 @@
+//! Tests with real Vault and with its real clients.
+
+mod compare;
+mod declarations;
+mod differences;
+mod plan;
+mod routes;
+mod server;
+mod terraform;

@@ -1,0 +1,161 @@
+//! Sends the same requests to Vault and to Holdfast, for every route and field that both declare.
+//!
+//! `HOLDFAST_ROUTES='pki/*'` compares only some routes.
+
+use super::compare::differences;
+use super::declarations::shared_routes;
+use super::differences::unlisted_and_stale;
+use super::plan::{Plan, Step, matches};
+use super::server::{Vault, is_isolated, pem_variables};
+use holdfast_tests::{Cluster, Http, Response, client_program};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// A server with its values of the variables.
+struct Side {
+    root: Http,
+    variables: BTreeMap<String, String>,
+}
+
+impl Side {
+    async fn play(&mut self, steps: &[Step]) -> Vec<Response> {
+        let mut responses = Vec::new();
+        for step in steps {
+            let (path, body) = (self.expand(&step.path), self.expand(&step.body));
+            let body = (!body.is_empty()).then(|| serde_json::from_str(&body).expect(&body));
+            let response = self.root.send(&step.method, &path, body).await;
+            let (is_setup, text) = (step.route.is_empty(), &response.text);
+            assert!(!is_setup || response.status.is_success(), "{path}: {text}");
+            for (name, pointer) in &step.keep {
+                let value = response.body.pointer(pointer).and_then(Value::as_str);
+                self.variables
+                    .insert(name.clone(), value.expect(text).to_owned());
+            }
+            responses.push(response);
+        }
+        responses
+    }
+
+    fn expand(&self, text: &str) -> String {
+        self.variables
+            .iter()
+            .fold(text.to_owned(), |text, (name, value)| {
+                text.replace(&format!("${{{name}}}"), &value.replace('\n', "\\n"))
+            })
+    }
+}
+
+async fn play([vault, twin, ours]: &mut [Side; 3], steps: &[Step]) -> [Vec<Response>; 3] {
+    tokio::join!(vault.play(steps), twin.play(steps), ours.play(steps)).into()
+}
+
+/// The results of all routes.
+#[derive(Default)]
+struct Report {
+    /// How the responses differ, by method, route and place.
+    found: BTreeMap<String, String>,
+    requests: usize,
+    /// Writes of a field that both servers accepted.
+    accepted: usize,
+}
+
+impl Report {
+    fn add(&mut self, steps: &[Step], [vault, twin, ours]: &[Vec<Response>; 3]) {
+        // After one server has refused a write that the other accepted, reads must differ.
+        let mut diverged = None;
+        for (at, step) in steps.iter().enumerate() {
+            let (vault, twin, ours) = (&vault[at], &twin[at], &ours[at]);
+            if step.route.is_empty() || diverged == Some(&step.field) || vault.status != twin.status
+            {
+                continue;
+            }
+            let mut found = Vec::new();
+            if vault.status != ours.status {
+                let [want, got] = [vault, ours].map(|response| response.status.as_u16());
+                let errors = [vault, ours].map(|response| &response.body["errors"]);
+                let with = if step.method == "POST" {
+                    &step.field
+                } else {
+                    ""
+                };
+                let place = format!("status {want}/{got} {with}");
+                found.push((place.trim_end().to_owned(), json!(errors).to_string()));
+                if step.method == "POST" && (want < 400) != (got < 400) {
+                    diverged = Some(&step.field);
+                }
+            } else if vault.status.is_success() {
+                differences(
+                    "",
+                    [vault, twin, ours].map(|one| Some(&one.body)),
+                    &mut found,
+                );
+                self.accepted += usize::from(step.body.contains(&format!("\"{}\":", step.field)));
+            }
+            self.requests += 1;
+            for (place, how) in found {
+                let place = format!("{} {} {place}", step.method, step.route);
+                let how = format!("{how} (while testing `{}`)", step.field);
+                self.found.entry(place).or_insert(how);
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn routes_that_vault_has_too_answer_as_vault_does() {
+    let Some(programs) = client_program("HOLDFAST_VAULT").filter(|_| is_isolated()) else {
+        return;
+    };
+    let (vault, twin, cluster) = tokio::join!(
+        Vault::start(&programs),
+        Vault::start(&programs),
+        Cluster::ready_for_load(1)
+    );
+    let variables = pem_variables();
+    let mut sides = [vault.root.clone(), twin.root.clone(), cluster.root(1)].map(|root| Side {
+        root,
+        variables: variables.clone(),
+    });
+    let plan = Plan::parse(&std::fs::read_to_string("tests/system/vault/requests.txt").unwrap());
+    for mount in &plan.mounts {
+        play(&mut sides, &mount.setup).await;
+    }
+    let document = async |side: &Side| side.root.get("sys/internal/specs/openapi").await.body;
+    let routes = shared_routes(&document(&sides[0]).await, &document(&sides[2]).await);
+    let chosen = std::env::var("HOLDFAST_ROUTES").unwrap_or_else(|_| "*".to_owned());
+    let (mut report, mut compared) = (Report::default(), 0);
+    for route in &routes {
+        if plan.skips(route) || !matches(&chosen, &route.pattern) {
+            continue;
+        }
+        let mount = plan
+            .mounts
+            .iter()
+            .find(|mount| route.pattern.starts_with(&mount.path));
+        let mount = mount.expect("requests.txt has every mount");
+        let steps = plan.steps(route, &mount.setup);
+        report.add(&steps, &play(&mut sides, &steps).await);
+        if route.has("POST") || route.has("DELETE") {
+            play(&mut sides, &mount.setup).await;
+        }
+        compared += 1;
+    }
+    let [unlisted, stale] = unlisted_and_stale(&report.found);
+    let Report {
+        requests, accepted, ..
+    } = report;
+    let summary = format!(
+        "{compared} of {} routes, {requests} requests, {accepted} accepted fields",
+        routes.len()
+    );
+    assert!(
+        unlisted.is_empty(),
+        "{}\n{} differences in {summary}. Correct them, or add them to docs/reference/vault-differences.toml.",
+        unlisted.join("\n"),
+        unlisted.len()
+    );
+    if chosen == "*" {
+        assert!(stale.is_empty(), "no longer different: {stale:#?}");
+        assert!(compared > 350 && accepted > 1000, "only {summary}");
+    }
+}
