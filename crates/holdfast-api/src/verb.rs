@@ -37,13 +37,15 @@ pub(crate) fn read(method: &Method, uri: &Uri) -> Result<RequestLine, Refusal> {
     let mut flags = Flags::default();
     let mut query = parameters(uri.query().unwrap_or_default(), &mut flags)?;
     let action = action(method, &flags)?;
-    let path = match CanonPath::parse_encoded(rest) {
-        Ok(path) => path,
-        Err(why) => {
-            let (path, body) = ocsp(rest).ok_or_else(|| Refusal::Invalid(why.to_string()))?;
+    let parsed = CanonPath::parse_encoded(rest);
+    let is_plain = parsed.as_ref().is_ok_and(|path| !path.is_directory());
+    let may_be_ocsp = !is_plain && action == Action::Do(Operation::Read);
+    let path = match may_be_ocsp.then(|| ocsp(rest)).flatten() {
+        Some((path, body)) => {
             query.push((BINARY_BODY.to_owned(), body));
             path
         }
+        None => parsed.map_err(|why| Refusal::Invalid(why.to_string()))?,
     };
     if path.is_directory() && matches!(action, Action::Do(Operation::Write | Operation::Patch)) {
         return Err(Refusal::Invalid(
@@ -57,14 +59,16 @@ pub(crate) fn read(method: &Method, uri: &Uri) -> Result<RequestLine, Refusal> {
     })
 }
 
-/// The path and the request of an OCSP request with GET. Its last segment is base 64 with encoded slashes, which paths
-/// cannot contain, so the request becomes a parameter.
+/// The path and the request of an OCSP request with GET. Its base 64 can end in a slash or have two
+/// in a row, which a path does not keep, so the request becomes a parameter.
 fn ocsp(path: &str) -> Option<(CanonPath, String)> {
     let (mount, request) = path.split_once("/ocsp/")?;
     let path = CanonPath::parse_encoded(&format!("{mount}/ocsp")).ok()?;
     let request = percent_decode_str(request).decode_utf8().ok()?;
     let is_base64 = |c: char| c.is_ascii_alphanumeric() || "+/=".contains(c);
-    (request.chars().all(is_base64)).then(|| (path, request.into_owned()))
+    // A DER sequence begins with this letter.
+    let is_request = request.starts_with('M') && request.chars().all(is_base64);
+    is_request.then(|| (path, request.into_owned()))
 }
 
 #[derive(Default)]
@@ -180,12 +184,14 @@ mod tests {
     }
 
     #[test]
-    fn ocsp_request_with_encoded_slash_is_a_parameter() {
-        let line = ask("GET", "/v1/pki/ocsp/MEI%2FAB%2B%3D").unwrap();
+    fn ocsp_request_that_is_no_path_is_a_parameter() {
+        let line = ask("GET", "/v1/pki/ocsp/MEI%2F%2FB%2B%3D").unwrap();
         assert_eq!(line.path.as_str(), "pki/ocsp");
-        let expected = ("body".to_owned(), "MEI/AB+=".to_owned());
+        let expected = ("body".to_owned(), "MEI//B+=".to_owned());
         assert_eq!(line.query, [expected]);
-        for other in ["/v1/secret/a%2Fb", "/v1/pki/ocsp/..%2Fx"] {
+        let line = ask("GET", "/v1/pki/ocsp/MEI%2F").unwrap();
+        assert_eq!(line.query, [("body".to_owned(), "MEI/".to_owned())]);
+        for other in ["/v1/secret/a%2F%2Fb", "/v1/pki/ocsp/..%2Fx"] {
             assert!(ask("GET", other).is_err(), "{other}");
         }
     }

@@ -1,9 +1,9 @@
 //! The only path type. A path is parsed once at the edge; router, policy, audit and storage use the parsed form.
 //!
 //! Rules: percent-decoded once; UTF-8, normalised to NFC, so that two spellings of one text are one path; no empty
-//! segment, `.` or `..`, backslash, NUL, control character or encoded slash; no segment ends in a dot or a space; at
-//! most [`PATH_BYTES_MAX`] bytes and [`PATH_SEGMENTS_MAX`] segments. A trailing slash marks a directory and is kept as
-//! a flag. `Display` parses back to the same value.
+//! segment, `.` or `..`, control character or invisible character; at most [`PATH_BYTES_MAX`] bytes
+//! and [`PATH_SEGMENTS_MAX`] segments. `%2F` is a slash like any other. A trailing slash marks a
+//! directory and is kept as a flag. `Display` parses back to the same value.
 
 use crate::limits::{PATH_BYTES_MAX, PATH_SEGMENTS_MAX};
 use std::borrow::Cow;
@@ -33,14 +33,11 @@ pub enum PathError {
     #[error("path has a relative segment")]
     RelativeSegment,
     /// A character that is not allowed in a path.
-    #[error("path has a control character, a backslash or an encoded slash")]
+    #[error("path has a control character or an invisible character")]
     ForbiddenCharacter,
     /// Not UTF-8, or a percent sign without two hexadecimal digits.
     #[error("path is not valid UTF-8 with percent encoding")]
     Encoding,
-    /// A segment ends in a dot or a space.
-    #[error("path has a segment that ends in a dot or a space")]
-    TrailingDotOrSpace,
 }
 
 impl CanonPath {
@@ -67,9 +64,6 @@ impl CanonPath {
             };
             let value = digit()? * 16 + digit()?;
             let value = u8::try_from(value).map_err(|_| PathError::Encoding)?;
-            if value == b'/' {
-                return Err(PathError::ForbiddenCharacter);
-            }
             decoded.push(value);
         }
         Self::parse(&String::from_utf8(decoded).map_err(|_| PathError::Encoding)?)
@@ -172,14 +166,8 @@ fn check_segment(segment: &str) -> Result<(), PathError> {
         "." | ".." => return Err(PathError::RelativeSegment),
         _ => {}
     }
-    if segment
-        .chars()
-        .any(|c| c.is_control() || c == '\\' || is_invisible(c))
-    {
+    if segment.chars().any(|c| c.is_control() || is_invisible(c)) {
         return Err(PathError::ForbiddenCharacter);
-    }
-    if segment.ends_with(['.', ' ']) {
-        return Err(PathError::TrailingDotOrSpace);
     }
     Ok(())
 }
@@ -217,23 +205,27 @@ mod tests {
 
     #[test]
     fn percent_encoding_is_decoded_once() {
-        assert_eq!(
-            CanonPath::parse_encoded("a%20b/c").unwrap().as_str(),
-            "a b/c"
-        );
-        assert_eq!(CanonPath::parse_encoded("a%252e").unwrap().as_str(), "a%2e");
+        for (encoded, decoded) in [
+            ("a%20b/c", "a b/c"),
+            ("a%252e", "a%2e"),
+            ("team%2Fdb%2f", "team/db/"),
+            ("team%252Fdb", "team%2Fdb"),
+            ("CORP%5Cann", "CORP\\ann"),
+            ("Acme%20Inc./draft%20", "Acme Inc./draft "),
+        ] {
+            let path = CanonPath::parse_encoded(encoded).unwrap();
+            assert_eq!(path.to_string(), decoded);
+        }
         for (bad, why) in [
             ("a//b", PathError::EmptySegment),
             ("/a", PathError::EmptySegment),
             ("a/../b", PathError::RelativeSegment),
             ("a/%2e%2e/b", PathError::RelativeSegment),
-            ("a%2fb", PathError::ForbiddenCharacter),
+            ("a%2f..%2fb", PathError::RelativeSegment),
+            ("a%2f/b", PathError::EmptySegment),
             ("a%00b", PathError::ForbiddenCharacter),
-            ("a\\b", PathError::ForbiddenCharacter),
             ("a%zz", PathError::Encoding),
             ("a%ff", PathError::Encoding),
-            ("a.", PathError::TrailingDotOrSpace),
-            ("a%20/b", PathError::TrailingDotOrSpace),
         ] {
             assert_eq!(CanonPath::parse_encoded(bad), Err(why), "{bad}");
         }

@@ -78,10 +78,8 @@ async fn invalid_paths_and_methods_are_rejected() {
         "secret//data",
         "secret/data/%2e%2e/x",
         "secret/data/a%00b",
-        "secret/data/a%2fb",
-        "secret/data/x%5c",
+        "secret/data/a%2f..%2fb",
         "secret/data/%ff",
-        "secret/data/a./b",
     ] {
         let answer = raw_get(&cluster.nodes[0].api, path, &cluster.keys.root_token).await;
         assert!(answer.starts_with("HTTP/1.1 400 "), "{path}: {answer}");
