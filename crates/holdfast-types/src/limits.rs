@@ -39,15 +39,15 @@ pub const PEER_FRAME_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Maximum size in bytes of a batch of log entries in one AppendEntries request.
 pub const APPEND_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Maximum size of an ACL policy in bytes.
-pub const POLICY_TEXT_BYTES_MAX: usize = 256 * 1024;
+pub const POLICY_TEXT_BYTES_MAX: usize = 1023 * 1024;
 /// Maximum number of `path` blocks per ACL policy.
-pub const POLICY_PATHS_MAX: usize = 4096;
+pub const POLICY_PATHS_MAX: usize = 32_768;
 /// Maximum number of policies per token.
-pub const TOKEN_POLICIES_MAX: usize = 256;
+pub const TOKEN_POLICIES_MAX: usize = 2048;
 /// Maximum number of metadata entries per token.
-pub const TOKEN_META_MAX: usize = 64;
+pub const TOKEN_META_MAX: usize = 1024;
 /// Maximum size of a token's metadata in bytes, keys and values together.
-pub const TOKEN_META_BYTES_MAX: usize = 16 * 1024;
+pub const TOKEN_META_BYTES_MAX: usize = 256 * 1024;
 /// Maximum number of ancestors per token. All are read whenever the token is used.
 pub const TOKEN_DEPTH_MAX: u16 = 64;
 /// Maximum number of tokens revoked per transaction. Larger token trees take several.
@@ -73,8 +73,12 @@ const _: () = {
         "an append request is not larger than the largest entry"
     );
     assert!(
-        POLICY_TEXT_BYTES_MAX * 2 <= RECORD_PLAINTEXT_BYTES_MAX,
+        POLICY_TEXT_BYTES_MAX + 1024 <= RECORD_PLAINTEXT_BYTES_MAX,
         "a policy fits in a record"
+    );
+    assert!(
+        TOKEN_POLICIES_MAX * 2 <= TXN_ASSERTS_MAX,
+        "a request can read all policies of its token"
     );
     assert!(
         REVOKED_AT_ONCE_MAX * 10 + REVOKED_SECRETS_AT_ONCE_MAX <= TXN_WRITES_MAX

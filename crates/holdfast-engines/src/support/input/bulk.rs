@@ -8,11 +8,11 @@ use serde_json::Value as Json;
 use std::collections::BTreeMap;
 
 /// Maximum number of entries per list or map field of the PKI, SSH and Kubernetes engines.
-const LIST_MAX: usize = 256;
+const LIST_MAX: usize = 2048;
 /// Maximum size of a string setting or list entry of the PKI, SSH and Kubernetes engines in bytes.
-const TEXT_BYTES_MAX: usize = 2048;
+const TEXT_BYTES_MAX: usize = 32 * 1024;
 /// Maximum total size of a list or map field of the PKI, SSH and Kubernetes engines in bytes.
-const LIST_BYTES_MAX: usize = 32 * 1024;
+const LIST_BYTES_MAX: usize = 256 * 1024;
 
 /// Replaces each member that is named like a field of the request, so renaming a member changes
 /// the API. Members must have the types of their fields. Fields with any JSON are left to the caller.

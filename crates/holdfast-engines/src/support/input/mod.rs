@@ -11,11 +11,13 @@ use holdfast_keys::{PemError, check_ca_pem};
 /// The usual field names for [`ttls`].
 pub(crate) const TTLS: [&str; 2] = ["ttl", "max_ttl"];
 
-/// Maximum size of a string or list setting of the database, LDAP, RabbitMQ and cloud engines and
+/// Maximum size of a string setting of the database, LDAP, RabbitMQ and cloud engines and
 /// of rotations in bytes.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of entries per list setting of the database, LDAP and cloud engines.
-const LIST_MAX: usize = 256;
+const LIST_MAX: usize = 2048;
+/// Maximum total size of a list setting of the database, LDAP and cloud engines in bytes.
+const LIST_BYTES_MAX: usize = 256 * 1024;
 
 /// Refuses a text that is longer than `bytes_max`.
 pub(crate) fn check_length(field: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
@@ -45,8 +47,8 @@ pub(crate) fn list(fields: &Fields, field: &str, target: &mut Vec<String>) -> Re
     let Some(list) = fields.texts(field) else {
         return Ok(());
     };
-    if list.len() > LIST_MAX || list.iter().map(String::len).sum::<usize>() > TEXT_BYTES_MAX {
-        let text = format!("has more than {LIST_MAX} entries or {TEXT_BYTES_MAX} bytes");
+    if list.len() > LIST_MAX || list.iter().map(String::len).sum::<usize>() > LIST_BYTES_MAX {
+        let text = format!("has more than {LIST_MAX} entries or {LIST_BYTES_MAX} bytes");
         return Err(Refusal::field(field, &text));
     }
     *target = list.to_vec();
