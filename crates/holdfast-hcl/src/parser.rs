@@ -1,4 +1,4 @@
-//! The parser. Policies and configurations differ in three things, which [`read_config`] describes.
+//! The parser. Policies and configurations differ only in their numbers, as [`read_config`] describes.
 
 /// Maximum nesting depth of an HCL policy or configuration.
 const DEPTH_MAX: usize = 16;
@@ -71,8 +71,8 @@ pub fn read(text: &str) -> Result<Vec<Member>, SyntaxError> {
     parse(text, false)
 }
 
-/// Parses a configuration and returns its members. Unlike a policy, it can have here-documents (`<<EOF`) and more
-/// notations of numbers (`0640`, `0x10`, `1e3`), and `${` stands for itself.
+/// Parses a configuration and returns its members. Unlike a policy, it can have more notations of
+/// numbers (`0640`, `0x10`, `1e3`).
 ///
 /// # Errors
 /// When the text is not valid.
@@ -221,9 +221,19 @@ impl Reader<'_> {
                 self.value()
             }
             Some('{') => self.value(),
-            Some('"') => Ok(Node::Object(vec![self.member()?])),
+            Some(first) if first == '"' || self.is_at_bare_label() => {
+                Ok(Node::Object(vec![self.member()?]))
+            }
             _ => Err(self.wrong("expected \"=\", \":\" or \"{\"")),
         }
+    }
+
+    /// Whether a word and a block follow, as in `rule charset {`.
+    fn is_at_bare_label(&mut self) -> bool {
+        let start = self.at;
+        let is_label = !self.word().is_empty() && self.rest().trim_start().starts_with('{');
+        self.at = start;
+        is_label
     }
 
     fn key(&mut self) -> Result<String, SyntaxError> {
@@ -256,8 +266,7 @@ impl Reader<'_> {
                 self.next();
                 self.deeper(|reader| reader.members(true)).map(Node::Object)
             }
-            Some('<') if self.is_config => self.here_document().map(Node::Text),
-            Some('<') => Err(self.wrong("here-documents are not supported")),
+            Some('<') => self.here_document().map(Node::Text),
             _ => self.bare(),
         }
     }
@@ -336,9 +345,6 @@ impl Reader<'_> {
                     self.next();
                     return Ok(out);
                 }
-                Some('$' | '%') if !self.is_config && self.rest().get(1..2) == Some("{") => {
-                    return Err(self.wrong("templates are not supported"));
-                }
                 Some('\\') => {
                     self.next();
                     out.push(self.escape()?);
@@ -360,6 +366,7 @@ impl Reader<'_> {
             Some('t') => '\t',
             Some('b') => '\u{8}',
             Some('f') => '\u{c}',
+            Some('x') => return self.unicode(2),
             Some('u') => return self.unicode(4),
             Some('U') => return self.unicode(8),
             _ => return Err(self.wrong("unknown escape sequence")),
@@ -479,6 +486,17 @@ mod tests {
     }
 
     #[test]
+    fn notations_of_hcl_1_are_accepted() {
+        for (text, json) in [
+            ("rule charset { a = 1 }", r#"{"rule":{"charset":{"a":1}}}"#),
+            (r#"a = "${b}%{c}\x41""#, r#"{"a":"${b}%{c}A"}"#),
+            ("a = <<E\nb\nE\n", r#"{"a":"b\n"}"#),
+        ] {
+            assert_eq!(read(text).unwrap(), read(json).unwrap(), "{text}");
+        }
+    }
+
+    #[test]
     fn errors_give_position_but_no_text() {
         for (text, line, column, what) in [
             (
@@ -494,8 +512,7 @@ mod tests {
                 5,
                 "expected a string, a number, true, false, a list or an object",
             ),
-            ("a = \"${x}\"", 1, 6, "templates are not supported"),
-            ("a = <<EOF\n", 1, 5, "here-documents are not supported"),
+            ("a = <<EOF\n", 1, 5, "here-document is not closed"),
             (
                 "a = \"\\ud800\"",
                 1,

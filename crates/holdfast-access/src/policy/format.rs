@@ -3,14 +3,15 @@
 use super::grammar::PolicyError;
 use holdfast_hcl as syntax;
 
-/// Formats a policy in HCL. A policy in JSON is returned unchanged.
+/// Formats a policy in HCL. A policy in JSON or with a here-document is returned unchanged.
 ///
 /// # Errors
 /// When the text is not valid HCL or JSON. Unknown keys are accepted.
 pub fn format(text: &str) -> Result<String, PolicyError> {
     let before = syntax::read(text)?;
     let tokens = tokens(text);
-    if tokens.first().is_some_and(|token| token.text == "{") {
+    let has_here_document = tokens.iter().any(|token| token.text.starts_with("<<"));
+    if has_here_document || tokens.first().is_some_and(|token| token.text == "{") {
         return Ok(text.to_owned());
     }
     let mut printer = Printer {
