@@ -102,7 +102,7 @@ impl Barrier {
     /// # Errors
     /// When this node is sealed or its disk fails.
     pub fn begin_local(&self) -> Result<Txn, BeginError> {
-        self.begin_here(false)
+        self.begin_with_log(false)
     }
 
     /// Begins a transaction with the requested freshness.
@@ -130,7 +130,15 @@ impl Barrier {
             }
             Freshness::Stale => false,
         };
-        self.begin_here(linearizable)
+        self.begin_with_log(linearizable)
+    }
+
+    fn begin_with_log(&self, linearizable: bool) -> Result<Txn, BeginError> {
+        let mut begun = self.begin_here(linearizable);
+        if let Ok(txn) = &mut begun {
+            txn.replica = Some(Arc::clone(&self.replica));
+        }
+        begun
     }
 
     fn begin_here(&self, linearizable: bool) -> Result<Txn, BeginError> {

@@ -26,6 +26,7 @@ mod listing;
 mod name;
 mod namespace;
 mod open;
+mod pages;
 mod peers;
 mod probe;
 mod recovery;
@@ -54,6 +55,7 @@ pub use environment::{Environment, SystemEnvironment};
 pub use holdfast_crypto::{Share, TermInfo};
 pub use init::{InitError, InitOptions, Initialized, check_share_counts};
 pub use name::{Child, Name};
+pub use pages::Depth;
 pub use probe::{ProbeStep, Probed};
 pub use recovery::Approved;
 pub use rekey::{

@@ -3,6 +3,7 @@
 use crate::cache::ValueCache;
 use crate::environment::Environment;
 use crate::namespace::NamespaceKeys;
+use crate::pages::Directories;
 use crate::restored::LastRestore;
 use holdfast_crypto::{Keyring, NameCipher};
 use holdfast_memory::SecretKey;
@@ -18,6 +19,7 @@ pub(crate) struct OpenKeys {
     pub(crate) keyring: Keyring,
     pub(crate) root: Arc<NamespaceKeys>,
     pub(crate) cache: Arc<ValueCache>,
+    pub(crate) directories: Directories,
     pub(crate) environment: Arc<dyn Environment>,
     /// Index at which the row was written that counts manual seals. Every transaction asserts it.
     pub(crate) epoch_written_at: u64,
@@ -43,6 +45,7 @@ impl OpenKeys {
             keyring,
             root,
             cache: Arc::new(ValueCache::new()),
+            directories: Directories::default(),
             environment,
             epoch_written_at,
             last_restore: OnceLock::new(),

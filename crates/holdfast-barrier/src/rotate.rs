@@ -11,6 +11,7 @@
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
 use crate::open::OpenKeys;
+use crate::pages::Directories;
 use crate::seal::{SealConfig, ShareSeal, last_seal, seal_epoch};
 use crate::txn::{Txn, TxnError};
 use crate::wraps::Wraps;
@@ -242,6 +243,7 @@ fn renew(
     let ring = unwrap_bytes(&root_key, &config.keyring_context(), &row.value).ok();
     let ring = ring.and_then(|ring| Keyring::decode(&ring).ok());
     Ok(ring.map(|keyring| OpenKeys {
+        directories: Directories::default(),
         cluster: keys.cluster,
         root_key,
         keyring,

@@ -11,11 +11,11 @@ use crate::stored::{self, Stored};
 use crate::tally::Tally;
 use holdfast_crypto::RecordContext;
 use holdfast_machine::{
-    Delete, Key, Outcome, Put, Row, StorageFault, SystemKey, Transaction, View, Write,
+    Delete, Key, Outcome, Put, Replica, Row, StorageFault, SystemKey, Transaction, View, Write,
 };
 use holdfast_memory::SecretKey;
 use holdfast_types::limits::{
-    RECORD_PLAINTEXT_BYTES_MAX, TXN_ASSERTS_MAX, TXN_BYTES_MAX, TXN_WRITES_MAX,
+    LIST_KEYS_MAX, RECORD_PLAINTEXT_BYTES_MAX, TXN_ASSERTS_MAX, TXN_BYTES_MAX, TXN_WRITES_MAX,
 };
 use holdfast_types::{Class, NamespaceId, RECORD_OVERHEAD, RecordHeader, TxnHash, TxnId};
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ pub enum TxnError {
     #[error("a stored {0} does not open")]
     Corrupt(&'static str),
     /// Over a limit.
-    #[error("{0} is too large")]
+    #[error("{} is too large{}", .0, limit_of(.0))]
     TooLarge(&'static str),
     /// The namespace was deleted.
     #[error("the namespace does not exist")]
@@ -58,6 +58,18 @@ pub enum TxnError {
         "the setting \"{0}\" needs a newer data format: upgrade all nodes of the cluster, then try again"
     )]
     NeedsUpgrade(&'static str),
+}
+
+/// The limit that [`TxnError::TooLarge`] is about, as the end of its message.
+fn limit_of(what: &str) -> String {
+    match what {
+        "value" => format!(": the limit is {RECORD_PLAINTEXT_BYTES_MAX} bytes"),
+        "directory" => format!(": the limit is {LIST_KEYS_MAX} names"),
+        "transaction" => format!(
+            ": a request can read {TXN_ASSERTS_MAX} records and write {TXN_WRITES_MAX}, with {TXN_DATA_BYTES} bytes in all"
+        ),
+        _ => String::new(),
+    }
 }
 
 /// Where a commit landed.
@@ -98,6 +110,8 @@ struct Pending {
 /// Reads see the transaction's own writes. Dropping it changes nothing.
 pub struct Txn {
     pub(crate) view: Box<dyn View>,
+    /// The replica whose log leads to the view; `None` for the view of a snapshot.
+    pub(crate) replica: Option<Arc<dyn Replica>>,
     pub(crate) keys: Arc<OpenKeys>,
     /// The keys of namespaces that were used.
     pub(crate) namespaces: BTreeMap<NamespaceId, Arc<NamespaceKeys>>,
@@ -117,6 +131,8 @@ pub struct Txn {
     id: Option<TxnId>,
 }
 
+/// Room for keys and values in a transaction. The rest is for its read set.
+const TXN_DATA_BYTES: usize = TXN_BYTES_MAX - TXN_BYTES_MAX / 8;
 /// Maximum number of bytes that a write may add without counting as growth of the stored data.
 /// Marking a version as deleted, for example, makes its record slightly larger.
 const GROWTH_BYTES_MAX: i64 = 1024;
@@ -133,6 +149,7 @@ impl Txn {
     ) -> Self {
         Self {
             view,
+            replica: None,
             keys,
             namespaces: BTreeMap::new(),
             asserts: BTreeMap::new(),
@@ -586,7 +603,7 @@ impl Txn {
                 bytes += put.value.len();
             }
         }
-        if bytes > TXN_BYTES_MAX - TXN_BYTES_MAX / 8 {
+        if bytes > TXN_DATA_BYTES {
             return Err(TxnError::TooLarge("transaction"));
         }
         Ok(Some(transaction))

@@ -5,6 +5,7 @@
 )]
 
 mod fixture;
+mod pages;
 mod peers;
 mod races;
 mod replay;

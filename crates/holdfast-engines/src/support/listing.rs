@@ -1,7 +1,7 @@
 //! LIST and SCAN: sorted keys with paging. Directories have a trailing slash.
 
 use crate::support::fields::{number, text};
-use holdfast_barrier::Name;
+use holdfast_barrier::{Depth, Name};
 use holdfast_contract::{Call, Context, Field, Refusal, Reply};
 use holdfast_types::limits::LIST_KEYS_MAX;
 
@@ -21,23 +21,17 @@ pub(crate) fn children(
     call: &Call,
     name: &Name,
 ) -> Result<Vec<String>, Refusal> {
-    Ok(page(call, all_children(ctx, name)?))
+    match limit(call) {
+        Some(limit) => Ok(ctx
+            .txn
+            .page(name, Depth::Children, after(call), limit, |_| true)?),
+        None => Ok(page(call, all_children(ctx, name)?)),
+    }
 }
 
 /// All keys directly below a name, sorted.
 pub(crate) fn all_children(ctx: &mut Context<'_>, name: &Name) -> Result<Vec<String>, Refusal> {
-    let mut keys = Vec::new();
-    for child in ctx.txn.list(name)? {
-        if child.folder {
-            keys.push(format!("{}/", child.segment));
-        }
-        if child.leaf {
-            keys.push(child.segment);
-        }
-    }
-    // Sort again because of the slashes: "a/" sorts after "a-b". Otherwise `after` could skip keys.
-    keys.sort_unstable();
-    Ok(keys)
+    Ok(ctx.txn.names(name, Depth::Children)?)
 }
 
 /// A page of all keys below a name, at any depth, except those that the caller's policies deny. Policies are checked
@@ -48,20 +42,32 @@ pub(crate) fn descendants(
     name: &Name,
     route: &str,
 ) -> Result<Vec<String>, Refusal> {
-    let mut keys = ctx.txn.walk(name, LIST_KEYS_MAX)?;
+    if let Some(limit) = limit(call) {
+        let (prefix, denies) = (policy_prefix(ctx, call, route), ctx.denies);
+        let is_visible = |key: &str| !denies(&format!("{prefix}{key}"));
+        return Ok(ctx
+            .txn
+            .page(name, Depth::Descendants, after(call), limit, is_visible)?);
+    }
+    let mut keys = ctx.txn.names(name, Depth::Descendants)?;
     retain_visible(ctx, call, route, &mut keys);
     Ok(page(call, keys))
 }
 
 /// Removes the keys that the caller's policies deny. See [`descendants`].
 pub(crate) fn retain_visible(ctx: &Context<'_>, call: &Call, route: &str, keys: &mut Vec<String>) {
+    let prefix = policy_prefix(ctx, call, route);
+    keys.retain(|key| !(ctx.denies)(&format!("{prefix}{key}")));
+}
+
+fn policy_prefix(ctx: &Context<'_>, call: &Call, route: &str) -> String {
     let mut prefix = format!("{}{route}", ctx.mount.path);
     let directory = call.param("path").trim_matches('/');
     if !directory.is_empty() {
         prefix.push_str(directory);
         prefix.push('/');
     }
-    keys.retain(|key| !(ctx.denies)(&format!("{prefix}{key}")));
+    prefix
 }
 
 /// The response to LIST.
@@ -86,6 +92,10 @@ pub(crate) fn page(call: &Call, mut keys: Vec<String>) -> Vec<String> {
     }
     keys.truncate(limit(call).unwrap_or(LIST_KEYS_MAX).min(LIST_KEYS_MAX));
     keys
+}
+
+fn after(call: &Call) -> &str {
+    call.fields.text("after").unwrap_or_default()
 }
 
 /// The requested maximum number of keys.

@@ -453,7 +453,7 @@ fn too_large_values_are_rejected() {
     let answer = kv.call(Write, "data/a", json!({"data": {"v": canary}}));
     assert_eq!(
         (answer.status, answer.error.as_str()),
-        (413, "value is too large")
+        (413, "value is too large: the limit is 1048576 bytes")
     );
     assert_eq!(
         (kv.read("data/a").status, kv.records_below("meta")),
