@@ -88,28 +88,36 @@ fn inventory(
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = names::record(ctx, call.param("path"));
+    if !excludes_deleted(call) {
+        return listing::list(ctx, call, &name);
+    }
     let keys = listing::all_children(ctx, &name)?;
     listed(ctx, call, &name, keys)
 }
 
 pub(super) fn scan(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = names::record(ctx, call.param("path"));
+    if !excludes_deleted(call) {
+        return listing::scan(ctx, call, &name, "metadata/");
+    }
     let mut keys = ctx.txn.walk(&name, LIST_KEYS_MAX)?;
     listing::retain_visible(ctx, call, "metadata/", &mut keys);
     listed(ctx, call, &name, keys)
 }
 
-/// Filters before paging, so that a short page still means that the list has ended.
+fn excludes_deleted(call: &Call) -> bool {
+    call.fields.boolean("exclude_deleted") == Some(true)
+}
+
+/// Leaves out deleted secrets before paging, so that a short page still means that the list has ended.
 fn listed(
     ctx: &mut Context<'_>,
     call: &Call,
     name: &Name,
     mut keys: Vec<String>,
 ) -> Result<Reply, Refusal> {
-    if call.fields.boolean("exclude_deleted") == Some(true) {
-        let deleted = deleted_below(ctx, name)?;
-        keys.retain(|key| !deleted.contains(key));
-    }
+    let deleted = deleted_below(ctx, name)?;
+    keys.retain(|key| !deleted.contains(key));
     Reply::keys(listing::page(call, keys))
 }
 
