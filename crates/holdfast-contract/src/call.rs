@@ -127,6 +127,16 @@ impl Call {
             .find(|(key, _)| *key == name)
             .map_or("", |(_, value)| value)
     }
+
+    /// The only name in the path, in the case in which the client wrote it. Policies ignore that
+    /// case, so a rule for one spelling applies to all of them.
+    #[must_use]
+    pub fn written_name(&self, name: &str) -> &str {
+        match self.param(crate::WRITTEN_NAME) {
+            "" => self.param(name),
+            written => written,
+        }
+    }
 }
 
 /// Decoded inputs by name.
@@ -134,13 +144,26 @@ impl Call {
 pub struct Fields {
     values: Vec<(&'static str, Value)>,
     undeclared: Map<String, Json>,
+    pub(crate) written: Vec<(&'static str, Json)>,
 }
 
 impl Fields {
     /// Decoded values, and the members of the body that the route does not declare.
     #[must_use]
     pub const fn new(values: Vec<(&'static str, Value)>, undeclared: Map<String, Json>) -> Self {
-        Self { values, undeclared }
+        Self {
+            values,
+            undeclared,
+            written: Vec::new(),
+        }
+    }
+
+    /// What the body contained under exactly this name, for lists and for public fields that have
+    /// older names. Use it only for responses: policies have checked the decoded value.
+    #[must_use]
+    pub fn written(&self, name: &str) -> Option<&Json> {
+        let found = self.written.iter().find(|(key, _)| *key == name);
+        found.map(|(_, raw)| raw)
     }
 
     /// All decoded values.

@@ -3,7 +3,7 @@
 //! Errors name the field and the expected type, never the value.
 
 use crate::call::Fields;
-use crate::field::{Field, FieldKind, Place, Support, Value};
+use crate::field::{Field, FieldKind, Place, Sensitivity, Support, Value};
 use crate::refusal::Refusal;
 use crate::route::{Body, Route};
 use holdfast_types::{CanonPath, parse_duration};
@@ -28,6 +28,7 @@ pub fn decode(
     query: &[(String, String)],
     mut body: Map<String, Json>,
 ) -> Result<(Fields, Vec<String>), Refusal> {
+    let written = under_each_name(route, &body);
     let mut values = Vec::new();
     for field in route.fields {
         // Some clients repeat path parameters in the body.
@@ -74,11 +75,35 @@ pub fn decode(
             names.join(" ")
         ));
     }
-    Ok((Fields::new(values, body), warnings))
+    let mut fields = Fields::new(values, body);
+    fields.written = written;
+    Ok((fields, warnings))
 }
 
-/// The value of a field in the body or the query, under any of its names. Clients that send several names leave the
-/// unused ones empty.
+/// See [`Fields::written`]. Clients that send several names of a field leave the unused ones empty.
+fn under_each_name(route: &Route, body: &Map<String, Json>) -> Vec<(&'static str, Json)> {
+    let mut written = Vec::new();
+    for field in route.fields {
+        let given = |name: &&'static str| Some((*name, body.get(*name)?.clone()));
+        if !field.older.is_empty() && field.sensitivity == Sensitivity::Public {
+            let names = std::iter::once(&field.name).chain(field.older);
+            written.extend(names.filter_map(given).filter(|(_, raw)| is_filled(raw)));
+        } else if is_list(field) {
+            written.extend(given(&field.name));
+        }
+    }
+    written
+}
+
+fn is_filled(raw: &Json) -> bool {
+    !raw.is_null() && raw != ""
+}
+
+const fn is_list(field: &Field) -> bool {
+    matches!(field.kind, FieldKind::TextList | FieldKind::NameList)
+}
+
+/// The value of a field in the body or the query, under any of its names.
 fn from_input(
     body: &mut Map<String, Json>,
     query: &[(String, String)],
@@ -87,10 +112,14 @@ fn from_input(
     let names = std::iter::once(&field.name).chain(field.older);
     let mut given: Vec<Json> = names
         .filter_map(|name| body.shift_remove(*name).or_else(|| from_query(query, name)))
-        .filter(|raw| !raw.is_null())
         .collect();
-    let filled = given.iter().position(|raw| raw.as_str() != Some(""));
-    (!given.is_empty()).then(|| given.swap_remove(filled.unwrap_or(0)))
+    let filled = given.iter().position(is_filled);
+    if let Some(at) = filled.or_else(|| given.iter().position(|raw| !raw.is_null())) {
+        return Some(given.swap_remove(at));
+    }
+    // Go encodes an empty list as null, and its clients send that to clear the list.
+    let is_cleared = !given.is_empty() && is_list(field) && !field.required;
+    is_cleared.then(|| Json::Array(Vec::new()))
 }
 
 /// The value of a query parameter; a list if the parameter is repeated.
@@ -171,10 +200,14 @@ pub fn value_of(kind: FieldKind, raw: Json) -> Option<Value> {
         FieldKind::Duration => text(&raw)
             .and_then(|text| parse_duration(&text).ok())
             .map(Value::Duration),
-        FieldKind::TextList => text_list(&raw).map(Value::TextList),
+        FieldKind::TextList => {
+            let texts = text_list(&raw)?;
+            let texts = texts.iter().map(|text| text.trim().to_owned()).collect();
+            Some(Value::TextList(texts))
+        }
         FieldKind::IntegerList => integer_list(&raw).map(Value::IntegerList),
         FieldKind::TextMap => text_map(raw).map(Value::TextMap),
-        FieldKind::Object => raw.is_object().then_some(Value::Json(raw)),
+        FieldKind::Object => object(raw).map(|members| Value::Json(members.into())),
         FieldKind::StatementList => match raw {
             Json::String(text) if text.is_empty() => Some(Value::TextList(Vec::new())),
             Json::String(text) => Some(Value::TextList(vec![text])),
@@ -207,7 +240,9 @@ fn text(raw: &Json) -> Option<String> {
 fn integer(raw: &Json) -> Option<i64> {
     match raw {
         Json::Number(number) => number.as_i64(),
+        Json::String(text) if text.is_empty() => Some(0),
         Json::String(text) => text.trim().parse().ok(),
+        Json::Bool(flag) => Some(i64::from(*flag)),
         _ => None,
     }
 }
@@ -239,6 +274,7 @@ fn text_list(raw: &Json) -> Option<Vec<String>> {
     match raw {
         Json::Array(items) => items.iter().map(text).collect(),
         Json::String(joined) => Some(split_commas(joined).map(str::to_owned).collect()),
+        Json::Object(members) => members.is_empty().then(Vec::new),
         other => text(other).map(|one| vec![one]),
     }
 }
@@ -251,6 +287,21 @@ fn integer_list(raw: &Json) -> Option<Vec<i64>> {
     }
 }
 
+/// An object, or a list of objects to merge: that is how HCL blocks arrive as JSON.
+fn object(raw: Json) -> Option<Map<String, Json>> {
+    match raw {
+        Json::Object(members) => Some(members),
+        Json::Array(parts) => parts.into_iter().try_fold(Map::new(), |mut all, part| {
+            let Json::Object(members) = part else {
+                return None;
+            };
+            all.extend(members);
+            Some(all)
+        }),
+        _ => None,
+    }
+}
+
 fn text_map(raw: Json) -> Option<Vec<(String, String)>> {
     let raw = match &raw {
         Json::String(text) if text.trim_start().starts_with('{') => {
@@ -258,18 +309,19 @@ fn text_map(raw: Json) -> Option<Vec<(String, String)>> {
         }
         _ => raw,
     };
-    let Json::Object(members) = raw else {
+    if !raw.is_object() && !raw[0].is_object() {
         // Command lines send `key=value`.
         let pair = |text: &String| {
             let (key, value) = text.split_once('=')?;
             Some((key.to_owned(), value.to_owned()))
         };
         return text_list(&raw)?.iter().map(pair).collect();
+    }
+    let pair = |(key, value): (String, Json)| match value {
+        Json::Null => Some((key, String::new())),
+        value => Some((key, text(&value)?)),
     };
-    members
-        .into_iter()
-        .map(|(key, value)| text(&value).map(|value| (key, value)))
-        .collect()
+    object(raw)?.into_iter().map(pair).collect()
 }
 
 #[cfg(test)]
@@ -321,6 +373,51 @@ mod tests {
             warnings,
             ["Endpoint ignored these unrecognized parameters: [odd]"]
         );
+    }
+
+    #[test]
+    fn loose_notations_have_the_values_that_vault_gives_them() {
+        for (kind, raw, expected) in [
+            (FieldKind::Integer, json!(""), json!(0)),
+            (FieldKind::Integer, json!(true), json!(1)),
+            (FieldKind::TextList, json!([" a "]), json!(["a"])),
+            (FieldKind::TextList, json!({}), json!([])),
+            (FieldKind::TextMap, json!({"a": null}), json!({"a": ""})),
+            (
+                FieldKind::TextMap,
+                json!([{"a": 1}, {"b": "c"}]),
+                json!({"a": "1", "b": "c"}),
+            ),
+            (FieldKind::Object, json!([]), json!({})),
+            (FieldKind::Object, json!([{"a": 1}]), json!({"a": 1})),
+        ] {
+            let value = value_of(kind, raw.clone()).map(|value| value.to_json());
+            assert_eq!(value, Some(expected), "{raw}");
+        }
+        assert!(value_of(FieldKind::Object, json!(["a"])).is_none());
+    }
+
+    #[test]
+    fn null_is_an_empty_list() {
+        static LISTS: Route = Route::new(
+            "",
+            "",
+            &[Field::new("new", FieldKind::TextList, "")
+                .formerly(&["old"])
+                .public()],
+            &[],
+        );
+        for (body, length, is_older) in [
+            (json!({}), None, false),
+            (json!({"new": null}), Some(0), false),
+            (json!({"new": null, "old": "a,b"}), Some(2), true),
+            (json!({"new": "a", "old": "a,b"}), Some(1), true),
+        ] {
+            let members = body.as_object().unwrap().clone();
+            let (fields, _) = decode(&LISTS, &[], &[], members).ok().unwrap();
+            assert_eq!(fields.texts("new").map(<[String]>::len), length, "{body}");
+            assert_eq!(fields.written("old").is_some(), is_older, "{body}");
+        }
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub use login::{
     TokenSettings, TokenType, admits, check_networks, contains_networks,
 };
 pub use lookup::{
-    Answered, BoxFuture, Lookup, LookupError, Lookups, Pause, Purpose, Waiting, Work,
+    Answered, BoxFuture, Lookup, LookupError, Lookups, Pause, Progress, Purpose, Waiting, Work,
 };
 pub use mounts::{MountEntry, MountTokenType};
 pub use namespaces::Namespace;
@@ -58,5 +58,5 @@ pub use route::{
     Body, CeremonyAction, Effect, Existence, Guard, Handler, Matched, MembersAction, Method,
     NodeAction, Operation, Route, Run,
 };
-pub use routing::route_call;
+pub use routing::{WRITTEN_NAME, route_call};
 pub use settings::{Compatibility, NamespaceLimits, NodeSettings};

@@ -159,6 +159,9 @@ pub enum Purpose {
     OldRevocation,
 }
 
+/// How far a handler has come whose work takes several transactions.
+pub type Progress = Arc<dyn Any + Send + Sync>;
+
 /// The lookups of one request.
 #[derive(Default)]
 pub struct Lookups {
@@ -176,6 +179,9 @@ pub struct Lookups {
     pub asker: Option<NamespaceId>,
     /// What the lookups are for.
     pub purpose: Purpose,
+    /// The [`crate::Reply::progress`] of the request's previous part. A part that has one is
+    /// evaluated on linearizable state.
+    pub progress: Option<Progress>,
 }
 
 impl Lookups {

@@ -45,8 +45,9 @@ pub type Existence = fn(&mut Context<'_>, &Call) -> Result<bool, Refusal>;
 /// A path pattern with its operations.
 #[derive(Debug)]
 pub struct Route {
-    /// Segments joined by `/`. `{name}` matches one segment. `{name*}` must be the last segment and matches the rest of
-    /// the path, which may be empty. The first matching route applies.
+    /// Segments joined by `/`. `{name}` matches one segment. `{name*}` at the end matches the
+    /// rest of the path, which may be empty; before literal segments, it matches at least one
+    /// segment. The first matching route applies.
     pub pattern: &'static str,
     /// A description in one sentence.
     pub summary: &'static str,

@@ -4,7 +4,11 @@ use crate::decode::normal_name;
 use crate::field::{Field, FieldKind, Place};
 use crate::refusal::Refusal;
 use crate::route::{Matched, Method, Operation, Route};
-use holdfast_types::CanonPath;
+use holdfast_types::{CanonPath, PathError};
+
+/// The parameter with the client's spelling of a name in the path, if routing changed it. Only for
+/// reading it back: policies are checked on the normalised name.
+pub const WRITTEN_NAME: &str = ":written";
 
 /// Finds the first route that matches, and its method.
 ///
@@ -43,15 +47,18 @@ fn matched(
     path: &CanonPath,
     mut params: Vec<(&'static str, String)>,
 ) -> Result<Matched, Refusal> {
-    let mut renamed = false;
+    let mut written = None;
     for (name, text) in &mut params {
         if is_name(route, name) {
             let normal = normal_name(text);
-            renamed |= normal != *text;
+            if normal != *text {
+                written = Some(text.trim().to_owned());
+            }
             *text = normal;
         }
     }
-    let path = if renamed {
+    let path = if let Some(written) = written {
+        params.push((WRITTEN_NAME, written));
         fill(route.pattern, &params, path.is_directory())?
     } else {
         path.clone()
@@ -78,13 +85,20 @@ impl Matched {
     #[must_use]
     pub fn names(&self, mount: &str) -> Vec<usize> {
         let before = mount.matches('/').count();
-        let parts = self.route.pattern.split('/').enumerate();
-        let names = parts.filter(|(_, part)| {
+        let mut names = Vec::new();
+        for (at, part) in self.route.pattern.split('/').enumerate() {
             let param = part.strip_prefix('{');
-            let param = param.and_then(|part| part.strip_suffix('}'));
-            param.is_some_and(|param| is_name(self.route, param))
-        });
-        names.map(|(at, _)| before + at).collect()
+            let Some(param) = param.and_then(|part| part.strip_suffix('}')) else {
+                continue;
+            };
+            let name = param.trim_end_matches('*');
+            if is_name(self.route, name) {
+                let given = self.params.iter().find(|(known, _)| *known == name);
+                let slashes = given.map_or(0, |(_, text)| text.matches('/').count());
+                names.extend(before + at..=before + at + slashes);
+            }
+        }
+        names
     }
 }
 
@@ -105,6 +119,10 @@ fn fill(
     let parts: Vec<String> = pattern.split('/').map(part).collect();
     let path =
         CanonPath::parse(&parts.join("/")).map_err(|why| Refusal::Invalid(why.to_string()))?;
+    // The last segment had only spaces.
+    if path.is_directory() || path.as_str().is_empty() {
+        return Err(Refusal::Invalid(PathError::EmptySegment.to_string()));
+    }
     Ok(if directory {
         path.into_directory()
     } else {
@@ -126,7 +144,8 @@ fn fit(pattern: &'static str, path: &CanonPath) -> Option<Vec<(&'static str, Str
             continue;
         };
         if let Some(name) = name.strip_suffix('*') {
-            params.push((name, rest.to_owned()));
+            let (_, tail) = pattern.rsplit_once('}')?;
+            params.push((name, rest.strip_suffix(tail)?.to_owned()));
             return Some(params);
         }
         let (segment, after) = take_segment(rest)?;
@@ -178,7 +197,7 @@ mod tests {
     }
 
     static NAMED: &[&[Route]] = &[&[Route::new(
-        "acl/{name}",
+        "acl/{name*}",
         "",
         &[Field::new("name", FieldKind::Name, "").in_path()],
         &[Method::read(|_, _| Err(Refusal::NotFound))],
@@ -190,8 +209,15 @@ mod tests {
             let path = CanonPath::parse(spelling).unwrap();
             let matched = route_call(NAMED, Operation::Read, &path).ok().unwrap();
             assert_eq!(matched.path.as_str(), "acl/admin", "{spelling}");
-            assert_eq!(matched.params, [("name", "admin".to_owned())]);
+            assert_eq!(matched.params[0], ("name", "admin".to_owned()));
             assert_eq!(matched.names("sys/"), [2]);
+        }
+        let route = |path| route_call(NAMED, Operation::Read, &CanonPath::parse(path).unwrap());
+        let nested = route("acl/Team/Web ").ok().unwrap();
+        assert_eq!(nested.path.as_str(), "acl/team/web");
+        assert_eq!(nested.names("sys/"), [2, 3]);
+        for blank in ["acl/ ", "acl/a/ ", "acl/ ..", "acl/.. /a/.. "] {
+            assert!(matches!(route(blank), Err(Refusal::Invalid(_))), "{blank}");
         }
     }
 }
