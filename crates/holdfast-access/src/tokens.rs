@@ -3,8 +3,8 @@
 pub use crate::token::create_user_root;
 
 use crate::token::{
-    TokenRecord, by_accessor, children_name, is_anchor, load, mount_anchor, revoke, token_key,
-    tokens_name, user_anchor, validate,
+    TokenRecord, by_accessor, children_name, find as find_anywhere, is_anchor, load, mount_anchor,
+    revoke, token_key, tokens_name, user_anchor, validate,
 };
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{Context, Refusal};
@@ -39,6 +39,14 @@ pub fn is_valid(txn: &mut Txn, key: &str) -> Result<bool, TxnError> {
     Ok(validate(txn, key.to_owned())?.is_some())
 }
 
+/// Whether a token is valid, in whichever namespace and from whichever address.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn exists(txn: &mut Txn, token: &str) -> Result<bool, TxnError> {
+    Ok(find_anywhere(txn, token)?.is_some())
+}
+
 /// The keyed hash of the valid token of a namespace with this accessor.
 ///
 /// # Errors
@@ -48,6 +56,7 @@ pub fn key_of_accessor(
     namespace: NamespaceId,
     accessor: &str,
 ) -> Result<Option<String>, TxnError> {
+    let accessor = accessor.trim();
     if accessor.is_empty() || accessor.len() > 64 {
         return Ok(None);
     }
@@ -157,7 +166,7 @@ pub fn with_descendants(
 /// # Errors
 /// When the state cannot be read.
 pub fn find(ctx: &mut Context<'_>, token: &str) -> Result<Option<Arc<TokenRecord>>, Refusal> {
-    Ok(crate::routes::find_token(ctx, token)?.map(|valid| valid.record))
+    Ok(crate::routes::find_token(ctx, token.trim())?.map(|valid| valid.record))
 }
 
 /// The record of the token of a namespace with this accessor, if it is valid.

@@ -33,8 +33,11 @@ const INTERNAL: Codes = codes(500, Code::Internal);
 pub(crate) const fn of(refusal: &Refusal) -> Codes {
     match refusal {
         Refusal::Invalid(_) | Refusal::LoginFailed { .. } => codes(400, Code::InvalidArgument),
-        Refusal::Denied | Refusal::WrongCode { .. } => codes(403, Code::PermissionDenied),
-        Refusal::NotFound | Refusal::Gone(_) => codes(404, Code::NotFound),
+        Refusal::Denied
+        | Refusal::InvalidToken
+        | Refusal::DeniedWith(_)
+        | Refusal::WrongCode { .. } => codes(403, Code::PermissionDenied),
+        Refusal::NotFound | Refusal::NoRoute(_) | Refusal::Gone(_) => codes(404, Code::NotFound),
         Refusal::Unsupported => codes(405, Code::Unimplemented),
         Refusal::Behind => Codes {
             http: 412,

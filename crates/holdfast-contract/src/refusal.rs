@@ -13,6 +13,10 @@ pub enum Refusal {
     /// 403: the token is invalid, or no policy allows the request.
     #[error("permission denied")]
     Denied,
+    /// 403: the request's token does not exist, has expired or was revoked. Clients log in again
+    /// when they see this text. Only the pipeline makes it, from [`Refusal::Denied`].
+    #[error("permission denied: invalid token")]
+    InvalidToken,
     /// 404.
     #[error("not found")]
     NotFound,
@@ -35,6 +39,12 @@ pub enum Refusal {
     /// 404 with data, for deleted versions of KV v2.
     #[error("not found")]
     Gone(Map<String, Json>),
+    /// 404: no mount or route has the path.
+    #[error("{0}")]
+    NoRoute(String),
+    /// Like [`Refusal::Denied`], with advice that is the same for all callers.
+    #[error("permission denied: {0}")]
+    DeniedWith(&'static str),
     /// 405: the path does not support the operation.
     #[error("unsupported operation")]
     Unsupported,
@@ -87,6 +97,9 @@ impl Refusal {
             self,
             Self::Invalid(_)
                 | Self::Denied
+                | Self::InvalidToken
+                | Self::DeniedWith(_)
+                | Self::NoRoute(_)
                 | Self::LoginFailed { .. }
                 | Self::WrongCode { .. }
                 | Self::NotFound

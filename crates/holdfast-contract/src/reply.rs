@@ -3,11 +3,12 @@
 use crate::events::{Notices, Subscription};
 use crate::lease::NewLease;
 use crate::login::Login;
+use crate::lookup::Progress;
 use crate::mounts::MountEntry;
 use crate::parts::Parts;
 use crate::refusal::Refusal;
 use holdfast_barrier::{Name, Stored, Txn};
-use holdfast_types::{CanonPath, MountId};
+use holdfast_types::{CanonPath, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use std::sync::Arc;
@@ -32,10 +33,14 @@ pub struct Reply {
     pub follow_up: Option<FollowUp>,
     /// The handler did only a part of its work. The pipeline commits it and calls the handler again.
     pub again: bool,
+    /// What that call finds in [`crate::Lookups::progress`].
+    pub progress: Option<Progress>,
     /// The name of a number in `data`, and how much this part adds to it. The pipeline shows the sum of all parts.
     pub sum: Option<(&'static str, usize)>,
     /// Warnings for the client.
     pub warnings: Vec<String>,
+    /// The envelope's `mount_type`, if it is not that of the request.
+    pub mount_type: Option<String>,
     /// The layout.
     pub form: Form,
     /// The HTTP status, if it is not 200 or 204.
@@ -84,6 +89,8 @@ pub enum FollowUp {
     CarryOut(Zeroizing<String>),
     /// Remove the secrets of leases that this transaction revoked. Each lease is given by its mount and path.
     Revoke(Vec<(MountId, String)>),
+    /// Add the policies of the entity with this ID to a response about a token.
+    IdentityPolicies(NamespaceId, String),
     /// Find the entity with this alias on the mount, or create it, and complete the response with its id.
     Identify {
         /// The alias.

@@ -18,6 +18,9 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const CONTENT_POLICY: HeaderValue =
     HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'; sandbox");
 
+/// Vault's text, with both of its errors in one string.
+const INVALID_TOKEN: &str = "2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n";
+
 /// The response to an answer.
 pub fn response(answer: Answer) -> Response<Bytes> {
     let rendered = match &answer.result {
@@ -114,6 +117,8 @@ fn refused(refusal: &Refusal, answer: &Answer) -> Rendered {
             data: Some(data),
             ..Envelope::of(&Reply::none(), answer, false)
         })
+    } else if matches!(refusal, Refusal::InvalidToken) {
+        bytes(&json!({ "errors": [INVALID_TOKEN] }))
     } else {
         let errors: Vec<String> = status::message(refusal).into_iter().collect();
         bytes(&json!({ "errors": errors }))
@@ -191,9 +196,15 @@ impl<'a> Envelope<'a> {
             Some(_) => "",
             None => &answer.request_id,
         };
+        let mount_type = match &reply.mount_type {
+            // As in Vault, which makes these envelopes in another place.
+            _ if reply.wrap.is_some() || reply.status == Some(202) => "",
+            Some(own) => own.as_str(),
+            None => answer.mount_type.as_str(),
+        };
         Self {
             request_id,
-            mount_type: &answer.mount_type,
+            mount_type,
             lease_id: lease.map_or("", |lease| &lease.lease_id),
             renewable: lease.is_some_and(|lease| lease.renewable),
             lease_duration: lease.map_or(0, |lease| lease.duration_s),

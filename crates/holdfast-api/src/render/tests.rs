@@ -141,6 +141,12 @@ fn refusals_have_the_expected_bodies() {
         rendered(Err(Refusal::Denied)),
         (403, r#"{"errors":["permission denied"]}"#.to_owned())
     );
+    let invalid =
+        r#"{"errors":["2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n"]}"#;
+    assert_eq!(
+        rendered(Err(Refusal::InvalidToken)),
+        (403, invalid.to_owned())
+    );
     assert_eq!(
         rendered(Err(Refusal::NotFound)),
         (404, r#"{"errors":[]}"#.to_owned())

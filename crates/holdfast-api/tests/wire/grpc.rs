@@ -140,7 +140,7 @@ async fn refusals_have_grpc_codes() {
         .unwrap_err();
     assert_eq!(
         (denied.code(), denied.message()),
-        (Code::PermissionDenied, "permission denied")
+        (Code::PermissionDenied, "permission denied: invalid token")
     );
     for (mount, path) in [
         ("secret", "a/../../b"),

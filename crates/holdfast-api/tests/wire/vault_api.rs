@@ -85,7 +85,7 @@ async fn invalid_requests_have_the_expected_status() {
         ("GET", "/v1/a?list=maybe", 400),
         ("GET", "/v1/a?list=true&scan=true", 400),
         ("POST", "/v1/a/", 400),
-        ("GET", "/v1/a%2Fb", 400),
+        ("GET", "/v1/a%2F..%2Fb", 400),
         ("GET", "/v1/a//b", 400),
         ("PATCH", "/v1/a", 415),
     ] {
@@ -207,10 +207,8 @@ async fn secret_is_written_read_and_deleted() {
             .header("x-vault-token", "wrong"),
     )
     .await;
-    assert_eq!(
-        (status, body),
-        (403, json!({ "errors": ["permission denied"] }))
-    );
+    let invalid = "2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n";
+    assert_eq!((status, body), (403, json!({ "errors": [invalid] })));
 
     let (status, _, body) = send(ask("HELP", "/v1/secret/data/a")).await;
     assert_eq!(status, 200, "{body}");

@@ -269,7 +269,7 @@ fn class(request: &Counted<'_>) -> &'static str {
 pub(crate) const fn outcome(result: &Result<Reply, Refusal>) -> &'static str {
     match result {
         Ok(_) => "ok",
-        Err(Refusal::Denied) => "denied",
+        Err(Refusal::Denied | Refusal::InvalidToken | Refusal::DeniedWith(_)) => "denied",
         Err(Refusal::Sealed) => "sealed",
         Err(Refusal::Upstream(_)) => "upstream",
         Err(Refusal::Unavailable(_) | Refusal::Behind | Refusal::Commit(_)) => "unavailable",

@@ -25,6 +25,7 @@ pub(super) struct Evaluated {
     /// Who reads which secrets with the request.
     pub(super) accesses: Vec<Access>,
     pub(super) next: Next,
+    pub(super) mount_type: &'static str,
 }
 
 /// The step after the commit.
@@ -94,6 +95,14 @@ impl<'a> Seen<'a> {
         }
     }
 
+    /// The `mount_type` of the envelope. Vault leaves it empty on routes that need no policy.
+    pub(super) fn mount_type(&self) -> &'static str {
+        match (self.kind, self.route.map(|route| route.guard)) {
+            (None, _) | (_, Some(Guard::Open | Guard::OptionalToken | Guard::AnyToken)) => "",
+            (Some(kind), _) => kind.name,
+        }
+    }
+
     /// A result with nothing to do after the commit.
     pub(super) fn result(&self, reply: Reply) -> Evaluated {
         Evaluated {
@@ -101,6 +110,7 @@ impl<'a> Seen<'a> {
             namespace: Arc::clone(&self.namespace),
             accesses: Vec::new(),
             next: Next::Nothing,
+            mount_type: self.mount_type(),
         }
     }
 }
@@ -131,14 +141,9 @@ impl Evaluation<'_, '_> {
 
     fn evaluate(&mut self) -> Result<Evaluated, Stop> {
         let Some((mount, rest)) = self.locate()? else {
-            // Other callers must not learn whether a mount exists.
-            let caller = self.authenticate()?;
-            let acl = acl_of_caller(self.txn, &caller, &self.seen.namespace.path)?;
-            return Err(if acl.is_root() {
-                Refusal::NotFound.into()
-            } else {
-                Refusal::Denied.into()
-            });
+            // Without the path, which audit records hash because it can contain a secret.
+            let text = "no handler for route: route entry not found".to_owned();
+            return Err(self.unrouted(Refusal::NoRoute(text))?.into());
         };
         self.seen.mount = Some(Arc::clone(&mount));
         self.seen.kind = mount.kind(self.core.kinds());
@@ -148,15 +153,11 @@ impl Evaluation<'_, '_> {
             .ok_or(Refusal::Internal("unknown mount kind"))?;
         let matched = match route_call(kind.routes, self.seen.request.operation, &rest) {
             Ok(matched) => matched,
-            Err(refusal) => {
-                // Only callers with rights on the path may learn which operations it supports.
-                let caller = self.authenticate()?;
-                let acl = acl_of_caller(self.txn, &caller, &self.seen.namespace.path)?;
-                let any = capabilities(self.seen.request.operation);
-                let path = &self.seen.request.path;
-                let permitted = any.iter().any(|requested| acl.allows(path, *requested));
-                return Err(if permitted { refusal } else { Refusal::Denied }.into());
+            Err(Refusal::NotFound) => {
+                let refusal = Refusal::NoRoute("unsupported path".to_owned());
+                return Err(self.unrouted(refusal)?.into());
             }
+            Err(refusal) => return Err(self.unrouted(refusal)?.into()),
         };
         self.seen.route = Some(matched.route);
         self.seen.effect = matched.method.effect;
@@ -187,6 +188,21 @@ impl Evaluation<'_, '_> {
             return Err(Refusal::Waiting.into());
         }
         Ok(evaluated?)
+    }
+
+    /// The error of a request without a route. Only callers with rights on the path may learn
+    /// whether it has a mount, and which operations it supports.
+    fn unrouted(&mut self, refusal: Refusal) -> Result<Refusal, Refusal> {
+        let caller = self.authenticate()?;
+        let (request, namespace) = (self.seen.request, &self.seen.namespace.path);
+        let acl = acl_of_caller(self.txn, &caller, namespace)?;
+        let in_path = namespace.strip_prefix(request.given_namespace());
+        let path = request
+            .path
+            .strip_prefix(in_path.unwrap_or_default().trim_matches('/'));
+        let mut any = capabilities(request.operation).iter();
+        let permitted = path.is_some_and(|path| any.any(|requested| acl.allows(&path, *requested)));
+        Ok(if permitted { refusal } else { Refusal::Denied })
     }
 
     /// Finds the namespace and the mount of the request. A namespace is given by a header, by the
@@ -362,7 +378,12 @@ fn reveals_namespace(refusal: &Refusal, route: Option<&Route>) -> bool {
         Refusal::Invalid(text) => {
             route.is_none_or(|route| !route.pending_errors.contains(&text.as_str()))
         }
-        Refusal::NotFound | Refusal::Gone(_) | Refusal::Unsupported | Refusal::Upstream(_) => true,
+        Refusal::NotFound
+        | Refusal::NoRoute(_)
+        | Refusal::DeniedWith(_)
+        | Refusal::Gone(_)
+        | Refusal::Unsupported
+        | Refusal::Upstream(_) => true,
         _ => false,
     }
 }

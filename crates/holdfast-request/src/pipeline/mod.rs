@@ -180,18 +180,23 @@ impl Core {
         }
         state.works_without_leader = node_route.is_some_and(|route| route.shows_the_node());
         let mut totals = Totals::default();
+        let mut progress = None;
         loop {
             state.attempts = first_attempt(request);
+            if progress.is_some() {
+                state.attempts.fresh = Freshness::Linearizable;
+                state.attempts.lookups.progress = progress;
+            }
             let evaluated = loop {
                 match self.step(request, state).await? {
                     Outcome::Committed(evaluated) => break evaluated,
                     Outcome::Retry(why) => self.prepare(why, request, &mut state.attempts).await?,
                 }
             };
-            state.mount_type = state.kind.map_or("", |kind| kind.name);
+            state.mount_type = evaluated.mount_type;
             match steps::after_commit(self, request, evaluated, &mut totals).await? {
                 Then::Respond(reply) => return Ok(reply),
-                Then::NextPart => {}
+                Then::NextPart(made) => progress = made,
                 Then::CarryOut(approved) => return self.carry_out(&approved, state).await,
             }
         }

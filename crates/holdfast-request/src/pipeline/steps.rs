@@ -12,9 +12,11 @@ use crate::features::idempotency::{self, Idempotent, Prepared};
 use crate::features::{
     approvals, capabilities, disk_full, events, leases, lockout, login, wrapping,
 };
-use holdfast_access::{Acl, ControlGroup};
+use holdfast_access::{Acl, ControlGroup, tokens};
 use holdfast_barrier::Txn;
-use holdfast_contract::{Call, Context, FollowUp, Matched, Refusal, Reply, Route, mounts};
+use holdfast_contract::{
+    Call, Context, FollowUp, Guard, Matched, Operation, Progress, Refusal, Reply, Route, mounts,
+};
 use holdfast_identity::Codes;
 use holdfast_types::{CanonPath, NamespaceId};
 
@@ -63,15 +65,20 @@ pub(super) fn after_handler(
     let issues_lease = is_pending || reply.lease.is_some();
     outbound::note(ctx, route, call.operation, issues_lease)?;
     let accesses = accesses(ctx, seen, call, &reply, issues_lease);
+    if request.client.wrap_ttl.is_some() {
+        reply
+            .mount_type
+            .get_or_insert_with(|| seen.mount_type().to_owned());
+    }
     // The response with a pending lease is wrapped when its secret exists.
     if let Some(ttl) = request.client.wrap_ttl.filter(|_| !is_pending) {
-        wrapping::wrap(
-            ctx.txn,
-            &seen.namespace,
-            ttl,
+        let is_listing = matches!(call.operation, Operation::List | Operation::Scan);
+        let path = format!(
+            "{}{}",
             request.path.as_str(),
-            &mut reply,
-        )?;
+            if is_listing { "/" } else { "" }
+        );
+        wrapping::wrap(ctx.txn, &seen.namespace, ttl, &path, &mut reply)?;
     }
     Ok(Evaluated {
         accesses,
@@ -104,6 +111,10 @@ fn follow_up(
             // The approved request takes a use of the token itself.
             ctx.txn.discard_writes();
             Next::CarryOut(Box::new(approved))
+        }
+        Some(FollowUp::IdentityPolicies(namespace, entity)) => {
+            login::add_entity(ctx.txn, namespace, &entity, reply)?;
+            Next::Nothing
         }
         Some(FollowUp::Identify { alias, then }) => {
             login::identified(ctx, alias, then, reply)?;
@@ -175,19 +186,35 @@ pub(super) fn before_commit(
 }
 
 /// Discards the writes of a refused request, except that it consumed a use of a token with limited
-/// uses, and counts a failed login.
+/// uses, counts a failed login, and says if the token is invalid.
 pub(super) fn after_refusal(
     txn: &mut Txn,
     seen: &Seen<'_>,
     refusal: &mut Refusal,
 ) -> Result<(), Refusal> {
+    let is_invalid = has_invalid_token(txn, seen)?;
     if txn.has_writes() {
         txn.discard_writes();
         if authenticate(txn, seen.request).is_err() {
             txn.discard_writes();
         }
     }
-    lockout::count_failed_login(txn, seen.namespace.id, seen.mount.as_deref(), refusal)
+    lockout::count_failed_login(txn, seen.namespace.id, seen.mount.as_deref(), refusal)?;
+    if is_invalid && matches!(refusal, Refusal::Denied) {
+        *refusal = Refusal::InvalidToken;
+    }
+    Ok(())
+}
+
+/// Whether a request has a token that is not valid anywhere. That does not matter to a login,
+/// except in a namespace: the error must be the same as if the namespace did not exist.
+fn has_invalid_token(txn: &mut Txn, seen: &Seen<'_>) -> Result<bool, Refusal> {
+    let is_open = seen.route.is_some_and(|route| route.guard == Guard::Open);
+    let is_ignored = is_open && seen.namespace.id == NamespaceId::ROOT;
+    match &seen.request.token {
+        Some(token) if seen.caller.is_none() && !is_ignored => Ok(!tokens::exists(txn, token)?),
+        _ => Ok(false),
+    }
 }
 
 /// The results so far of a request that takes several transactions.
@@ -205,7 +232,7 @@ pub(super) struct Totals {
 pub(super) enum Then {
     Respond(Reply),
     /// The handler has more to do than fits one transaction.
-    NextPart,
+    NextPart(Option<Progress>),
     CarryOut(Box<Request>),
 }
 
@@ -250,7 +277,7 @@ pub(super) async fn after_commit(
         data.insert(name.to_owned(), totals.sum.into());
     }
     if reply.again {
-        return Ok(Then::NextPart);
+        return Ok(Then::NextPart(reply.progress));
     }
     totals.failure.take().map_or(Ok(Then::Respond(reply)), Err)
 }

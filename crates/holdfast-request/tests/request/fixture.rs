@@ -292,11 +292,17 @@ pub(crate) fn expect_refusal(result: Result<Reply, Refusal>) -> Refusal {
 #[track_caller]
 pub(crate) fn expect_denied(result: Result<Reply, Refusal>) {
     let refusal = expect_refusal(result);
-    assert!(matches!(refusal, Refusal::Denied), "{refusal}");
+    assert!(
+        refusal.to_string().starts_with("permission denied"),
+        "{refusal}"
+    );
 }
 
 #[track_caller]
 pub(crate) fn expect_not_found(result: Result<Reply, Refusal>) {
     let refusal = expect_refusal(result);
-    assert!(matches!(refusal, Refusal::NotFound), "{refusal}");
+    assert!(
+        matches!(refusal, Refusal::NotFound | Refusal::NoRoute(_)),
+        "{refusal}"
+    );
 }

@@ -5,13 +5,14 @@ pub(crate) mod routes;
 use crate::base::request::add_policies;
 use crate::features::lockout;
 use holdfast_access::{auth_reply, create_login_token};
+use holdfast_barrier::Txn;
 use holdfast_contract::{
     AuthReply, Context, Identified, Identity, InlineAuth, Login, MountEntry, MountTokenType,
     Refusal, Reply, TokenType,
 };
 use holdfast_identity::Codes;
-use holdfast_types::CanonPath;
 use holdfast_types::limits::REQUEST_TIME_MS_MAX;
+use holdfast_types::{CanonPath, NamespaceId};
 use std::borrow::Cow;
 
 /// Time to live of the token of an inline authentication. Longer than any request takes.
@@ -96,6 +97,30 @@ pub(crate) fn identified(
     }
     completed.warnings.splice(0..0, reply.warnings.drain(..));
     *reply = completed;
+    Ok(())
+}
+
+/// Adds the policies of an entity to the lookup or renewal of one of its tokens.
+pub(crate) fn add_entity(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    entity: &str,
+    reply: &mut Reply,
+) -> Result<(), Refusal> {
+    let identity = match holdfast_identity::load(txn, namespace, entity) {
+        Ok(Some(identity)) => identity,
+        // A disabled entity grants nothing.
+        Ok(None) | Err(Refusal::Denied) => return Ok(()),
+        Err(other) => return Err(other),
+    };
+    if let Some(auth) = &mut reply.auth {
+        add_identity(auth, &identity);
+    } else if let Some(data) = &mut reply.data {
+        data.insert(
+            "identity_policies".to_owned(),
+            identity.policies.clone().into(),
+        );
+    }
     Ok(())
 }
 

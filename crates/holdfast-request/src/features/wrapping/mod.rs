@@ -13,9 +13,6 @@ use holdfast_types::rfc3339;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Maximum TTL of a wrapping token.
-const TTL_MAX: Duration = Duration::from_secs(768 * 3600);
-
 /// The wrapped content, stored as JSON because it contains JSON.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Wrapped {
@@ -34,6 +31,8 @@ struct Content {
     lease: Option<LeaseReply>,
     warnings: Vec<String>,
     form: Form,
+    #[serde(default)]
+    mount_type: Option<String>,
 }
 
 impl Wrapped {
@@ -47,6 +46,7 @@ impl Wrapped {
             lease: content.lease,
             warnings: content.warnings,
             form: content.form,
+            mount_type: content.mount_type,
             ..Reply::none()
         })
     }
@@ -65,18 +65,15 @@ pub(crate) fn wrap(
     if reply.data.is_none() && reply.auth.is_none() || unfinished {
         return Ok(());
     }
-    if ttl > TTL_MAX {
-        let text = "header X-Vault-Wrap-TTL: must be at most 768 hours";
-        return Err(Refusal::Invalid(text.to_owned()));
-    }
     let whole = std::mem::take(reply);
-    let wrapped_accessor = whole.auth.as_ref().map(|auth| auth.accessor.clone());
+    let wrapped_accessor = accessor_in(&whole);
     let content = Content {
         data: whole.data,
         auth: whole.auth,
         lease: whole.lease,
         warnings: whole.warnings,
         form: whole.form,
+        mount_type: whole.mount_type,
     };
     let content = serde_json::to_string(&content)
         .map_err(|_| Refusal::Internal("response cannot be wrapped"))?;
@@ -96,4 +93,18 @@ pub(crate) fn wrap(
         wrapped_accessor: wrapped_accessor.unwrap_or_default(),
     });
     Ok(())
+}
+
+/// The accessor of the token or secret ID in a response. A stored secret can have a member of the
+/// same name, which the holder of the wrapping token must not see yet.
+fn accessor_in(reply: &Reply) -> Option<String> {
+    if let Some(auth) = &reply.auth {
+        return Some(auth.accessor.clone());
+    }
+    let is_approle = reply.mount_type.as_deref() == Some("approle");
+    let data = reply
+        .data
+        .as_ref()
+        .filter(|data| is_approle && data.contains_key("secret_id"))?;
+    Some(data.get("secret_id_accessor")?.as_str()?.to_owned())
 }

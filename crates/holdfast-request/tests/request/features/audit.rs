@@ -94,9 +94,9 @@ async fn record_has_vaults_format_with_hashed_values() {
     assert_eq!(records[0]["request"]["path"], "sys/audit/file");
 
     let refused = node.read("wrong", "kv/app/db").await;
-    assert!(matches!(expect_refusal(refused), Refusal::Denied));
+    assert!(matches!(expect_refusal(refused), Refusal::InvalidToken));
     let last = audited.records().pop().unwrap();
-    assert_eq!(last["error"], "permission denied");
+    assert_eq!(last["error"], "permission denied: invalid token");
 }
 
 #[tokio::test]

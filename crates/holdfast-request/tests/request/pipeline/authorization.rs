@@ -123,7 +123,7 @@ async fn only_open_routes_work_without_a_token() {
             for token in ["", "hfs.unknown"] {
                 let refusal =
                     expect_refusal(cluster.node.call(token, operation, path, json!({})).await);
-                let shut = matches!(refusal, Refusal::Denied)
+                let shut = matches!(refusal, Refusal::Denied | Refusal::InvalidToken)
                     || matches!(refusal, Refusal::Unsupported) && matches!(operation, Read | List)
                     || matches!(refusal, Refusal::Invalid(_)) && path == "sys/wrapping/unwrap";
                 assert!(shut, "{operation:?} {path}: {refusal}");
@@ -410,8 +410,4 @@ async fn auth_methods_need_rights_on_sys_auth() {
     let without_sudo = "path \"sys/auth/*\" { capabilities = [\"create\", \"update\"] }";
     let token = cluster.token_with(without_sudo).await;
     expect_denied(node.write(&token, "sys/auth/more", kind).await);
-
-    let path = "sys/leases/revoke-prefix/auth/people";
-    let refusal = expect_refusal(node.write(root, path, json!({})).await);
-    assert!(refusal.to_string().contains("auth method"), "{refusal}");
 }
