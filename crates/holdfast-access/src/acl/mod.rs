@@ -75,6 +75,25 @@ impl<'a> DecidingRules<'a> {
         self.first().map(|rule| rule.pattern.rank())
     }
 
+    /// Adds those of a policy's rules that match a path. They are sorted, most specific first.
+    fn add_matching(
+        &mut self,
+        policy: &'a str,
+        rules: impl IntoIterator<Item = &'a Rule>,
+        path: &str,
+        folded_path: &str,
+    ) {
+        for rule in rules {
+            if self.rank().is_some_and(|rank| rule.pattern.rank() < rank) {
+                break;
+            }
+            let exact = rule.pattern.matches(path);
+            if exact || rule.denies_folded(folded_path) {
+                self.add(policy, rule, exact);
+            }
+        }
+    }
+
     /// Adds a matching rule if it is as specific as the present ones, or replaces them if it is more specific.
     fn add(&mut self, policy: &'a str, rule: &'a Rule, exact: bool) {
         let key = |rule: &'a Rule, exact| (rule.pattern.rank(), exact, rule.pattern.as_str());
@@ -139,8 +158,7 @@ impl Acl {
     /// The combined rights of some policies, given with their names.
     #[must_use]
     pub fn new(policies: Vec<(String, Arc<Policy>)>) -> Self {
-        let denies = |policy: &Policy| policy.rules().iter().any(|rule| rule.folded.is_some());
-        let denials = policies.iter().any(|(_, policy)| denies(policy));
+        let denials = policies.iter().any(|(_, policy)| policy.has_denials());
         Self {
             root: false,
             policies,
@@ -451,7 +469,10 @@ impl Acl {
         // Clients use the result only to hide what is denied anyway.
         let resolved = |(_, rule): &(&str, &Rule)| !rule.pattern.is_unresolved();
         for (_, rule) in self.rules().filter(resolved) {
-            let (map, path) = if rule.pattern.has_wildcard() {
+            let (map, path) = if rule.pattern.start() != rule.pattern.body() {
+                // As in Vault, a pattern with `+` keeps its `*`.
+                (&mut glob, rule.pattern.as_str())
+            } else if rule.pattern.has_wildcard() {
                 (&mut glob, rule.pattern.body())
             } else {
                 (&mut exact, rule.pattern.as_str())
@@ -469,6 +490,7 @@ impl Acl {
         };
         json!({
             "root": self.root,
+            "chroot_namespace": "",
             "exact_paths": shown(exact),
             "glob_paths": shown(glob),
             "patterns": shown(patterns),
@@ -528,15 +550,9 @@ impl Acl {
             exact: false,
         };
         for (name, policy) in &self.policies {
-            for rule in policy.rules() {
-                // Rules are sorted, most specific first.
-                if best.rank().is_some_and(|rank| rule.pattern.rank() < rank) {
-                    break;
-                }
-                let exact = rule.pattern.matches(path);
-                if exact || self.denials && rule.denies_folded(&folded_path) {
-                    best.add(name, rule, exact);
-                }
+            match policy.candidates(path) {
+                Some(rules) => best.add_matching(name, rules, path, &folded_path),
+                None => best.add_matching(name, policy.rules(), path, &folded_path),
             }
         }
         best

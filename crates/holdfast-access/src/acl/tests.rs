@@ -210,6 +210,7 @@ fn resultant_acl_lists_exact_and_glob_paths() {
     .resultant();
     let expected = json!({"root": false,
         "exact_paths": {"a": {"capabilities": ["read", "update"]}},
+        "chroot_namespace": "",
         "glob_paths": {"+/c": {"capabilities": ["deny"]}, "b/": {"capabilities": ["list", "read"]}},
         "patterns": {"+/c": {"capabilities": ["deny"]}, "a": {"capabilities": ["read", "update"]},
             "b/*": {"capabilities": ["list", "read"]}}});

@@ -26,6 +26,14 @@ path "sys/internal/ui/resultant-acl" {
   capabilities = ["read"]
 }
 
+# Read the token's own entity.
+path "identity/entity/id/{{identity.entity.id}}" {
+  capabilities = ["read"]
+}
+path "identity/entity/name/{{identity.entity.name}}" {
+  capabilities = ["read"]
+}
+
 # Set up an authenticator app. This works once for each method.
 path "identity/mfa/method/totp/generate" {
   capabilities = ["update"]

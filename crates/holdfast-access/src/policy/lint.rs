@@ -19,7 +19,7 @@ pub struct Finding {
 /// When the policy is invalid.
 pub fn lint(text: &str, now_ms: u64) -> Result<Vec<Finding>, PolicyError> {
     let policy = parse(text)?;
-    let mut findings = Vec::new();
+    let mut findings = lint_literals(&policy);
     for rule in policy.variable_rules() {
         if rule.ends_ms.is_some_and(|end_ms| end_ms <= now_ms) {
             add(
@@ -38,6 +38,27 @@ pub fn lint(text: &str, now_ms: u64) -> Result<Vec<Finding>, PolicyError> {
     findings.sort();
     findings.dedup();
     Ok(findings)
+}
+
+/// Finds rules whose path looks like a pattern, but is matched as it is written.
+pub(crate) fn lint_literals(policy: &Policy) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let variable = policy.variable_rules().iter().map(|rule| &rule.outline);
+    for rule in policy.rules().iter().chain(variable) {
+        let body = rule.pattern.body();
+        if body.contains('*') {
+            let text = "\"*\" is a wildcard only at the end of a path, and a literal here: write \"+\" to match one segment";
+            add(&mut findings, rule, text);
+        } else if body.contains("${") {
+            let text = "\"${\" is a literal: policies have only identity templates, in {{ }}";
+            add(&mut findings, rule, text);
+        } else if rule.pattern.as_str().is_empty() {
+            let text = "no request matches the rule: write \"*\" to match every path";
+            add(&mut findings, rule, text);
+        }
+    }
+    findings.sort();
+    findings
 }
 
 /// What KV version 2 has after the mount in the API.

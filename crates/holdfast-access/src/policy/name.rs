@@ -1,13 +1,15 @@
 //! Policy names.
 
+use holdfast_contract::normal_name;
+use holdfast_types::CanonPath;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// Maximum length of a policy name in bytes.
-const NAME_BYTES_MAX: usize = 128;
+const NAME_BYTES_MAX: usize = 1024;
 
-/// A policy name: `[a-z0-9][a-z0-9._-]{0,127}`. Parsing converts names to lower case, so `root` and other reserved
-/// names have only one form.
+/// A policy name: any text that can end the path of a request. Parsing trims names and converts
+/// them to lower case, so `root` and other reserved names have only one form.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PolicyName(String);
@@ -15,7 +17,7 @@ pub struct PolicyName(String);
 /// A policy name is invalid. Does not contain the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a policy name must have 1 to 128 letters, digits, dots, dashes and underscores, and begin with a letter or digit"
+    "a policy name must have 1 to {NAME_BYTES_MAX} bytes, without control characters, and without a segment that is empty, \".\" or \"..\""
 )]
 pub struct PolicyNameError;
 
@@ -25,16 +27,20 @@ impl PolicyName {
     /// # Errors
     /// When the name is empty or too long, or contains a character that is not allowed.
     pub fn parse(text: &str) -> Result<Self, PolicyNameError> {
-        let text = text.trim().to_ascii_lowercase();
-        let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-        let first_is_valid = text.bytes().next().is_some_and(plain);
-        let rest_is_valid = text
-            .bytes()
-            .all(|byte| plain(byte) || matches!(byte, b'.' | b'_' | b'-'));
-        if !first_is_valid || !rest_is_valid || text.len() > NAME_BYTES_MAX {
+        if is_plain(text) {
+            return Ok(Self(text.to_owned()));
+        }
+        let text = normal_name(text);
+        let is_path = CanonPath::parse(&text).is_ok_and(|path| !path.is_directory());
+        if !is_path || text.is_empty() || text.len() > NAME_BYTES_MAX {
             return Err(PolicyNameError);
         }
         Ok(Self(text))
+    }
+
+    /// Whether nodes of data format 3 accept the name. They ignore other policies.
+    pub(crate) fn is_plain(&self) -> bool {
+        is_plain(&self.0)
     }
 
     /// `root`, the policy that grants everything. It has no text and cannot be changed.
@@ -74,6 +80,16 @@ impl PolicyName {
     }
 }
 
+/// Whether a name matches `[a-z0-9][a-z0-9._-]{0,127}`.
+fn is_plain(text: &str) -> bool {
+    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    text.len() <= 128
+        && text.bytes().next().is_some_and(plain)
+        && text
+            .bytes()
+            .all(|byte| plain(byte) || matches!(byte, b'.' | b'_' | b'-'))
+}
+
 impl From<PolicyName> for String {
     fn from(name: PolicyName) -> Self {
         name.0
@@ -93,27 +109,26 @@ mod tests {
     #[test]
     fn names_are_normalised_and_validated() {
         assert_eq!(PolicyName::parse("  RoOt ").unwrap(), PolicyName::root());
-        assert_eq!(
-            PolicyName::parse("Team-a_1.b").unwrap().as_str(),
-            "team-a_1.b"
-        );
-        for bad in [
-            "",
-            " ",
-            ".",
-            "..",
-            "../root",
-            "-a",
-            "_a",
-            "a/b",
+        for good in [
+            "Team-a_1.b",
+            "Team/Web",
+            "team:web",
+            "ann@example.com",
             "a b",
-            "é",
-            "ROOT\u{131}",
-            "a\0",
+            "_a",
+            "É",
+        ] {
+            assert_eq!(
+                PolicyName::parse(good).unwrap().as_str(),
+                good.to_lowercase()
+            );
+        }
+        for bad in [
+            "", " ", ".", "..", "../root", "root/", "/root", "a//b", "a\0",
         ] {
             assert_eq!(PolicyName::parse(bad), Err(PolicyNameError), "{bad:?}");
         }
-        assert!(PolicyName::parse(&"a".repeat(128)).is_ok());
-        assert!(PolicyName::parse(&"a".repeat(129)).is_err());
+        assert!(PolicyName::parse(&"a".repeat(1024)).is_ok());
+        assert!(PolicyName::parse(&"a".repeat(1025)).is_err());
     }
 }

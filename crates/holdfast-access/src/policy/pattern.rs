@@ -1,4 +1,5 @@
 //! Path patterns: literal segments, `+` for one whole segment, `*` at the end for any suffix.
+//! Elsewhere, `*` is a literal.
 //!
 //! The last segment of a directory path is empty: `a/` has the segments `a` and an empty one.
 //!
@@ -38,9 +39,6 @@ pub(crate) struct Rank {
 /// Why a pattern was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
-    /// `*` stands before the end.
-    #[error("\"*\" is a wildcard only at the end of a path")]
-    InnerGlob,
     /// `+` is followed by `*`.
     #[error("\"+*\" is not a wildcard")]
     PlusGlob,
@@ -53,9 +51,6 @@ pub enum PatternError {
     /// The pattern contains a control character, which no path can contain.
     #[error("the path contains a control character")]
     Control,
-    /// The pattern is empty.
-    #[error("the path is empty")]
-    Empty,
 }
 
 impl Pattern {
@@ -69,17 +64,11 @@ impl Pattern {
             Some(body) => (body, true),
             None => (&*text, false),
         };
-        if text.is_empty() {
-            return Err(PatternError::Empty);
-        }
         if text.len() > holdfast_types::limits::PATH_BYTES_MAX {
             return Err(PatternError::TooLong);
         }
         if text.chars().any(char::is_control) {
             return Err(PatternError::Control);
-        }
-        if body.contains('*') {
-            return Err(PatternError::InnerGlob);
         }
         if glob && (body == "+" || body.ends_with("/+")) {
             return Err(PatternError::PlusGlob);
@@ -152,6 +141,12 @@ impl Pattern {
     #[must_use]
     pub fn body(&self) -> &str {
         &self.body
+    }
+
+    /// The text with which every matching path begins.
+    pub(crate) fn start(&self) -> &str {
+        let start = self.body.get(..self.rank.first_wildcard);
+        start.unwrap_or(&self.body)
     }
 
     /// Whether the pattern ends in `*`.
@@ -280,12 +275,13 @@ impl PatternTemplate {
     /// A pattern that matches at least every path that the rule can apply to: `+` replaces segments with a template.
     pub(crate) fn outline(&self) -> Option<Pattern> {
         let text = self.template.with_each(&GAP.to_string());
-        let segment = |part: &str| match (part.contains(GAP), part.ends_with('*')) {
-            (false, _) => part.to_owned(),
-            (true, true) => "*".to_owned(),
-            (true, false) => "+".to_owned(),
+        let last = text.matches('/').count();
+        let segment = |(at, part): (usize, &str)| match part.contains(GAP) {
+            false => part.to_owned(),
+            true if at == last && part.ends_with('*') => "*".to_owned(),
+            true => "+".to_owned(),
         };
-        let segments: Vec<String> = text.split('/').map(segment).collect();
+        let segments: Vec<String> = text.split('/').enumerate().map(segment).collect();
         let pattern = Pattern::parse(&segments.join("/")).ok()?;
         Some(Pattern {
             text: self.text.clone(),
@@ -402,14 +398,18 @@ mod tests {
     }
 
     #[test]
+    fn star_before_the_end_is_a_literal() {
+        let pattern = Pattern::parse("a/*/b").unwrap();
+        assert!(pattern.matches("a/*/b") && !pattern.matches("a/x/b"));
+        let pattern = Pattern::parse("a/**").unwrap();
+        assert!(pattern.matches("a/*x") && !pattern.matches("a/x"));
+    }
+
+    #[test]
     fn misplaced_wildcards_are_rejected() {
         for (text, why) in [
-            ("a/*/b", PatternError::InnerGlob),
-            ("a/**", PatternError::InnerGlob),
             ("a/+*", PatternError::PlusGlob),
             ("+*", PatternError::PlusGlob),
-            ("", PatternError::Empty),
-            ("/", PatternError::Empty),
             ("a\nb", PatternError::Control),
         ] {
             assert_eq!(Pattern::parse(text), Err(why), "{text}");
@@ -443,17 +443,14 @@ mod tests {
 
     #[test]
     fn invalid_patterns_with_templates_are_rejected() {
-        for text in [
-            "a*{{identity.entity.id}}",
-            "a/*/{{identity.entity.id}}",
-            "{{x}}",
-        ] {
+        for text in ["{{identity.entity.id}}/+*", "{{x}}"] {
             assert!(PatternTemplate::parse(text).is_err(), "{text}");
         }
         let outline = |text: &str| {
             let template = PatternTemplate::parse(text).unwrap().unwrap();
             template.outline().unwrap().body
         };
+        assert_eq!(outline("{{identity.entity.id}}*/a"), "+/a");
         assert_eq!(outline("a/x-{{identity.entity.id}}/b"), "a/+/b");
         assert_eq!(outline("a/{{identity.entity.id}}*"), "a/");
     }

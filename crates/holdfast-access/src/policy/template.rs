@@ -32,6 +32,11 @@ impl<'a> Substitution<'a> {
         }
     }
 
+    /// Whether no template has a value.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.identity.is_none()
+    }
+
     fn value(&self, selector: &Selector) -> Option<&'a str> {
         let value = selector.value(self.identity?)?;
         let left = self.bytes_left.get().checked_sub(value.len())?;

@@ -6,7 +6,7 @@ use crate::policy::{
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::Name;
+use holdfast_barrier::{Name, Txn, TxnError};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, mounts,
 };
@@ -28,7 +28,7 @@ pub static POLICY_ROUTES: &[Route] = &[
         &[Method::read(list), Method::list(list)],
     ),
     Route::new(
-        "policies/acl/{name}",
+        "policies/acl/{name*}",
         "Reads, writes and deletes an ACL policy.",
         POLICY,
         &[
@@ -51,7 +51,13 @@ pub static POLICY_ROUTES: &[Route] = &[
         &[Method::list(passwords::list)],
     ),
     Route::new(
-        "policies/password/{name}",
+        "policies/password/{name*}/generate",
+        "Generates a password from a password policy.",
+        &[PASSWORD_NAME],
+        &[Method::read(passwords::generate)],
+    ),
+    Route::new(
+        "policies/password/{name*}",
         "Reads, writes and deletes a password policy.",
         PASSWORD_POLICY,
         &[
@@ -61,19 +67,13 @@ pub static POLICY_ROUTES: &[Route] = &[
         ],
     ),
     Route::new(
-        "policies/password/{name}/generate",
-        "Generates a password from a password policy.",
-        &[PASSWORD_NAME],
-        &[Method::read(passwords::generate)],
-    ),
-    Route::new(
         "policy",
         "Lists the ACL policies. For older clients; use \"policies/acl\" instead.",
         LIST,
         &[Method::read(list_old), Method::list(list_old)],
     ),
     Route::new(
-        "policy/{name}",
+        "policy/{name*}",
         "Reads, writes and deletes an ACL policy. For older clients; use \"policies/acl/{name}\" instead.",
         OLD_POLICY,
         &[
@@ -161,6 +161,10 @@ fn name(call: &Call) -> Result<PolicyName, Refusal> {
 
 fn page(ctx: &mut Context<'_>, fields: &Fields) -> Result<Vec<String>, Refusal> {
     let mut names = policy::list(ctx.txn, ctx.namespace)?;
+    if !fields.has("after") && !fields.has("limit") {
+        // Vault's order. Pages need the sorted one.
+        names.sort_by_key(|name| name == "root");
+    }
     if let Some(after) = fields.text("after") {
         names.retain(|name| name.as_str() > after);
     }
@@ -277,8 +281,15 @@ fn change(ctx: &mut Context<'_>, call: &Call, mut new: PolicyVersion) -> Result<
     let parsed = policy::parse(&new.text)
         .map_err(|why| Refusal::Invalid(format!("failed to parse policy: {why}")))?;
     policy::check_key_filters(&parsed)?;
+    check_format(ctx.txn, &name, &new.text, &parsed)?;
     policy::store(ctx.txn, ctx.namespace, &name, new)?;
     let mut reply = Reply::none();
+    if call.written_name("name") != name.as_str() {
+        reply = reply.warn(format!("policy name was converted to {name}"));
+    }
+    if call.fields.written("rules").is_some() && call.fields.written("policy").is_none() {
+        reply = reply.warn("'rules' is deprecated, please use 'policy' instead");
+    }
     let missing = missing_groups(ctx, &parsed)?;
     if !missing.is_empty() {
         reply = reply.warn(format!(
@@ -286,10 +297,28 @@ fn change(ctx: &mut Context<'_>, call: &Call, mut new: PolicyVersion) -> Result<
             missing.join(", ")
         ));
     }
-    for finding in policy::lint_kv2(&parsed, &versioned_mounts(ctx)?) {
+    let mut findings = policy::lint_literals(&parsed);
+    findings.extend(policy::lint_kv2(&parsed, &versioned_mounts(ctx)?));
+    for finding in findings {
         reply = reply.warn(format!("line {}: {}", finding.line, finding.text));
     }
     Ok(reply)
+}
+
+/// Refuses, during a rolling upgrade, names and sizes that nodes of format 3 do not accept.
+fn check_format(txn: &Txn, name: &PolicyName, text: &str, parsed: &Policy) -> Result<(), TxnError> {
+    let paths = parsed.rules().len() + parsed.variable_rules().len();
+    let field = if !name.is_plain() {
+        "name"
+    } else if text.len() > 256 * 1024 || paths > 4096 || !policy::lint_literals(parsed).is_empty() {
+        "policy"
+    } else {
+        return Ok(());
+    };
+    if txn.format()? < 4 {
+        return Err(TxnError::NeedsUpgrade(field));
+    }
+    Ok(())
 }
 
 /// The paths of the engines of KV version 2.

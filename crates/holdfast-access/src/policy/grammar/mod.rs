@@ -3,6 +3,7 @@
 use super::capability::{Capability, CapabilitySet};
 use super::constraints::{Constraints, Parameters, Values};
 use super::control_group;
+use super::index::RuleIndex;
 use super::key_filter::KeyFilter;
 use super::pattern::{Pattern, PatternError, PatternTemplate};
 use super::template::Substitution;
@@ -19,6 +20,11 @@ use time::format_description::well_known::Rfc3339;
 pub struct Policy {
     rules: Vec<Rule>,
     variable: Vec<VariableRule>,
+    index: Option<RuleIndex>,
+    /// Whether one of `rules` denies.
+    has_denials: bool,
+    /// Whether a pattern of `rules` may change in lower case.
+    has_capitals: bool,
 }
 
 impl Policy {
@@ -27,6 +33,18 @@ impl Policy {
     #[must_use]
     pub fn rules(&self) -> &[Rule] {
         &self.rules
+    }
+
+    /// At least those of [`Self::rules`] that match a path, in their order. `None` if the policy
+    /// has no index.
+    pub(crate) fn candidates(&self, path: &str) -> Option<Vec<&Rule>> {
+        let positions = self.index.as_ref()?.candidates(path);
+        Some(positions.into_iter().map(|at| &self.rules[at]).collect())
+    }
+
+    /// Whether one of [`Self::rules`] denies.
+    pub(crate) const fn has_denials(&self) -> bool {
+        self.has_denials
     }
 
     /// The other rules: those with templates or an expiration.
@@ -47,20 +65,16 @@ impl Policy {
 
     /// The rules for one caller and one moment that are not in [`Self::rules`]. `None` if there are none.
     pub(crate) fn resolve(&self, values: &Substitution<'_>, now_ms: u64) -> Option<Self> {
-        if self.variable.is_empty() {
-            return None;
-        }
-        let resolved = self
-            .variable
-            .iter()
-            .filter_map(|rule| rule.resolve(values, now_ms));
-        Some(Self::new(resolved.collect(), Vec::new()))
+        let variable = self.variable.iter();
+        let resolved = variable.filter_map(|rule| rule.resolve(values, now_ms));
+        let resolved: Vec<Rule> = resolved.collect();
+        (!resolved.is_empty()).then(|| Self::new(resolved, Vec::new()))
     }
 
     /// [`Self::rules`] with these segments of their patterns in lower case, counted from 0. `None` if they are the same.
     pub(crate) fn with_names(&self, names: &[usize]) -> Option<Self> {
         let changed = |rule: &Rule| rule.pattern.with_names(names);
-        if !self.rules.iter().any(|rule| changed(rule).is_some()) {
+        if !self.has_capitals || !self.rules.iter().any(|rule| changed(rule).is_some()) {
             return None;
         }
         let rules = self.rules.iter().map(|rule| match changed(rule) {
@@ -72,7 +86,16 @@ impl Policy {
 
     fn new(mut rules: Vec<Rule>, variable: Vec<VariableRule>) -> Self {
         rules.sort_by(|one, other| other.pattern.cmp(&one.pattern));
-        Self { rules, variable }
+        let may_change = |byte: u8| !byte.is_ascii() || byte.is_ascii_uppercase();
+        Self {
+            index: None,
+            has_denials: rules.iter().any(|rule| rule.folded.is_some()),
+            has_capitals: rules
+                .iter()
+                .any(|rule| rule.pattern.body().bytes().any(may_change)),
+            rules,
+            variable,
+        }
     }
 }
 
@@ -91,11 +114,19 @@ impl VariableRule {
         if self.ends_ms.is_some_and(|end_ms| end_ms <= now_ms) {
             return None;
         }
-        let mut rule = self.outline.clone();
-        if let Some(path) = &self.path {
-            let pattern = path.resolve(values, rule.capabilities.has(Capability::Deny))?;
-            rule = rule.with_pattern(pattern);
-        }
+        let denies = self.outline.capabilities.has(Capability::Deny);
+        let mut rule = match &self.path {
+            None => self.outline.clone(),
+            // Every request of a token without an entity comes here, for the `default` policy.
+            Some(_) if values.is_empty() && !denies => return None,
+            Some(path) => Rule {
+                pattern: path.resolve(values, denies)?,
+                folded: None,
+                constraints: self.outline.constraints.clone(),
+                ..self.outline
+            }
+            .with_folded(),
+        };
         if let Some(constraints) = &mut rule.constraints {
             constraints.resolve(values);
         }
@@ -126,19 +157,22 @@ impl Rule {
     ) -> Self {
         let constraints = (!constraints.is_empty()).then(|| Box::new(constraints));
         let rule = Self {
-            pattern: pattern.clone(),
+            pattern,
             capabilities,
             line,
             folded: None,
             constraints,
         };
-        rule.with_pattern(pattern)
+        rule.with_folded()
     }
 
-    fn with_pattern(mut self, pattern: Pattern) -> Self {
+    fn with_pattern(self, pattern: Pattern) -> Self {
+        Self { pattern, ..self }.with_folded()
+    }
+
+    fn with_folded(mut self) -> Self {
         let denies = self.capabilities.has(Capability::Deny);
-        self.folded = denies.then(|| fold(pattern.body()));
-        self.pattern = pattern;
+        self.folded = denies.then(|| fold(self.pattern.body()));
         self
     }
 
@@ -257,7 +291,9 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
             _ => return Err(unknown(line, &key)),
         }
     }
-    Ok(Policy::new(parsed.rules, parsed.variable))
+    let mut policy = Policy::new(parsed.rules, parsed.variable);
+    policy.index = RuleIndex::of(&policy.rules);
+    Ok(policy)
 }
 
 pub(super) fn unknown(line: usize, key: &str) -> PolicyError {
@@ -462,6 +498,7 @@ impl At {
             return Err(self.wrong("a string"));
         };
         let granted: &[Capability] = match text.as_str() {
+            "" => &[],
             "deny" => &[Deny],
             "read" => &[Read, List],
             "write" => &[Create, Read, Update, Delete, List, Patch],
@@ -473,6 +510,11 @@ impl At {
 
     fn parameters(self, value: Node) -> Result<Parameters, PolicyError> {
         let wrong = || self.wrong("an object whose values are lists");
+        // Programs that convert HCL to JSON put each block into a list.
+        let value = match value {
+            Node::List(mut blocks) if blocks.len() == 1 => blocks.remove(0),
+            other => other,
+        };
         let Node::Object(members) = value else {
             return Err(wrong());
         };
@@ -505,6 +547,9 @@ impl At {
         let (Node::Text(text) | Node::Number(text)) = value else {
             return Err(self.wrong("a duration"));
         };
+        if text.is_empty() {
+            return Ok(None);
+        }
         let duration = parse_duration(&text).map_err(|_| self.wrong("a duration"))?;
         Ok((!duration.is_zero()).then_some(duration))
     }

@@ -95,10 +95,7 @@ fn errors_name_block_and_key_but_no_values() {
             "path \"a\" { min_wrapping_ttl = 9 max_wrapping_ttl = 1 }",
             "line 1: \"max_wrapping_ttl\" must be at least \"min_wrapping_ttl\"",
         ),
-        (
-            "path \"canary/*/b\" {}",
-            "line 1: \"*\" is a wildcard only at the end of a path",
-        ),
+        ("path \"canary/+*\" {}", "line 1: \"+*\" is not a wildcard"),
         (
             "path \"a\" {\n expiration = \"canary\" }",
             "line 2: \"expiration\" must be a time such as 2030-12-31T23:59:59Z",
@@ -142,8 +139,8 @@ fn rules_end_at_their_expiration() {
     let policy = parse(text).unwrap();
     assert!(policy.rules().is_empty() && policy.variable_rules().len() == 1);
     let nobody = Substitution::for_policies(None);
-    let count = |now_ms| policy.resolve(&nobody, now_ms).unwrap().rules().len();
-    assert_eq!((count(4_999), count(5_000)), (1, 0));
+    let count = |now_ms| Some(policy.resolve(&nobody, now_ms)?.rules().len());
+    assert_eq!((count(4_999), count(5_000)), (Some(1), None));
     assert!(
         parse("path \"a\" {}")
             .unwrap()
@@ -166,5 +163,23 @@ fn incomplete_control_groups_are_rejected() {
         ),
     ] {
         assert_eq!(parse(text).unwrap_err().to_string(), shown);
+    }
+}
+
+#[test]
+fn unusual_notations_that_vault_accepts_are_accepted() {
+    for text in [
+        r#"path a { capabilities = ["read"] }"#,
+        r#"path "" { capabilities = ["read"] }"#,
+        r#"path "a/${b}" { policy = "" min_wrapping_ttl = "" }"#,
+        "path \"a\" {\n  comment = <<END\nany \"text\nEND\n}",
+        r#"{"path": {"a": {"allowed_parameters": [{"b": []}]}}}"#,
+    ] {
+        assert_eq!(
+            parse(text).map(|policy| policy.rules().len()),
+            Ok(1),
+            "{text}"
+        );
+        assert!(crate::policy::format(text).is_ok(), "{text}");
     }
 }

@@ -17,8 +17,9 @@ fn policies_are_written_read_listed_and_deleted() {
     let text = "path \"secret/*\" { capabilities = [\"read\"] }";
     assert_eq!(
         node.write(ROOT, "sys/policies/acl/Team", json!({"policy": text}))
-            .status,
-        204
+            .reply
+            .warnings,
+        ["policy name was converted to team"]
     );
     let read = node.read(ROOT, "sys/policies/acl/team").data();
     assert_eq!(
@@ -31,7 +32,7 @@ fn policies_are_written_read_listed_and_deleted() {
     );
     assert_eq!(read["modified"], "2023-11-14T22:13:20Z");
 
-    let keys = json!(["default", "root", "team"]);
+    let keys = json!(["default", "team", "root"]);
     for path in ["sys/policies/acl", "sys/policies/acl/", "sys/policy"] {
         assert_eq!(
             node.call(ROOT, List, path, none()).data(),
@@ -69,8 +70,9 @@ fn older_clients_read_rules_and_send_base64() {
     let base64 = "cGF0aCAiYSIgeyBwb2xpY3kgPSAicmVhZCIgfQo=";
     assert_eq!(
         node.write(ROOT, "sys/policy/old", json!({"rules": base64}))
-            .status,
-        204
+            .reply
+            .warnings,
+        ["'rules' is deprecated, please use 'policy' instead"]
     );
     let answer = node.read(ROOT, "sys/policy/old");
     assert_eq!(answer.data(), json!({"name": "old", "rules": text}));
@@ -153,7 +155,7 @@ fn invalid_policies_are_rejected_without_echoing_values() {
         assert_eq!((answer.status, answer.error.as_str()), (400, error));
     }
     assert_eq!(
-        node.write(ROOT, "sys/policies/acl/a%b", json!({"policy": "name = 1"}))
+        node.write(ROOT, "sys/policies/acl/ ..", json!({"policy": "name = 1"}))
             .status,
         400
     );
