@@ -182,7 +182,7 @@ impl TestNode {
             Err(refusal) => {
                 let status = match refusal {
                     Refusal::Invalid(_) => 400,
-                    Refusal::Denied => 403,
+                    Refusal::Denied | Refusal::DeniedWith(_) => 403,
                     Refusal::NotFound => 404,
                     Refusal::Unsupported => 405,
                     _ => 500,

@@ -14,6 +14,7 @@ mod fixture;
 mod policy;
 mod routes;
 mod token;
+pub mod token_leases;
 pub mod tokens;
 
 pub use acl::{Acl, Decision, Explanation, acl_of, acl_of_caller, acl_with};
@@ -46,8 +47,7 @@ pub fn revoke_mount_tokens(txn: &mut Txn, mount: MountId) -> Result<(), TxnError
 /// # Errors
 /// As [`revoke_mount_tokens`].
 pub fn revoke_token(txn: &mut Txn, token: &str) -> Result<(), TxnError> {
-    let key = token::token_key(txn, token);
-    token::revoke(txn, &key).map(drop)
+    token::revoke(txn, &token::token_key(txn, token)).map(drop)
 }
 
 /// Revokes all tokens of a namespace.

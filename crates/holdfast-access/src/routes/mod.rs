@@ -15,7 +15,8 @@ pub use response::auth as auth_reply;
 pub use tokens::{OWN_TOKEN, TOKENS};
 
 use crate::acl::Acl;
-use crate::token::{Valid, by_accessor, find, load, validate};
+use crate::token::{Valid, find, load, validate};
+use crate::tokens::key_of_accessor;
 use holdfast_contract::{Call, Caller, Context, Refusal, namespaces};
 
 /// The caller, on routes that need a token.
@@ -46,14 +47,28 @@ pub(crate) fn find_token(ctx: &mut Context<'_>, token: &str) -> Result<Option<Va
     Ok(is_below.then_some(valid))
 }
 
+/// The field `token`, without the line break with which a file ends.
+fn given_token(call: &Call) -> Result<&str, Refusal> {
+    match call.fields.text("token").unwrap_or_default().trim() {
+        "" => Err(Refusal::Invalid("missing token ID".to_owned())),
+        token => Ok(token),
+    }
+}
+
+/// The keyed hash of the valid token whose accessor is in the field `accessor`.
+fn key_by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Option<String>, Refusal> {
+    match call.fields.text("accessor").unwrap_or_default() {
+        "" => Err(Refusal::Invalid(
+            "invalid accessor: missing accessor".to_owned(),
+        )),
+        accessor => Ok(key_of_accessor(ctx.txn, ctx.namespace, accessor)?),
+    }
+}
+
 /// The token whose accessor is in the field `accessor`.
 fn find_by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Valid, Refusal> {
     let unknown = || Refusal::Invalid("invalid accessor".to_owned());
-    let accessor = call.fields.text("accessor").unwrap_or_default();
-    if accessor.is_empty() || accessor.len() > 64 {
-        return Err(unknown());
-    }
-    let key = by_accessor(ctx.txn, ctx.namespace, accessor)?.ok_or_else(unknown)?;
+    let key = key_by_accessor(ctx, call)?.ok_or_else(unknown)?;
     validate(ctx.txn, key)?.ok_or_else(unknown)
 }
 

@@ -1,7 +1,7 @@
 //! Formats tokens for responses.
 
-use crate::token::{Expiry, TokenRecord};
-use holdfast_contract::{AuthReply, Object};
+use crate::token::{Expiry, State, TokenRecord, WRAPPING_POLICY};
+use holdfast_contract::{AuthReply, FollowUp, Object, Reply};
 use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json};
 
@@ -25,6 +25,24 @@ pub fn auth(token: &str, record: &TokenRecord, now_ms: u64) -> AuthReply {
     }
 }
 
+/// Has the pipeline add the policies of a token's entity to a response about the token.
+pub(super) fn with_identity(mut reply: Reply, record: &TokenRecord) -> Reply {
+    if !record.entity_id.is_empty() {
+        let entity = record.entity_id.clone();
+        reply.follow_up = Some(FollowUp::IdentityPolicies(record.namespace, entity));
+    }
+    reply
+}
+
+/// Networks as Vault shows them: one address has no prefix length.
+pub(super) fn networks(cidrs: &[String]) -> Json {
+    let shown = cidrs.iter().map(|cidr| {
+        let whole = if cidr.contains(':') { "/128" } else { "/32" };
+        cidr.strip_suffix(whole).unwrap_or(cidr)
+    });
+    shown.collect()
+}
+
 /// The `data` object of a lookup. Pass an empty `id` if the response must not contain the token.
 pub(super) fn lookup(id: &str, record: &TokenRecord, now_ms: u64) -> Object {
     let meta = record
@@ -37,13 +55,25 @@ pub(super) fn lookup(id: &str, record: &TokenRecord, now_ms: u64) -> Object {
     put("accessor", record.accessor.as_str().into());
     put("creation_time", (record.created_ms / 1000).into());
     put("creation_ttl", record.ttl_s.into());
-    put("display_name", record.display_name.as_str().into());
+    let (display_name, num_uses) = if record.policies == [WRAPPING_POLICY] {
+        // It can be unwrapped once.
+        ("", Json::from(1))
+    } else if record.state == State::Ending {
+        // This request was its last use, and 0 would mean unlimited.
+        (record.display_name.as_str(), Json::from(-1))
+    } else {
+        (record.display_name.as_str(), Json::from(record.num_uses))
+    };
+    put("display_name", display_name.into());
     put("entity_id", record.entity_id.as_str().into());
     put(
         "expire_time",
         match record.expiry {
             Expiry::Never | Expiry::WithMount => Json::Null,
-            Expiry::At(end_ms) => rfc3339(end_ms).into(),
+            Expiry::At(end_ms) if record.is_batch() => rfc3339(end_ms).into(),
+            // The last valid millisecond. As in Vault, it is less than the TTL after `issue_time`;
+            // Terraform truncates the difference to seconds.
+            Expiry::At(end_ms) => rfc3339(end_ms.saturating_sub(1)).into(),
         },
     );
     put("explicit_max_ttl", record.explicit_max_ttl_s.into());
@@ -57,26 +87,23 @@ pub(super) fn lookup(id: &str, record: &TokenRecord, now_ms: u64) -> Object {
             Json::Object(meta)
         },
     );
-    put("num_uses", record.num_uses.into());
+    put("num_uses", num_uses);
     put("orphan", record.is_orphan().into());
     put("path", record.path.as_str().into());
     put("policies", record.policies.clone().into());
     put("renewable", record.renewable.into());
     put("ttl", record.seconds_left(now_ms).into());
-    put(
-        "type",
-        if record.is_batch() {
-            "batch"
-        } else {
-            "service"
-        }
-        .into(),
-    );
+    let kind = if record.is_batch() {
+        "batch"
+    } else {
+        "service"
+    };
+    put("type", kind.into());
     if !record.role.is_empty() {
         put("role", record.role.as_str().into());
     }
     if !record.bound_cidrs.is_empty() {
-        put("bound_cidrs", record.bound_cidrs.clone().into());
+        put("bound_cidrs", networks(&record.bound_cidrs));
     }
     if record.period_s > 0 {
         put("period", record.period_s.into());

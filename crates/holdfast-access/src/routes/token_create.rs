@@ -60,7 +60,7 @@ fn without_role(
     check_privileges(fields, sudo, orphan, lifetime)?;
     let policies = child_policies(&ChildPolicies {
         parent: &held_policies(ctx, &parent),
-        requested: fields.texts("policies").unwrap_or_default(),
+        requested: &requested_policies(fields),
         no_default: fields.boolean("no_default_policy").unwrap_or(false),
         sudo,
     })?;
@@ -88,15 +88,16 @@ pub(super) fn with_role(
 ) -> Result<Reply, Refusal> {
     let parent = creator(ctx)?;
     let no_default = fields.boolean("no_default_policy").unwrap_or(false);
-    let requested = fields.texts("policies").unwrap_or_default();
-    let policies = role.policies(requested, &held_policies(ctx, &parent), no_default)?;
+    let requested = requested_policies(fields);
+    let policies = role.policies(&requested, &held_policies(ctx, &parent), no_default)?;
     let alias = alias(fields)?.unwrap_or_default();
     if !alias.is_empty() && !role.allows_alias(alias) {
-        return Err(Refusal::field("entity_alias", "is not allowed by the role"));
+        let text = "is not allowed by the role: invalid 'entity_alias' value";
+        return Err(Refusal::field("entity_alias", text));
     }
     let settings = &role.settings;
     let lifetime = requested_lifetime(fields);
-    if fields.has("id") || !lifetime.period.is_zero() && settings.period_s == 0 {
+    if has_id(fields) || !lifetime.period.is_zero() && settings.period_s == 0 {
         // The fourth segment is the role's name.
         let acl = super::caller_acl(ctx)?.with_names(&[3]);
         let sudo = acl.has_sudo(&role.path(name));
@@ -110,7 +111,10 @@ pub(super) fn with_role(
         lifetime: within_role(lifetime, settings, ctx.mount.default_ttl_s()),
         renewable: role.renewable && fields.boolean("renewable").unwrap_or(true),
         batch: match settings.token_type {
-            TokenType::Default => requested_type(fields)? == TokenType::Batch,
+            TokenType::Default => match requested_type(fields)? {
+                TokenType::Default => role.default_batch,
+                requested => requested == TokenType::Batch,
+            },
             set => set == TokenType::Batch,
         },
         num_uses: stricter(settings.num_uses, num_uses(fields)?),
@@ -249,6 +253,19 @@ fn invalid(text: &str) -> Refusal {
     Refusal::Invalid(text.to_owned())
 }
 
+fn has_id(fields: &Fields) -> bool {
+    fields.text("id").is_some_and(|id| !id.is_empty())
+}
+
+/// Empty names are left out. If that leaves none, the token must not get those of its parent.
+fn requested_policies(fields: &Fields) -> Vec<String> {
+    let mut names = fields.texts("policies").unwrap_or_default().to_vec();
+    if names.iter().any(|name| !name.is_empty()) {
+        names.retain(|name| !name.is_empty());
+    }
+    names
+}
+
 fn requested_lifetime(fields: &Fields) -> LifetimeRequest {
     let duration = |name| fields.duration(name).unwrap_or_default();
     LifetimeRequest {
@@ -278,7 +295,7 @@ fn requested_type(fields: &Fields) -> Result<TokenType, Refusal> {
 fn check_batch(fields: &Fields, preset: &Preset) -> Result<(), Refusal> {
     let lifetime = &preset.lifetime;
     let wrong = [
-        ("id", fields.has("id")),
+        ("id", has_id(fields)),
         ("num_uses", preset.num_uses > 0),
         ("period", !lifetime.period.is_zero()),
         ("explicit_max_ttl", !lifetime.explicit_max_ttl.is_zero()),
@@ -302,7 +319,7 @@ fn check_privileges(
 ) -> Result<(), Refusal> {
     let needs = [
         (
-            fields.has("id"),
+            has_id(fields),
             "root or sudo privileges required to specify token id",
         ),
         (

@@ -1,6 +1,7 @@
 //! Handlers of `lookup`, `lookup-self` and `lookup-accessor`.
 
-use super::{caller, find_by_accessor, find_token, own_token, response};
+use super::{caller, find_by_accessor, find_token, given_token, own_token, response};
+use crate::token::Valid;
 use holdfast_contract::{Call, Context, InlineAuth, Refusal, Reply};
 
 pub(super) fn calling_token(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -20,25 +21,22 @@ pub(super) fn calling_token(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Re
 }
 
 pub(super) fn by_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let Some(token) = call.fields.text("token").filter(|token| !token.is_empty()) else {
+    let Ok(token) = given_token(call) else {
         return calling_token(ctx, call);
     };
     if *caller(ctx)?.token == token {
         return calling_token(ctx, call);
     }
-    let valid = find_token(ctx, token)?.ok_or(Refusal::Denied)?;
-    Ok(Reply::data(response::lookup(
-        token,
-        &valid.record,
-        ctx.stamp_ms(),
-    )))
+    let valid = find_token(ctx, token)?.ok_or(Refusal::DeniedWith("bad token"))?;
+    Ok(other(ctx, token, &valid))
 }
 
 pub(super) fn by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let valid = find_by_accessor(ctx, call)?;
-    Ok(Reply::data(response::lookup(
-        "",
-        &valid.record,
-        ctx.stamp_ms(),
-    )))
+    Ok(other(ctx, "", &valid))
+}
+
+fn other(ctx: &Context<'_>, id: &str, valid: &Valid) -> Reply {
+    let data = response::lookup(id, &valid.record, ctx.stamp_ms());
+    response::with_identity(Reply::data(data), &valid.record)
 }

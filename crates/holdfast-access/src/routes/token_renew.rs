@@ -1,7 +1,7 @@
 //! Handlers of `renew`, `renew-self` and `renew-accessor`.
 
 use super::token_create::stricter;
-use super::{caller, find_by_accessor, find_token, own_token, response, token_roles};
+use super::{caller, find_by_accessor, find_token, given_token, own_token, response, token_roles};
 use crate::token::{Bounds, Valid, renew};
 use holdfast_contract::{Call, Context, Issuer, Refusal, Reply, mounts};
 use std::sync::Arc;
@@ -13,17 +13,24 @@ pub(super) fn calling_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply,
 }
 
 pub(super) fn by_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let token = call.fields.text("token").unwrap_or_default();
+    let token = given_token(call)?;
     if *caller(ctx)?.token == token {
         return calling_token(ctx, call);
     }
-    let valid = find_token(ctx, token)?.ok_or(Refusal::Denied)?;
-    run(ctx, call, &valid, token)
+    let valid = find_token(ctx, token)?;
+    let valid = valid.ok_or_else(|| Refusal::Invalid("token not found".to_owned()))?;
+    Ok(response::with_identity(
+        run(ctx, call, &valid, token)?,
+        &valid.record,
+    ))
 }
 
 pub(super) fn by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let valid = find_by_accessor(ctx, call)?;
-    run(ctx, call, &valid, "")
+    Ok(response::with_identity(
+        run(ctx, call, &valid, "")?,
+        &valid.record,
+    ))
 }
 
 fn run(ctx: &mut Context<'_>, call: &Call, valid: &Valid, token: &str) -> Result<Reply, Refusal> {

@@ -3,7 +3,7 @@
 //! When the response is sent, the token is revoked. The leader later deletes records that did not fit into the
 //! transaction.
 
-use super::{caller, find_by_accessor, find_token};
+use super::{caller, find_token, given_token, key_by_accessor};
 use crate::token::{revoke, revoke_orphan};
 use holdfast_contract::{Call, Context, Refusal, Reply};
 
@@ -30,20 +30,22 @@ pub(super) fn by_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
 }
 
 pub(super) fn without_children(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    if let Some(key) = given_key(ctx, call)? {
-        let _rest_is_scheduled = revoke_orphan(ctx.txn, &key)?;
-    }
+    let key = given_key(ctx, call)?;
+    let key = key.ok_or_else(|| Refusal::Invalid("token to revoke not found".to_owned()))?;
+    let _rest_is_scheduled = revoke_orphan(ctx.txn, &key)?;
     Ok(Reply::none())
 }
 
 pub(super) fn by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let key = find_by_accessor(ctx, call)?.key;
-    revoke_tree(ctx, &key)
+    match key_by_accessor(ctx, call)? {
+        Some(key) => revoke_tree(ctx, &key),
+        None => Ok(Reply::none().warn("No token found with this accessor")),
+    }
 }
 
 /// The key of the given token, if it is valid.
 fn given_key(ctx: &mut Context<'_>, call: &Call) -> Result<Option<String>, Refusal> {
-    let token = call.fields.text("token").unwrap_or_default();
+    let token = given_token(call)?;
     if *caller(ctx)?.token == token {
         let key = caller(ctx)?.token_key.clone();
         check_revocable(&key)?;

@@ -1,22 +1,23 @@
 //! Token roles: presets for `create/{role}`. A role can allow policies that the caller does not have.
 
-use super::token_create;
+use super::{response, token_create};
 use crate::policy::PolicyName;
 use crate::token::TokenRecord;
-use holdfast_barrier::{Name, Stored, Txn};
+use holdfast_barrier::{Appended, Name, Stored, Txn};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, TOKEN_FIELDS,
-    TOKEN_POLICIES, TokenSettings, join, mounts, pattern,
+    Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, TOKEN_FIELDS,
+    TOKEN_POLICIES, TokenSettings, TokenType, join, mounts, pattern,
 };
-use holdfast_types::Class;
+use holdfast_types::limits::TOKEN_POLICIES_MAX;
+use holdfast_types::{CanonPath, Class};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::sync::Arc;
 
 /// Maximum number of entries per list in a token role, such as `allowed_policies`.
-const LIST_MAX: usize = 256;
+const LIST_MAX: usize = 4096;
 /// Maximum length of a token role's name or `path_suffix` in bytes.
-const NAME_BYTES_MAX: usize = 128;
+const NAME_BYTES_MAX: usize = 512;
 
 const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
     Field::new(name, kind, help).public()
@@ -24,7 +25,7 @@ const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Fiel
 
 pub(super) const ROLE: Field = public("role", FieldKind::Name, "Name of the token role.").in_path();
 
-const OWN: [Field; 9] = [
+const OWN: [Field; 10] = [
     ROLE,
     public(
         "allowed_policies",
@@ -62,6 +63,12 @@ const OWN: [Field; 9] = [
         FieldKind::NameList,
         "Entity aliases that tokens can have, with `*` as a wildcard.",
     ),
+    Field::inert(
+        "alias_metadata",
+        FieldKind::TextMap,
+        "{}",
+        "As in Vault, token roles neither use nor return it.",
+    ),
 ];
 const SETTINGS: [Field; TOKEN_FIELDS.len()] = {
     let mut fields = TOKEN_FIELDS;
@@ -73,6 +80,8 @@ const SETTINGS: [Field; TOKEN_FIELDS.len()] = {
         "As in Vault, the request and `allowed_policies` choose the policies.",
     )
     .formerly(TOKEN_POLICIES.older);
+    // The last one is `token_type`.
+    fields[fields.len() - 1].help = "Type of issued tokens: `service` or `batch`. With `default-service` (the default) or `default-batch`, the request can choose the other.";
     fields
 };
 static FIELDS: [Field; OWN.len() + SETTINGS.len()] = join(OWN, SETTINGS);
@@ -98,7 +107,7 @@ pub(super) static ROUTES: &[Route] = &[
 ];
 
 /// A token role.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Role {
     allowed: Vec<String>,
     allowed_glob: Vec<String>,
@@ -109,17 +118,35 @@ pub(super) struct Role {
     path_suffix: String,
     pub(super) settings: TokenSettings,
     allowed_aliases: Vec<String>,
+    /// With [`TokenType::Default`]: tokens are batch tokens unless the request says otherwise.
+    pub(super) default_batch: bool,
+    /// Those of [`OLDER_NAMES`] and [`ALIASES`] that were written. Vault shows the others as unset.
+    written: Vec<String>,
 }
+
+/// Deprecated fields, each with its current name.
+const OLDER_NAMES: [(&str, &str); 3] = [
+    ("period", "token_period"),
+    ("explicit_max_ttl", "token_explicit_max_ttl"),
+    ("bound_cidrs", "token_bound_cidrs"),
+];
+const ALIASES: &str = "allowed_entity_aliases";
 
 /// What [`Role::allowed_aliases`] adds to the first format: an empty list.
 const ADDED_IN_2: [u8; 1] = [0];
+/// The unset values of the members that version 3 appended.
+const ADDED_IN_3: [u8; 2] = [0; 2];
 
 impl Stored for Role {
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["default_batch", "written"],
+    }];
 
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
         match version {
-            1 => postcard::from_bytes(&[bytes, &ADDED_IN_2].concat()).ok(),
+            1 => postcard::from_bytes(&[bytes, &ADDED_IN_2, &ADDED_IN_3].concat()).ok(),
             Self::VERSION => postcard::from_bytes(bytes).ok(),
             _ => None,
         }
@@ -141,6 +168,10 @@ impl Role {
             (true, true) => self.allowed.clone(),
             (true, false) => parent.to_vec(),
         };
+        if given.len() > TOKEN_POLICIES_MAX {
+            let text = format!("has more than {TOKEN_POLICIES_MAX} names");
+            return Err(Refusal::field("policies", &text));
+        }
         let matches = |names: &[String], globs: &[String], name: &String| {
             names.contains(name) || globs.iter().any(|glob| pattern::matches(glob, name))
         };
@@ -156,8 +187,13 @@ impl Role {
             };
             let denied = matches(&self.disallowed, &self.disallowed_glob, name);
             if !allowed || denied || name == "root" && !parent_is_root {
-                let text = "token policies are not allowed by the role";
-                return Err(Refusal::Invalid(text.to_owned()));
+                let why = match denied {
+                    true => "a token policy is disallowed by this role",
+                    false if restricts => "they must be subset of the role's allowed policies",
+                    false => "child policies must be subset of parent",
+                };
+                let text = format!("token policies are not allowed by the role: {why}");
+                return Err(Refusal::Invalid(text));
             }
         }
         let default = "default".to_owned();
@@ -168,6 +204,8 @@ impl Role {
             given = vec!["root".to_owned()];
         } else if adds_default {
             given.push(default);
+        } else if no_default {
+            given.retain(|name| *name != default);
         }
         given.sort_unstable();
         given.dedup();
@@ -227,27 +265,52 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = load(ctx, call.param("role"))?.ok_or(Refusal::NotFound)?;
     let mut data = Object::new();
+    role.settings.show(&mut data);
     let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
+    let was_written = |name: &str| role.written.iter().any(|written| written == name);
     put("name", call.param("role").into());
-    put("allowed_policies", role.allowed.clone().into());
-    put("allowed_policies_glob", role.allowed_glob.clone().into());
-    put("disallowed_policies", role.disallowed.clone().into());
+    put("allowed_policies", sorted(&role.allowed).into());
+    put("allowed_policies_glob", sorted(&role.allowed_glob).into());
+    put("disallowed_policies", sorted(&role.disallowed).into());
     put(
         "disallowed_policies_glob",
-        role.disallowed_glob.clone().into(),
+        sorted(&role.disallowed_glob).into(),
     );
+    let has_aliases = was_written(ALIASES) || !role.allowed_aliases.is_empty();
     put(
-        "allowed_entity_aliases",
-        role.allowed_aliases.clone().into(),
+        ALIASES,
+        has_aliases.then(|| sorted(&role.allowed_aliases)).into(),
     );
     put("orphan", role.orphan.into());
     put("renewable", role.renewable.into());
     put("path_suffix", role.path_suffix.as_str().into());
-    // Older clients read these names.
-    put("period", role.settings.period_s.into());
-    put("explicit_max_ttl", role.settings.explicit_max_ttl_s.into());
-    role.settings.show(&mut data);
+    let token_type = match role.settings.token_type {
+        TokenType::Default if role.default_batch => "default-batch",
+        TokenType::Default => "default-service",
+        fixed => fixed.name(),
+    };
+    put("token_type", token_type.into());
+    for (name, seconds) in [
+        ("period", role.settings.period_s),
+        ("explicit_max_ttl", role.settings.explicit_max_ttl_s),
+    ] {
+        put(name, if was_written(name) { seconds } else { 0 }.into());
+    }
+    let networks = response::networks(&role.settings.bound_cidrs);
+    if was_written("bound_cidrs") {
+        put("bound_cidrs", networks.clone());
+    }
+    put("token_bound_cidrs", networks);
     Ok(Reply::data(data))
+}
+
+/// Without duplicates and empty names.
+fn sorted(names: &[String]) -> Vec<&str> {
+    let names = names.iter().map(String::as_str);
+    let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+    names.sort_unstable();
+    names.dedup();
+    names
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -260,15 +323,8 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let known = load(ctx, name)?;
     let mut role = known.map_or_else(
         || Role {
-            allowed: Vec::new(),
-            allowed_glob: Vec::new(),
-            disallowed: Vec::new(),
-            disallowed_glob: Vec::new(),
-            orphan: false,
             renewable: true,
-            path_suffix: String::new(),
-            settings: TokenSettings::default(),
-            allowed_aliases: Vec::new(),
+            ..Role::default()
         },
         |role| (*role).clone(),
     );
@@ -277,7 +333,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         ("allowed_policies_glob", &mut role.allowed_glob),
         ("disallowed_policies", &mut role.disallowed),
         ("disallowed_policies_glob", &mut role.disallowed_glob),
-        ("allowed_entity_aliases", &mut role.allowed_aliases),
+        (ALIASES, &mut role.allowed_aliases),
     ] {
         if let Some(names) = fields.texts(field) {
             if names.len() > LIST_MAX {
@@ -290,17 +346,50 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     role.orphan = fields.boolean("orphan").unwrap_or(role.orphan);
     role.renewable = fields.boolean("renewable").unwrap_or(role.renewable);
     if let Some(suffix) = fields.text("path_suffix") {
-        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-        if suffix.len() > NAME_BYTES_MAX || !suffix.chars().all(plain) {
-            let text = "must be letters, digits, dots, dashes and underscores";
-            return Err(Refusal::field("path_suffix", text));
+        let is_path = CanonPath::parse(suffix).is_ok_and(|path| path.as_str() == suffix);
+        if suffix.len() > NAME_BYTES_MAX || !is_path {
+            let text = format!("must be a relative path of at most {NAME_BYTES_MAX} bytes");
+            return Err(Refusal::field("path_suffix", &text));
         }
         suffix.clone_into(&mut role.path_suffix);
     }
-    role.settings.update(fields)?;
+    update_settings(&mut role, fields, ctx.txn.format()? >= 4)?;
     let name = roles(ctx).with(name);
     ctx.txn.store(&name, &role)?;
     Ok(Reply::none())
+}
+
+/// `may_append`: the cluster's format has the members that version 3 appended.
+fn update_settings(role: &mut Role, fields: &Fields, may_append: bool) -> Result<(), Refusal> {
+    if let Some(text) = fields.text("token_type") {
+        (role.settings.token_type, role.default_batch) = match text {
+            "" | "default" | "default-service" => (TokenType::Default, false),
+            "default-batch" if may_append => (TokenType::Default, true),
+            "service" => (TokenType::Service, false),
+            "batch" | "default-batch" => (TokenType::Batch, false),
+            _ => {
+                let text = "must be default-service, default-batch, service or batch: invalid 'token_type' value";
+                return Err(Refusal::field("token_type", text));
+            }
+        };
+    }
+    // The roles of auth methods have other token types.
+    let others = fields.iter().filter(|(name, _)| *name != "token_type");
+    let others = others.map(|(name, value)| (name, value.clone())).collect();
+    role.settings.update(&Fields::new(others, Object::new()))?;
+    if !may_append {
+        return Ok(());
+    }
+    for (shown, field) in OLDER_NAMES.into_iter().chain([(ALIASES, ALIASES)]) {
+        if fields.has(field) {
+            role.written.retain(|name| name != shown);
+            let is_older = fields.written(shown).is_some() && fields.written(field).is_none();
+            if shown == field || is_older {
+                role.written.push(shown.to_owned());
+            }
+        }
+    }
+    Ok(())
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -312,6 +401,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 pub(super) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("role");
     let role = load(ctx, name)?;
-    let role = role.ok_or_else(|| Refusal::Invalid("unknown token role".to_owned()))?;
+    let role =
+        role.ok_or_else(|| Refusal::Invalid("unknown role: unknown token role".to_owned()))?;
     token_create::with_role(ctx, &call.fields, name, &role)
 }

@@ -39,7 +39,10 @@ static TOKEN_ROUTES: &[Route] = &[
         "lookup",
         "Looks up a token.",
         LOOKUP,
-        &[Method::query(token_lookup::by_token)],
+        &[
+            Method::read(token_lookup::by_token),
+            Method::query(token_lookup::by_token),
+        ],
     ),
     Route::new(
         "lookup-self",
@@ -111,8 +114,7 @@ static TOKEN_ROUTES: &[Route] = &[
         "Does nothing. Records of expired and revoked tokens are deleted automatically.",
         &[],
         &[Method::query(tidy)],
-    )
-    .guard(Guard::Sudo),
+    ),
 ];
 
 const TOKEN: Field = Field::new("token", FieldKind::Text, "The token.").required();

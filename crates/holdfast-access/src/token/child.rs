@@ -43,9 +43,9 @@ pub(crate) fn child_policies(request: &ChildPolicies<'_>) -> Result<Vec<String>,
     }
     let may_add_default =
         request.sudo || parent_is_root || parent.iter().any(PolicyName::is_default);
-    if request.no_default && request.requested.is_empty() {
+    if request.no_default {
         given.retain(|name| !name.is_default());
-    } else if !request.no_default && may_add_default {
+    } else if may_add_default {
         given.push(PolicyName::default_policy());
     }
     given.sort_unstable();
@@ -125,10 +125,7 @@ mod tests {
             child(&["root"], &["b", "ROOT"], false, false).unwrap(),
             ["root"]
         );
-        assert_eq!(
-            child(&["a"], &["default"], true, true).unwrap(),
-            ["default"]
-        );
+        assert_eq!(child(&["a"], &["a", "default"], true, true).unwrap(), ["a"]);
     }
 
     #[test]

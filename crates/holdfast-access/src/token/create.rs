@@ -413,7 +413,10 @@ pub fn wrapped_name(namespace: NamespaceId, key: &str) -> Name {
 }
 
 /// The policy of wrapping tokens. Nobody can assign it, and it grants nothing.
-const WRAPPING_POLICY: &str = "response-wrapping";
+pub(crate) const WRAPPING_POLICY: &str = "response-wrapping";
+
+/// The path of root tokens that come from key holders.
+pub(crate) const ROOT_PATH: &str = "auth/token/root";
 
 /// Creates a root token, which has all rights and does not expire.
 ///
@@ -465,7 +468,7 @@ fn create_root(
         policies: vec!["root".to_owned()],
         meta: Vec::new(),
         display_name: "root".to_owned(),
-        path: "auth/token/root".to_owned(),
+        path: ROOT_PATH.to_owned(),
         lifetime,
         created_ms,
         num_uses: 0,

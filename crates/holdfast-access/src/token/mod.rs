@@ -38,15 +38,15 @@ pub use text::TOKEN_LEN;
 
 pub(crate) use authenticate::{Valid, find, validate};
 pub(crate) use child::{ChildPolicies, child_policies};
-pub(crate) use create::{NewToken, create};
+pub(crate) use create::{NewToken, ROOT_PATH, WRAPPING_POLICY, create};
 pub(crate) use keys::{
     accessors, by_accessor, children_name, is_anchor, load, mount_anchor, namespace_anchor,
-    token_key, tokens_name, user_anchor,
+    token_key, token_name, tokens_name, user_anchor,
 };
 pub(crate) use lifetime::{Bounds, Lifetime, LifetimeRequest};
 pub(crate) use record::{Expiry, State};
 pub(crate) use renew::renew;
-pub(crate) use revoke::{revoke, revoke_orphan};
+pub(crate) use revoke::{revoke, revoke_later, revoke_orphan};
 pub(crate) use text::PREFIX;
 
 #[cfg(test)]

@@ -68,6 +68,14 @@ pub(crate) fn revoke(txn: &mut Txn, key: &str) -> Result<Revoked, TxnError> {
     }
 }
 
+/// Revokes a token and all its descendants with three writes. The leader deletes their records.
+pub(crate) fn revoke_later(txn: &mut Txn, key: &str) -> Result<(), TxnError> {
+    match load(txn, key)? {
+        Some(record) if record.state == State::Live => mark(txn, key, &record, State::Ending),
+        _ => Ok(()),
+    }
+}
+
 /// Revokes a token without its children, which become orphans. Does nothing if the token is not valid: its children are
 /// then invalid too and must stay so.
 ///

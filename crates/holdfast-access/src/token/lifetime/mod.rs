@@ -77,17 +77,15 @@ impl Lifetime {
             }
             seconds.min(bounds.max_s)
         };
-        let explicit_max_ttl_s = cap(
-            "explicit_max_ttl",
-            whole_seconds(requested.explicit_max_ttl),
-        );
-        let period_s = cap("period", whole_seconds(requested.period));
+        // The mount's maximum limits each period, not the whole life of a periodic token.
+        let explicit_max_ttl_s = whole_seconds(requested.explicit_max_ttl);
+        let period_s = whole_seconds(requested.period);
         let requested_s = whole_seconds(requested.ttl);
         let mut ttl_s = match (period_s, requested_s) {
             (0, 0) if is_root => 0,
             (0, 0) => bounds.default_s.min(bounds.max_s),
             (0, requested_s) => cap("ttl", requested_s),
-            (period, _) => period,
+            (period, _) => cap("period", period),
         };
         if explicit_max_ttl_s > 0 && (ttl_s == 0 || ttl_s > explicit_max_ttl_s) {
             if requested_s > explicit_max_ttl_s {

@@ -54,7 +54,7 @@ fn new_tokens_get_requested_or_default_lifetime() {
         (seconds(5000, 0, 0), 1000, 1),
         (seconds(50, 30, 0), 30, 1),
         (seconds(0, 30, 0), 30, 0),
-        (seconds(50, 3000, 0), 50, 1),
+        (seconds(50, 3000, 0), 50, 0),
         (seconds(50, 0, 70), 70, 0),
         (seconds(0, 0, 7000), 1000, 1),
         (seconds(0, 20, 70), 20, 0),
@@ -68,6 +68,14 @@ fn new_tokens_get_requested_or_default_lifetime() {
         );
         assert_eq!(lifetime.warnings.len(), warned, "{requested:?}");
     }
+}
+
+#[test]
+fn periodic_token_outlives_the_maximum_of_its_mount() {
+    let token = record(&Lifetime::plan(seconds(0, 3000, 70), false, BOUNDS, 0), 0);
+    let renewed = |now_ms| Lifetime::renewed(&token, Duration::ZERO, BOUNDS, now_ms);
+    assert_eq!(renewed(2_000_000), Some((2_070_000, Vec::new())));
+    assert_eq!(renewed(3_000_000), None);
 }
 
 #[test]

@@ -12,13 +12,14 @@
 
 pub(crate) mod issue;
 pub(crate) mod routes;
+mod tokens;
 
 use crate::base::Base;
 use crate::base::metrics::Revocation;
 use crate::base::outbound;
 use crate::base::request::Request;
 use crate::base::transactions::DEADLINE;
-use holdfast_access::tokens;
+use holdfast_access::tokens::is_valid;
 use holdfast_barrier::{Freshness, Tally, Txn};
 use holdfast_contract::{
     Lease, LeaseHandlers, LeaseState, Lookups, MountEntry, Namespace, Refusal, Reply, mounts,
@@ -66,6 +67,7 @@ pub(crate) async fn create_lease(
         data.extend(done.data.take().unwrap_or_default());
         done.data = Some(data);
         done.warnings.clone_from(&reply.warnings);
+        done.mount_type.clone_from(&reply.mount_type);
         match request.client.wrap_ttl {
             Some(ttl) => {
                 crate::features::wrapping::wrap(txn, home, ttl, request.path.as_str(), &mut done)
@@ -111,7 +113,7 @@ fn try_create(
     // Denied if the token or mount was revoked or removed in the meantime. If many tokens were revoked at once, their leases
     // end later.
     let lease = lease.filter(is_pending).ok_or(Refusal::Denied)?;
-    if !lease.token_key.is_empty() && !tokens::is_valid(txn, &lease.token_key)? {
+    if !lease.token_key.is_empty() && !is_valid(txn, &lease.token_key)? {
         return Err(Refusal::Denied);
     }
     let (mount, handlers) = issuer(base, txn, namespace, id.mount)?.ok_or(Refusal::Denied)?;

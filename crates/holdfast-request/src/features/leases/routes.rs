@@ -1,6 +1,6 @@
-//! `sys/leases`: look up, renew and revoke leased secrets.
+//! `sys/leases` and its older paths: look up, renew and revoke leased secrets and tokens.
 
-use super::issue;
+use super::{issue, tokens};
 use crate::features::leases::COUNTED_MAX;
 use holdfast_barrier::Txn;
 use holdfast_contract::{
@@ -46,7 +46,7 @@ const SYNC: Field = Field::new(
 const PREFIX: Field = Field::new(
     "prefix",
     FieldKind::Text,
-    "Path of a mount, or a path below it that issues leases.",
+    "Path of a secrets engine or auth method, or a path below it that issues leases or tokens.",
 )
 .public()
 .in_path();
@@ -56,6 +56,60 @@ const REMOVED: Field = Field::new(
     "Select only leases of disabled mounts. True by default if there is no other mount at or below the path.",
 )
 .public();
+
+const COUNT: Field = Field::new(
+    "count",
+    FieldKind::Boolean,
+    "Respond with the number of leases, and warn if the path has no secrets engine.",
+)
+.public();
+const TYPE: Field = Field::new("type", FieldKind::Text, "Must be `irrevocable`.").public();
+
+const RENEW: Route = Route::new(
+    "leases/renew",
+    "Renews a lease.",
+    &[ID, INCREMENT],
+    &[Method::write(renew)],
+);
+const RENEW_IN_PATH: Route = Route {
+    pattern: "leases/renew/{id*}",
+    fields: &[ID_IN_PATH, ID, INCREMENT],
+    ..RENEW
+};
+const REVOKE: Route = Route::new(
+    "leases/revoke",
+    "Revokes a lease, if it exists.",
+    &[ID, SYNC],
+    &[Method::write(revoke)],
+);
+const REVOKE_IN_PATH: Route = Route {
+    pattern: "leases/revoke/{id*}",
+    fields: &[ID_IN_PATH, ID, SYNC],
+    ..REVOKE
+};
+const REVOKE_PREFIX: Route = Route::new(
+    "leases/revoke-prefix/{prefix*}",
+    "Revokes all leases under a prefix; below `auth/`, all tokens.",
+    &[PREFIX, SYNC, COUNT],
+    &[Method::write(revoke_prefix)],
+)
+.guard(Guard::Sudo);
+const REVOKE_FORCE: Route = Route::new(
+    "leases/revoke-force/{prefix*}",
+    "Deletes all leases under a prefix without revoking their secrets, for systems that no longer exist.",
+    &[PREFIX, REMOVED, COUNT],
+    &[Method::write(revoke_force)],
+)
+.guard(Guard::Sudo);
+
+/// A route under the path that older clients use.
+const fn older(pattern: &'static str, route: &Route) -> Route {
+    Route {
+        pattern,
+        summary: "The deprecated path of the route with the same name below `sys/leases/`.",
+        ..*route
+    }
+}
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -71,62 +125,37 @@ pub(crate) static ROUTES: &[Route] = &[
         &[Method::list(list)],
     )
     .guard(Guard::Sudo),
-    Route::new(
-        "leases/renew",
-        "Renews a lease.",
-        &[ID, INCREMENT],
-        &[Method::write(renew)],
-    ),
-    Route::new(
-        "leases/renew/{id*}",
-        "Renews a lease.",
-        &[ID_IN_PATH, ID, INCREMENT],
-        &[Method::write(renew)],
-    ),
-    Route::new(
-        "leases/revoke",
-        "Revokes a lease.",
-        &[ID, SYNC],
-        &[Method::write(revoke)],
-    ),
-    Route::new(
-        "leases/revoke/{id*}",
-        "Revokes a lease.",
-        &[ID_IN_PATH, ID, SYNC],
-        &[Method::write(revoke)],
-    ),
-    Route::new(
-        "leases/revoke-prefix/{prefix*}",
-        "Revokes all leases under a prefix.",
-        &[PREFIX, SYNC],
-        &[Method::write(revoke_prefix)],
-    )
-    .guard(Guard::Sudo),
-    Route::new(
-        "leases/revoke-force/{prefix*}",
-        "Deletes all leases under a prefix without revoking their secrets, for systems that no longer exist.",
-        &[PREFIX, REMOVED],
-        &[Method::write(revoke_force)],
-    )
-    .guard(Guard::Sudo),
+    RENEW,
+    RENEW_IN_PATH,
+    REVOKE,
+    REVOKE_IN_PATH,
+    REVOKE_PREFIX,
+    REVOKE_FORCE,
+    older("renew", &RENEW),
+    older("renew/{id*}", &RENEW_IN_PATH),
+    older("revoke", &REVOKE),
+    older("revoke/{id*}", &REVOKE_IN_PATH),
+    older("revoke-prefix/{prefix*}", &REVOKE_PREFIX),
+    older("revoke-force/{prefix*}", &REVOKE_FORCE),
     Route::new(
         "leases/tidy",
         "Does nothing. Expired leases are deleted automatically.",
         &[],
         &[Method::query(tidy)],
-    )
-    .guard(Guard::Sudo),
+    ),
     Route::new(
         "leases/count",
         "Counts the leases of each mount, including disabled mounts whose leases are not yet revoked.",
-        &[],
+        &[Field {
+            help: "With `irrevocable`, count only those, by mount accessor.",
+            ..TYPE
+        }],
         &[Method::read(count)],
-    )
-    .guard(Guard::Sudo),
+    ),
     Route::new(
         "leases",
         "Lists irrevocable leases, whose revocation failed.",
-        &[Field::new("type", FieldKind::Text, "Must be `irrevocable`.").public()],
+        &[TYPE],
         &[Method::new(Operation::Read, Effect::Read, irrevocable)],
     )
     .guard(Guard::Sudo),
@@ -144,44 +173,59 @@ fn locate(ctx: &mut Context<'_>, text: &str) -> Result<Option<(Arc<MountEntry>, 
     Ok(found.map(|(mount, rest)| (mount, rest.as_str().to_owned())))
 }
 
-/// The lease with the id in the call.
-fn find_lease(
-    ctx: &mut Context<'_>,
-    call: &Call,
-) -> Result<(Arc<MountEntry>, Arc<Lease>), Refusal> {
-    let text = match (
-        call.param("id"),
-        call.fields.text("lease_id").unwrap_or_default(),
-    ) {
-        ("", id) | (id, "") => id,
-        (id, in_body) if id == in_body => id,
+/// The lease ID in the call, without slashes around it.
+fn given_id(call: &Call) -> Result<&str, Refusal> {
+    let in_body = call.fields.text("lease_id").unwrap_or_default();
+    match (call.param("id"), in_body.trim_end_matches(['\r', '\n'])) {
+        ("", "") => Err(Refusal::field(
+            "lease_id",
+            "is required: lease_id must be specified",
+        )),
+        ("", id) | (id, "") => Ok(id.trim_matches('/')),
+        (id, in_body) if id == in_body => Ok(id),
         // Policies were checked on the path.
-        _ => {
-            return Err(Refusal::field(
-                "lease_id",
-                "differs from the id in the path",
-            ));
-        }
-    };
-    if text.is_empty() {
-        return Err(Refusal::field("lease_id", "is required"));
+        _ => Err(Refusal::field(
+            "lease_id",
+            "differs from the id in the path",
+        )),
     }
-    let (mount, path) = locate(ctx, text)?.ok_or_else(|| invalid("invalid lease"))?;
+}
+
+/// A lease with its mount.
+type Found = (Arc<MountEntry>, Arc<Lease>);
+
+fn find_lease(ctx: &mut Context<'_>, id: &str) -> Result<Option<Found>, Refusal> {
+    let Some((mount, path)) = locate(ctx, id)? else {
+        return Ok(None);
+    };
     let id = LeaseId {
         mount: mount.id,
         path,
     };
-    let lease = leases::load(ctx.txn, ctx.namespace, &id)?;
-    Ok((mount, lease.ok_or_else(|| invalid("invalid lease"))?))
+    Ok(leases::load(ctx.txn, ctx.namespace, &id)?.map(|lease| (mount, lease)))
 }
 
 fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let (mount, lease) = find_lease(ctx, call)?;
-    let now_ms = ctx.stamp_ms();
+    let (id, now_ms) = (given_id(call)?, ctx.stamp_ms());
     let time = |ms: u64| match ms {
         0 => Json::Null,
         ms => Json::from(holdfast_types::rfc3339(ms)),
     };
+    if tokens::is_of_tokens(id) {
+        let token = tokens::find(ctx, id)?
+            .ok_or_else(|| invalid("invalid lease"))?
+            .record;
+        return Ok(Reply::json(json!({
+            "id": id,
+            "issue_time": time(token.created_ms),
+            // A valid token is due when it expires.
+            "expire_time": time(token.due_ms.unwrap_or(0)),
+            "last_renewal": time(token.renewed_ms),
+            "renewable": token.renewable,
+            "ttl": token.seconds_left(now_ms),
+        })));
+    }
+    let (mount, lease) = find_lease(ctx, id)?.ok_or_else(|| invalid("invalid lease"))?;
     Ok(Reply::json(json!({
         "id": format!("{}{}", mount.path, lease.path),
         "issue_time": time(lease.issued_ms),
@@ -195,6 +239,9 @@ fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let prefix = call.param("prefix");
+    if tokens::is_of_tokens(prefix) {
+        return tokens::list(ctx, &format!("{prefix}/"), Vec::new());
+    }
     let mut keys = Vec::new();
     if !prefix.is_empty()
         && let Some((mount, path)) = locate(ctx, prefix)?
@@ -217,11 +264,19 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
         keys.dedup();
     }
+    if prefix.is_empty() {
+        return tokens::list(ctx, "", keys);
+    }
     Reply::keys(keys)
 }
 
 fn renew(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let (mount, lease) = find_lease(ctx, call)?;
+    let id = given_id(call)?;
+    if tokens::is_of_tokens(id) && tokens::find(ctx, id)?.is_some() {
+        return Err(invalid("tokens cannot be renewed through this endpoint"));
+    }
+    let found = find_lease(ctx, id)?;
+    let (mount, lease) = found.ok_or_else(|| invalid("invalid lease: lease not found"))?;
     let now_ms = ctx.stamp_ms();
     if lease.state != LeaseState::Active || lease.expires_ms <= now_ms {
         return Err(invalid("lease expired"));
@@ -271,16 +326,31 @@ fn waits(call: &Call) -> bool {
 }
 
 fn revoke(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let (_, lease) = find_lease(ctx, call)?;
-    let id = LeaseId::of(&lease);
-    leases::end(ctx.txn, ctx.namespace, &id)?;
+    let id = given_id(call)?;
     let mut reply = Reply::none();
-    if waits(call) {
-        reply.follow_up = Some(FollowUp::Revoke(vec![(id.mount, id.path)]));
-    } else {
-        reply.status = Some(202);
+    if tokens::is_of_tokens(id) {
+        if let Some(token) = tokens::find(ctx, id)? {
+            token.revoke(ctx.txn)?;
+        }
+    } else if let Some((_, lease)) = find_lease(ctx, id)? {
+        let id = LeaseId::of(&lease);
+        leases::end(ctx.txn, ctx.namespace, &id)?;
+        reply.follow_up = waits(call).then(|| FollowUp::Revoke(vec![(id.mount, id.path)]));
     }
+    reply.status = (!waits(call)).then_some(202);
     Ok(reply)
+}
+
+/// Completes one part of a revocation below a prefix. Vault's response has no content, so the
+/// number and the warnings are sent only on request.
+fn counted(call: &Call, mut reply: Reply, count: usize) -> Reply {
+    if call.fields.boolean("count") == Some(true) {
+        reply.sum = Some((REVOKED, count));
+    } else {
+        reply.warnings.clear();
+    }
+    reply.status = (!waits(call)).then_some(202);
+    reply
 }
 
 fn given_prefix(call: &Call) -> Result<&str, Refusal> {
@@ -302,10 +372,6 @@ fn places(ctx: &mut Context<'_>, prefix: &str) -> Result<Vec<(MountId, String)>,
                 .collect()
         }
     };
-    if found.iter().any(|(mount, _)| mount.is_auth()) {
-        let text = "is an auth method; revoke its tokens by accessor, or disable the method";
-        return Err(Refusal::field("prefix", text));
-    }
     let found = found.into_iter();
     Ok(found.map(|(mount, path)| (mount.id, path)).collect())
 }
@@ -361,10 +427,13 @@ fn some_leases(
 
 fn revoke_prefix(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let now_ms = ctx.now_ms();
-    let waits = waits(call);
     // Also those whose revocation failed too often.
     let wanted = |lease: &Lease| lease.expires_ms > now_ms || lease.due_ms.is_none();
     let prefix = given_prefix(call)?;
+    if tokens::is_of_tokens(prefix) {
+        let (reply, count) = tokens::revoke_below(ctx, prefix)?;
+        return Ok(counted(call, reply, count));
+    }
     let places = places(ctx, prefix)?;
     let found = some_leases(ctx, &places, REVOKED_AT_ONCE, wanted)?;
     let ids: Vec<LeaseId> = found.iter().map(|lease| LeaseId::of(lease)).collect();
@@ -376,19 +445,20 @@ fn revoke_prefix(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         reply = reply.warn(no_mount(ctx, prefix)?);
     }
     reply.again = !ids.is_empty();
-    reply.sum = Some((REVOKED, ids.len()));
-    if waits {
+    let count = ids.len();
+    if waits(call) {
         let ended = ids.into_iter().map(|id| (id.mount, id.path)).collect();
         reply.follow_up = Some(FollowUp::Revoke(ended));
-    } else {
-        reply.status = Some(202);
     }
-    Ok(reply)
+    Ok(counted(call, reply, count))
 }
 
 fn revoke_force(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let prefix = given_prefix(call)?;
     let only_removed = call.fields.boolean("removed") == Some(true);
+    if tokens::is_of_tokens(prefix) && !only_removed {
+        return revoke_prefix(ctx, call);
+    }
     let mut found = Vec::new();
     if !only_removed {
         found = places(ctx, prefix)?;
@@ -408,8 +478,7 @@ fn revoke_force(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         leases::delete(ctx.txn, ctx.namespace, lease)?;
     }
     reply.again = !found.is_empty();
-    reply.sum = Some((REVOKED, found.len()));
-    Ok(reply)
+    Ok(counted(call, reply, found.len()))
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the signature of every handler")]
@@ -421,7 +490,17 @@ fn tidy(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Ok(reply.warn("Nothing to do: expired leases are deleted automatically."))
 }
 
-fn count(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn count(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    if call.fields.text("type") == Some("irrevocable") {
+        let found = given_up(ctx)?;
+        let mut counts = BTreeMap::<&str, usize>::new();
+        for (mount, _) in &found {
+            *counts.entry(&mount.accessor).or_default() += 1;
+        }
+        return Ok(Reply::json(
+            json!({ "lease_count": found.len(), "counts": counts }),
+        ));
+    }
     let mut counts = Object::new();
     let mut total = 0;
     for mount in mounts::all(ctx.txn, ctx.namespace)? {
@@ -446,19 +525,28 @@ fn count(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn irrevocable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if call.fields.text("type") != Some("irrevocable") {
-        return Err(Refusal::field("type", "must be irrevocable"));
+        let text = "field \"type\": must be irrevocable";
+        return Err(Refusal::NoRoute(text.to_owned()));
     }
-    let mut shown = Vec::new();
-    for mount in mounts::all(ctx.txn, ctx.namespace)? {
-        for id in leases::first_below(ctx.txn, ctx.namespace, mount.id, "", LISTED_MAX)? {
-            let lease = leases::load(ctx.txn, ctx.namespace, &id)?;
-            if let Some(lease) = lease.filter(|lease| lease.due_ms.is_none()) {
-                let id = format!("{}{}", mount.path, lease.path);
-                shown.push(json!({ "lease_id": id, "error": lease.error }));
-            }
-        }
-    }
+    let show = |(mount, lease): &Found| {
+        let id = format!("{}{}", mount.path, lease.path);
+        json!({ "lease_id": id, "mount_id": mount.accessor, "error": lease.error })
+    };
+    let shown: Vec<Json> = given_up(ctx)?.iter().map(show).collect();
     Ok(Reply::json(
         json!({ "lease_count": shown.len(), "leases": shown }),
     ))
+}
+
+/// The leases whose revocation failed too often.
+fn given_up(ctx: &mut Context<'_>) -> Result<Vec<Found>, Refusal> {
+    let mut found = Vec::new();
+    for mount in mounts::all(ctx.txn, ctx.namespace)? {
+        for id in leases::first_below(ctx.txn, ctx.namespace, mount.id, "", LISTED_MAX)? {
+            let lease = leases::load(ctx.txn, ctx.namespace, &id)?;
+            let lease = lease.filter(|lease| lease.due_ms.is_none());
+            found.extend(lease.map(|lease| (Arc::clone(&mount), lease)));
+        }
+    }
+    Ok(found)
 }

@@ -327,7 +327,7 @@ async fn revocation_below_a_path_returns_the_number() {
         }
         for (prefix, count, warnings) in [("db", issued, 0), ("db", 0, 0), ("bd", 0, 1)] {
             let path = format!("sys/leases/{route}/{prefix}");
-            let reply = node.post(root, &path, json!({})).await;
+            let reply = node.post(root, &path, json!({ "count": true })).await;
             assert_eq!(reply.data.unwrap()["lease_count"], json!(count), "{path}");
             assert_eq!(reply.warnings.len(), warnings, "{path}");
         }

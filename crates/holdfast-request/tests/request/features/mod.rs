@@ -9,4 +9,5 @@ mod incident;
 pub(crate) mod leases;
 mod policies;
 mod quotas;
+mod token_leases;
 mod wrapping;

@@ -5,3 +5,4 @@ pub(crate) mod consistency;
 mod full_disks;
 mod idempotency;
 pub(crate) mod tenants;
+mod vault_behavior;

@@ -1,0 +1,106 @@
+//! The leases below `auth/`, which are tokens. Listing and revoking them by prefix reads all
+//! tokens, in as many transactions as that takes.
+
+use holdfast_access::token_leases::{PAGE, TokenLease, TokenLeases};
+use holdfast_barrier::TxnError;
+use holdfast_contract::{Context, Refusal, Reply};
+use holdfast_types::limits::{LIST_KEYS_MAX, TXN_WRITES_MAX};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Number of pages of tokens that one transaction examines.
+const PAGES_AT_ONCE: usize = 20;
+/// Number of revoked tokens after which a transaction takes no further page.
+const REVOKED_AT_ONCE: usize = 500;
+const _: () = assert!((REVOKED_AT_ONCE + PAGE) * 4 <= TXN_WRITES_MAX);
+
+/// What the earlier parts of a request have found.
+#[derive(Clone, Default)]
+struct Search {
+    cursor: Vec<u8>,
+    names: BTreeSet<String>,
+}
+
+impl Search {
+    fn resume(ctx: &Context<'_>) -> Self {
+        let progress = ctx.lookups.progress.as_deref();
+        let earlier = progress.and_then(|progress| progress.downcast_ref::<Self>());
+        earlier.cloned().unwrap_or_default()
+    }
+
+    fn go_on(self) -> Reply {
+        Reply {
+            progress: Some(Arc::new(self)),
+            ..Reply::again()
+        }
+    }
+}
+
+/// Whether a lease ID or prefix, without slashes around it, belongs to tokens.
+pub(super) fn is_of_tokens(path: &str) -> bool {
+    path.split('/').next() == Some("auth")
+}
+
+pub(super) fn find(ctx: &mut Context<'_>, id: &str) -> Result<Option<TokenLease>, Refusal> {
+    Ok(TokenLeases::of(ctx.txn, ctx.namespace)?.find(ctx.txn, id)?)
+}
+
+/// Lists the names directly below a prefix, together with `others`. The prefix is empty, or ends
+/// in a slash.
+pub(super) fn list(
+    ctx: &mut Context<'_>,
+    prefix: &str,
+    others: Vec<String>,
+) -> Result<Reply, Refusal> {
+    let mut search = Search::resume(ctx);
+    let mut leases = TokenLeases::of(ctx.txn, ctx.namespace)?;
+    for _ in 0..PAGES_AT_ONCE {
+        let wanted = |lease: &TokenLease| lease.id.starts_with(prefix);
+        let (found, is_last) = leases.next_page(ctx.txn, &mut search.cursor, wanted)?;
+        let names = found.iter().filter_map(|lease| {
+            let rest = lease.id.strip_prefix(prefix)?;
+            rest.split_inclusive('/').next().map(str::to_owned)
+        });
+        search.names.extend(names);
+        if search.names.len() > LIST_KEYS_MAX {
+            return Err(TxnError::TooLarge("directory").into());
+        }
+        // At the top, all tokens have the same name.
+        if is_last || prefix.is_empty() && !found.is_empty() {
+            search.names.extend(others);
+            return Reply::keys(search.names.into_iter().collect());
+        }
+    }
+    Ok(search.go_on())
+}
+
+/// Revokes the next tokens below a prefix, with their descendants. Also returns their number.
+pub(super) fn revoke_below(ctx: &mut Context<'_>, prefix: &str) -> Result<(Reply, usize), Refusal> {
+    let mut search = Search::resume(ctx);
+    // No commit verifies a scan, so older state could miss a token that was just issued.
+    if !ctx.txn.is_linearizable() {
+        return Ok((search.go_on(), 0));
+    }
+    let mut leases = TokenLeases::of(ctx.txn, ctx.namespace)?;
+    // The caller's token and its ancestors come last, because each part is authorized again.
+    let caller = ctx.caller.ok_or(Refusal::Denied)?;
+    let mut own = leases.lineage(ctx.txn, &caller.lease_owner)?;
+    own.retain(|lease| lease.is_below(prefix));
+    let wanted =
+        |lease: &TokenLease| lease.is_below(prefix) && own.iter().all(|own| own.key != lease.key);
+    let mut count = 0;
+    for _ in 0..PAGES_AT_ONCE {
+        let (found, is_last) = leases.next_page(ctx.txn, &mut search.cursor, wanted)?;
+        for lease in found.iter().chain(own.iter().filter(|_| is_last)) {
+            lease.revoke_later(ctx.txn)?;
+            count += 1;
+        }
+        if is_last {
+            return Ok((Reply::none(), count));
+        }
+        if count >= REVOKED_AT_ONCE {
+            break;
+        }
+    }
+    Ok((search.go_on(), count))
+}
