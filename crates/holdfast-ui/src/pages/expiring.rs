@@ -100,6 +100,10 @@ async fn leases(client: Client<'_>) -> Result<(Vec<Item>, bool), Failure> {
             break;
         }
         for name in client.list(&format!("sys/leases/lookup/{folder}")).await? {
+            // These are tokens, which have no secret and are not renewed as leases.
+            if folder.is_empty() && name == "auth/" {
+                continue;
+            }
             let list = if name.ends_with('/') {
                 &mut folders
             } else {
