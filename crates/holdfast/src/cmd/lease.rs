@@ -56,7 +56,10 @@ impl Lease {
                 paths::show(session, Request::post("sys/leases/renew", body)).await
             }
             Self::Revoke(revoke) => {
-                let (path, body) = revoke.route();
+                let (path, mut body) = revoke.route();
+                if revoke.prefix {
+                    body["count"] = Json::from(true);
+                }
                 let response = session.call(Request::post(&path, body)).await?;
                 let count = response.data().and_then(|data| data.get("lease_count"));
                 session
