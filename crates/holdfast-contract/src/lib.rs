@@ -41,7 +41,7 @@ pub use kind::{
 pub use lease::{Lease, LeaseState, NewLease};
 pub use login::{
     AliasMetadata, Issuer, Lockout, LockoutSettings, Login, TOKEN_FIELDS, TOKEN_POLICIES,
-    TokenSettings, TokenType, admits, check_networks, contains_networks,
+    TokenSettings, TokenType, admits, check_networks, contains_networks, shown_networks,
 };
 pub use lookup::{
     Answered, BoxFuture, Lookup, LookupError, Lookups, Pause, Progress, Purpose, Waiting, Work,

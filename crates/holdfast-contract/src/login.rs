@@ -55,7 +55,7 @@ impl AliasMetadata {
 }
 
 /// The login that created a token. It is stored with the token and passed to the auth method when the token is renewed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issuer {
     /// The auth method's mount.
     pub mount: MountId,
@@ -65,8 +65,18 @@ pub struct Issuer {
     pub policies: Vec<String>,
     /// The role that the client used; empty if there was none.
     pub role: String,
-    /// What the auth method compares at renewals, such as the fingerprint of a certificate. Never a secret.
+    /// What the auth method checks at renewals, such as the fingerprint of a certificate or the
+    /// user's GitHub token. It must not appear in responses or logs.
     pub proof: String,
+}
+
+impl std::fmt::Debug for Issuer {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Issuer")
+            .field("mount", &self.mount)
+            .field("role", &self.role)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Issuer {
@@ -233,7 +243,7 @@ impl TokenType {
 }
 
 /// Maximum number of entries in each of `token_bound_cidrs` and `token_policies`.
-const LIST_MAX: usize = 256;
+const LIST_MAX: usize = 4096;
 
 const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
     Field::new(name, kind, help).public()
@@ -321,7 +331,7 @@ impl TokenSettings {
         }
         if let Some(cidrs) = texts("token_bound_cidrs")? {
             check_networks("token_bound_cidrs", &cidrs)?;
-            self.bound_cidrs = cidrs;
+            self.bound_cidrs = shown_networks(&cidrs);
         }
         for (target, given) in [
             (&mut self.ttl_s, seconds("token_ttl")),
@@ -335,18 +345,29 @@ impl TokenSettings {
             *target = given.unwrap_or(*target);
         }
         if self.max_ttl_s > 0 && self.ttl_s > self.max_ttl_s {
-            return Err(Refusal::field("token_ttl", "is longer than token_max_ttl"));
+            let text =
+                "is longer than token_max_ttl ('token_ttl' cannot be greater than 'token_max_ttl')";
+            return Err(Refusal::field("token_ttl", text));
         }
         if let Some(uses) = fields.integer("token_num_uses") {
-            self.num_uses = u64::try_from(uses)
-                .map_err(|_| Refusal::field("token_num_uses", "must not be negative"))?;
+            let text = "must not be negative ('token_num_uses' cannot be negative)";
+            self.num_uses =
+                u64::try_from(uses).map_err(|_| Refusal::field("token_num_uses", text))?;
         }
         if let Some(flag) = fields.boolean("token_no_default_policy") {
             self.no_default_policy = flag;
         }
         if self.token_type == TokenType::Batch && (self.period_s > 0 || self.num_uses > 0) {
-            let text = "cannot be batch with token_period or token_num_uses";
-            return Err(Refusal::field("token_type", text));
+            let tokens = if self.period_s > 0 {
+                "periodic tokens"
+            } else {
+                "tokens with limited use count"
+            };
+            let text = format!(
+                "cannot be batch with token_period or token_num_uses ('token_type' cannot be 'batch' \
+                 or 'default_batch' when set to generate {tokens})"
+            );
+            return Err(Refusal::field("token_type", &text));
         }
         Ok(())
     }
@@ -361,7 +382,10 @@ impl TokenSettings {
         put("token_period", self.period_s.into());
         put("token_num_uses", self.num_uses.into());
         put("token_no_default_policy", self.no_default_policy.into());
-        put("token_bound_cidrs", self.bound_cidrs.clone().into());
+        put(
+            "token_bound_cidrs",
+            shown_networks(&self.bound_cidrs).into(),
+        );
         put("token_type", self.token_type.name().into());
     }
 
@@ -404,6 +428,17 @@ pub fn contains_networks(outer: &[String], inner: &[String]) -> bool {
     let outer: Vec<IpNet> = outer.iter().filter_map(|text| network(text)).collect();
     let inside = |inner: IpNet| outer.iter().any(|outer| outer.contains(&inner));
     outer.is_empty() || inner.iter().all(|text| network(text).is_some_and(inside))
+}
+
+/// Networks as Vault prints those of tokens: a single address has no prefix length.
+#[must_use]
+pub fn shown_networks(cidrs: &[String]) -> Vec<String> {
+    let shown = |text: &String| match network(text) {
+        Some(one) if one.prefix_len() == one.max_prefix_len() => one.addr().to_string(),
+        Some(network) => network.to_string(),
+        None => text.clone(),
+    };
+    cidrs.iter().map(shown).collect()
 }
 
 fn network(text: &str) -> Option<IpNet> {
