@@ -38,6 +38,8 @@ pub struct Kind {
     pub routes: &'static [&'static [Route]],
     /// Whether its mounts hold data of clients. Full disks refuse to store more of it.
     pub holds_client_data: bool,
+    /// The cluster format from which it can be mounted. Nodes of earlier releases do not know it.
+    pub format: u32,
     /// Functions for its leases, if it issues any.
     pub leases: Option<&'static LeaseHandlers>,
     /// For auth methods: decides whether a token that the method issued may be renewed.
@@ -74,6 +76,7 @@ impl Kind {
             summary,
             routes,
             holds_client_data: matches!(class, Class::Secret),
+            format: 0,
             leases: None,
             renew_login: None,
             resume_login: None,
@@ -90,6 +93,13 @@ impl Kind {
     #[must_use]
     pub const fn version(mut self, version: &'static str) -> Self {
         self.version = version;
+        self
+    }
+
+    /// Sets the cluster format from which it can be mounted.
+    #[must_use]
+    pub const fn since_format(mut self, format: u32) -> Self {
+        self.format = format;
         self
     }
 

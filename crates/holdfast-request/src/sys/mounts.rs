@@ -261,6 +261,9 @@ fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refus
     let warnings = mount_settings::apply(&mut entry, call)?;
     mounts::add(ctx.txn, ctx.namespace, &entry)?;
     jobs::add(ctx.txn, ctx.namespace, entry.id, kind)?;
+    if kind.format > 0 && ctx.txn.format()? < kind.format {
+        return Err(holdfast_barrier::TxnError::NeedsUpgrade(kind.name).into());
+    }
     if class == Class::Auth {
         holdfast_access::create_mount_root(ctx.txn, ctx.namespace, entry.id)?;
     }
