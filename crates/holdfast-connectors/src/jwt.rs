@@ -15,8 +15,8 @@ use x509_parser::pem::Pem;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-/// Maximum size of a JWT in bytes.
-pub const TOKEN_BYTES_MAX: usize = 16 * 1024;
+/// Maximum size of a JWT in bytes. A token with 2,000 group IDs has about 105 KiB.
+pub const TOKEN_BYTES_MAX: usize = 256 * 1024;
 /// Maximum number of public keys that are tried per JWT. A JWT without a key ID may need several.
 const KEYS_TRIED_MAX: usize = 32;
 

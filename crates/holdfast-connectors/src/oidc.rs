@@ -55,8 +55,8 @@ pub enum Grant {
     Device(String),
 }
 
-/// The provider's answer to a [`Grant`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The provider's answer to a [`Grant`]. Has no `Debug`, because it contains a token.
+#[derive(Clone, PartialEq, Eq)]
 pub enum Granted {
     /// The user has logged in.
     User {
@@ -64,6 +64,8 @@ pub enum Granted {
         claims: Claims,
         /// More claims about the same user, from the provider's user information.
         more: Claims,
+        /// The access token; empty if there is none.
+        access_token: Zeroizing<String>,
     },
     /// The user has not finished yet; the text is `authorization_pending` or `slow_down`.
     Pending(&'static str),
@@ -166,11 +168,15 @@ impl Provider {
         let Some(claims) = jwt::verify(&id_token, &keys, &self.algorithms).await? else {
             return Ok(Granted::Refused);
         };
-        let more = match (&metadata.userinfo_endpoint, tokens.access_token) {
-            (Some(url), Some(token)) => self.user_info(url, &token, &claims).await,
+        let more = match (&metadata.userinfo_endpoint, &tokens.access_token) {
+            (Some(url), Some(token)) => self.user_info(url, token, &claims).await,
             _ => Claims::new(),
         };
-        Ok(Granted::User { claims, more })
+        Ok(Granted::User {
+            claims,
+            more,
+            access_token: Zeroizing::new(tokens.access_token.unwrap_or_default()),
+        })
     }
 
     /// Optional: the ID token alone identifies the user, so failures are ignored.
