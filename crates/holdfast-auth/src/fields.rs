@@ -1,7 +1,8 @@
 //! Fields that the users and roles of several auth methods share.
 
 use holdfast_contract::{
-    Field, FieldKind, Fields, InertFields, Object, Refusal, Sensitivity, TOKEN_FIELDS, join,
+    Field, FieldKind, Fields, InertFields, Object, Refusal, Support, TOKEN_FIELDS, TokenSettings,
+    join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -24,7 +25,8 @@ const LOGIN_FIELDS_LEN: usize = TOKEN_FIELDS.len() + 1;
 /// The settings of the token and of the alias of a login.
 pub(crate) const LOGIN_FIELDS: [Field; LOGIN_FIELDS_LEN] = join(TOKEN_FIELDS, [ALIAS_METADATA]);
 
-const NO_ROTATION: &str = "Credentials of auth methods are not rotated. Change them with a write.";
+const NO_ROTATION: &str =
+    "Credentials of auth methods are not rotated on a schedule. Call `config/rotate-root`.";
 /// Vault's schedule for rotating a method's own credentials.
 pub(crate) const ROTATION_FIELDS: [Field; 5] = [
     Field::refused("rotation_period", FieldKind::Duration, "0", NO_ROTATION).public(),
@@ -84,12 +86,33 @@ const fn position(name: &str) -> usize {
     at
 }
 
-/// An inert field with a secret value, which is neither stored nor read back.
-pub(crate) const fn inert_secret(name: &'static str, why: &'static str) -> Field {
+/// Declares a field that has an effect, but that earlier releases have stored as an inert one.
+pub(crate) const fn enforced(stored: Field) -> Field {
     Field {
-        sensitivity: Sensitivity::Sensitive,
-        ..Field::inert(name, FieldKind::Text, "\"\"", why)
+        support: Support::Enforced,
+        ..stored
     }
+}
+
+/// The stored text of an inert field, or its default.
+pub(crate) fn inert_text(inert: &InertFields, field: Field) -> String {
+    let mut shown = Json::Null;
+    inert.show(&[field], &mut shown);
+    shown[field.name].as_str().unwrap_or_default().to_owned()
+}
+
+/// Changes the token settings of a user or role.
+pub(crate) fn update_settings(
+    settings: &mut TokenSettings,
+    fields: &Fields,
+) -> Result<(), Refusal> {
+    // A login cannot ask for a type, so only token roles have `default-service` and `default-batch`.
+    let kind = fields.text("token_type").unwrap_or_default();
+    if !["", "default", "service", "batch"].contains(&kind) {
+        let text = "must be default, service or batch (invalid 'token_type' value)";
+        return Err(Refusal::field("token_type", text));
+    }
+    settings.update(fields)
 }
 
 /// Adds the inert and refused fields among `declared` to a response.

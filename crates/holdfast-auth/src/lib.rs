@@ -14,6 +14,7 @@ mod ldap;
 mod password;
 mod requests;
 mod userpass;
+mod written;
 
 use holdfast_contract::{Kind, Refusal};
 

@@ -57,14 +57,22 @@ impl Lookup for Verify {
 }
 
 /// Whether a text is a bcrypt hash whose cost this node accepts: each login pays it.
-pub(crate) fn is_bcrypt(text: &str) -> bool {
-    let cost = |rest: &str| rest.get(..2).and_then(|cost| cost.parse::<u8>().ok());
+fn is_bcrypt(text: &str) -> bool {
+    bcrypt_fault(text).is_none()
+}
+
+/// Why a text is no such hash, in the words that Vault's clients match.
+pub(crate) fn bcrypt_fault(text: &str) -> Option<&'static str> {
+    if text.len() != 60 {
+        return Some("password hash has incorrect length");
+    }
     let prefixes = ["$2a$", "$2b$", "$2y$"];
-    let rest = prefixes.iter().find_map(|prefix| text.strip_prefix(prefix));
-    text.len() == 60
-        && rest
-            .and_then(cost)
-            .is_some_and(|cost| (4..=12).contains(&cost))
+    let Some(rest) = prefixes.iter().find_map(|prefix| text.strip_prefix(prefix)) else {
+        return Some("password hash has incorrect prefix");
+    };
+    let cost = rest.get(..2).and_then(|cost| cost.parse::<u8>().ok());
+    let is_accepted = cost.is_some_and(|cost| (4..=12).contains(&cost));
+    (!is_accepted).then_some("password hash cost is out of range")
 }
 
 #[cfg(test)]

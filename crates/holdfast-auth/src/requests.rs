@@ -1,11 +1,11 @@
 //! Parts of login requests and roles that several auth methods share.
 
 use holdfast_barrier::Name;
-use holdfast_contract::{Call, Context, Fields, Refusal, Reply};
+use holdfast_contract::{Call, Context, Fields, Refusal, Reply, TokenSettings};
 
 /// Maximum number of entries per list in a role, user, group or configuration of an auth method.
 /// Every login compares all of them.
-const LIST_MAX: usize = 256;
+const LIST_MAX: usize = 4096;
 
 /// A list from the request, if it is given.
 pub(crate) fn texts(fields: &Fields, name: &str) -> Result<Option<Vec<String>>, Refusal> {
@@ -16,6 +16,30 @@ pub(crate) fn texts(fields: &Fields, name: &str) -> Result<Option<Vec<String>>, 
         )),
         list => Ok(list.map(<[String]>::to_vec)),
     }
+}
+
+/// A list of PEM texts from the request. Vault returns them without their final line breaks.
+pub(crate) fn pem_list(fields: &Fields, name: &str) -> Result<Vec<String>, Refusal> {
+    let given = texts(fields, name)?.unwrap_or_default();
+    Ok(given.iter().map(|pem| pem.trim().to_owned()).collect())
+}
+
+/// Refuses policies that an auth method must not grant.
+pub(crate) fn check_policies(field: &str, policies: &[String]) -> Result<(), Refusal> {
+    if policies.iter().any(|name| name == "root") {
+        let text = "must not contain root: auth methods cannot issue root tokens";
+        return Err(Refusal::field(field, text));
+    }
+    Ok(())
+}
+
+/// The response to the write of a role. It warns if the mount shortens the role's tokens.
+pub(crate) fn role_stored(ctx: &Context<'_>, settings: &TokenSettings) -> Reply {
+    if settings.max_ttl_s <= ctx.mount.max_ttl_s() {
+        return Reply::none();
+    }
+    Reply::none()
+        .warn("token_max_ttl is greater than the mount's max_lease_ttl, which limits issued tokens")
 }
 
 /// The names directly below a directory, sorted.

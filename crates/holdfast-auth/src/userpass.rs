@@ -3,9 +3,10 @@
 //! Names are not case-sensitive. Wrong passwords and unknown users get the same answer after the same work,
 //! except that the time reveals users with a bcrypt hash until their password is changed.
 
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, public};
-use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, is_bcrypt};
+use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, update_settings};
+use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, bcrypt_fault};
 use crate::requests::{display_name, names_below};
+use crate::written::Written;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Object, Refusal,
@@ -76,14 +77,21 @@ struct User {
     hash: String,
     settings: TokenSettings,
     alias_metadata: CustomMetadata,
+    written: Written,
 }
 
 impl Stored for User {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["alias_metadata"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["alias_metadata"],
+        },
+        Appended {
+            format: 4,
+            members: &["written"],
+        },
+    ];
 }
 
 fn username(call: &Call) -> Result<&str, Refusal> {
@@ -126,6 +134,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     );
     data.insert("ttl".to_owned(), Json::from(user.settings.ttl_s));
     data.insert("max_ttl".to_owned(), Json::from(user.settings.max_ttl_s));
+    user.written.show(&mut data, &[]);
     Ok(Reply::data(data))
 }
 
@@ -135,7 +144,7 @@ fn new_hash(ctx: &mut Context<'_>, call: &Call) -> Result<Option<String>, Refusa
     match (given("password"), given("password_hash")) {
         (Some(_), Some(_)) => Err(Refusal::field(
             "password_hash",
-            "cannot be combined with password",
+            "cannot be combined with password (\"password\" and \"password_hash\" cannot be supplied together)",
         )),
         (Some(password), None) if password.len() > PASSWORD_BYTES_MAX => {
             let text = format!("is longer than {PASSWORD_BYTES_MAX} bytes");
@@ -145,22 +154,30 @@ fn new_hash(ctx: &mut Context<'_>, call: &Call) -> Result<Option<String>, Refusa
             let hash = ctx.lookup(&Hash(Zeroizing::new(password.to_owned())))?;
             Ok(Some((*hash).clone()))
         }
-        (None, Some(hash)) if is_bcrypt(hash) => Ok(Some(hash.to_owned())),
-        (None, Some(_)) => Err(Refusal::field(
-            "password_hash",
-            "must be a bcrypt hash with a cost of 4 to 12",
-        )),
+        (None, Some(hash)) => match bcrypt_fault(hash) {
+            None => Ok(Some(hash.to_owned())),
+            Some(fault) => {
+                let text = format!("must be a bcrypt hash with a cost of 4 to 12: {fault}");
+                Err(Refusal::field("password_hash", &text))
+            }
+        },
         (None, None) => Ok(None),
     }
+}
+
+fn missing_password() -> Refusal {
+    let text = "missing password: \"password\" or \"password_hash\" must be supplied";
+    Refusal::Invalid(text.to_owned())
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let known = load(ctx, username(call)?)?;
     let mut user = known.as_deref().cloned().unwrap_or_default();
-    user.settings.update(&call.fields)?;
+    update_settings(&mut user.settings, &call.fields)?;
+    user.written.update(ctx, &call.fields, &user.settings)?;
     user.alias_metadata.update(&call.fields)?;
     let hash = new_hash(ctx, call)?.or_else(|| known.map(|user| user.hash.clone()));
-    user.hash = hash.ok_or_else(|| Refusal::Invalid("missing password".to_owned()))?;
+    user.hash = hash.ok_or_else(missing_password)?;
     store(ctx, call, &user)
 }
 
@@ -173,13 +190,14 @@ fn known(ctx: &mut Context<'_>, call: &Call) -> Result<User, Refusal> {
 fn change_password(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut user = known(ctx, call)?;
     let hash = new_hash(ctx, call)?;
-    user.hash = hash.ok_or_else(|| Refusal::Invalid("missing password".to_owned()))?;
+    user.hash = hash.ok_or_else(missing_password)?;
     store(ctx, call, &user)
 }
 
 fn change_policies(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut user = known(ctx, call)?;
     user.settings.update(&call.fields)?;
+    user.written.update(ctx, &call.fields, &user.settings)?;
     store(ctx, call, &user)
 }
 
@@ -193,7 +211,9 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let username = username(call)?.to_owned();
     let password = call.fields.text("password").unwrap_or_default();
     if password.is_empty() || password.len() > PASSWORD_BYTES_MAX {
-        return Err(Refusal::Invalid("missing password".to_owned()));
+        return Err(Refusal::Invalid(
+            "invalid credentials: missing password".to_owned(),
+        ));
     }
     if ctx.is_locked_out(&username)? {
         return Err(Refusal::Denied);

@@ -92,7 +92,7 @@ impl Fixture {
         });
         root.post("auth/kubernetes/role/app", role)
             .await
-            .expect(204);
+            .expect(200);
         self.write_secret(CANARY).await;
     }
 

@@ -3,7 +3,9 @@
 use super::role::{ROLE_ID_BYTES_MAX, Role, record_name};
 use super::secret_id::{self, SECRET_ID_BYTES_MAX};
 use holdfast_barrier::{Name, Txn, TxnError};
-use holdfast_contract::{Call, Context, Issuer, Login, Refusal, Reply, TokenSettings, admits};
+use holdfast_contract::{
+    Call, Context, Issuer, Login, Refusal, Reply, TokenSettings, admits, shown_networks,
+};
 use serde_json::{Map, Value as Json};
 
 /// Every failure has the same answer, and unknown roles cost the same reads.
@@ -16,11 +18,29 @@ pub(super) fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     if role_id.len() > ROLE_ID_BYTES_MAX || secret_id.len() > SECRET_ID_BYTES_MAX {
         return Err(Refusal::Invalid("invalid role or secret ID".to_owned()));
     }
-    let login = verify(ctx, role_id, secret_id)?.ok_or_else(|| Refusal::LoginFailed {
+    let root = ctx.root();
+    let role_id = stored_role_id(ctx.txn, &root, role_id)?;
+    let mut login = verify(ctx, role_id, secret_id)?;
+    if login.is_none() && secret_id.trim() != secret_id {
+        login = verify(ctx, role_id, secret_id.trim())?;
+    }
+    let login = login.ok_or_else(|| Refusal::LoginFailed {
         alias: role_id.to_owned(),
-        text: "invalid role or secret ID",
+        text: match secret_id {
+            "" => "invalid role or secret ID: missing secret_id",
+            _ => "invalid role or secret ID",
+        },
     })?;
     Ok(Reply::login(login))
+}
+
+/// An ID from a file ends with a line break. It is kept only if the role's own ID has it.
+fn stored_role_id<'a>(txn: &mut Txn, root: &Name, given: &'a str) -> Result<&'a str, TxnError> {
+    let trimmed = given.trim();
+    let is_exact = trimmed.is_empty()
+        || trimmed == given
+        || txn.contains(&record_name(root.clone(), given))?;
+    Ok(if is_exact { given } else { trimmed })
 }
 
 fn verify(ctx: &mut Context<'_>, role_id: &str, secret_id: &str) -> Result<Option<Login>, Refusal> {
@@ -46,7 +66,7 @@ fn verify(ctx: &mut Context<'_>, role_id: &str, secret_id: &str) -> Result<Optio
     if let Some((_, secret)) = &found {
         allowed &= admits(&secret.cidrs, ctx.client.ip());
         if !secret.token_cidrs.is_empty() {
-            settings.bound_cidrs.clone_from(&secret.token_cidrs);
+            settings.bound_cidrs = shown_networks(&secret.token_cidrs);
         }
         metadata.clone_from(&secret.metadata);
     }
@@ -89,6 +109,7 @@ pub(super) fn role_name(
     let Some(role_id) = body.get("role_id").and_then(Json::as_str) else {
         return Ok(None);
     };
+    let role_id = stored_role_id(txn, root, role_id)?;
     let role = txn.load::<Role>(&record_name(root.clone(), role_id))?;
     Ok(role.map(|role| role.name.clone()))
 }

@@ -88,7 +88,7 @@ const NEW_SECRET_ID: [Field; 6] = [
     Field::new(
         "metadata",
         FieldKind::Any,
-        "Metadata of issued tokens: an object with string values, or its JSON text.",
+        "Metadata of issued tokens: an object with string values, its JSON text, or `key=value` pairs.",
     ),
     list(
         "cidr_list",

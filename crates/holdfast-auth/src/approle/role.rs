@@ -2,10 +2,11 @@
 
 use super::secret_id;
 use crate::fields::CustomMetadata;
-use crate::requests::names_below;
+use crate::requests::{names_below, role_stored};
+use crate::written::{Written, deprecated_name};
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
-    Call, Context, Fields, Object, Refusal, Reply, TokenSettings, check_networks,
+    Call, Context, Fields, Object, Refusal, Reply, TokenSettings, TokenType, check_networks,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -13,6 +14,8 @@ use std::sync::Arc;
 
 /// Maximum size of an AppRole role ID in bytes.
 pub(super) const ROLE_ID_BYTES_MAX: usize = 1024;
+
+const NULLABLE: &[&str] = &["secret_id_bound_cidrs"];
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Role {
@@ -28,14 +31,21 @@ pub(super) struct Role {
     /// Settings of issued tokens.
     pub(super) settings: TokenSettings,
     pub(super) alias_metadata: CustomMetadata,
+    written: Written,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["alias_metadata"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["alias_metadata"],
+        },
+        Appended {
+            format: 4,
+            members: &["written"],
+        },
+    ];
 }
 
 #[derive(Serialize, Deserialize)]
@@ -87,12 +97,20 @@ impl Role {
             local_secret_ids: false,
             settings: TokenSettings::default(),
             alias_metadata: CustomMetadata::default(),
+            written: Written::default(),
         })
     }
 
     /// Changes the settings for which the call has a field.
-    fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
+    fn update(&mut self, ctx: &Context<'_>, fields: &Fields) -> Result<(), Refusal> {
         self.settings.update(fields)?;
+        if let Some(kind) = default_type(fields) {
+            self.settings.token_type = TokenType::parse(kind)?;
+            // Checks the other settings against this type.
+            self.settings.update(&Fields::default())?;
+        }
+        self.written.keep_empty(fields, NULLABLE);
+        self.written.update(ctx, fields, &self.settings)?;
         self.alias_metadata.update(fields)?;
         if let Some(bind) = fields.boolean("bind_secret_id") {
             self.bind_secret_id = bind;
@@ -102,8 +120,9 @@ impl Role {
             self.secret_id_cidrs = cidrs.to_vec();
         }
         if let Some(uses) = fields.integer("secret_id_num_uses") {
-            self.secret_id_uses = u64::try_from(uses)
-                .map_err(|_| Refusal::field("secret_id_num_uses", "must not be negative"))?;
+            let text = "must not be negative (secret_id_num_uses cannot be negative)";
+            self.secret_id_uses =
+                u64::try_from(uses).map_err(|_| Refusal::field("secret_id_num_uses", text))?;
         }
         if let Some(ttl) = fields.duration("secret_id_ttl") {
             self.secret_id_ttl_s = ttl.as_secs();
@@ -120,6 +139,7 @@ impl Role {
 
     fn reset(&mut self, setting: &str) {
         let fresh = TokenSettings::default();
+        self.written.reset(setting);
         match setting {
             "token_policies" => self.settings.policies = fresh.policies,
             "token_bound_cidrs" => self.settings.bound_cidrs = fresh.bound_cidrs,
@@ -146,6 +166,7 @@ impl Role {
             ("local_secret_ids", self.local_secret_ids.into()),
         ];
         data.extend(own.map(|(name, value)| (name.to_owned(), value)));
+        self.written.show(&mut data, NULLABLE);
         data
     }
 
@@ -153,14 +174,14 @@ impl Role {
     fn store(&self, ctx: &mut Context<'_>, previous: Option<&Self>) -> Result<Reply, Refusal> {
         let bound = !self.secret_id_cidrs.is_empty() || !self.settings.bound_cidrs.is_empty();
         if !self.bind_secret_id && !bound {
-            let text =
-                "can only be false if the role has secret_id_bound_cidrs or token_bound_cidrs";
+            let text = "can only be false if the role has secret_id_bound_cidrs or token_bound_cidrs: at least one constraint should be enabled on the role";
             return Err(Refusal::field("bind_secret_id", text));
         }
         let record = record_name(ctx.root(), &self.role_id);
         if previous.is_none_or(|previous| previous.role_id != self.role_id) {
             if ctx.txn.contains(&record)? {
-                return Err(Refusal::field("role_id", "is in use by another role"));
+                let text = "is in use by another role (role_id already in use)";
+                return Err(Refusal::field("role_id", text));
             }
             if let Some(previous) = previous {
                 let old = record_name(ctx.root(), &previous.role_id);
@@ -172,6 +193,11 @@ impl Role {
         ctx.txn.store(&record, self)?;
         Ok(Reply::none())
     }
+}
+
+/// The type in `default-service` or `default-batch`. A login cannot ask for the other one.
+fn default_type(fields: &Fields) -> Option<&str> {
+    fields.text("token_type")?.strip_prefix("default-")
 }
 
 pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
@@ -198,11 +224,16 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         },
     };
     if local.is_some_and(|local| local != role.local_secret_ids) {
-        let text = "can only be set when the role is created";
+        let text = "can only be set when the role is created (local_secret_ids can only be modified during role creation)";
         return Err(Refusal::field("local_secret_ids", text));
     }
-    role.update(&call.fields)?;
-    role.store(ctx, previous.as_deref())
+    role.update(ctx, &call.fields)?;
+    role.store(ctx, previous.as_deref())?;
+    let reply = role_stored(ctx, &role.settings);
+    Ok(match default_type(&call.fields) {
+        Some(kind) => reply.warn(format!("token_type default-{kind} is stored as {kind}")),
+        None => reply,
+    })
 }
 
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -224,7 +255,7 @@ pub(super) fn read_role_id(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, 
 
 pub(super) fn write_role_id(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if call.fields.text("role_id").unwrap_or_default().is_empty() {
-        return Err(Refusal::field("role_id", "is required"));
+        return Err(Refusal::field("role_id", "is required (missing role_id)"));
     }
     write_setting(ctx, call)
 }
@@ -245,21 +276,32 @@ pub(super) fn read_setting(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, 
     let mut all = role.show();
     let value = match name.as_str() {
         "bound_cidr_list" => all.remove("secret_id_bound_cidrs"),
+        "token_bound_cidrs" if role.settings.bound_cidrs.is_empty() => Some(Json::Null),
         name => all.remove(name),
     };
     let value = value.ok_or(Refusal::Internal("role without this setting"))?;
-    Ok(Reply::data(Object::from_iter([(name, value)])))
+    let mut data = Object::from_iter([(name.clone(), value)]);
+    data.extend(deprecated_name(&name).and_then(|old| all.remove_entry(old)));
+    Ok(Reply::data(data))
 }
 
 pub(super) fn write_setting(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let previous = known(ctx, call)?;
+    let name = setting(call);
+    // As in Vault, a request without networks changes nothing.
+    if !name.contains("cidr") && !call.fields.has(&name) {
+        let missing = name.replace("token_period", "period");
+        return Err(Refusal::Invalid(format!("missing {missing}")));
+    }
     let mut role = (*previous).clone();
-    role.update(&call.fields)?;
+    role.update(ctx, &call.fields)?;
     role.store(ctx, Some(&previous))
 }
 
 pub(super) fn reset_setting(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let previous = known(ctx, call)?;
+    let Some(previous) = find(ctx, call)? else {
+        return Ok(Reply::none());
+    };
     let mut role = (*previous).clone();
     role.reset(&setting(call));
     role.store(ctx, Some(&previous))

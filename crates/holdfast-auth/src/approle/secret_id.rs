@@ -2,6 +2,8 @@
 
 use super::role::{self, Role};
 use crate::requests::names_below;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::{Name, Stored, TxnError};
 use holdfast_contract::{
     Call, Context, Refusal, Reply, check_networks, contains_networks, value_of,
@@ -159,7 +161,12 @@ pub(super) fn add_custom(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Re
     let role = role::known(ctx, call)?;
     let secret_id = call.fields.text("secret_id").unwrap_or_default();
     if secret_id.is_empty() || secret_id.len() > SECRET_ID_BYTES_MAX {
-        let text = format!("must have 1 to {SECRET_ID_BYTES_MAX} bytes");
+        let missing = if secret_id.is_empty() {
+            " (missing secret_id)"
+        } else {
+            ""
+        };
+        let text = format!("must have 1 to {SECRET_ID_BYTES_MAX} bytes{missing}");
         return Err(Refusal::field("secret_id", &text));
     }
     add(ctx, call, &role, secret_id)
@@ -167,7 +174,7 @@ pub(super) fn add_custom(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Re
 
 fn add(ctx: &mut Context<'_>, call: &Call, role: &Role, text: &str) -> Result<Reply, Refusal> {
     if !role.bind_secret_id {
-        let text = "the role does not use secret IDs (bind_secret_id is false)";
+        let text = "the role does not use secret IDs (bind_secret_id is false): bind_secret_id is not set on the role";
         return Err(Refusal::Invalid(text.to_owned()));
     }
     let mut secret_id = requested(call, role)?;
@@ -178,7 +185,8 @@ fn add(ctx: &mut Context<'_>, call: &Call, role: &Role, text: &str) -> Result<Re
     secret_id.ttl_s = secret_id.ttl_s.min(max_s);
     let accessor = accessor(ctx, &role.key, text);
     if load(ctx, &role.key, &accessor)?.is_some() {
-        return Err(Refusal::field("secret_id", "exists already"));
+        let text = "exists already (SecretID is already registered)";
+        return Err(Refusal::field("secret_id", text));
     }
     let name = names(ctx, &role.key).with(accessor.as_str());
     if let Some(expired) = ctx.txn.load::<SecretId>(&name)? {
@@ -209,17 +217,18 @@ fn requested(call: &Call, role: &Role) -> Result<SecretId, Refusal> {
     let uses = match call.fields.integer("num_uses") {
         None => role.secret_id_uses,
         Some(uses) => {
-            u64::try_from(uses).map_err(|_| Refusal::field("num_uses", "must not be negative"))?
+            let text = "must not be negative (num_uses cannot be negative)";
+            u64::try_from(uses).map_err(|_| Refusal::field("num_uses", text))?
         }
     };
     if exceeds(uses, role.secret_id_uses) {
-        let text = "must not exceed the role's secret_id_num_uses";
+        let text = "must not exceed the role's secret_id_num_uses (num_uses cannot be higher than the role's secret_id_num_uses)";
         return Err(Refusal::field("num_uses", text));
     }
     let ttl = call.fields.duration("ttl");
     let ttl_s = ttl.map_or(role.secret_id_ttl_s, |ttl| ttl.as_secs());
     if exceeds(ttl_s, role.secret_id_ttl_s) {
-        let text = "must not exceed the role's secret_id_ttl";
+        let text = "must not exceed the role's secret_id_ttl (ttl cannot be longer than the role's secret_id_ttl)";
         return Err(Refusal::field("ttl", text));
     }
     let networks = |name: &str, of_role: &[String]| {
@@ -242,16 +251,20 @@ fn requested(call: &Call, role: &Role) -> Result<SecretId, Refusal> {
     })
 }
 
-/// Clients send the metadata as JSON in a string.
+/// Clients send the metadata in a string: as JSON or as pairs, possibly in base64.
 fn metadata(call: &Call) -> Result<Vec<(String, String)>, Refusal> {
     let given = match call.fields.json("metadata") {
         None => return Ok(Vec::new()),
         Some(Json::String(text)) if text.trim().is_empty() => return Ok(Vec::new()),
-        Some(Json::String(text)) => serde_json::from_str(text).unwrap_or(Json::Null),
+        Some(Json::String(text)) => {
+            let decoded = STANDARD.decode(text).ok();
+            let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
+            decoded.unwrap_or_else(|| text.clone()).into()
+        }
         Some(object) => object.clone(),
     };
     let Some(Value::TextMap(pairs)) = value_of(FieldKind::TextMap, given) else {
-        let text = "must be an object with string values, or its JSON text";
+        let text = "must be an object with string values, or its JSON text, or key=value pairs (failed to parse metadata)";
         return Err(Refusal::field("metadata", text));
     };
     let bytes: usize = pairs
@@ -293,14 +306,19 @@ fn time_text(ms: u64) -> String {
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = role::known(ctx, call)?;
+    let role = role::find(ctx, call)?.ok_or_else(|| {
+        Refusal::Invalid(format!("role {:?} does not exist", call.param("role_name")))
+    })?;
     Reply::keys(names_below(ctx, &names(ctx, &role.key))?)
 }
 
 /// The accessor of the secret ID in the call.
 fn given(ctx: &Context<'_>, call: &Call, role: &Role) -> Result<String, Refusal> {
     match call.fields.text("secret_id").unwrap_or_default() {
-        "" => Err(Refusal::field("secret_id", "is required")),
+        "" => Err(Refusal::field(
+            "secret_id",
+            "is required (missing secret_id)",
+        )),
         text => Ok(accessor(ctx, &role.key, text)),
     }
 }
@@ -313,10 +331,27 @@ pub(super) fn look_up(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
     Ok(found.map_or_else(Reply::none, |found| shown(&accessor, &found)))
 }
 
+/// The secret ID with the accessor in the call.
+fn by_accessor<'a>(
+    ctx: &mut Context<'_>,
+    call: &'a Call,
+    role: &Role,
+) -> Result<(&'a str, Arc<SecretId>), Refusal> {
+    let accessor = call.fields.text("secret_id_accessor").unwrap_or_default();
+    if accessor.is_empty() {
+        return Err(Refusal::Invalid("missing secret_id_accessor".to_owned()));
+    }
+    let found = load(ctx, &role.key, accessor)?.ok_or_else(|| {
+        // Vault puts this text into `data`. It repeats the value, which may be a mistaken secret ID.
+        let text = "failed to find accessor entry for secret_id_accessor";
+        Refusal::Gone(Map::from_iter([("error".to_owned(), text.into())]))
+    })?;
+    Ok((accessor, found))
+}
+
 pub(super) fn look_up_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::known(ctx, call)?;
-    let accessor = call.fields.text("secret_id_accessor").unwrap_or_default();
-    let found = load(ctx, &role.key, accessor)?.ok_or(Refusal::NotFound)?;
+    let (accessor, found) = by_accessor(ctx, call, &role)?;
     Ok(shown(accessor, &found))
 }
 
@@ -331,8 +366,7 @@ pub(super) fn destroy(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
 
 pub(super) fn destroy_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::known(ctx, call)?;
-    let accessor = call.fields.text("secret_id_accessor").unwrap_or_default();
-    let found = load(ctx, &role.key, accessor)?.ok_or(Refusal::NotFound)?;
+    let (accessor, found) = by_accessor(ctx, call, &role)?;
     end(ctx, &role.key, accessor, &found)?;
     Ok(Reply::none())
 }

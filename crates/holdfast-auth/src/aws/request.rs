@@ -1,12 +1,12 @@
 //! The client's signed request, which proves to AWS who the client is.
 //!
-//! Nothing of it decides where it is sent or what it asks: the request is built again from its signature, and anything that
-//! would differ is refused. AWS answers with the name of the signer.
+//! Nothing of it decides what it asks, and it can choose at most among the regions of STS: the request is built again from its
+//! signature, and anything that would differ is refused. AWS answers with the name of the signer.
 
-use super::Config;
+use super::config::Config;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_connectors::http::Request;
+use holdfast_connectors::http::{Request, is_protected};
 use holdfast_contract::{BoxFuture, Fields, Lookup, LookupError, Work};
 use http::HeaderName;
 use serde::Deserialize;
@@ -103,12 +103,19 @@ fn failed(text: &str) -> LookupError {
 impl WhoSigned {
     /// Checks a login's request. The error is a text for the client.
     pub(super) fn parse(fields: &Fields, config: &Config) -> Result<Self, &'static str> {
-        let endpoint = config.endpoint();
         let method = fields.text("iam_http_request_method").unwrap_or_default();
         if method != "POST" {
             return Err("iam_http_request_method must be POST");
         }
         let url = decode(fields.text("iam_request_url")).ok_or("iam_request_url is invalid")?;
+        let endpoint = if config.use_sts_region_from_client && is_sts_of_aws(&url) {
+            url.clone()
+        } else {
+            config.endpoint()
+        };
+        if !is_protected(&endpoint) {
+            return Err("the sts_endpoint of this auth method must use HTTPS");
+        }
         if !same_address(&url, &endpoint) {
             return Err("iam_request_url must be the address of the configured STS endpoint");
         }
@@ -157,12 +164,40 @@ fn decode(encoded: Option<&str>) -> Option<String> {
     String::from_utf8(STANDARD.decode(encoded).ok()?).ok()
 }
 
-/// Whether a URL has the endpoint's scheme, host and port, and nothing else.
+/// Whether a URL is the endpoint, in any notation.
 fn same_address(url: &str, endpoint: &str) -> bool {
     let (Ok(url), Ok(endpoint)) = (Url::parse(url), Url::parse(endpoint)) else {
         return false;
     };
-    url.path() == "/" && url == endpoint
+    url == endpoint
+}
+
+/// Whether a URL is the global endpoint of STS or that of a region. Other names below
+/// `amazonaws.com` can belong to customers: `sts.s3.amazonaws.com` is a bucket.
+fn is_sts_of_aws(url: &str) -> bool {
+    let Some(rest) = url.strip_prefix("https://sts.") else {
+        return false;
+    };
+    let rest = rest.strip_suffix('/').unwrap_or(rest);
+    let Some((region, domain)) = rest.split_once('.') else {
+        return false;
+    };
+    let is_word = |part: &&str| !part.is_empty() && part.bytes().all(|c| c.is_ascii_lowercase());
+    let parts: Vec<&str> = region.split('-').collect();
+    match parts.split_last() {
+        Some((number, words @ [area, _, ..])) => {
+            let expected = if *area == "cn" {
+                "amazonaws.com.cn"
+            } else {
+                "amazonaws.com"
+            };
+            area.len() == 2
+                && words.iter().all(is_word)
+                && matches!(number.as_bytes(), [b'1'..=b'9'])
+                && domain == expected
+        }
+        _ => rest == "amazonaws.com",
+    }
 }
 
 /// The headers with lower-case names: an object, or its JSON text, possibly in base64. Each has one value.
@@ -200,5 +235,28 @@ fn signed_headers(authorization: &str) -> Option<Vec<&str>> {
     match (lists.next(), lists.next()) {
         (Some(list), None) => Some(list.split(';').collect()),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_sts_of_aws;
+
+    #[test]
+    fn clients_choose_only_among_the_endpoints_of_sts() {
+        for (url, expected) in [
+            ("https://sts.amazonaws.com/", true),
+            ("https://sts.eu-west-1.amazonaws.com", true),
+            ("https://sts.us-gov-east-1.amazonaws.com/", true),
+            ("https://sts.cn-north-1.amazonaws.com.cn/", true),
+            ("http://sts.eu-west-1.amazonaws.com/", false),
+            ("https://sts.s3.amazonaws.com/", false),
+            ("https://sts.s3-eu-west-1.amazonaws.com/", false),
+            ("https://sts.eu-west-1.amazonaws.com.example/", false),
+            ("https://sts.eu-west-1.amazonaws.com@example/", false),
+            ("https://sts.eu-west-1.amazonaws.com/?Action=x", false),
+        ] {
+            assert_eq!(is_sts_of_aws(url), expected, "{url}");
+        }
     }
 }

@@ -1,9 +1,12 @@
 //! Roles: which AWS principals can log in.
 
 use super::{arn, unused};
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, flag, list, public, show_inert};
-use crate::requests::{list_roles, texts};
+use crate::fields::{
+    CustomMetadata, LOGIN_FIELDS, flag, list, public, show_inert, update_settings,
+};
+use crate::requests::{list_roles, role_stored, texts};
 use crate::short;
+use crate::written::Written;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route, TokenSettings,
@@ -64,14 +67,21 @@ pub(super) struct Role {
     resolve_aws_unique_ids: bool,
     /// The unique IDs of the principals that have logged in, by ARN. At most one for each entry of `bound`.
     unique_ids: BTreeMap<String, String>,
+    written: Written,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: UNIQUE_IDS,
-        members: &["alias_metadata", "resolve_aws_unique_ids", "unique_ids"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: UNIQUE_IDS,
+            members: &["alias_metadata", "resolve_aws_unique_ids", "unique_ids"],
+        },
+        Appended {
+            format: 4,
+            members: &["written"],
+        },
+    ];
 }
 
 impl Role {
@@ -127,12 +137,14 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut reply = Reply::json(json!({
         "role_id": role.id,
         "bound_iam_principal_arn": role.bound,
+        "bound_iam_principal_id": role.unique_ids.values().collect::<Vec<_>>(),
         "resolve_aws_unique_ids": role.resolve_aws_unique_ids,
     }));
     let data = reply.data.get_or_insert_default();
     role.settings.show(data);
     role.alias_metadata.show(data);
     show_inert(&InertFields::default(), &unused::ROLE, data);
+    role.written.show(data, &["bound_ec2_instance_id"]);
     Ok(reply)
 }
 
@@ -144,7 +156,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             let mut random = [0; 16];
             ctx.txn.fill_random(&mut random);
             Role {
-                id: format!("{:032x}", u128::from_be_bytes(random)),
+                id: holdfast_types::hyphenated(random),
                 resolve_aws_unique_ids: ctx.txn.format()? >= UNIQUE_IDS,
                 ..Role::default()
             }
@@ -160,15 +172,17 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         role.unique_ids.clear();
     }
     if role.bound.is_empty() {
-        return Err(Refusal::field("bound_iam_principal_arn", "is required"));
+        let text = "is required: at least one bound parameter should be specified on the role";
+        return Err(Refusal::field("bound_iam_principal_arn", text));
     }
     let resolve = call.fields.boolean("resolve_aws_unique_ids");
     role.resolve_aws_unique_ids = resolve.unwrap_or(role.resolve_aws_unique_ids);
-    role.settings.update(&call.fields)?;
+    update_settings(&mut role.settings, &call.fields)?;
+    role.written.update(ctx, &call.fields, &role.settings)?;
     role.alias_metadata.update(&call.fields)?;
     let name = stored_name(ctx, name);
     ctx.txn.store(&name, &role)?;
-    Ok(Reply::none())
+    Ok(role_stored(ctx, &role.settings))
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

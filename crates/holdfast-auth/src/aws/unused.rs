@@ -1,10 +1,11 @@
-//! The inert and refused fields: those of the type `ec2`, and those with which Vault calls AWS in its own name.
+//! The inert and refused fields: those of the type `ec2`, and those with which Vault calls AWS in its own name
+//! during logins.
 
-use crate::fields::{ROTATION_FIELDS, inert_secret};
+use crate::fields::ROTATION_FIELDS;
 use holdfast_contract::{Field, FieldKind, join};
 
 const NO_EC2: &str = "Only the type `iam` is supported, without inference of EC2 instances.";
-const NO_CALLS: &str = "The method only forwards the signed requests of clients, once each.";
+pub(super) const NO_CALLS: &str = "Logins only forward the signed requests of clients, once each.";
 
 const fn ec2(name: &'static str, kind: FieldKind, default: &'static str) -> Field {
     Field::refused(name, kind, default, NO_EC2).public()
@@ -44,24 +45,13 @@ pub(super) const IDENTITY: [Field; 2] = [
     ),
 ];
 
-pub(super) const SECRET_KEY: Field = inert_secret("secret_key", NO_CALLS);
-
-pub(super) const CLIENT: [Field; 8 + ROTATION_FIELDS.len()] = join(
+pub(super) const CLIENT: [Field; 5 + ROTATION_FIELDS.len()] = join(
     [
-        Field::inert("access_key", FieldKind::Text, "\"\"", NO_CALLS),
         Field::inert("endpoint", FieldKind::Text, "\"\"", NO_CALLS),
-        Field::inert("iam_endpoint", FieldKind::Text, "\"\"", NO_CALLS),
         Field::inert("max_retries", FieldKind::Integer, "-1", NO_CALLS),
         Field::inert("role_arn", FieldKind::Text, "\"\"", NO_CALLS),
         Field::inert("identity_token_audience", FieldKind::Text, "\"\"", NO_CALLS),
         Field::inert("identity_token_ttl", FieldKind::Duration, "0", NO_CALLS),
-        Field::refused(
-            "use_sts_region_from_client",
-            FieldKind::Boolean,
-            "false",
-            "Clients cannot choose where requests are sent. Set `sts_region`.",
-        )
-        .public(),
     ],
     ROTATION_FIELDS,
 );

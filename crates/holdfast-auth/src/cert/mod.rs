@@ -8,7 +8,7 @@ mod role;
 mod trust;
 
 use crate::fields::{LOGIN_FIELDS, flag, login_fields_with, public, text};
-use crate::requests::{list_roles, names_below};
+use crate::requests::{display_name, list_roles, names_below, role_stored};
 use crate::{ROLES_MAX, short};
 use certificate::Certificate;
 use holdfast_barrier::{Appended, Stored};
@@ -61,7 +61,7 @@ static CONFIG: &[Field] = &[
     ),
     flag(
         "enable_identity_alias_metadata",
-        "Give the entity alias the metadata of the certificate, for templated policies. Unlike in Vault, true by default.",
+        "Give the entity alias the metadata of the certificate, for templated policies. False by default, except on mounts that had roles before format 4.",
     ),
     Field::refused(
         "enable_metadata_on_failures",
@@ -191,19 +191,25 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         )));
     }
     let mut role = known.map_or_else(Role::default, |known| (*known).clone());
-    role.update(&call.fields)?;
+    role.update(ctx, &call.fields)?;
     if role.trusted.is_empty() {
         return Err(Refusal::Invalid("missing certificate".to_owned()));
     }
     if role.display_name.is_empty() {
         name.clone_into(&mut role.display_name);
     }
+    keep_defaults(ctx)?;
     let name = ctx.root().with("role").with(name);
     ctx.txn.store(&name, &role)?;
-    Ok(Reply::none())
+    let reply = role_stored(ctx, &role.settings);
+    if role.settings.ttl_s > ctx.mount.default_ttl_s() {
+        return Ok(reply.warn("token_ttl is greater than the mount's default_lease_ttl"));
+    }
+    Ok(reply)
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    keep_defaults(ctx)?;
     let name = ctx.root().with("role").with(call.param("name"));
     ctx.txn.delete(&name)?;
     Ok(Reply::none())
@@ -213,9 +219,13 @@ fn list_crls(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Reply::keys(names(ctx, "crl")?)
 }
 
+fn no_crl(call: &Call) -> Refusal {
+    Refusal::Invalid(format!("no such CRL {}", call.param("name")))
+}
+
 fn read_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = ctx.root().with("crl").with(call.param("name"));
-    let crl = ctx.txn.load::<Crl>(&name)?.ok_or(Refusal::NotFound)?;
+    let crl = ctx.txn.load::<Crl>(&name)?.ok_or_else(|| no_crl(call))?;
     let serial = |serial: &Vec<u8>| (BigUint::from_bytes_be(serial).to_string(), json!({}));
     let serials: holdfast_contract::Object = crl.serials.iter().map(serial).collect();
     Ok(Reply::json(json!({ "serials": serials })))
@@ -224,7 +234,7 @@ fn read_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = short("name", call.param("name"))?;
     let Some(pem) = call.fields.text("crl").filter(|pem| !pem.is_empty()) else {
-        let text = "is required";
+        let text = "is required (one of 'crl' or 'url' must be provided)";
         return Err(Refusal::field("crl", text));
     };
     let others = names(ctx, "crl")?;
@@ -270,14 +280,37 @@ fn parse_crl(pem: &str) -> Result<Crl, Refusal> {
 
 fn delete_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = ctx.root().with("crl").with(call.param("name"));
+    if !ctx.txn.contains(&name)? {
+        return Err(no_crl(call));
+    }
     ctx.txn.delete(&name)?;
     Ok(Reply::none())
 }
 
 fn config(ctx: &mut Context<'_>) -> Result<Config, Refusal> {
     let name = ctx.root().with("config");
-    let known = ctx.txn.load::<Config>(&name)?;
-    Ok(known.map_or_else(Config::default, |known| (*known).clone()))
+    if let Some(known) = ctx.txn.load::<Config>(&name)? {
+        return Ok((*known).clone());
+    }
+    // A mount that has roles but no configuration is from an earlier release, whose aliases always
+    // got metadata. Its templated policies may rely on that.
+    let roles = ctx.root().with("role");
+    let is_new =
+        ctx.txn.format()? >= crate::written::FORMAT && ctx.txn.some_below(&roles, 1)?.is_empty();
+    Ok(Config {
+        no_alias_metadata: is_new,
+        ..Config::default()
+    })
+}
+
+/// Stores the default configuration before the roles change, because it depends on them.
+fn keep_defaults(ctx: &mut Context<'_>) -> Result<(), Refusal> {
+    let name = ctx.root().with("config");
+    if !ctx.txn.contains(&name)? {
+        let config = config(ctx)?;
+        ctx.txn.store(&name, &config)?;
+    }
+    Ok(())
 }
 
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -348,7 +381,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     metadata.insert(0, ("cert_name".to_owned(), name.clone()));
     Ok(Reply::login(Login {
         alias: alias.to_owned(),
-        display_name: role.display_name.clone(),
+        display_name: display_name(ctx, &role.display_name),
         metadata,
         role: name,
         proof: fingerprint(&chain),

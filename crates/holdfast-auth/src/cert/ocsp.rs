@@ -6,6 +6,8 @@
 
 use super::certificate::Certificate;
 use crate::fields::{flag, list, public, text};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use der::asn1::GeneralizedTime;
 use der::{Decode, Encode};
 use holdfast_connectors::http::Request;
@@ -20,7 +22,7 @@ use webpki::EndEntityCert;
 /// Maximum number of OCSP servers that are queried per client certificate.
 const SERVERS_MAX: usize = 8;
 /// Maximum number of retries per OCSP server (`ocsp_max_retries`).
-const RETRIES_MAX: u32 = 10;
+const RETRIES_MAX: u32 = 100;
 /// Maximum size of an OCSP response in bytes.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 /// Maximum time that a login waits for all OCSP servers of a certificate together.
@@ -42,11 +44,11 @@ pub(super) const FIELDS: [Field; 7] = [
     ),
     text(
         "ocsp_ca_certificates",
-        "Certificates of additional trusted OCSP responders in PEM format.",
+        "Certificates of additional trusted OCSP responders in PEM format, or one in base64.",
     ),
     list(
         "ocsp_servers_override",
-        "URLs of the OCSP servers; by default those in the certificate.",
+        "URLs or host names of the OCSP servers; by default those in the certificate.",
     ),
     flag(
         "ocsp_fail_open",
@@ -106,14 +108,12 @@ impl Settings {
         self.fail_open = flag("ocsp_fail_open", self.fail_open);
         self.all = flag("ocsp_query_all_servers", self.all);
         if let Some(pem) = fields.text("ocsp_ca_certificates") {
-            self.responders = match pem.trim() {
-                "" => Vec::new(),
-                pem => super::role::parse_certificates("ocsp_ca_certificates", pem)?,
-            };
+            self.responders = responders(pem.trim())?;
             pem.clone_into(&mut self.pem);
         }
         if let Some(servers) = fields.texts("ocsp_servers_override") {
-            if servers.len() > SERVERS_MAX || !servers.iter().all(|url| is_http(url)) {
+            if servers.len() > SERVERS_MAX || !servers.iter().all(|url| is_http(&with_scheme(url)))
+            {
                 let text =
                     format!("must be at most {SERVERS_MAX} addresses of the form http://HOST");
                 return Err(Refusal::field("ocsp_servers_override", &text));
@@ -124,6 +124,12 @@ impl Settings {
             self.max_age_s = age.as_secs();
         }
         if let Some(retries) = fields.integer("ocsp_max_retries") {
+            if retries < 0 {
+                let text = format!(
+                    "must be a number from 0 to {RETRIES_MAX} (ocsp_max_retries can not be a negative number)"
+                );
+                return Err(Refusal::field("ocsp_max_retries", &text));
+            }
             let retries = u32::try_from(retries).ok();
             let retries = retries.filter(|retries| *retries <= RETRIES_MAX);
             self.retries = retries.ok_or_else(|| {
@@ -143,6 +149,23 @@ impl Settings {
         put("ocsp_query_all_servers", self.all.into());
         put("ocsp_this_update_max_age", self.max_age_s.into());
         put("ocsp_max_retries", self.retries.into());
+    }
+}
+
+fn responders(text: &str) -> Result<Vec<Vec<u8>>, Refusal> {
+    match STANDARD.decode(text) {
+        Ok(der) if der.is_empty() => Ok(Vec::new()),
+        Ok(der) if Certificate::parse(&der).is_some() => Ok(vec![der]),
+        _ => super::role::parse_certificates("ocsp_ca_certificates", text),
+    }
+}
+
+/// OCSP responses are signed, so servers usually offer plain HTTP.
+fn with_scheme(server: &str) -> String {
+    if server.contains("://") {
+        server.to_owned()
+    } else {
+        format!("http://{server}")
     }
 }
 
@@ -200,7 +223,11 @@ fn question<'a>(
         parsed.is_some_and(|parsed| parsed.subject_der() == client.issuer_der())
             && has_signed(issuer, content, signature)
     })?;
-    let mut servers = settings.servers.clone();
+    let mut servers: Vec<String> = settings
+        .servers
+        .iter()
+        .map(|url| with_scheme(url))
+        .collect();
     if servers.is_empty() {
         let own = client.ocsp_servers().into_iter();
         servers.extend(own.filter(|url| is_http(url)).take(SERVERS_MAX));

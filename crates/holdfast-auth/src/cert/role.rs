@@ -2,10 +2,11 @@
 
 use super::certificate::Certificate;
 use super::ocsp;
-use crate::fields::{CustomMetadata, list, text};
+use crate::fields::{CustomMetadata, list, text, update_settings};
 use crate::requests::texts;
+use crate::written::Written;
 use holdfast_barrier::{Appended, Stored};
-use holdfast_contract::{Field, Fields, Object, Refusal, TokenSettings, join, pattern};
+use holdfast_contract::{Context, Field, Fields, Object, Refusal, TokenSettings, join, pattern};
 use holdfast_keys::{PemKind, pem_blocks};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -28,6 +29,19 @@ const RULES: [(&str, Names); 6] = [
     ("allowed_organizational_units", |client| {
         owned(client.units())
     }),
+];
+
+const NULLABLE: &[&str] = &[
+    "allowed_names",
+    "allowed_common_names",
+    "allowed_dns_sans",
+    "allowed_email_sans",
+    "allowed_uri_sans",
+    "allowed_organizational_units",
+    "allowed_organizations",
+    "allowed_metadata_extensions",
+    "required_extensions",
+    "ocsp_servers_override",
 ];
 
 fn owned(names: Vec<&str>) -> Vec<String> {
@@ -96,23 +110,30 @@ pub(super) struct Role {
     /// Not in `allowed`, where nodes of the previous release would ignore it.
     allowed_organizations: Vec<String>,
     pub(super) alias_metadata: CustomMetadata,
+    written: Written,
 }
 
 /// What [`Role::ocsp`] adds to the first format: its default values.
 const ADDED_IN_2: [u8; 8] = [0, 0, 0, 0, 0, 0, 0, 4];
-/// The members that version 3 appended, unset.
-const ADDED_IN_3: [u8; 2] = [0, 0];
+/// The members that later versions appended, unset.
+const ADDED_LATER: [u8; 3] = [0; 3];
 
 impl Stored for Role {
-    const VERSION: u8 = 3;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["allowed_organizations", "alias_metadata"],
-    }];
+    const VERSION: u8 = 4;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["allowed_organizations", "alias_metadata"],
+        },
+        Appended {
+            format: 4,
+            members: &["written"],
+        },
+    ];
 
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
         match version {
-            1 => postcard::from_bytes(&[bytes, &ADDED_IN_2, &ADDED_IN_3].concat()).ok(),
+            1 => postcard::from_bytes(&[bytes, &ADDED_IN_2, &ADDED_LATER].concat()).ok(),
             Self::VERSION => postcard::from_bytes(bytes).ok(),
             _ => None,
         }
@@ -121,7 +142,7 @@ impl Stored for Role {
 
 impl Role {
     /// Changes what the call contains.
-    pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
+    pub(super) fn update(&mut self, ctx: &Context<'_>, fields: &Fields) -> Result<(), Refusal> {
         self.ocsp.update(fields)?;
         if let Some(pem) = fields.text("certificate") {
             self.trusted = parse_certificates("certificate", pem)?;
@@ -149,7 +170,9 @@ impl Role {
         if let Some(given) = texts(fields, "allowed_metadata_extensions")? {
             self.metadata_extensions = given;
         }
-        self.settings.update(fields)
+        update_settings(&mut self.settings, fields)?;
+        self.written.keep_empty(fields, NULLABLE);
+        self.written.update(ctx, fields, &self.settings)
     }
 
     pub(super) fn show(&self) -> Object {
@@ -176,6 +199,7 @@ impl Role {
         self.alias_metadata.show(&mut data);
         self.ocsp.show(&mut data);
         self.settings.show(&mut data);
+        self.written.show(&mut data, NULLABLE);
         data
     }
 

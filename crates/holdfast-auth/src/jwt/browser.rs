@@ -12,11 +12,11 @@
 //! - a state is valid for ten minutes on its mount;
 //! - the transaction that issues a token also creates a record for the state, so each state works once.
 
-use super::claims::{self, Reason, User, check_bounds, check_strictly, check_times};
+use super::claims::{self, Reason, check_bounds, check_times};
 use super::config::Config;
 use super::lookups::{Discover, Exchange, StartDevice};
 use super::role::{self, Mode, Role};
-use super::{ROLE, admitted, now_s, refused, role_name};
+use super::{ROLE, admit, now_s, refused, role_name};
 use crate::fields::{flag, text};
 use crate::requests::log_refused;
 use base64::Engine;
@@ -390,7 +390,7 @@ fn callback(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         ctx.txn.store(&name, &Used { claims })?;
         return Ok(page("You are logged in. You can close this window.", ""));
     }
-    finish(ctx, attempt, &role, &claims)
+    finish(ctx, &attempt, &role, &claims)
 }
 
 /// The provider's error, if it is one of those in RFC 6749 and OpenID Connect.
@@ -428,29 +428,36 @@ fn poll(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let granted = ctx.lookup(&Exchange(config.provider()?, grant))?;
         accepted(ctx, &granted, &config, &role, None)?
     };
-    finish(ctx, attempt, &role, &claims)
+    finish(ctx, &attempt, &role, &claims)
 }
 
 /// All claims about the user, if the provider's answer is valid for the role.
 fn accepted(
-    ctx: &Context<'_>,
+    ctx: &mut Context<'_>,
     granted: &Granted,
     config: &Config,
     role: &Role,
     nonce: Option<&str>,
 ) -> Result<Claims, Refusal> {
-    let checked = match granted {
+    let (claims, more, access_token) = match granted {
         Granted::Pending(text) => return Err(Refusal::Invalid((*text).to_owned())),
-        Granted::Refused => Err("the provider did not accept the code".to_owned()),
-        Granted::User { claims, more } => {
-            check(claims, config, role, nonce, now_s(ctx)).and_then(|()| {
-                let mut all = more.clone();
-                all.extend(claims.clone());
-                check_bounds(&all, role).map(|()| all)
-            })
-        }
+        Granted::Refused => return Err(refused(ctx, "the provider did not accept the code")),
+        Granted::User {
+            claims,
+            more,
+            access_token,
+        } => (claims, more, access_token),
     };
-    checked.map_err(|why| refused(ctx, &why))
+    let mut all = more.clone();
+    all.extend(claims.clone());
+    check(claims, config, role, nonce, now_s(ctx))
+        .and_then(|()| check_bounds(&all, role))
+        .map_err(|why| refused(ctx, &why))?;
+    let ca_pem = &config.discovery_ca_pem;
+    config
+        .provider
+        .add_groups(ctx, &mut all, role, access_token, ca_pem)?;
+    Ok(all)
 }
 
 /// Checks an ID token as OpenID Connect demands.
@@ -482,16 +489,16 @@ fn check(
 /// Issues the token and marks the state as used, in one transaction.
 fn finish(
     ctx: &mut Context<'_>,
-    attempt: Attempt,
+    attempt: &Attempt,
     role: &Role,
     claims: &Claims,
 ) -> Result<Reply, Refusal> {
-    let user = User::of(claims, role).map_err(|why| refused(ctx, &why))?;
-    check_strictly(claims, role)?;
+    let config = Config::load(ctx)?;
+    let reply = admit(ctx, &config, attempt.role.clone(), role, claims)?;
     let name = attempt.record(ctx);
     let claims = String::new();
     ctx.txn.store(&name, &Used { claims })?;
-    Ok(admitted(ctx, attempt.role, role, user))
+    Ok(reply)
 }
 
 /// Asks whether the user has started the login: whoever did gets the token. The link contains the code, which only this browser

@@ -13,9 +13,12 @@ const SKEW_S: i64 = 60;
 /// Default validity of tokens without `exp`, and of tokens with nothing else, in seconds.
 const UNSTATED_S: i64 = 150;
 /// Maximum number of groups in the groups claim of a JWT. Every login looks up all of them.
-const GROUPS_MAX: usize = 500;
+const GROUPS_MAX: usize = 10_000;
 /// Maximum size of a user or group name in a JWT claim in bytes.
 const NAME_BYTES_MAX: usize = 512;
+
+/// The [`Reason`] for a token whose time is over.
+pub(super) const EXPIRED: &str = "the token has expired";
 
 /// Why a token is refused.
 pub(super) type Reason = String;
@@ -94,7 +97,7 @@ pub(super) fn check_times(claims: &Claims, role: &Role, now_s: i64) -> Result<()
         .ok_or("the token has none of the claims exp, nbf and iat")?;
     let until = expires.unwrap_or(from + leeway(role.expiration_leeway_s, UNSTATED_S));
     if now_s > until + skew {
-        return Err("the token has expired".to_owned());
+        return Err(EXPIRED.to_owned());
     }
     if now_s < from.max(issued.unwrap_or(from)) - skew {
         return Err("the token is not valid yet".to_owned());
@@ -169,7 +172,12 @@ pub(super) struct User {
 }
 
 impl User {
-    pub(super) fn of(claims: &Claims, role: &Role) -> Result<Self, Reason> {
+    /// `separator` is for providers that send all groups in one string.
+    pub(super) fn of(
+        claims: &Claims,
+        role: &Role,
+        separator: Option<char>,
+    ) -> Result<Self, Reason> {
         let claim = role.user_claim.as_str();
         let found = if role.user_claim_json_pointer {
             find(claims, claim)
@@ -184,25 +192,39 @@ impl User {
             "" => None,
             claim => find(claims, claim).filter(|groups| !groups.is_null()),
         };
-        let groups = groups.map(items).unwrap_or_default();
-        if groups.len() > GROUPS_MAX {
-            return Err(format!("the user has more than {GROUPS_MAX} groups"));
+        let groups: Option<Vec<&str>> = match (groups, separator) {
+            (Some(Json::String(all)), Some(separator)) => Some(all.split(separator).collect()),
+            _ => groups
+                .map(items)
+                .unwrap_or_default()
+                .iter()
+                .map(Json::as_str)
+                .collect(),
+        };
+        let mut groups = groups.ok_or("the claim with the groups is no list of names")?;
+        groups.retain(|group| !group.is_empty());
+        if !groups.iter().all(is_name) {
+            return Err(format!(
+                "the name of a group is longer than {NAME_BYTES_MAX} bytes"
+            ));
         }
-        let groups = groups.iter().map(|group| group.as_str().filter(is_name));
-        let groups: Option<Vec<String>> = groups.map(|group| group.map(str::to_owned)).collect();
-        let mut metadata = Vec::new();
-        for (claim, key) in &role.claim_mappings {
-            match find(claims, claim).and_then(scalar) {
-                Some(value) => metadata.push((key.clone(), value)),
-                None if claim.starts_with('/') => return Err(format!("claim {claim} is missing")),
-                None => {}
-            }
-        }
+        let mapped =
+            |(claim, key): &(String, String)| Some((key.clone(), scalar(find(claims, claim)?)?));
         Ok(Self {
             name: name.to_owned(),
-            groups: groups.ok_or("the claim with the groups is no list of names")?,
-            metadata,
+            groups: groups.into_iter().map(str::to_owned).collect(),
+            metadata: role.claim_mappings.iter().filter_map(mapped).collect(),
         })
+    }
+
+    /// Only a user whom the role admits gets this error, so it can name the limit.
+    pub(super) fn check_size(&self) -> Result<(), Refusal> {
+        if self.groups.len() > GROUPS_MAX {
+            return Err(Refusal::Invalid(format!(
+                "the user has more than {GROUPS_MAX} groups; have the identity provider send fewer"
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -290,7 +312,7 @@ mod tests {
             claim_mappings: vec![("mail".to_owned(), "email".to_owned())],
             ..Role::default()
         };
-        let user = |json: Json| User::of(&claims(json), &role);
+        let user = |json: Json| User::of(&claims(json), &role, None);
         let alice = json!({ "sub": "alice", "realm": { "groups": ["a", "b"] }, "mail": "a@b" });
         let alice = user(alice).unwrap();
         assert_eq!((alice.name.as_str(), alice.groups.len()), ("alice", 2));

@@ -1,9 +1,11 @@
 //! The configuration: whose tokens are accepted, and this server's registration at the identity provider.
 
 use super::lookups::{Check, Discover, Source};
+use super::provider::ProviderConfig;
 use crate::fields::{flag, list, public, text};
-use crate::requests::texts;
-use holdfast_barrier::{Name, Stored};
+use crate::requests::{pem_list, texts};
+use crate::written::Written;
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::documents::Document;
 use holdfast_connectors::jwt::{ALGORITHMS, Keys, check_public_keys};
 use holdfast_connectors::oidc::Provider;
@@ -11,37 +13,24 @@ use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route, join,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
 static FIELDS: [Field; OWN.len() + REFUSED.len()] = join(OWN, REFUSED);
 
-const REFUSED: [Field; 3] = [
-    Field::refused(
-        "provider_config",
-        FieldKind::TextMap,
-        "{}",
-        "Groups are read only from the token and the UserInfo endpoint.",
-    )
-    .public(),
-    Field::refused(
-        "jwks_pairs",
-        FieldKind::Any,
-        "[]",
-        "Use `jwks_url`, with one mount for each key set.",
-    )
-    .public(),
-    Field::refused(
-        "unsupported_critical_cert_extensions",
-        FieldKind::TextList,
-        "[]",
-        "Certificates with unknown critical extensions are always rejected.",
-    )
-    .public(),
-];
+/// Maximum number of key sets in `jwks_pairs`. A login may have to try all of them.
+const KEY_SETS_MAX: usize = 256;
 
-const OWN: [Field; 14] = [
+const REFUSED: [Field; 1] = [Field::refused(
+    "unsupported_critical_cert_extensions",
+    FieldKind::TextList,
+    "[]",
+    "Certificates with unknown critical extensions are always rejected.",
+)
+.public()];
+
+const OWN: [Field; 16] = [
     text(
         "oidc_discovery_url",
         "Issuer: the provider's URL without .well-known/openid-configuration.",
@@ -60,6 +49,16 @@ const OWN: [Field; 14] = [
     list("oidc_response_types", "Only code is supported."),
     text("jwks_url", "URL of a JSON Web Key Set."),
     text("jwks_ca_pem", "CA certificates for jwks_url (PEM)."),
+    public(
+        "jwks_pairs",
+        FieldKind::Any,
+        "Several key sets: a list of objects with jwks_url and, optionally, jwks_ca_pem.",
+    ),
+    Field::new(
+        "provider_config",
+        FieldKind::Any,
+        "How the provider sends groups. `provider` is azure (optionally with fetch_groups), ibmisam or secureauth.",
+    ),
     list(
         "jwt_validation_pubkeys",
         "Public keys or certificates (PEM).",
@@ -99,7 +98,7 @@ pub(super) static ROUTES: &[Route] = &[Route::new(
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Config {
     discovery_url: String,
-    discovery_ca_pem: String,
+    pub(super) discovery_ca_pem: String,
     pub(super) client_id: String,
     client_secret: String,
     pub(super) form_post: bool,
@@ -112,10 +111,57 @@ pub(super) struct Config {
     /// Unused; part of the stored format.
     provider_config: Vec<(String, String)>,
     namespace_in_state: bool,
+    jwks_pairs: Vec<KeySet>,
+    pub(super) provider: ProviderConfig,
+    written: Written,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["jwks_pairs", "provider", "written"],
+    }];
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct KeySet {
+    url: String,
+    ca_pem: Option<String>,
+}
+
+impl KeySet {
+    fn parse_all(given: Option<&Json>) -> Result<Vec<Self>, Refusal> {
+        let pairs = match given {
+            Some(Json::Array(pairs)) => pairs.as_slice(),
+            Some(one) if one != "" => std::slice::from_ref(one),
+            _ => &[],
+        };
+        let parse = |pair: &Json| {
+            let ca_pem = match &pair["jwks_ca_pem"] {
+                Json::Null => None,
+                pem => Some(pem.as_str()?.to_owned()),
+            };
+            let url = pair["jwks_url"].as_str()?.to_owned();
+            Some(Self { url, ca_pem })
+        };
+        let sets: Option<Vec<Self>> = pairs.iter().map(parse).collect();
+        let sets = sets.filter(|sets| sets.len() <= KEY_SETS_MAX);
+        sets.ok_or_else(|| {
+            let text = format!(
+                "invalid jwks_pairs: must be at most {KEY_SETS_MAX} objects with jwks_url and jwks_ca_pem"
+            );
+            Refusal::field("jwks_pairs", &text)
+        })
+    }
+
+    fn show(&self) -> Json {
+        let mut shown = json!({ "jwks_url": self.url });
+        if let Some(pem) = &self.ca_pem {
+            shown["jwks_ca_pem"] = pem.as_str().into();
+        }
+        shown
+    }
 }
 
 fn stored_name(ctx: &Context<'_>) -> Name {
@@ -157,85 +203,154 @@ impl Config {
     }
 
     /// Where the keys for tokens come from.
-    pub(super) fn source(&self) -> Source {
+    pub(super) fn sources(&self) -> Vec<Source> {
+        let set = |url: &str, ca_pem: &str| {
+            Source::Keys(Keys::Set(Document {
+                url: url.to_owned(),
+                ca_pem: ca_pem.to_owned(),
+            }))
+        };
         if !self.discovery_url.is_empty() {
-            return Source::Provider(self.issuer_as_provider());
+            vec![Source::Provider(self.issuer_as_provider())]
+        } else if !self.jwks_url.is_empty() {
+            vec![set(&self.jwks_url, &self.jwks_ca_pem)]
+        } else if self.jwks_pairs.is_empty() {
+            vec![Source::Keys(Keys::Pem(self.public_keys.clone()))]
+        } else {
+            let pairs = self.jwks_pairs.iter();
+            pairs
+                .map(|pair| set(&pair.url, pair.ca_pem.as_deref().unwrap_or_default()))
+                .collect()
         }
-        if self.jwks_url.is_empty() {
-            return Source::Keys(Keys::Pem(self.public_keys.clone()));
-        }
-        Source::Keys(Keys::Set(Document {
-            url: self.jwks_url.clone(),
-            ca_pem: self.jwks_ca_pem.clone(),
-        }))
     }
 
-    fn of(call: &Call) -> Result<Self, Refusal> {
-        let text = |name| call.fields.text(name).unwrap_or_default().trim().to_owned();
+    /// The configuration in a request. Only `namespace_in_state` outlasts a write.
+    fn of(call: &Call, provider: ProviderConfig, known: Option<&Self>) -> Result<Self, Refusal> {
+        let exact = |name| call.fields.text(name).unwrap_or_default();
+        let text = |name| exact(name).trim().to_owned();
         let list = |name| Ok::<_, Refusal>(texts(&call.fields, name)?.unwrap_or_default());
+        let response_types = list("oidc_response_types")?;
+        if response_types.iter().any(|kind| kind != "code") {
+            return Err(Refusal::field("oidc_response_types", "must be code"));
+        }
+        let mut written = Written::default();
+        if !response_types.is_empty() {
+            written.set("oidc_response_types", Some(response_types.into()));
+        }
+        if text("oidc_response_mode") == "query" {
+            written.set("oidc_response_mode", Some("query".into()));
+        }
+        let namespace_in_state = call.fields.boolean("namespace_in_state");
         let config = Self {
             discovery_url: text("oidc_discovery_url"),
-            discovery_ca_pem: text("oidc_discovery_ca_pem"),
+            discovery_ca_pem: exact("oidc_discovery_ca_pem").to_owned(),
             client_id: text("oidc_client_id"),
             client_secret: text("oidc_client_secret"),
             form_post: match text("oidc_response_mode").as_str() {
                 "" | "query" => false,
                 "form_post" => true,
                 _ => {
-                    let what = "must be query or form_post";
+                    let what = "must be query or form_post (invalid response_mode)";
                     return Err(Refusal::field("oidc_response_mode", what));
                 }
             },
             jwks_url: text("jwks_url"),
-            jwks_ca_pem: text("jwks_ca_pem"),
-            public_keys: list("jwt_validation_pubkeys")?,
+            jwks_ca_pem: exact("jwks_ca_pem").to_owned(),
+            public_keys: pem_list(&call.fields, "jwt_validation_pubkeys")?,
             bound_issuer: text("bound_issuer"),
             algorithms: list("jwt_supported_algs")?,
             default_role: text("default_role"),
             provider_config: Vec::new(),
-            namespace_in_state: call.fields.boolean("namespace_in_state").unwrap_or(true),
+            namespace_in_state: namespace_in_state
+                .unwrap_or_else(|| known.is_none_or(|known| known.namespace_in_state)),
+            jwks_pairs: KeySet::parse_all(call.fields.json("jwks_pairs"))?,
+            provider,
+            written,
         };
+        config.check()?;
+        Ok(config)
+    }
+
+    fn check(&self) -> Result<(), Refusal> {
+        let has_pairs = !self.jwks_pairs.is_empty();
         let sources = [
-            !config.discovery_url.is_empty(),
-            !config.jwks_url.is_empty(),
-            !config.public_keys.is_empty(),
+            !self.discovery_url.is_empty(),
+            !self.jwks_url.is_empty(),
+            !self.public_keys.is_empty(),
+            has_pairs,
         ];
         if sources.iter().filter(|given| **given).count() != 1 {
-            let text = "exactly one of 'jwt_validation_pubkeys', 'jwks_url' or 'oidc_discovery_url' must be set";
+            let text = "exactly one of 'jwt_validation_pubkeys', 'jwks_url', 'jwks_pairs' or 'oidc_discovery_url' must be set";
             return Err(Refusal::Invalid(text.to_owned()));
         }
-        check_public_keys(&config.public_keys)
-            .map_err(|why| Refusal::field("jwt_validation_pubkeys", &why))?;
-        for (field, pem) in [
-            ("oidc_discovery_ca_pem", &config.discovery_ca_pem),
-            ("jwks_ca_pem", &config.jwks_ca_pem),
-        ] {
-            holdfast_keys::check_ca_pem(pem)
-                .map_err(|why| Refusal::field(field, &why.to_string()))?;
+        // A public client has an ID but no secret.
+        if self.client_id.is_empty() && !self.client_secret.is_empty() {
+            let text = "both 'oidc_client_id' and 'oidc_client_secret' must be set for OIDC";
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
+        if !self.client_id.is_empty() && self.discovery_url.is_empty() {
+            let text = "'oidc_discovery_url' must be set for OIDC";
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
+        if has_pairs && !self.jwks_ca_pem.is_empty() {
+            let text = "CA PEMs must be provided as part of the 'jwks_pairs'";
+            return Err(Refusal::field("jwks_ca_pem", text));
+        }
+        if has_pairs && !self.bound_issuer.is_empty() {
+            let text = "is not supported for use with 'jwks_pairs'; bind `iss` in the bound_claims of roles";
+            return Err(Refusal::field("bound_issuer", text));
+        }
+        check_public_keys(&self.public_keys).map_err(|why| {
+            Refusal::field(
+                "jwt_validation_pubkeys",
+                &format!("{why} (error parsing public key)"),
+            )
+        })?;
+        let of_pairs = self
+            .jwks_pairs
+            .iter()
+            .filter_map(|pair| pair.ca_pem.as_ref());
+        let own = [
+            ("oidc_discovery_ca_pem", &self.discovery_ca_pem),
+            ("jwks_ca_pem", &self.jwks_ca_pem),
+        ];
+        for (field, pem) in own
+            .into_iter()
+            .chain(of_pairs.map(|pem| ("jwks_ca_pem", pem)))
+        {
+            holdfast_keys::check_ca_pem(pem.trim())
+                .map_err(|why| Refusal::field(field, &format!("{why} (error checking {field})")))?;
         }
         let known = |name: &String| ALGORITHMS.contains(&name.as_str());
-        if !config.algorithms.iter().all(known) {
-            let what = format!("must be some of {}", ALGORITHMS.join(", "));
+        if !self.algorithms.iter().all(known) {
+            let what = format!(
+                "must be some of {} (invalid jwt_supported_algs)",
+                ALGORITHMS.join(", ")
+            );
             return Err(Refusal::field("jwt_supported_algs", &what));
         }
-        if list("oidc_response_types")?
-            .iter()
-            .any(|kind| kind != "code")
-        {
-            return Err(Refusal::field("oidc_response_types", "must be code"));
-        }
-        Ok(config)
+        Ok(())
     }
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let config = Config::of(call)?;
     let mut reply = Reply::none();
-    if let Some(why) = &*ctx.lookup(&Check(config.source()))? {
-        let text = if config.jwks_url.is_empty() {
-            format!("error checking oidc discovery URL: {why}")
-        } else {
+    let provider = match ProviderConfig::parse(call.fields.json("provider_config")) {
+        Err(why) if ctx.settings.compatibility.ignore_unsupported_fields => {
+            reply = reply.warn(format!("provider_config was ignored: {why}"));
+            ProviderConfig::default()
+        }
+        parsed => parsed?,
+    };
+    let name = stored_name(ctx);
+    let known = ctx.txn.load::<Config>(&name)?;
+    let mut config = Config::of(call, provider, known.as_deref())?;
+    config.written.fit_format(ctx)?;
+    if let Some(why) = &*ctx.lookup(&Check(config.sources()))? {
+        let text = if config.discovery_url.is_empty() {
             format!("error checking jwks URL: {why}")
+        } else {
+            format!("error checking oidc discovery URL: {why}")
         };
         if !call.fields.boolean("skip_jwks_validation").unwrap_or(false) {
             return Err(Refusal::Invalid(text));
@@ -251,13 +366,13 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         reply = reply.warn(text);
     }
     if [&config.discovery_url, &config.jwks_url]
-        .iter()
+        .into_iter()
+        .chain(config.jwks_pairs.iter().map(|pair| &pair.url))
         .any(|url| url.starts_with("http://"))
     {
         reply =
             reply.warn("The URL uses plain HTTP: who controls the network can log in as anyone.");
     }
-    let name = stored_name(ctx);
     ctx.txn.store(&name, &config)?;
     Ok(reply)
 }
@@ -278,7 +393,11 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         "jwt_supported_algs": config.algorithms,
         "default_role": config.default_role,
         "namespace_in_state": config.namespace_in_state,
+        "jwks_pairs": config.jwks_pairs.iter().map(KeySet::show).collect::<Json>(),
+        "provider_config": config.provider.show(),
     });
     InertFields::default().show(&REFUSED, &mut shown);
-    Ok(Reply::json(shown))
+    let mut reply = Reply::json(shown);
+    config.written.show(reply.data.get_or_insert_default(), &[]);
+    Ok(reply)
 }

@@ -1,9 +1,11 @@
 //! Questions to identity providers.
 
-use holdfast_connectors::http::Error;
+use holdfast_connectors::http::{Error, Request};
 use holdfast_connectors::jwt::{self, Claims, Keys};
 use holdfast_connectors::oidc::{Device, Grant, Granted, Metadata, Provider};
 use holdfast_contract::{BoxFuture, Lookup, LookupError, Work};
+use serde::Deserialize;
+use serde_json::json;
 use zeroize::Zeroizing;
 
 /// Where the keys for tokens come from.
@@ -33,7 +35,7 @@ fn unavailable(error: Error) -> LookupError {
 #[derive(Clone, PartialEq)]
 pub(super) struct Verify {
     pub(super) token: Zeroizing<String>,
-    pub(super) source: Source,
+    pub(super) sources: Vec<Source>,
     pub(super) algorithms: Vec<String>,
 }
 
@@ -43,16 +45,26 @@ impl Lookup for Verify {
 
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
         Box::pin(async {
-            let keys = self.source.keys().await.map_err(unavailable)?;
-            let verified = jwt::verify(&self.token, &keys, &self.algorithms).await;
-            verified.map_err(unavailable)
+            // A key set that is unavailable must not keep the users of the others out.
+            let mut result = Ok(None);
+            for source in &self.sources {
+                let verified = async {
+                    jwt::verify(&self.token, &source.keys().await?, &self.algorithms).await
+                };
+                match verified.await {
+                    Ok(Some(claims)) => return Ok(Some(claims)),
+                    Ok(None) => {}
+                    Err(why) => result = Err(unavailable(why)),
+                }
+            }
+            result
         })
     }
 }
 
 /// Whether the keys can be fetched; otherwise the reason, for the operator who configures them.
 #[derive(Clone, PartialEq)]
-pub(super) struct Check(pub(super) Source);
+pub(super) struct Check(pub(super) Vec<Source>);
 
 impl Lookup for Check {
     type Answer = Option<String>;
@@ -60,11 +72,16 @@ impl Lookup for Check {
 
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
         Box::pin(async {
-            let found = match self.0.keys().await {
-                Ok(Keys::Set(document)) => document.find(|_| Some(())).await.map(drop),
-                found => found.map(drop),
-            };
-            Ok(found.err().map(|why| why.to_string()))
+            for source in &self.0 {
+                let found = match source.keys().await {
+                    Ok(Keys::Set(document)) => document.find(|_| Some(())).await.map(drop),
+                    found => found.map(drop),
+                };
+                if let Err(why) = found {
+                    return Ok(Some(why.to_string()));
+                }
+            }
+            Ok(None)
         })
     }
 }
@@ -105,5 +122,34 @@ impl Lookup for StartDevice {
 
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
         Box::pin(async { self.0.device(&self.1).await.map_err(unavailable) })
+    }
+}
+
+/// The IDs of a user's groups, from Microsoft Graph.
+#[derive(Clone, PartialEq)]
+pub(super) struct MemberObjects {
+    pub(super) url: String,
+    pub(super) access_token: Zeroizing<String>,
+    pub(super) ca_pem: String,
+}
+
+impl Lookup for MemberObjects {
+    type Answer = Vec<String>;
+    const WORK: Work = Work::Network;
+
+    fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
+        #[derive(Deserialize)]
+        struct Groups {
+            value: Vec<String>,
+        }
+        Box::pin(async {
+            let request = Request::post(&self.url)
+                .trust(&self.ca_pem)
+                .bearer(&self.access_token)
+                .json(&json!({ "securityEnabledOnly": false }));
+            let answer = request.send().await;
+            let groups = answer.and_then(|answer| answer.successful()?.json::<Groups>());
+            Ok(groups.map_err(unavailable)?.value)
+        })
     }
 }

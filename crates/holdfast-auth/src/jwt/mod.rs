@@ -1,19 +1,20 @@
 //! JWT and OIDC: services log in with a signed token, people with a browser at their identity provider.
 //!
 //! `jwt` and `oidc` are two names of one method. The type of a role decides how its users log in. Tokens are refused
-//! with one text for all reasons; the reason is in this node's log. Only a token that a setting of the role would admit
-//! learns the name of that setting.
+//! with one text for all reasons; the reason is in this node's log. Only a token with a valid signature learns that it
+//! has expired, and only one that a setting of the role would admit learns the name of that setting.
 
 mod browser;
 mod claims;
 mod config;
 mod lookups;
+mod provider;
 mod role;
 
-use crate::fields::{inert_secret, public};
+use crate::fields::public;
 use crate::requests::{display_name, log_refused};
 use crate::short;
-use claims::{Reason, User, check_bounds, check_strictly, check_times};
+use claims::{EXPIRED, Reason, User, check_bounds, check_strictly, check_times};
 use config::Config;
 use holdfast_connectors::jwt::Claims;
 use holdfast_contract::{
@@ -52,9 +53,10 @@ static ROUTES: &[Route] = &[Route::new(
     &[
         ROLE,
         Field::new("jwt", FieldKind::Text, "The JWT."),
-        inert_secret(
+        Field::new(
             "distributed_claim_access_token",
-            "Only `provider_config` uses it, which is not supported.",
+            FieldKind::Text,
+            "Access token with which the provider `azure` fetches the user's groups.",
         ),
     ],
     &[Method::write(login)],
@@ -68,7 +70,11 @@ const ROLE: Field = public(
 );
 
 /// The answer to every token that is not accepted.
-const REFUSED: &str = "error validating token: the token is not valid for this role";
+const REFUSED: &str =
+    "error validating token: the role could not be found, or the token is not valid for this role";
+/// The answer to an expired token, whether the role exists or not.
+const REFUSED_AS_EXPIRED: &str =
+    "error validating token: token is expired, so it is not valid for this role";
 
 fn refused(ctx: &Context<'_>, why: &str) -> Refusal {
     log_refused(ctx, why);
@@ -95,25 +101,29 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     // Verified before the role is read, so that the time does not reveal which roles exist.
     let claims = ctx.lookup(&Verify {
         token: Zeroizing::new(token.to_owned()),
-        source: config.source(),
+        sources: config.sources(),
         algorithms: config.algorithms.clone(),
     })?;
     let role = role::load(ctx, &name)?.filter(|role| !role.oidc);
-    let now_s = now_s(ctx);
-    let checked = match (&*claims, &role) {
-        (None, _) => Err("no key has signed the token".to_owned()),
-        (_, None) => Err("there is no such role of type jwt".to_owned()),
-        (Some(claims), Some(role)) => check(claims, &config, role, now_s)
-            .and_then(|()| User::of(claims, role))
-            .map(|user| (user, role, claims)),
+    let Some(mut claims) = (*claims).clone() else {
+        return Err(refused(ctx, "no key has signed the token"));
     };
-    match checked {
-        Ok((user, role, claims)) => {
-            check_strictly(claims, role)?;
-            Ok(admitted(ctx, name, role, user))
-        }
-        Err(why) => Err(refused(ctx, &why)),
-    }
+    let checked = match &role {
+        Some(role) => check(&claims, &config, role, now_s(ctx)).map(|()| role),
+        None => check_times(&claims, &Role::default(), now_s(ctx))
+            .and(Err("there is no such role of type jwt".to_owned())),
+    };
+    let role = checked.map_err(|why| match refused(ctx, &why) {
+        _ if why == EXPIRED => Refusal::Invalid(REFUSED_AS_EXPIRED.to_owned()),
+        refusal => refusal,
+    })?;
+    let access_token = call.fields.text("distributed_claim_access_token");
+    let access_token = access_token.unwrap_or_default().trim();
+    let ca_pem = &config.discovery_ca_pem;
+    config
+        .provider
+        .add_groups(ctx, &mut claims, role, access_token, ca_pem)?;
+    admit(ctx, &config, name, role, &claims)
 }
 
 fn now_s(ctx: &Context<'_>) -> i64 {
@@ -134,10 +144,21 @@ fn check(claims: &Claims, config: &Config, role: &Role, now_s: i64) -> Result<()
     check_bounds(claims, role)
 }
 
-fn admitted(ctx: &Context<'_>, name: String, role: &Role, user: User) -> Reply {
+/// The login for claims that are within the role's bounds.
+fn admit(
+    ctx: &Context<'_>,
+    config: &Config,
+    name: String,
+    role: &Role,
+    claims: &Claims,
+) -> Result<Reply, Refusal> {
+    let user = User::of(claims, role, config.provider.separator());
+    let user = user.map_err(|why| refused(ctx, &why))?;
+    check_strictly(claims, role)?;
+    user.check_size()?;
     let mut metadata = user.metadata;
     metadata.push(("role".to_owned(), name.clone()));
-    Reply::login(Login {
+    Ok(Reply::login(Login {
         display_name: display_name(ctx, &user.name),
         alias: user.name,
         groups: user.groups,
@@ -146,7 +167,7 @@ fn admitted(ctx: &Context<'_>, name: String, role: &Role, user: User) -> Reply {
         settings: role.settings.clone(),
         custom_metadata: role.alias_metadata.pairs(),
         ..Login::default()
-    })
+    }))
 }
 
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {

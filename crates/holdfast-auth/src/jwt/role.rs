@@ -1,8 +1,11 @@
 //! Roles: whose tokens are accepted, and the settings of the tokens that they get.
 
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text};
-use crate::requests::{list_roles, texts};
+use crate::fields::{
+    CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text, update_settings,
+};
+use crate::requests::{list_roles, role_stored, texts};
 use crate::short;
+use crate::written::Written;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
@@ -12,10 +15,22 @@ use holdfast_contract::{
 use holdfast_types::parse_duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The cluster format from which roles store the JSON types of `bound_claims`.
 const TYPED_CLAIMS: u32 = 3;
+
+/// Maximum leeway of a JWT role in seconds (ten years).
+const LEEWAY_S_MAX: i64 = 3650 * 86_400;
+
+const NULLABLE: &[&str] = &[
+    "allowed_redirect_uris",
+    "bound_audiences",
+    "bound_claims",
+    "claim_mappings",
+    "oidc_scopes",
+];
 
 const NAME: Field = public("name", FieldKind::Name, "Name of the role.").in_path();
 
@@ -168,19 +183,26 @@ pub(super) struct Role {
     pub(super) bound_claims_as_text: bool,
     pub(super) groups_claim_optional: bool,
     pub(super) alias_metadata: CustomMetadata,
+    pub(super) written: Written,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &[
-            "typed_claims",
-            "bound_claims_as_text",
-            "groups_claim_optional",
-            "alias_metadata",
-        ],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &[
+                "typed_claims",
+                "bound_claims_as_text",
+                "groups_claim_optional",
+                "alias_metadata",
+            ],
+        },
+        Appended {
+            format: 4,
+            members: &["written"],
+        },
+    ];
 }
 
 impl Bound {
@@ -261,20 +283,23 @@ impl Role {
 
     fn update(&mut self, call: &Call) -> Result<(), Refusal> {
         let fields = &call.fields;
-        self.settings.update(fields)?;
+        update_settings(&mut self.settings, fields)?;
         self.alias_metadata.update(fields)?;
         match fields.text("role_type") {
             None => {}
             Some("" | "oidc") => self.oidc = true,
             Some("jwt") => self.oidc = false,
-            Some(_) => return Err(Refusal::field("role_type", "must be oidc or jwt")),
+            Some(_) => {
+                let text = "must be oidc or jwt (invalid 'role_type')";
+                return Err(Refusal::field("role_type", text));
+            }
         }
         match fields.text("bound_claims_type") {
             None => {}
             Some("" | "string") => self.glob = false,
             Some("glob") => self.glob = true,
             Some(_) => {
-                let text = "must be string or glob";
+                let text = "must be string or glob (invalid 'bound_claims_type')";
                 return Err(Refusal::field("bound_claims_type", text));
             }
         }
@@ -308,7 +333,7 @@ impl Role {
             *flag = fields.boolean(name).unwrap_or(*flag);
         }
         if let Some(mappings) = fields.text_map("claim_mappings") {
-            self.claim_mappings = mappings.to_vec();
+            self.claim_mappings = distinct(mappings)?;
         }
         self.update_times(fields)?;
         self.check()
@@ -330,7 +355,7 @@ impl Role {
         ] {
             if let Some(text) = fields.text(name) {
                 *seconds = leeway(text).ok_or_else(|| {
-                    Refusal::field(name, "must be a duration of at most a day, 0 or -1")
+                    Refusal::field(name, "must be a duration of at most ten years, 0 or -1")
                 })?;
             }
         }
@@ -338,17 +363,29 @@ impl Role {
     }
 }
 
-/// Seconds; 0 is the default, -1 none.
+/// Seconds; 0 is the default, a negative number none.
 fn leeway(text: &str) -> Option<i64> {
+    let seconds = |text: &str| {
+        let seconds = i64::try_from(parse_duration(text).ok()?.as_secs()).ok()?;
+        (seconds <= LEEWAY_S_MAX).then_some(seconds)
+    };
     match text.trim() {
         "" => Some(0),
-        text if text.starts_with('-') => Some(-1),
-        text => {
-            let seconds = parse_duration(text).ok()?.as_secs();
-            i64::try_from(seconds)
-                .ok()
-                .filter(|seconds| *seconds <= 86_400)
+        text => match text.strip_prefix('-') {
+            Some(rest) => Some(-seconds(rest)?.max(1)),
+            None => seconds(text),
+        },
+    }
+}
+
+fn distinct(mappings: &[(String, String)]) -> Result<Vec<(String, String)>, Refusal> {
+    let mut keys = BTreeSet::new();
+    match mappings.iter().find(|(_, key)| !keys.insert(key)) {
+        Some((_, key)) => {
+            let text = format!("multiple keys are mapped to metadata key {key:?}");
+            Err(Refusal::field("claim_mappings", &text))
         }
+        None => Ok(mappings.to_vec()),
     }
 }
 
@@ -395,9 +432,15 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     );
     role.update_bound_claims(&call.fields, ctx.txn.format()?)?;
     role.update(call)?;
+    role.written.keep_empty(&call.fields, NULLABLE);
+    role.written.update(ctx, &call.fields, &role.settings)?;
     let stored = stored_name(ctx, name);
     ctx.txn.store(&stored, &role)?;
-    Ok(Reply::none())
+    let reply = role_stored(ctx, &role.settings);
+    if role.verbose {
+        return Ok(reply.warn("verbose_oidc_logging has no effect: claims are never logged"));
+    }
+    Ok(reply)
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -436,7 +479,9 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "verbose_oidc_logging": role.verbose,
         "oidc_disable_confirmation": role.unconfirmed,
     }));
-    role.settings.show(reply.data.get_or_insert_default());
-    role.alias_metadata.show(reply.data.get_or_insert_default());
+    let data = reply.data.get_or_insert_default();
+    role.settings.show(data);
+    role.alias_metadata.show(data);
+    role.written.show(data, NULLABLE);
     Ok(reply)
 }

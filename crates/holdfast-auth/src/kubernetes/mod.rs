@@ -5,9 +5,12 @@
 
 mod annotations;
 
-use crate::fields::{CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text};
-use crate::requests::{display_name, list_roles, log_refused, texts};
+use crate::fields::{
+    CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text, update_settings,
+};
+use crate::requests::{display_name, list_roles, log_refused, pem_list, role_stored, texts};
 use crate::short;
+use crate::written::Written;
 use annotations::Annotations;
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_connectors::http::{Error, is_ca_pem};
@@ -33,13 +36,15 @@ pub(crate) static KUBERNETES: Kind = Kind::new(
 )
 .renew_login(renew);
 
+const SELECTOR: &str = "bound_service_account_namespace_selector";
+
 const ROLE: Field = public("name", FieldKind::Name, "Name of the role.").in_path();
 
 static CONFIG: [Field; 8] = [
     text("kubernetes_host", "URL of the API server."),
     text(
         "kubernetes_ca_cert",
-        "CA certificates of the API server (PEM). By default those of the pod in which this server runs.",
+        "CA certificates of the API server (PEM). By default those of the pod in which this server runs, or else of the operating system.",
     ),
     Field::new(
         "token_reviewer_jwt",
@@ -170,14 +175,21 @@ struct Role {
     alias_is_name: bool,
     settings: TokenSettings,
     alias_metadata: CustomMetadata,
+    written: Written,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["alias_metadata"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["alias_metadata"],
+        },
+        Appended {
+            format: 4,
+            members: &["written"],
+        },
+    ];
 }
 
 fn config_name(ctx: &Context<'_>) -> Name {
@@ -209,7 +221,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         host: text("kubernetes_host"),
         ca_pem: text("kubernetes_ca_cert"),
         reviewer: text("token_reviewer_jwt").trim().to_owned(),
-        pem_keys: texts(&call.fields, "pem_keys")?.unwrap_or_default(),
+        pem_keys: pem_list(&call.fields, "pem_keys")?,
         issuer: text("issuer"),
         any_issuer: call
             .fields
@@ -224,12 +236,8 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if config.host.is_empty() {
         return Err(Refusal::Invalid("no host provided".to_owned()));
     }
-    if config.ca_pem.is_empty() && !config.local {
-        let text = "kubernetes_ca_cert must be given when disable_local_ca_jwt is true";
-        return Err(Refusal::Invalid(text.to_owned()));
-    }
     jwt::check_public_keys(&config.pem_keys).map_err(|why| Refusal::field("pem_keys", &why))?;
-    // Vault stores any text here. One without a usable certificate gets the warning below.
+    // hvac's tests store placeholders here. A text without a certificate gets the warning below.
     if is_ca_pem(&config.ca_pem) {
         holdfast_keys::check_ca_pem(&config.ca_pem)
             .map_err(|why| Refusal::field("kubernetes_ca_cert", &why.to_string()))?;
@@ -271,8 +279,10 @@ fn read_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "audience": role.audience,
         "alias_name_source": source,
     }));
-    role.settings.show(reply.data.get_or_insert_default());
-    role.alias_metadata.show(reply.data.get_or_insert_default());
+    let data = reply.data.get_or_insert_default();
+    role.settings.show(data);
+    role.alias_metadata.show(data);
+    role.written.show(data, &[]);
     Ok(reply)
 }
 
@@ -280,24 +290,31 @@ fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = short("name", call.param("name"))?;
     let known = load_role(ctx, name)?;
     let mut role = known.map_or_else(Role::default, |role| (*role).clone());
-    role.settings.update(&call.fields)?;
+    update_settings(&mut role.settings, &call.fields)?;
     role.alias_metadata.update(&call.fields)?;
     for (list, field) in [
         (&mut role.names, "bound_service_account_names"),
         (&mut role.namespaces, "bound_service_account_namespaces"),
     ] {
         if let Some(given) = texts(&call.fields, field)? {
+            if given.len() > 1 && given.iter().any(|pattern| pattern == "*") {
+                return Err(Refusal::field(field, "can not mix \"*\" with values"));
+            }
             *list = given;
         }
     }
-    if let Some(given) = call.fields.json("bound_service_account_namespace_selector") {
+    if let Some(given) = call.fields.json(SELECTOR) {
         role.selector = Selector::normalised(given).ok_or_else(|| {
             let text = format!(
-                "must be a label selector with matchLabels or matchExpressions ({DOCUMENT_LIMITS})"
+                "must be a label selector with matchLabels or matchExpressions ({DOCUMENT_LIMITS}): \
+                 invalid {SELECTOR:?} configured"
             );
-            Refusal::field("bound_service_account_namespace_selector", &text)
+            Refusal::field(SELECTOR, &text)
         })?;
+        let text = given.as_str().filter(|text| *text != role.selector);
+        role.written.set(SELECTOR, text.map(Json::from));
     }
+    role.written.update(ctx, &call.fields, &role.settings)?;
     if let Some(audience) = call.fields.text("audience") {
         audience.clone_into(&mut role.audience);
     }
@@ -306,7 +323,8 @@ fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         Some("" | "serviceaccount_uid") => role.alias_is_name = false,
         Some("serviceaccount_name") => role.alias_is_name = true,
         Some(_) => {
-            let text = "must be serviceaccount_uid or serviceaccount_name";
+            let text =
+                "must be serviceaccount_uid or serviceaccount_name (invalid alias_name_source)";
             return Err(Refusal::field("alias_name_source", text));
         }
     }
@@ -320,7 +338,12 @@ fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let stored = role_name(ctx, name);
     ctx.txn.store(&stored, &role)?;
-    Ok(Reply::none())
+    let reply = role_stored(ctx, &role.settings);
+    if role.audience.is_empty() {
+        let text = "the role does not have an audience, so it also accepts tokens that are meant for other services";
+        return Ok(reply.warn(text));
+    }
+    Ok(reply)
 }
 
 fn delete_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -2,12 +2,14 @@
 
 use super::template::render;
 use crate::fields::{
-    CustomMetadata, LOGIN_FIELDS, ROTATION_FIELDS, flag, public, show_inert, text,
+    CustomMetadata, LOGIN_FIELDS, ROTATION_FIELDS, enforced, flag, inert_text, public, show_inert,
+    text, update_settings,
 };
+use crate::written::{FORMAT, Written};
 use holdfast_barrier::{Appended, Stored};
-use holdfast_connectors::ldap::{Server, is_url};
+use holdfast_connectors::ldap::{Passwords, Server, is_url};
 use holdfast_contract::{
-    Field, FieldKind, Fields, InertFields, Object, Refusal, TokenSettings, join,
+    Context, Field, FieldKind, Fields, InertFields, Object, Refusal, TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -15,7 +17,7 @@ use std::time::Duration;
 /// Maximum size of a text setting of the LDAP auth method in bytes.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
 
-const OWN: [Field; 28] = [
+const OWN: [Field; 33] = [
     text(
         "url",
         "Comma-separated URLs of the LDAP servers. They are tried in order.",
@@ -114,47 +116,49 @@ const OWN: [Field; 28] = [
         FieldKind::Integer,
         "Number of entries to request at a time; 0 for all.",
     ),
+    flag(
+        "case_sensitive_names",
+        "Distinguish case in the names below `users/` and `groups/`. ACL policies for these paths still ignore it.",
+    ),
+    flag(
+        "use_pre111_group_cn_behavior",
+        "Take a group's name from a DN only if the DN spells `CN` in upper case.",
+    ),
+    enforced(PASSWORD_POLICY),
+    enforced(ROTATION_URL),
+    enforced(SCHEMA),
 ];
 
-/// The inert and refused fields that have no member of their own in [`Config`].
-const UNUSED: [Field; 5 + ROTATION_FIELDS.len()] = join(
-    [
-        Field::refused(
-            "case_sensitive_names",
-            FieldKind::Boolean,
-            "false",
-            "Names of users and groups always ignore case, as in directories.",
-        )
-        .public(),
-        Field::refused(
-            "use_pre111_group_cn_behavior",
-            FieldKind::Boolean,
-            "false",
-            "The attribute type `cn` in a DN always ignores case.",
-        )
-        .public(),
-        Field::inert(
-            "password_policy",
-            FieldKind::Text,
-            "\"\"",
-            "Only root rotation uses it, which is not supported.",
-        ),
-        Field::inert(
-            "rotation_url",
-            FieldKind::Text,
-            "\"\"",
-            "Only root rotation uses it, which is not supported.",
-        ),
-        Field::inert(
-            "schema",
-            FieldKind::Text,
-            "\"openldap\"",
-            "Only root rotation uses it, which is not supported.",
-        ),
-    ],
-    ROTATION_FIELDS,
+const PASSWORD_POLICY: Field = Field::inert(
+    "password_policy",
+    FieldKind::Text,
+    "\"\"",
+    "Password policy for `config/rotate-root`.",
 );
-const SETTINGS: [Field; OWN.len() + UNUSED.len()] = join(OWN, UNUSED);
+const ROTATION_URL: Field = Field::inert(
+    "rotation_url",
+    FieldKind::Text,
+    "\"\"",
+    "URLs of the servers for `config/rotate-root`; by default `url`. Write it together with `bindpass`.",
+);
+const SCHEMA: Field = Field::inert(
+    "schema",
+    FieldKind::Text,
+    "\"openldap\"",
+    "How `config/rotate-root` sets the password: `openldap` (default), `ad` or `racf`.",
+);
+/// The fields that have no member of their own in [`Config`].
+const IN_INERT: [Field; 3 + ROTATION_FIELDS.len()] =
+    join([PASSWORD_POLICY, ROTATION_URL, SCHEMA], ROTATION_FIELDS);
+/// An empty text restores the default of these fields, but is read back as written.
+const EMPTY_IS_DEFAULT: &[&str] = &[
+    "userattr",
+    "userfilter",
+    "groupattr",
+    "groupfilter",
+    "dereference_aliases",
+];
+const SETTINGS: [Field; OWN.len() + ROTATION_FIELDS.len()] = join(OWN, ROTATION_FIELDS);
 pub(super) static FIELDS: [Field; SETTINGS.len() + LOGIN_FIELDS.len()] =
     join(SETTINGS, LOGIN_FIELDS);
 
@@ -196,19 +200,39 @@ pub(super) struct Config {
     allow_missing_user_entry: bool,
     pub(super) alias_metadata: CustomMetadata,
     inert: InertFields,
+    /// `case_sensitive_names`. Earlier releases stored that field without enforcing it.
+    pub(super) case_sensitive: bool,
+    pub(super) use_pre111_group_cn_behavior: bool,
+    /// The last `rotation_url` whose author knew `bindpass`, which is sent there.
+    confirmed_rotation_url: String,
+    /// The password of an unfinished rotation. The directory may have it already.
+    pub(super) next_bindpass: String,
+    written: Written,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &[
-            "enable_samaccountname_login",
-            "allow_missing_user_entry",
-            "alias_metadata",
-            "inert",
-        ],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &[
+                "enable_samaccountname_login",
+                "allow_missing_user_entry",
+                "alias_metadata",
+                "inert",
+            ],
+        },
+        Appended {
+            format: 4,
+            members: &[
+                "case_sensitive",
+                "use_pre111_group_cn_behavior",
+                "confirmed_rotation_url",
+                "next_bindpass",
+                "written",
+            ],
+        },
+    ];
 }
 
 impl Default for Config {
@@ -249,6 +273,11 @@ impl Default for Config {
             allow_missing_user_entry: false,
             alias_metadata: CustomMetadata::default(),
             inert: InertFields::default(),
+            case_sensitive: false,
+            use_pre111_group_cn_behavior: false,
+            confirmed_rotation_url: none(),
+            next_bindpass: none(),
+            written: Written::default(),
         }
     }
 }
@@ -281,8 +310,13 @@ impl Config {
         ]
     }
 
-    fn flags(&mut self) -> [(&'static str, &mut bool); 9] {
+    fn flags(&mut self) -> [(&'static str, &mut bool); 11] {
         [
+            ("case_sensitive_names", &mut self.case_sensitive),
+            (
+                "use_pre111_group_cn_behavior",
+                &mut self.use_pre111_group_cn_behavior,
+            ),
             ("starttls", &mut self.starttls),
             ("insecure_tls", &mut self.insecure_tls),
             ("discoverdn", &mut self.discoverdn),
@@ -309,7 +343,7 @@ impl Config {
     }
 
     /// Changes what the call contains. Empty texts restore the defaults.
-    pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
+    pub(super) fn update(&mut self, ctx: &Context<'_>, fields: &Fields) -> Result<(), Refusal> {
         let before = (self.url.clone(), !self.bindpass.is_empty());
         let mut defaults = Self::default();
         let secrets = self.secrets().into_iter().zip(defaults.secrets());
@@ -319,7 +353,20 @@ impl Config {
         for ((name, target), (_, default)) in self.texts().into_iter().zip(defaults.texts()) {
             update_text(fields, name, target, default)?;
         }
-        fields.check_moved("bindpass", before.1, before.0 != self.url)?;
+        fields.check_moved(
+            "bindpass",
+            before.1,
+            !before.0.eq_ignore_ascii_case(&self.url),
+        )?;
+        if fields.has("bindpass") {
+            self.next_bindpass.clear();
+        }
+        if let Some(url) = fields.text(ROTATION_URL.name)
+            && (fields.has("bindpass") || !before.1)
+            && ctx.txn.format()? >= FORMAT
+        {
+            url.clone_into(&mut self.confirmed_rotation_url);
+        }
         for (name, target) in self.flags() {
             *target = fields.boolean(name).unwrap_or(*target);
         }
@@ -330,10 +377,14 @@ impl Config {
         if let Some(size) = fields.integer("max_page_size") {
             // Vault's clients send -1 for "all".
             self.max_page_size = u32::try_from(size.max(0)).unwrap_or(u32::MAX);
+            self.written
+                .set("max_page_size", (size < 0).then(|| size.into()));
         }
-        self.settings.update(fields)?;
+        update_settings(&mut self.settings, fields)?;
+        self.written.keep_empty(fields, EMPTY_IS_DEFAULT);
+        self.written.update(ctx, fields, &self.settings)?;
         self.alias_metadata.update(fields)?;
-        self.inert.update(&UNUSED, fields);
+        self.inert.update(&IN_INERT, fields);
         self.check()
     }
 
@@ -349,6 +400,10 @@ impl Config {
             if !["tls10", "tls11", "tls12", "tls13"].contains(&version.as_str()) {
                 return Err(Refusal::Invalid(format!("invalid '{name}'")));
             }
+        }
+        if self.tls_max_version < self.tls_min_version {
+            let text = "'tls_max_version' must be greater than or equal to 'tls_min_version'";
+            return Err(Refusal::Invalid(text.to_owned()));
         }
         if self.client_tls_cert.is_empty() != self.client_tls_key.is_empty() {
             let text = "both client_tls_cert and client_tls_key must be set";
@@ -387,6 +442,8 @@ impl Config {
 
     pub(super) fn show(&self) -> Object {
         let mut own = self.clone();
+        own.url.make_ascii_lowercase();
+        own.userattr.make_ascii_lowercase();
         let mut data = Object::new();
         for (name, text) in own.texts() {
             data.insert(name.to_owned(), text.as_str().into());
@@ -400,7 +457,8 @@ impl Config {
         data.insert("max_page_size".to_owned(), self.max_page_size.into());
         self.settings.show(&mut data);
         self.alias_metadata.show(&mut data);
-        show_inert(&self.inert, &UNUSED, &mut data);
+        show_inert(&self.inert, &IN_INERT, &mut data);
+        self.written.show(&mut data, &[]);
         data
     }
 
@@ -424,6 +482,31 @@ impl Config {
             connect_timeout: Duration::from_secs(self.connection_timeout_s),
             timeout: Duration::from_secs(self.request_timeout_s),
         }
+    }
+
+    pub(super) fn password_policy(&self) -> String {
+        inert_text(&self.inert, PASSWORD_POLICY)
+    }
+
+    /// The settings with which the account's password is changed, and how the directory stores it.
+    pub(super) fn for_rotation(&self) -> Result<(Self, Passwords), Refusal> {
+        let passwords = match inert_text(&self.inert, SCHEMA).as_str() {
+            "" | "openldap" => Passwords::Standard,
+            "ad" => Passwords::ActiveDirectory,
+            "racf" => Passwords::Racf,
+            _ => return Err(Refusal::field(SCHEMA.name, "must be openldap, ad or racf")),
+        };
+        let mut config = self.clone();
+        match inert_text(&self.inert, ROTATION_URL) {
+            url if url.is_empty() => {}
+            url if url == self.confirmed_rotation_url => config.url = url,
+            _ => {
+                let text =
+                    "must be written together with bindpass, because the password is sent there";
+                return Err(Refusal::field(ROTATION_URL.name, text));
+            }
+        }
+        Ok((config, passwords))
     }
 
     /// Whether there is an account for searches.

@@ -7,8 +7,8 @@ use std::fmt::Write;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Maximum number of LDAP groups that a login reads per user.
-const GROUPS_MAX: usize = 1000;
+/// Maximum number of LDAP groups that a login reads per user. A user with more cannot log in.
+const GROUPS_MAX: usize = 1500;
 
 /// Checks a user's password and finds the user's groups.
 #[derive(Clone, PartialEq)]
@@ -90,9 +90,11 @@ impl Ask {
         if !self.config.has_account() {
             return directory.become_anonymous().await;
         }
-        let bound = directory.bind(&self.config.binddn, &self.config.bindpass);
-        if bound.await? {
-            return Ok(());
+        // An interrupted rotation may have set the next password.
+        for password in [&self.config.bindpass, &self.config.next_bindpass] {
+            if directory.bind(&self.config.binddn, password).await? {
+                return Ok(());
+            }
         }
         Err(Error::Account)
     }
@@ -196,26 +198,30 @@ impl Ask {
             aliases: &self.config.dereference_aliases,
             ..Search::default()
         };
+        let of_dn = |dn: &str| {
+            if self.config.use_pre111_group_cn_behavior && !dn.trim_start().starts_with("CN") {
+                return dn.to_owned();
+            }
+            common_name(dn)
+        };
         let mut groups = Vec::new();
         for entry in directory.search(&search).await? {
             // `cn` contains plain names. Other attributes, such as `memberOf`, can contain names of entries.
             let plain = attribute.eq_ignore_ascii_case("cn");
             let name = |text: &str| {
-                if plain {
-                    text.to_owned()
-                } else {
-                    common_name(text)
-                }
+                if plain { text.to_owned() } else { of_dn(text) }
             };
             let known = groups.len();
             groups.extend(entry.texts(attribute).map(name));
             if groups.len() == known {
-                groups.push(common_name(&entry.dn));
+                groups.push(of_dn(&entry.dn));
             }
         }
         groups.sort_unstable();
         groups.dedup();
-        groups.truncate(GROUPS_MAX);
+        if groups.len() > GROUPS_MAX {
+            return Err(Error::TooMany);
+        }
         Ok(groups)
     }
 
@@ -237,7 +243,7 @@ impl Ask {
         // Matches nothing by itself.
         let mut filter = "(|(!(objectClass=*))".to_owned();
         let ids = found.iter().flat_map(|entry| entry.values("tokenGroups"));
-        for id in ids.take(GROUPS_MAX) {
+        for id in ids.take(GROUPS_MAX + 1) {
             filter.push_str("(objectSid=");
             for byte in id {
                 let _never_fails = write!(filter, "\\{byte:02x}");

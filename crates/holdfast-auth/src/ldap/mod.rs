@@ -5,21 +5,24 @@
 
 mod config;
 mod directory;
+mod rotation;
 mod template;
 
 use crate::fields::public;
 use crate::password::PASSWORD_BYTES_MAX;
-use crate::requests::{display_name, names_below, texts};
+use crate::requests::{check_policies, display_name, names_below, texts};
 use crate::short;
 use config::Config;
 use directory::{Ask, Found};
 use holdfast_barrier::Stored;
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Refusal, Reply,
-    Route, TokenSettings, normal_name,
+    AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method,
+    Refusal, Reply, Route, TokenSettings, normal_name,
 };
+use holdfast_types::CanonPath;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -45,13 +48,19 @@ static ROUTES: &[Route] = &[
         &[Method::read(read_config), Method::write(write_config)],
     ),
     Route::new(
+        "config/rotate-root",
+        "Replaces the password of `binddn` with a generated one.",
+        &[],
+        &[Method::write(rotation::rotate_root)],
+    ),
+    Route::new(
         "users",
         "Lists the users that have their own policies or groups.",
         &[],
         &[Method::list(list_users)],
     ),
     Route::new(
-        "users/{username}",
+        "users/{username*}",
         "Policies and additional groups of a user.",
         &[
             USERNAME,
@@ -71,7 +80,7 @@ static ROUTES: &[Route] = &[
         &[Method::list(list_groups)],
     ),
     Route::new(
-        "groups/{name}",
+        "groups/{name*}",
         "Policies of a group's members.",
         &[GROUP, POLICIES],
         &[
@@ -81,7 +90,7 @@ static ROUTES: &[Route] = &[
         ],
     ),
     Route::new(
-        "login/{username}",
+        "login/{username*}",
         "Logs in.",
         &[USERNAME, PASSWORD],
         &[Method::write(login)],
@@ -113,7 +122,7 @@ fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = Config::clone(&*config(ctx)?.unwrap_or_default());
-    config.update(&call.fields)?;
+    config.update(ctx, &call.fields)?;
     let name = ctx.root().with("config");
     ctx.txn.store(&name, &config)?;
     let searches = config.has_account() || config.discoverdn || !config.upndomain.is_empty();
@@ -137,33 +146,56 @@ fn grant(ctx: &mut Context<'_>, class: &str, name: &str) -> Result<Option<Arc<Gr
     Ok(ctx.txn.load(&name)?)
 }
 
+/// The name in the path as it is stored.
+fn local_name<'a>(ctx: &mut Context<'_>, call: &'a Call, param: &str) -> Result<&'a str, Refusal> {
+    if call.param(param).is_empty() {
+        return Err(Refusal::Unsupported);
+    }
+    if is_case_sensitive(ctx)? {
+        return Ok(call.written_name(param));
+    }
+    Ok(call.param(param))
+}
+
+fn is_case_sensitive(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
+    Ok(config(ctx)?.is_some_and(|config| config.case_sensitive))
+}
+
+/// The name under which the policies of a group are stored.
+fn group_name(case_sensitive: bool, name: &str) -> String {
+    if case_sensitive {
+        return CanonPath::normalise(name.trim()).into_owned();
+    }
+    normal_name(name)
+}
+
+/// Replaces the whole record: Terraform removes a user's groups by leaving them out.
 fn write_grant(
     ctx: &mut Context<'_>,
     call: &Call,
     class: &str,
-    name: &str,
+    param: &str,
 ) -> Result<Reply, Refusal> {
-    let name = short("name", name)?;
-    let known = grant(ctx, class, name)?;
-    let mut grant = known.map_or_else(Grant::default, |known| (*known).clone());
-    for (field, target) in [
-        ("policies", &mut grant.policies),
-        ("groups", &mut grant.groups),
-    ] {
-        if let Some(given) = texts(&call.fields, field)? {
-            *target = given;
-        }
-    }
-    if grant.policies.iter().any(|name| name == "root") {
-        let text = "must not contain root: auth methods cannot issue root tokens";
-        return Err(Refusal::field("policies", text));
-    }
+    let name = short("name", local_name(ctx, call, param)?)?;
+    let case_sensitive = is_case_sensitive(ctx)?;
+    let sorted = |field: &str| {
+        let given = texts(&call.fields, field)?.unwrap_or_default();
+        let names = given.iter().map(|name| group_name(case_sensitive, name));
+        let names: BTreeSet<String> = names.filter(|name| !name.is_empty()).collect();
+        Ok::<_, Refusal>(Vec::from_iter(names))
+    };
+    let grant = Grant {
+        policies: sorted("policies")?,
+        groups: sorted("groups")?,
+    };
+    check_policies("policies", &grant.policies)?;
     let name = ctx.root().with(class).with(name);
     ctx.txn.store(&name, &grant)?;
     Ok(Reply::none())
 }
 
-fn delete(ctx: &mut Context<'_>, class: &str, name: &str) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut Context<'_>, call: &Call, class: &str, param: &str) -> Result<Reply, Refusal> {
+    let name = local_name(ctx, call, param)?;
     let name = ctx.root().with(class).with(name);
     ctx.txn.delete(&name)?;
     Ok(Reply::none())
@@ -174,18 +206,19 @@ fn list_users(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn read_user(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let user = grant(ctx, "user", call.param("username"))?.ok_or(Refusal::NotFound)?;
+    let name = local_name(ctx, call, "username")?;
+    let user = grant(ctx, "user", name)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(
         json!({ "policies": user.policies, "groups": user.groups.join(",") }),
     ))
 }
 
 fn write_user(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    write_grant(ctx, call, "user", call.param("username"))
+    write_grant(ctx, call, "user", "username")
 }
 
 fn delete_user(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    delete(ctx, "user", call.param("username"))
+    delete(ctx, call, "user", "username")
 }
 
 fn list_groups(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -193,16 +226,17 @@ fn list_groups(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn read_group(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let group = grant(ctx, "group", call.param("name"))?.ok_or(Refusal::NotFound)?;
+    let name = local_name(ctx, call, "name")?;
+    let group = grant(ctx, "group", name)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(json!({ "policies": group.policies })))
 }
 
 fn write_group(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    write_grant(ctx, call, "group", call.param("name"))
+    write_grant(ctx, call, "group", "name")
 }
 
 fn delete_group(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    delete(ctx, "group", call.param("name"))
+    delete(ctx, call, "group", "name")
 }
 
 fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -213,7 +247,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let failed = |alias: &str| Refusal::LoginFailed {
         alias: alias.to_owned(),
-        text: "invalid username or password",
+        text: "invalid credentials: invalid username or password",
     };
     let config = config(ctx)?;
     let config = config.ok_or_else(|| Refusal::Invalid("ldap is not configured".to_owned()))?;
@@ -239,13 +273,27 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if !found.accepted {
         return Err(failed(&found.alias));
     }
-    let (settings, groups) = rights(ctx, &config, &found)?;
+    let typed = call.written_name("username");
+    let (settings, groups) = rights(ctx, &config, &found, typed)?;
+    // Templated policies use these, so they must not depend on how the user spells the name.
+    let of_alias = [
+        ("effectiveUsername", &found.alias),
+        ("name", &username),
+        ("rawUsername", &username),
+        ("username", &username),
+    ];
+    let of_alias = of_alias.map(|(key, value)| (key.to_owned(), value.clone()));
     Ok(Reply::login(Login {
         alias: found.alias.clone(),
         groups,
-        display_name: display_name(ctx, &username),
-        metadata: vec![("username".to_owned(), username.clone())],
-        proof: username,
+        display_name: display_name(ctx, typed),
+        metadata: vec![("username".to_owned(), typed.to_owned())],
+        alias_metadata: AliasMetadata::Own(of_alias.to_vec()),
+        proof: if config.case_sensitive {
+            typed.to_owned()
+        } else {
+            username
+        },
         settings,
         custom_metadata: config.alias_metadata.pairs(),
         ..Login::default()
@@ -263,15 +311,18 @@ fn rights(
     ctx: &mut Context<'_>,
     config: &Config,
     found: &Found,
+    typed: &str,
 ) -> Result<(TokenSettings, Vec<String>), Refusal> {
     let mut settings = config.settings.clone();
     let mut groups = found.groups.clone();
-    if let Some(user) = grant(ctx, "user", &found.alias)? {
+    let is_typed = config.case_sensitive && normal_name(typed) == found.alias;
+    let user = if is_typed { typed } else { &found.alias };
+    if let Some(user) = grant(ctx, "user", user)? {
         settings.policies.extend_from_slice(&user.policies);
         groups.extend_from_slice(&user.groups);
     }
     for group in &groups {
-        if let Some(group) = grant(ctx, "group", &normal_name(group))? {
+        if let Some(group) = grant(ctx, "group", &group_name(config.case_sensitive, group))? {
             settings.policies.extend_from_slice(&group.policies);
         }
     }
@@ -286,13 +337,13 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
     let config = config(ctx)?.ok_or_else(|| refused("ldap is not configured"))?;
     let found = ctx.lookup(&Ask {
         config: Arc::clone(&config),
-        username: issuer.proof.clone(),
+        username: normal_name(&issuer.proof),
         password: None,
     })?;
     if !found.accepted {
         return Err(refused("the directory does not have the user any more"));
     }
-    let (settings, groups) = rights(ctx, &config, &found)?;
+    let (settings, groups) = rights(ctx, &config, &found, &issuer.proof)?;
     holdfast_identity::update_groups(ctx, &issuer.alias, &groups)?;
     if settings.policies != issuer.policies {
         return Err(refused("policies have changed, not renewing"));

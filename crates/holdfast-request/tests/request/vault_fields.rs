@@ -91,12 +91,12 @@ async fn openapi_document_shows_the_support_of_fields() {
     let fields = &write["requestBody"]["content"]["application/json"]["schema"]["properties"];
     for (name, support) in [
         ("url", "enforced"),
-        ("schema", "inert"),
+        ("deny_null_bind", "inert"),
         ("rotation_period", "refused"),
     ] {
         assert_eq!(fields[name]["x-holdfast-support"], support, "{name}");
     }
-    assert_eq!(fields["schema"]["default"], "openldap");
+    assert_eq!(fields["deny_null_bind"]["default"], true);
     assert_eq!(
         fields["token_ttl"]["x-holdfast-older-names"],
         json!(["ttl"])

@@ -62,6 +62,22 @@ async fn login_returns_token_with_role_and_metadata() {
 }
 
 #[tokio::test]
+async fn ids_from_files_log_in_whether_or_not_the_line_break_was_stored() {
+    let cluster = cluster_with_role(json!({})).await;
+    for stored in ["id", "id\n"] {
+        cluster.post(ROLE, json!({ "role_id": stored })).await;
+        let custom = json!({ "secret_id": stored, "metadata": "YT1i" });
+        cluster
+            .post(&format!("{ROLE}/custom-secret-id"), custom)
+            .await;
+        let auth = expect_ok(login(&cluster.node, "id\n", "id\n").await).auth;
+        assert_eq!(auth.unwrap().metadata.unwrap()[0], ("a".into(), "b".into()));
+        let destroy = format!("{ROLE}/secret-id/destroy");
+        cluster.post(&destroy, json!({ "secret_id": stored })).await;
+    }
+}
+
+#[tokio::test]
 async fn failed_logins_look_alike_and_lock_nobody_out() {
     let cluster = cluster_with_role(json!({})).await;
     let (secret, _) = secret_id(&cluster, json!({})).await;
@@ -78,7 +94,15 @@ async fn failed_logins_look_alike_and_lock_nobody_out() {
         ] {
             let refusal = expect_refusal(login(&cluster.node, role, secret).await);
             assert!(matches!(refusal, Refusal::LoginFailed { .. }));
-            assert_eq!(refusal.to_string(), "invalid role or secret ID");
+            let missing = if secret.is_empty() {
+                ": missing secret_id"
+            } else {
+                ""
+            };
+            assert_eq!(
+                refusal.to_string(),
+                format!("invalid role or secret ID{missing}")
+            );
         }
     }
     assert_eq!(cluster.records(), before, "strangers cannot store records");

@@ -1,5 +1,6 @@
 //! Tests of logins with signed requests to AWS STS, with a double of STS that verifies the signatures.
 
+use crate::doubles::https::serve_plain;
 use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,8 +9,8 @@ use holdfast_contract::{Refusal, Reply};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -179,10 +180,12 @@ async fn principals_log_in_to_their_roles_only() {
         .node
         .data(&auth.client_token, "auth/token/lookup-self")
         .await;
+    let role_id = &aws.cluster.data("auth/aws/role/web").await["role_id"];
     assert_eq!(
         own["meta"],
-        json!({ "account_id": "123456789012", "auth_type": "iam" })
+        json!({ "account_id": "123456789012", "auth_type": "iam", "role_id": role_id })
     );
+    assert_eq!(own["display_name"], "aws-Web/i-1");
 
     let mut ann = aws.request("KEYANN");
     ann["role"] = json!("people");
@@ -295,4 +298,55 @@ async fn principal_that_was_created_again_is_refused_until_the_role_is_written()
     expect_refusal(aws.login(aws.request("KEYWEB")).await);
     write(json!({ "resolve_aws_unique_ids": false })).await;
     expect_ok(aws.login(aws.request("KEYWEB")).await);
+}
+
+#[tokio::test]
+async fn endpoint_with_plain_http_is_stored_but_not_asked() {
+    let aws = Aws::open().await;
+    let endpoint = "http://sts.invalid/sts";
+    let stored = aws.cluster.post(
+        "auth/aws/config/client",
+        json!({ "sts_endpoint": endpoint }),
+    );
+    assert!(stored.await.warnings[0].contains("logins will be refused"));
+    let mut request = aws.request("KEYWEB");
+    request["iam_request_url"] = json!(STANDARD.encode(endpoint));
+    let refusal = expect_refusal(aws.login(request).await).to_string();
+    assert!(refusal.contains("must use HTTPS"), "{refusal}");
+}
+
+#[tokio::test]
+async fn rotate_root_replaces_the_only_key_of_the_user() {
+    let keys = Arc::new(Mutex::new(vec!["OLD", "OTHER"]));
+    let of_iam = Arc::clone(&keys);
+    let url = serve_plain(move |received| {
+        let mut keys = of_iam.lock().unwrap();
+        let asks = |action: &str| received.body.contains(&format!("Action={action}"));
+        let shown = |id: &&str| {
+            format!("<AccessKeyId>{id}</AccessKeyId><CreateDate>1</CreateDate><SecretAccessKey>s</SecretAccessKey>")
+        };
+        if asks("CreateAccessKey") {
+            keys.push("NEW");
+            return (200, "", shown(&"NEW"));
+        }
+        if asks("DeleteAccessKey") {
+            keys.retain(|id| !received.body.contains(&format!("AccessKeyId={id}")));
+        }
+        (200, "", keys.iter().map(shown).collect())
+    })
+    .await;
+    let cluster = Aws::open().await.cluster;
+    let (client, rotate) = ("auth/aws/config/client", "auth/aws/config/rotate-root");
+    let config =
+        json!({ "access_key": "OLD", "secret_key": "s", "iam_endpoint": url, "sts_endpoint": url });
+    cluster.post(client, config).await;
+    let refusal = expect_refusal(cluster.write(rotate, json!({})).await).to_string();
+    assert!(refusal.contains("second access key"), "{refusal}");
+    assert_eq!(keys.lock().unwrap().pop(), Some("OTHER"));
+    assert_eq!(
+        cluster.post(rotate, json!({})).await.data.unwrap()["access_key"],
+        "NEW"
+    );
+    assert_eq!(cluster.data(client).await["access_key"], "NEW");
+    assert_eq!(*keys.lock().unwrap(), ["NEW"]);
 }

@@ -119,7 +119,7 @@ async fn login_returns_token_of_matching_role() {
         .node
         .data(&auth.client_token, "auth/token/lookup-self")
         .await;
-    assert_eq!(own["display_name"], json!("w"));
+    assert_eq!(own["display_name"], json!("cert-w"));
     let meta = own["meta"].as_object().unwrap();
     assert_eq!(meta["cert_name"], json!("web"));
     assert_eq!(meta["common_name"], json!("web-1"));

@@ -133,6 +133,87 @@ async fn refused_tokens_all_get_the_same_answer() {
     }
 }
 
+#[tokio::test]
+async fn expired_token_is_told_so_whether_or_not_the_role_exists() {
+    let signer = Signer::new();
+    let config = json!({ "jwt_validation_pubkeys": signer.0.public_key_pem() });
+    let cluster = cluster_with("jwt", config, jwt_role()).await;
+    cluster.set_time_ms((NOW_S + 661) * 1000).await;
+    for (role, signer, is_told) in [
+        ("dev", &signer, true),
+        ("none", &signer, true),
+        ("dev", &Signer::new(), false),
+    ] {
+        let refusal = expect_refusal(login(&cluster, role, &signer.sign(&claims("alice"))).await);
+        assert_eq!(
+            refusal.to_string().contains("token is expired"),
+            is_told,
+            "{role}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn any_key_set_of_jwks_pairs_admits_a_token_with_many_groups() {
+    let signers = [Signer::new(), Signer::new()];
+    let mut pairs = Vec::new();
+    for signer in &signers {
+        let keys = provider(signer).await;
+        pairs.push(json!({ "jwks_url": format!("{}/keys", keys.url), "jwks_ca_pem": keys.ca_pem }));
+    }
+    let mut role = jwt_role();
+    role["claim_mappings"] = json!({ "/not/sent": "absent" });
+    let cluster = cluster_with("jwt", json!({ "jwks_pairs": pairs }), role).await;
+    assert_eq!(
+        cluster.data("auth/jwt/config").await["jwks_pairs"],
+        json!(pairs)
+    );
+    let with_groups = |signer: &Signer, count: u32, width: usize| {
+        let mut claims = claims("alice");
+        claims["groups"] = (0..count).map(|at| format!("{at:0width$}")).collect();
+        signer.sign(&claims) + "\n"
+    };
+    for signer in &signers {
+        expect_ok(login(&cluster, "dev", &with_groups(signer, 600, 36)).await);
+    }
+    expect_refusal(login(&cluster, "dev", &with_groups(&Signer::new(), 1, 1)).await);
+    let refusal =
+        expect_refusal(login(&cluster, "dev", &with_groups(&signers[0], 10_001, 1)).await);
+    assert!(refusal.to_string().contains("10000 groups"), "{refusal}");
+}
+
+#[tokio::test]
+async fn provider_config_finds_groups_that_are_joined_or_distributed() {
+    let graph = serve(|_, received| {
+        assert!(received.headers.contains("Bearer access"));
+        (200, json!({ "value": ["dev"] }))
+    })
+    .await;
+    let signer = Signer::new();
+    let mut config = json!({ "jwt_validation_pubkeys": signer.0.public_key_pem(), "oidc_discovery_ca_pem": graph.ca_pem });
+    let cluster = cluster_with("jwt", config.clone(), jwt_role()).await;
+    let group = json!({ "type": "external", "policies": "of-group" });
+    let group = cluster.post("identity/group", group).await.data.unwrap();
+    let accessor = &cluster.data("sys/auth/jwt").await["accessor"];
+    let alias = json!({ "name": "dev", "canonical_id": group["id"], "mount_accessor": accessor });
+    cluster.post("identity/group-alias", alias).await;
+    for (provider, groups) in [
+        ("secureauth", Some("a,dev")),
+        ("ibmisam", Some("a dev")),
+        ("azure", None),
+    ] {
+        config["provider_config"] = json!({ "provider": provider });
+        cluster.post("auth/jwt/config", config.clone()).await;
+        let mut claims = claims(provider);
+        claims["groups"] = json!(groups);
+        claims["_claim_names"] = json!({ "groups": "src1" });
+        claims["_claim_sources"] = json!({ "src1": { "endpoint": graph.url } });
+        let body = json!({ "role": "dev", "jwt": signer.sign(&claims), "distributed_claim_access_token": "access" });
+        let auth = cluster.other.post("", "auth/jwt/login", body).await.auth;
+        assert_eq!(auth.unwrap().identity_policies, ["of-group"], "{provider}");
+    }
+}
+
 /// An identity provider. Its codes contain the nonce and PKCE challenge of their login, and work once.
 async fn provider(signer: &Signer) -> Double {
     let signer = signer.clone();

@@ -310,11 +310,86 @@ async fn user_of_upndomain_needs_an_entry_below_userdn() {
         "{refusal}"
     );
     let refusal = expect_refusal(login(&cluster, "cn=ann", "wrong").await);
-    assert_eq!(refusal.to_string(), "invalid username or password");
+    assert_eq!(
+        refusal.to_string(),
+        "invalid credentials: invalid username or password"
+    );
     for setting in ["enable_samaccountname_login", "allow_missing_user_entry"] {
         let set = |on: bool| cluster.post("auth/ldap/config", json!({ setting: on }));
         set(true).await;
         expect_ok(login(&cluster, "cn=ann", "correct").await);
         set(false).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_sensitive_names_match_only_their_own_spelling() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let mut settings = directory.settings();
+    settings["case_sensitive_names"] = json!(true);
+    let cluster = open(settings).await;
+    for (path, policy) in [("groups/Ops", "exact"), ("users/Alice", "own")] {
+        let path = format!("auth/ldap/{path}");
+        cluster.post(&path, json!({ "policies": policy })).await;
+    }
+    for (user, expected) in [
+        ("Alice", &["default", "exact", "own"][..]),
+        ("alice", &["default", "exact"]),
+    ] {
+        let auth = expect_ok(login(&cluster, user, "correct").await)
+            .auth
+            .unwrap();
+        assert_eq!(auth.token_policies, expected);
+        assert_eq!(auth.metadata.unwrap(), [("username".into(), user.into())]);
+        let renew = "auth/token/renew-self";
+        cluster
+            .node
+            .post(&auth.client_token, renew, json!({}))
+            .await;
+    }
+    let rules = r#"path "auth/ldap/*" { capabilities = ["read"] }
+        path "auth/ldap/groups/Ops" { capabilities = ["deny"] }"#;
+    let token = cluster.token_with(rules).await;
+    for name in ["Ops", "OPS"] {
+        expect_denied(
+            cluster
+                .node
+                .read(&token, &format!("auth/ldap/groups/{name}"))
+                .await,
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rotate_root_replaces_the_password_or_keeps_one_that_works() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let (config, rotate) = ("auth/ldap/config", "auth/ldap/config/rotate-root");
+    let cluster = open(directory.settings()).await;
+    // This account may not change its password.
+    assert_eq!(cluster.post(rotate, json!({})).await.status, Some(502));
+    expect_ok(login(&cluster, "alice", "correct").await);
+    let manager = json!({ "binddn": "cn=manager,dc=example", "bindpass": "canary-manager" });
+    cluster.post(config, manager.clone()).await;
+    for _ in 0..2 {
+        assert_eq!(cluster.post(rotate, json!({})).await.status, None);
+        expect_ok(login(&cluster, "alice", "correct").await);
+    }
+    cluster
+        .post(config, json!({ "rotation_url": directory.url }))
+        .await;
+    let moved = expect_refusal(cluster.write(rotate, json!({})).await);
+    assert!(
+        moved.to_string().contains("together with bindpass"),
+        "{moved}"
+    );
+    cluster.post(config, manager).await;
+    let old = expect_refusal(login(&cluster, "alice", "correct").await);
+    assert!(
+        old.to_string().contains("does not accept the account"),
+        "{old}"
+    );
 }

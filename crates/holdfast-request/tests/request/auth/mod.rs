@@ -11,5 +11,6 @@ mod jwt;
 mod kubernetes;
 pub(crate) mod ldap;
 mod mfa;
+mod read_back;
 mod tokens;
 mod userpass;

@@ -66,6 +66,27 @@ pub(crate) async fn serve(
     }
 }
 
+/// Like [`serve`] without TLS, for clients that cannot be given a CA. `answer` returns the status,
+/// further header lines, and the body. Returns the URL.
+pub(crate) async fn serve_plain(
+    answer: impl Fn(&Received) -> (u16, &'static str, String) + Send + 'static,
+) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let received = receive(&mut stream).await;
+            let (status, headers, body) = answer(&received);
+            let length = body.len();
+            let text = format!(
+                "HTTP/1.1 {status} x\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
+            );
+            stream.write_all(text.as_bytes()).await.unwrap();
+        }
+    });
+    url
+}
+
 async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> Received {
     let mut text = String::new();
     loop {

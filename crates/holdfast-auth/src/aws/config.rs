@@ -1,0 +1,381 @@
+//! `config/client` and `config/identity`, which share one record.
+
+use super::unused;
+use crate::fields::{enforced, flag, inert_text, list, text};
+use crate::requests::texts;
+use crate::short;
+use crate::written::FORMAT;
+use holdfast_barrier::{Appended, Stored};
+use holdfast_connectors::aws::{Account, Key};
+use holdfast_connectors::http::is_protected;
+use holdfast_contract::{
+    Call, Context, Field, FieldKind, Fields, InertFields, Method, Object, Refusal, Reply, Route,
+    Value, join,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use url::Url;
+use zeroize::Zeroizing;
+
+const IAM_ALIASES: &[&str] = &["role_id", "unique_id", "canonical_arn", "full_arn"];
+const EC2_ALIASES: &[&str] = &["role_id", "instance_id", "image_id"];
+const DEFAULT_METADATA: [&str; 2] = ["account_id", "auth_type"];
+/// What `iam_metadata` can contain, apart from `default`.
+const IAM_METADATA: &[&str] = &[
+    "account_id",
+    "auth_type",
+    "canonical_arn",
+    "client_arn",
+    "client_user_id",
+    "inferred_aws_region",
+    "inferred_entity_id",
+    "inferred_entity_type",
+];
+const EC2_METADATA: &[&str] = &["account_id", "ami_id", "auth_type", "instance_id", "region"];
+
+const ACCESS_KEY: Field = Field::inert(
+    "access_key",
+    FieldKind::Text,
+    "\"\"",
+    "ID of the access key that `config/rotate-root` replaces. Logins need no key.",
+);
+const IAM_ENDPOINT: Field = Field::inert(
+    "iam_endpoint",
+    FieldKind::Text,
+    "\"\"",
+    "URL of AWS IAM, for `config/rotate-root`.",
+);
+/// The fields in [`Config::inert_of_client`].
+const IN_INERT: [Field; 2 + unused::CLIENT.len()] =
+    join([ACCESS_KEY, IAM_ENDPOINT], unused::CLIENT);
+
+static CLIENT: [Field; 8 + unused::CLIENT.len()] = join(
+    [
+        text(
+            "sts_endpoint",
+            "URL of AWS STS; by default that of the region or the global one.",
+        ),
+        text("sts_region", "Region of AWS STS."),
+        flag(
+            "use_sts_region_from_client",
+            "Also accept requests that are signed for AWS STS in any other region.",
+        ),
+        text(
+            "iam_server_id_header_value",
+            "Value that X-Vault-AWS-IAM-Server-ID must have in signed requests, so that requests for other servers are not accepted.",
+        ),
+        list(
+            "allowed_sts_header_values",
+            "Additional headers that signed requests can have.",
+        ),
+        enforced(ACCESS_KEY),
+        Field::new(
+            "secret_key",
+            FieldKind::Text,
+            "Secret of the access key. It is never returned.",
+        ),
+        enforced(IAM_ENDPOINT),
+    ],
+    unused::CLIENT,
+);
+
+static IDENTITY: [Field; 2 + unused::IDENTITY.len()] = join(
+    [
+        text(
+            "iam_alias",
+            "Name of the entity alias: `role_id`, `unique_id`, `canonical_arn` or `full_arn`.",
+        ),
+        list("iam_metadata", "Metadata of issued tokens."),
+    ],
+    unused::IDENTITY,
+);
+
+pub(super) static ROUTES: &[Route] = &[
+    Route::new(
+        "config/client",
+        "The STS endpoint and the headers of signed requests.",
+        &CLIENT,
+        &[
+            Method::read(read_client),
+            Method::write(write_client),
+            Method::delete(delete_client),
+        ],
+    ),
+    Route::new(
+        "config/identity",
+        "The name of entity aliases and the metadata of tokens.",
+        &IDENTITY,
+        &[Method::read(read_identity), Method::write(write_identity)],
+    ),
+];
+
+/// The settings. Has no `Debug`, because it contains a secret.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Config {
+    sts_endpoint: String,
+    sts_region: String,
+    pub(super) iam_server_id_header_value: String,
+    pub(super) allowed_sts_header_values: Vec<String>,
+    pub(super) iam_alias: String,
+    pub(super) iam_metadata: Vec<String>,
+    inert_of_client: InertFields,
+    inert_of_identity: InertFields,
+    /// `config/client` was deleted, or never written.
+    no_client: bool,
+    pub(super) use_sts_region_from_client: bool,
+    secret_key: String,
+    /// The ID of the key that an unfinished rotation replaces.
+    pub(super) retiring_key: String,
+}
+
+impl Stored for Config {
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["inert_of_client", "inert_of_identity"],
+        },
+        Appended {
+            format: 4,
+            members: &[
+                "no_client",
+                "use_sts_region_from_client",
+                "secret_key",
+                "retiring_key",
+            ],
+        },
+    ];
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            sts_endpoint: String::new(),
+            sts_region: String::new(),
+            iam_server_id_header_value: String::new(),
+            allowed_sts_header_values: Vec::new(),
+            iam_alias: "role_id".to_owned(),
+            iam_metadata: DEFAULT_METADATA.map(str::to_owned).to_vec(),
+            inert_of_client: InertFields::default(),
+            inert_of_identity: InertFields::default(),
+            no_client: true,
+            use_sts_region_from_client: false,
+            secret_key: String::new(),
+            retiring_key: String::new(),
+        }
+    }
+}
+
+impl Config {
+    pub(super) fn load(ctx: &mut Context<'_>) -> Result<Self, Refusal> {
+        let name = ctx.root().with("config");
+        let known = ctx.txn.load::<Self>(&name)?;
+        Ok(known.map_or_else(Self::default, |known| (*known).clone()))
+    }
+
+    pub(super) fn store(mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
+        // These writes also succeeded before the upgrade, which stored neither member.
+        if ctx.txn.format()? < FORMAT {
+            self.no_client = false;
+            self.secret_key.clear();
+        }
+        let name = ctx.root().with("config");
+        Ok(ctx.txn.store(&name, &self)?)
+    }
+
+    pub(super) fn endpoint(&self) -> String {
+        match (self.sts_endpoint.as_str(), self.sts_region.as_str()) {
+            ("", "") => "https://sts.amazonaws.com/".to_owned(),
+            ("", region) => format!("https://sts.{region}.amazonaws.com/"),
+            (endpoint, _) => endpoint.to_owned(),
+        }
+    }
+
+    /// The account with the method's own key, which may be empty.
+    pub(super) fn account(&self) -> Account {
+        Account {
+            key: Key {
+                id: inert_text(&self.inert_of_client, ACCESS_KEY),
+                secret: Zeroizing::new(self.secret_key.clone()),
+                ..Key::default()
+            },
+            region: self.sts_region.clone(),
+            sts_region: String::new(),
+            iam_endpoint: inert_text(&self.inert_of_client, IAM_ENDPOINT),
+            sts_endpoint: self.sts_endpoint.clone(),
+            retries_max: 2,
+        }
+    }
+
+    pub(super) fn set_key(&mut self, key: &Key) {
+        let id = one_field(ACCESS_KEY.name, Value::Text(key.id.clone()));
+        self.inert_of_client.update(&[ACCESS_KEY], &id);
+        self.secret_key.clone_from(&key.secret);
+    }
+}
+
+fn one_field(name: &'static str, value: Value) -> Fields {
+    Fields::new(vec![(name, value)], Object::new())
+}
+
+/// A header's name with capitals at the start of each word, as Vault returns it.
+fn header_name(name: &str) -> String {
+    let word = |word: &str| {
+        let mut word = word.to_ascii_lowercase();
+        if let Some(first) = word.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        word
+    };
+    name.split('-').map(word).collect::<Vec<_>>().join("-")
+}
+
+fn read_client(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    let config = Config::load(ctx)?;
+    if config.no_client {
+        return Err(Refusal::NotFound);
+    }
+    let headers = config.allowed_sts_header_values.iter();
+    let headers: Vec<String> = headers.map(|name| header_name(name)).collect();
+    let mut shown = json!({
+        "sts_endpoint": config.sts_endpoint,
+        "sts_region": config.sts_region,
+        "use_sts_region_from_client": config.use_sts_region_from_client,
+        "iam_server_id_header_value": config.iam_server_id_header_value,
+        "allowed_sts_header_values": (!headers.is_empty()).then_some(headers),
+    });
+    config.inert_of_client.show(&IN_INERT, &mut shown);
+    Ok(Reply::json(shown))
+}
+
+fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let fields = &call.fields;
+    let mut config = Config::load(ctx)?;
+    config.no_client = false;
+    for (name, target) in [
+        ("sts_endpoint", &mut config.sts_endpoint),
+        ("sts_region", &mut config.sts_region),
+        ("secret_key", &mut config.secret_key),
+        (
+            "iam_server_id_header_value",
+            &mut config.iam_server_id_header_value,
+        ),
+    ] {
+        if let Some(text) = fields.text(name) {
+            short(name, text)?.clone_into(target);
+        }
+    }
+    if let Some(names) = texts(fields, "allowed_sts_header_values")? {
+        config.allowed_sts_header_values = names;
+    }
+    if let Some(from_client) = fields.boolean("use_sts_region_from_client") {
+        config.use_sts_region_from_client = from_client;
+    }
+    if fields.has(ACCESS_KEY.name) {
+        config.retiring_key.clear();
+    }
+    config.inert_of_client.update(&IN_INERT, fields);
+    let endpoint = config.endpoint();
+    let is_valid = Url::parse(&endpoint).is_ok_and(|url| {
+        let has_path = url.path() != "/" && config.sts_endpoint.is_empty();
+        matches!(url.scheme(), "https" | "http") && url.query().is_none() && !has_path
+    });
+    // Nodes of the previous release rely on this check instead of their own at logins.
+    let is_too_early = !is_protected(&endpoint) && ctx.txn.format()? < FORMAT;
+    if !is_valid || is_too_early {
+        let field = if config.sts_endpoint.is_empty() {
+            "sts_region"
+        } else {
+            "sts_endpoint"
+        };
+        let text = "must result in a URL such as https://sts.eu-west-1.amazonaws.com";
+        return Err(Refusal::field(field, text));
+    }
+    config.store(ctx)?;
+    if !is_protected(&endpoint) {
+        let text = "sts_endpoint uses plain HTTP, so logins will be refused: an attacker on the network could forge the answers of STS";
+        return Ok(Reply::none().warn(text));
+    }
+    Ok(Reply::none())
+}
+
+fn delete_client(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    let known = Config::load(ctx)?;
+    let reset = Config {
+        iam_alias: known.iam_alias,
+        iam_metadata: known.iam_metadata,
+        inert_of_identity: known.inert_of_identity,
+        ..Config::default()
+    };
+    reset.store(ctx)?;
+    Ok(Reply::none())
+}
+
+fn read_identity(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    let config = Config::load(ctx)?;
+    let mut shown = json!({
+        "iam_alias": config.iam_alias,
+        "iam_metadata": config.iam_metadata,
+    });
+    config.inert_of_identity.show(&unused::IDENTITY, &mut shown);
+    Ok(Reply::json(shown))
+}
+
+fn alias(fields: &Fields, name: &str, known: &[&str]) -> Result<Option<String>, Refusal> {
+    match fields.text(name).filter(|alias| !alias.is_empty()) {
+        Some(alias) if !known.contains(&alias) => {
+            let text = format!(
+                "must be one of {} (not in set of allowed values)",
+                known.join(", ")
+            );
+            Err(Refusal::field(name, &text))
+        }
+        alias => Ok(alias.map(str::to_owned)),
+    }
+}
+
+fn metadata(fields: &Fields, name: &str, known: &[&str]) -> Result<Option<Vec<String>>, Refusal> {
+    let mut names = match fields.texts(name) {
+        None => return Ok(None),
+        Some([only]) if only == "default" => DEFAULT_METADATA.map(str::to_owned).to_vec(),
+        Some(names) => names.to_vec(),
+    };
+    if !names.iter().all(|name| known.contains(&name.as_str())) {
+        let known = known.join(", ");
+        let text = format!("contains an unavailable field, please select from {known}");
+        return Err(Refusal::field(name, &text));
+    }
+    names.sort_unstable();
+    names.dedup();
+    Ok(Some(names))
+}
+
+fn write_identity(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let fields = &call.fields;
+    let mut config = Config::load(ctx)?;
+    if let Some(alias) = alias(fields, "iam_alias", IAM_ALIASES)? {
+        config.iam_alias = alias;
+    }
+    if let Some(names) = metadata(fields, "iam_metadata", IAM_METADATA)? {
+        config.iam_metadata = names;
+    }
+    let of_ec2 = [
+        (
+            "ec2_alias",
+            alias(fields, "ec2_alias", EC2_ALIASES)?.map(Value::Text),
+        ),
+        (
+            "ec2_metadata",
+            metadata(fields, "ec2_metadata", EC2_METADATA)?.map(Value::TextList),
+        ),
+    ];
+    for (name, value) in of_ec2 {
+        if let Some(value) = value {
+            config
+                .inert_of_identity
+                .update(&unused::IDENTITY, &one_field(name, value));
+        }
+    }
+    config.store(ctx)?;
+    Ok(Reply::none())
+}
