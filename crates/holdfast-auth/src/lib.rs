@@ -8,6 +8,7 @@ mod aws;
 mod cert;
 mod device;
 mod fields;
+mod github;
 mod jwt;
 mod kubernetes;
 mod ldap;
@@ -29,6 +30,7 @@ pub static KINDS: &[&Kind] = &[
     &jwt::OIDC,
     &ldap::LDAP,
     &aws::AWS,
+    &github::GITHUB,
 ];
 
 /// Maximum size of a role name or user name of an auth method in bytes.

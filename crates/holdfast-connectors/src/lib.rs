@@ -11,6 +11,7 @@ pub mod dns;
 pub mod documents;
 pub mod gate;
 pub mod github;
+pub mod github_users;
 pub mod gitlab;
 pub mod google;
 pub mod http;

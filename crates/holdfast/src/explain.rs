@@ -30,11 +30,12 @@ pub(crate) async fn refusal(session: &Session, failure: Failure) -> Failure {
 /// How every text about a path that does not exist begins.
 pub(crate) const NOTHING_AT: &str = "there is nothing at ";
 /// Types of auth methods and secrets engines, which are enabled at a path of this name by default.
-const METHODS: [&str; 9] = [
+const METHODS: [&str; 10] = [
     "approle",
     "aws",
     "cert",
     "device",
+    "github",
     "jwt",
     "kubernetes",
     "ldap",

@@ -6,7 +6,8 @@
 use crate::features::capabilities::{filter_keys, full_path};
 use holdfast_access::{Acl, Capability, acl_of_caller};
 use holdfast_contract::{
-    Call, Context, MountEntry, Object, Operation, Refusal, Run, decode, mounts, pattern, route_call,
+    Call, Context, MountEntry, Object, Operation, Refusal, Run, decode, mounts, normal_name,
+    pattern, route_call,
 };
 use holdfast_types::CanonPath;
 use serde_json::{Value as Json, json};
@@ -19,7 +20,7 @@ const DENIED: &str = "your token cannot list or read some users and roles of aut
 /// The route below a mount that lists what can log in, and what its entries are.
 type Source = (&'static str, &'static str);
 
-/// The policies in LDAP's configuration go to every user of the directory.
+/// The policies in the configuration of LDAP or GitHub go to every user of the method.
 const ALL_USERS: Source = ("config", "all users");
 
 fn sources(kind: &str) -> Option<&'static [Source]> {
@@ -27,6 +28,7 @@ fn sources(kind: &str) -> Option<&'static [Source]> {
         "approle" | "aws" | "jwt" | "kubernetes" | "oidc" => &[("role", "role")],
         "cert" => &[("certs", "role")],
         "device" => &[("devices", "device")],
+        "github" => &[ALL_USERS, ("map/teams", "team"), ("map/users", "user")],
         // Users refer to groups, so these come first.
         "ldap" => &[ALL_USERS, ("groups", "group"), ("users", "user")],
         "token" => &[("roles", "token role")],
@@ -141,7 +143,7 @@ impl Search<'_> {
     fn call(&mut self, ctx: &mut Context<'_>, operation: Operation, path: &str) -> Option<Object> {
         match self.try_call(ctx, operation, path) {
             Ok(data) => return Some(data),
-            Err(Refusal::NotFound) if operation == Operation::List => {}
+            Err(Refusal::NotFound) if operation == Operation::List || path == ALL_USERS.0 => {}
             Err(Refusal::Denied) => self.gap(DENIED.to_owned()),
             Err(_) => self.failed(ctx.mount, "has users or roles that could not be read"),
         }
@@ -196,13 +198,20 @@ impl Search<'_> {
             .filter_map(|group| self.groups.get(group))
             .flatten()
             .collect();
+        let mapped = entry
+            .get("value")
+            .and_then(Json::as_str)
+            .unwrap_or_default();
         let adds_default = entry.get("token_no_default_policy") == Some(&Json::Bool(false));
         let is_granted = |policy: &&String| {
-            let names = |field: &str| texts(entry, field).any(|name| name == *policy);
+            // Policies are read back as they were written.
+            let is_it = |name: &str| normal_name(name) == **policy;
+            let names = |field: &str| texts(entry, field).any(is_it);
             let globs =
                 |field: &str| texts(entry, field).any(|glob| pattern::matches(glob, policy));
             let is_allowed = names("token_policies")
                 || names("policies")
+                || mapped.split(',').any(is_it)
                 || names("allowed_policies")
                 || globs("allowed_policies_glob")
                 || of_groups.contains(policy)

@@ -5,6 +5,7 @@ mod aws;
 mod cert;
 mod device;
 pub(crate) mod fields;
+mod github;
 pub(crate) mod identity;
 mod identity_tokens;
 mod jwt;

@@ -54,6 +54,7 @@ async fn users_and_roles_of_all_methods_are_listed() {
     }
     for (path, body) in [
         ("approle/role/other", json!({ "token_policies": "other" })),
+        ("github/map/teams/ops", json!({ "value": "other, App" })),
         ("ldap/groups/ops", json!({ "policies": "app" })),
         ("ldap/users/dan", json!({ "groups": "ops" })),
         ("token/roles/glob", json!({ "allowed_policies_glob": "a*" })),
@@ -72,6 +73,7 @@ async fn users_and_roles_of_all_methods_are_listed() {
             "auth/aws/role/web",
             "auth/cert/certs/web",
             "auth/device/devices/laptop",
+            "auth/github/map/teams/ops",
             "auth/jwt/role/ci",
             "auth/kubernetes/role/pod",
             "auth/ldap/groups/ops",
