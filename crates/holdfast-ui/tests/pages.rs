@@ -421,6 +421,21 @@ async fn failed_login_does_not_repeat_the_password() {
 }
 
 #[tokio::test]
+async fn github_token_is_sent_to_the_method_and_not_repeated() {
+    let wrong = json!({ "errors": ["user is not part of required org"] });
+    let api = table().with("POST auth/github/login", 400, wrong);
+    let mut visit = Visit::new(&api);
+    let token = visit.get("/ui/sign-in?method=github").await.token();
+    let fields = [
+        ("csrf", token.as_str()),
+        ("method", "github"),
+        ("token", "canary"),
+    ];
+    let page = visit.post("/ui/sign-in", &fields).await;
+    assert!(page.text.contains("not part of required org") && !page.text.contains("canary"));
+}
+
+#[tokio::test]
 async fn sign_in_page_leaves_out_long_fields() {
     let api = table();
     for method in ["userpass", "oidc"] {

@@ -24,7 +24,7 @@ struct Way {
     label: &'static str,
 }
 
-static WAYS: [Way; 4] = [
+static WAYS: [Way; 5] = [
     Way {
         kind: "token",
         label: "Token",
@@ -40,6 +40,10 @@ static WAYS: [Way; 4] = [
     Way {
         kind: "oidc",
         label: "Single sign-on",
+    },
+    Way {
+        kind: "github",
+        label: "GitHub",
     },
 ];
 
@@ -77,6 +81,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let done = match form.get("method") {
         "token" => by_token(browser, namespace).await,
         "oidc" => oidc::start(browser, &mount(browser), namespace).await,
+        "github" => by_github(browser, namespace).await,
         _ => by_password(browser, namespace).await,
     };
     match done {
@@ -218,6 +223,19 @@ async fn by_password(browser: &Browser<'_>, namespace: &str) -> Result<Reply, Fa
         browser.form.get("next"),
     )
     .await
+}
+
+async fn by_github(browser: &Browser<'_>, namespace: &str) -> Result<Reply, Failure> {
+    let token = browser.form.trimmed("token");
+    if token.is_empty() {
+        return Err(Failure::invalid("Enter a GitHub token."));
+    }
+    let path = format!("auth/{}/login", mount(browser));
+    let client = browser.stranger(namespace);
+    let answer = client.write(&path, json!({ "token": token })).await?;
+    let name = answer["auth"]["metadata"]["username"].as_str();
+    let name = name.unwrap_or("GitHub user").to_owned();
+    logged_in(browser, answer, namespace, &name, browser.form.get("next")).await
 }
 
 /// A second factor that the login needs.
