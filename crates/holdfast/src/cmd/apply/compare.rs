@@ -20,6 +20,13 @@ pub(super) fn is_same(name: &str, wanted: &Json, found: &Json, is_duration: bool
                     *policy = policy.to_lowercase();
                 }
             }
+            // The server shows a single address without its prefix length.
+            if name.ends_with("bound_cidrs") {
+                for cidr in wanted.iter_mut().chain(&mut found) {
+                    let single = if cidr.contains(':') { "/128" } else { "/32" };
+                    *cidr = cidr.trim_end_matches(single).to_lowercase();
+                }
+            }
             if !are_statements {
                 wanted.sort_unstable();
                 found.sort_unstable();
@@ -109,6 +116,11 @@ mod tests {
             ("token_policies", json!("b, a"), json!(["a", "b"])),
             ("token_policies", json!(["b", "a"]), json!(["a", "b"])),
             ("token_policies", json!(["Admins"]), json!(["admins"])),
+            (
+                "token_bound_cidrs",
+                json!("10.0.0.1/32"),
+                json!(["10.0.0.1"]),
+            ),
             ("enabled", json!("true"), json!(true)),
             ("issuer", json!("https://a"), json!("https://a/v1/identity")),
             ("rate", json!(100), json!(100.0)),
