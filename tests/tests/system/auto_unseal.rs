@@ -331,6 +331,7 @@ async fn modules_and_clouds_unseal_a_node() {
     // The node gets its credentials for AWS as a virtual machine does.
     cluster.node(1).variables = vec![
         ("SOFTHSM2_CONF".into(), settings.into()),
+        ("AWS_EC2_METADATA_DISABLED".into(), "false".into()),
         ("AWS_EC2_METADATA_SERVICE_ENDPOINT".into(), metadata.into()),
     ];
     cluster.start(1).await;

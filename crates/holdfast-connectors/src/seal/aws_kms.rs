@@ -24,7 +24,8 @@ const METADATA_TIME: Duration = Duration::from_secs(2);
 /// A key of AWS KMS.
 ///
 /// Credentials come from `credentials_file`, the environment (`AWS_ACCESS_KEY_ID`,
-/// `AWS_SECRET_ACCESS_KEY`, `AWS_SESSION_TOKEN`) or the EC2 instance profile.
+/// `AWS_SECRET_ACCESS_KEY`, `AWS_SESSION_TOKEN`) or the EC2 instance profile, unless
+/// `AWS_EC2_METADATA_DISABLED` is `true`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AwsKms {
@@ -104,6 +105,11 @@ impl AwsKms {
                 secret: variable("AWS_SECRET_ACCESS_KEY").into(),
                 token: variable("AWS_SESSION_TOKEN").into(),
             });
+        }
+        if variable("AWS_EC2_METADATA_DISABLED").eq_ignore_ascii_case("true") {
+            return Err(Error::refused(
+                "no AWS credentials: set credentials_file, or unset AWS_EC2_METADATA_DISABLED to use the role of the virtual machine",
+            ));
         }
         let address = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
         let address = if address.is_empty() {
