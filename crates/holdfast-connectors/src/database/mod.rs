@@ -6,10 +6,12 @@
 
 mod limited;
 mod mysql;
+mod mysql_options;
 mod mysql_revocation;
 mod pinned;
 mod postgres;
 mod postgres_revocation;
+mod postgres_url;
 mod redis;
 mod statement;
 
@@ -60,6 +62,10 @@ pub struct Server {
     pub ca_pem: String,
     /// The client's certificate and key (PEM); empty for none.
     pub client_pem: String,
+    /// The name in the server's certificate; empty for that of the host.
+    pub tls_name: String,
+    /// For MySQL: apply all parameters of the address, not only `tls`.
+    pub uses_parameters: bool,
     /// Do not verify the server's certificate.
     pub insecure: bool,
     /// Send new passwords as text where PostgreSQL would also accept a hash.
@@ -102,6 +108,8 @@ pub struct Task {
     pub statements: Vec<String>,
     /// For [`Action::Remove`] in MySQL: the statements that created the account. They name its hosts.
     pub created_by: Vec<String>,
+    /// For [`Action::Create`]: the name may be taken, so check first that it is not.
+    pub must_be_new: bool,
 }
 
 /// What the operator should know although a task succeeded.
@@ -118,6 +126,16 @@ impl Task {
             valid_s: 0,
             statements: Vec::new(),
             created_by: Vec::new(),
+            must_be_new: false,
+        }
+    }
+
+    /// The task with plain SQL statements.
+    fn decoded(&self) -> Self {
+        Self {
+            statements: statement::decode(&self.statements),
+            created_by: statement::decode(&self.created_by),
+            ..self.clone()
         }
     }
 
@@ -139,6 +157,9 @@ pub enum Error {
     /// The address is invalid.
     #[error("invalid connection_url: {0}")]
     Url(&'static str),
+    /// An option in the address cannot be used.
+    #[error("invalid connection_url: option {0}: {1}")]
+    UrlOption(String, &'static str),
     /// The certificates or the key for TLS are invalid.
     #[error("invalid certificate or key for connections to the database")]
     Tls,
@@ -162,6 +183,11 @@ pub enum Error {
     /// The account does not exist.
     #[error("the database has no such account")]
     NoAccount,
+    /// The name of a new account is taken.
+    #[error(
+        "the database already has an account with this name; add `random` to the username_template"
+    )]
+    Exists,
     /// The database refused a statement.
     #[error("the database refused a statement: {0}")]
     Refused(String),
@@ -195,8 +221,8 @@ impl Server {
         let run = async {
             let _slot = self.slot().await;
             match self.system {
-                System::PostgreSql => postgres::run(self, task).await,
-                System::MySql => mysql::run(self, task).await,
+                System::PostgreSql => postgres::run(self, &task.decoded()).await,
+                System::MySql => mysql::run(self, &task.decoded()).await,
                 System::Redis => redis::run(self, task).await,
             }
         };
@@ -206,12 +232,12 @@ impl Server {
     /// Checks the settings without connecting.
     ///
     /// # Errors
-    /// [`Error::Url`] and [`Error::Tls`].
-    pub fn check(&self) -> Result<(), Error> {
+    /// [`Error::Url`], [`Error::UrlOption`] and [`Error::Tls`].
+    pub fn check(&self) -> Result<Warning, Error> {
         match self.system {
-            System::PostgreSql => postgres::check(self),
+            System::PostgreSql => postgres::check(self).map(|()| None),
             System::MySql => mysql::check(self),
-            System::Redis => redis::check(self),
+            System::Redis => redis::check(self).map(|()| None),
         }
     }
 
@@ -239,6 +265,12 @@ impl Server {
             Verify::Full
         }
     }
+}
+
+/// Whether a text can be the name of a session's setting.
+fn is_setting_name(name: &str) -> bool {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "_.".contains(c);
+    !name.is_empty() && name.chars().all(plain)
 }
 
 /// The text of a database's error, unless it quotes a password.

@@ -1,5 +1,6 @@
 //! MySQL and MariaDB.
 
+use super::mysql_options::{self, Options};
 use super::statement::{Dialect, Values, render};
 use super::{
     Action, CONNECT_TIMEOUT, Error, Server, Task, Warning, mysql_revocation, without_secrets,
@@ -7,7 +8,7 @@ use super::{
 use crate::gate;
 use crate::tls;
 use mysql_async::prelude::Queryable;
-use mysql_async::{ClientIdentity, Conn, OptsBuilder, SslOpts};
+use mysql_async::{ClientIdentity, Conn, DriverError, OptsBuilder, SslOpts};
 use tokio::time::timeout;
 
 const SET_PASSWORD: &str = "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'";
@@ -29,12 +30,13 @@ struct Address<'a> {
     port: u16,
     database: &'a str,
     tls: &'a str,
+    query: &'a str,
 }
 
 impl<'a> Address<'a> {
     fn parse(url: &'a str) -> Option<Self> {
         let (start, end) = url.rsplit_once('/')?;
-        let (database, options) = end.split_once('?').unwrap_or((end, ""));
+        let (database, query) = end.split_once('?').unwrap_or((end, ""));
         let (account, place) = start.rsplit_once('@').unwrap_or(("", start));
         let (protocol, place) = match place.split_once('(') {
             Some((protocol, place)) => (protocol, place.strip_suffix(')')?),
@@ -49,7 +51,7 @@ impl<'a> Address<'a> {
             _ if place.is_empty() => ("127.0.0.1", 3306),
             _ => (place, 3306),
         };
-        let mut options = options.split('&');
+        let mut options = query.split('&');
         let tls = options.find_map(|option| option.strip_prefix("tls="));
         let literal = !account.is_empty() && !account.contains("{{");
         Some(Self {
@@ -59,22 +61,30 @@ impl<'a> Address<'a> {
             port,
             database,
             tls: tls.unwrap_or_default(),
+            query,
         })
     }
 }
 
-pub(super) fn check(server: &Server) -> Result<(), Error> {
-    options(server).map(drop)
+pub(super) fn check(server: &Server) -> Result<Warning, Error> {
+    options(server).map(|(_, _, given)| given.warning)
 }
 
 /// The settings without name and password.
-fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>), Error> {
+fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>, Options), Error> {
     let wrong = "expected {{username}}:{{password}}@tcp(HOST:3306)/DATABASE";
     let address = Address::parse(&server.url).ok_or(Error::Url(wrong))?;
+    let given = mysql_options::parse(if server.uses_parameters {
+        address.query
+    } else {
+        ""
+    })?;
+    let setup = given.setup.iter().map(String::as_str).chain([MODE]);
     let mut options = OptsBuilder::default()
         .db_name(Some(address.database).filter(|name| !name.is_empty()))
         .prefer_socket(false)
-        .setup(vec![MODE]);
+        .enable_cleartext_plugin(given.allows_cleartext)
+        .setup(setup.collect::<Vec<_>>());
     options = if address.socket {
         options.socket(Some(address.host))
     } else {
@@ -89,7 +99,7 @@ fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>), Error> {
     );
     valid.ok_or(Error::Tls)?;
     let insecure = server.insecure || matches!(address.tls, "skip-verify" | "preferred");
-    let encrypted = !matches!(address.tls, "" | "false")
+    let encrypted = !address.tls.is_empty() && mysql_options::boolean(address.tls) != Some(false)
         || !server.ca_pem.is_empty()
         || !server.client_pem.is_empty();
     if encrypted {
@@ -108,9 +118,10 @@ fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>), Error> {
             let pem = || client_pem.as_bytes().to_vec().into();
             ssl = ssl.with_client_identity(Some(ClientIdentity::new(pem(), pem())));
         }
-        options = options.ssl_opts(ssl);
+        let name = Some(server.tls_name.clone()).filter(|name| !name.is_empty());
+        options = options.ssl_opts(ssl.with_danger_tls_hostname_override(name));
     }
-    Ok((options, address))
+    Ok((options, address, given))
 }
 
 pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> {
@@ -122,7 +133,7 @@ pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> 
 }
 
 async fn connect(server: &Server) -> Result<Conn, Error> {
-    let (options, address) = options(server)?;
+    let (options, address, given) = options(server)?;
     let accounts: Vec<(&str, &str)> = match address.account {
         Some(account) => vec![account],
         None => {
@@ -134,7 +145,22 @@ async fn connect(server: &Server) -> Result<Conn, Error> {
     let mut failed = Error::Connect("no password".to_owned());
     for (name, password) in accounts {
         let options = options.clone().user(Some(name)).pass(Some(password));
-        match super::pinned::mysql(options).await? {
+        let mut opened = super::pinned::mysql(options.clone(), given.connect_timeout).await?;
+        let lacks_tls = matches!(
+            opened,
+            Err(mysql_async::Error::Driver(
+                DriverError::NoClientSslFlagFromServer
+            ))
+        );
+        // Certificates in the settings always require TLS.
+        if lacks_tls
+            && given.allows_plaintext
+            && server.ca_pem.is_empty()
+            && server.client_pem.is_empty()
+        {
+            opened = super::pinned::mysql(options.ssl_opts(None), given.connect_timeout).await?;
+        }
+        match opened {
             Ok(connection) => return Ok(connection),
             Err(error) => {
                 let denied = matches!(&error, mysql_async::Error::Server(refused) if refused.code == ACCESS_DENIED);
@@ -172,8 +198,13 @@ async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<War
     let own_account;
     let usual: &[&str] = match task.action {
         Action::Check => {
-            find(connection, values).await?;
+            if !task.name.is_empty() && exists(connection, values).await? == Some(false) {
+                return Err(Error::NoAccount);
+            }
             return Ok(mysql_revocation::check_privileges(connection).await);
+        }
+        Action::Create if task.must_be_new && exists(connection, values).await? == Some(true) => {
+            return Err(Error::Exists);
         }
         Action::Create | Action::Renew => &[],
         Action::SetPassword if task.name == server.username => {
@@ -201,14 +232,11 @@ async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<War
     Ok(None)
 }
 
-/// Checks that the account exists, if a name is given and the connection's account may see that.
-async fn find(connection: &mut Conn, values: Values<'_>) -> Result<(), Error> {
+/// Whether the account exists; `None` if the connection's account may not see that.
+async fn exists(connection: &mut Conn, values: Values<'_>) -> Result<Option<bool>, Error> {
     let query = render(EXISTS, Dialect::MySql, values)?;
     let found: Result<Option<u64>, _> = connection.query_first(query.as_str()).await;
-    if !values.name.is_empty() && matches!(found, Ok(Some(0))) {
-        return Err(Error::NoAccount);
-    }
-    Ok(())
+    Ok(found.ok().flatten().map(|count| count > 0))
 }
 
 /// The cause of an error. The message of a syntax error is left out: it quotes the statement.
@@ -219,6 +247,9 @@ pub(super) fn reason(error: &mysql_async::Error, secrets: &[&str]) -> String {
         }
         mysql_async::Error::Server(refused) => without_secrets(&refused.message, secrets),
         mysql_async::Error::Io(error) => error.to_string(),
+        mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer) => {
+            "the server does not support TLS".to_owned()
+        }
         _ => "unexpected answer".to_owned(),
     }
 }
@@ -237,6 +268,7 @@ mod tests {
             port: 3307,
             database: "app",
             tls: "true",
+            query: "x=y&tls=true",
         };
         assert_eq!(address, Some(expected));
         let address = Address::parse("root:p@ss:word@unix(/run/mysqld.sock)/").unwrap();

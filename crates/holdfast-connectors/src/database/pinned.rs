@@ -2,6 +2,7 @@
 //! TLS still verifies the name. Responses are limited: see `limited.rs`.
 
 use super::limited::{Limited, RESPONSE_BYTES_MAX};
+use super::postgres_url::{Condition, Settings};
 use super::{CONNECT_TIMEOUT, Error};
 use crate::outbound::{self, Target};
 use mysql_async::{Conn, Opts, OptsBuilder};
@@ -12,12 +13,13 @@ use rustls::pki_types::ServerName;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tokio_postgres::config::{Host, LoadBalanceHosts, TargetSessionAttrs};
+use tokio_postgres::config::{Host, LoadBalanceHosts};
 use tokio_postgres::tls::MakeTlsConnect;
-use tokio_postgres::{Client, Config, SimpleQueryMessage};
+use tokio_postgres::{Client, SimpleQueryMessage};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_rustls::TlsConnector;
 
@@ -28,11 +30,24 @@ pub(super) type Postgres = (Client, JoinSet<Result<(), tokio_postgres::Error>>);
 /// The error of a socket or of the driver.
 pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Connects to the first host that accepts. The inner error is the driver's.
-pub(super) async fn postgres(
-    config: &Config,
-    tls: &ClientConfig,
+/// Connects to the first host that accepts and meets `target_session_attrs`. The inner error is the
+/// driver's.
+pub(super) async fn postgres(settings: &Settings) -> Result<Result<Postgres, Failure>, Error> {
+    let mut last = Err(Error::Timeout);
+    for condition in settings.conditions {
+        last = postgres_where(settings, *condition).await;
+        if matches!(last, Ok(Ok(_))) {
+            break;
+        }
+    }
+    last
+}
+
+async fn postgres_where(
+    settings: &Settings,
+    condition: Option<Condition>,
 ) -> Result<Result<Postgres, Failure>, Error> {
+    let config = &settings.config;
     let (hosts, given, ports) = (
         config.get_hosts(),
         config.get_hostaddrs(),
@@ -65,11 +80,17 @@ pub(super) async fn postgres(
             (None, None) => continue,
         };
         let opened = outbound::connect(target, |addresses| async move {
-            let stream = match socket {
-                Some(path) => Limited::unix(&path).await?,
-                None => Limited::tcp(&addresses).await?,
+            let login = async {
+                let stream = match socket {
+                    Some(path) => Limited::unix(&path).await?,
+                    None => Limited::tcp(&addresses).await?,
+                };
+                postgres_login(settings, condition, name, stream).await
             };
-            postgres_login(config, tls, name, stream).await
+            let time = config.get_connect_timeout().copied();
+            let late = |_| Err("timed out".into());
+            let done = timeout(time.unwrap_or(super::TIME_MAX), login).await;
+            done.unwrap_or_else(late)
         });
         match opened.await {
             Ok(Ok(connected)) => return Ok(Ok(connected)),
@@ -82,32 +103,40 @@ pub(super) async fn postgres(
 }
 
 async fn postgres_login(
-    config: &Config,
-    tls: &ClientConfig,
-    name: &str,
+    settings: &Settings,
+    condition: Option<Condition>,
+    host: &str,
     stream: Limited,
 ) -> Result<Postgres, Failure> {
-    let mut tls = MakeRustlsConnect::new(tls.clone());
+    let name = match settings.tls_name.as_str() {
+        "" => host,
+        name => name,
+    };
+    let mut tls = MakeRustlsConnect::new(settings.tls.clone());
     let tls = MakeTlsConnect::<Limited>::make_tls_connect(&mut tls, name)?;
-    let (client, connection) = config.connect_raw(stream, tls).await?;
+    let (client, connection) = settings.config.connect_raw(stream, tls).await?;
     let mut driver = JoinSet::new();
     driver.spawn(connection);
-    let (wanted, otherwise) = match config.get_target_session_attrs() {
-        TargetSessionAttrs::ReadWrite => ("off", "the database does not allow writes"),
-        TargetSessionAttrs::ReadOnly => ("on", "the database is not read-only"),
-        _ => return Ok((client, driver)),
+    let Some((query, wanted)) = condition else {
+        return Ok((client, driver));
     };
-    let rows = client.simple_query("SHOW transaction_read_only").await?;
-    let is_wanted = |message: &SimpleQueryMessage| matches!(message, SimpleQueryMessage::Row(row) if row.try_get(0).ok() == Some(Some(wanted)));
-    if rows.iter().any(is_wanted) {
+    let rows = client.simple_query(query).await?;
+    let answer = rows.iter().find_map(|message| match message {
+        SimpleQueryMessage::Row(row) => row.try_get(0).ok()?,
+        _ => None,
+    });
+    if answer.map(|text| matches!(text, "on" | "t")) == Some(wanted) {
         Ok((client, driver))
     } else {
-        Err(otherwise.into())
+        Err("the server does not meet target_session_attrs".into())
     }
 }
 
 /// Connects and logs in. The inner error is the driver's.
-pub(super) async fn mysql(options: OptsBuilder) -> Result<mysql_async::Result<Conn>, Error> {
+pub(super) async fn mysql(
+    options: OptsBuilder,
+    time: Duration,
+) -> Result<mysql_async::Result<Conn>, Error> {
     let given = Opts::from(options.clone());
     let target = match given.socket() {
         Some(_) => Target::Socket,
@@ -118,7 +147,7 @@ pub(super) async fn mysql(options: OptsBuilder) -> Result<mysql_async::Result<Co
         // The driver takes no socket of ours. It buffers one packet at a time.
         let options = options.max_allowed_packet(Some(RESPONSE_BYTES_MAX));
         let opened = Conn::new(options.resolved_ips(Some(addresses)));
-        match timeout(CONNECT_TIMEOUT, opened).await {
+        match timeout(time, opened).await {
             Ok(opened) => opened.map_err(Some),
             Err(_) => Err(None),
         }
@@ -135,6 +164,7 @@ pub(super) async fn redis(
     host: &str,
     port: u16,
     tls: Option<ClientConfig>,
+    tls_name: &str,
     account: &RedisConnectionInfo,
 ) -> Result<RedisResult<MultiplexedConnection>, Error> {
     let opened = outbound::connect(Target::Tcp(host, port), |addresses| async move {
@@ -143,7 +173,8 @@ pub(super) async fn redis(
             let Some(tls) = tls else {
                 return redis_login(account, stream).await;
             };
-            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+            let name = if tls_name.is_empty() { host } else { tls_name };
+            let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
             let stream = TlsConnector::from(Arc::new(tls)).connect(name, stream);
             redis_login(account, stream.await?).await
         };

@@ -49,12 +49,7 @@ pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> 
     match task.action {
         Action::Renew => return Ok(None),
         Action::Check | Action::SetPassword if !name.is_empty() => {
-            let found: Result<Value, _> = cmd("ACL")
-                .arg("GETUSER")
-                .arg(name)
-                .query_async(&mut connection)
-                .await;
-            if found.map_err(refused)? == Value::Nil {
+            if !exists(&mut connection, name).await? {
                 return Err(Error::NoAccount);
             }
             if task.action == Action::Check {
@@ -69,6 +64,9 @@ pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> 
             return Ok(check_saving(server, &mut connection).await);
         }
         Action::Create => {
+            if task.must_be_new && exists(&mut connection, name).await? {
+                return Err(Error::Exists);
+            }
             acl.arg("SETUSER").arg(name).arg("reset").arg("on");
             acl.arg(hash(&task.password)).arg(rules(&task.statements)?);
         }
@@ -85,6 +83,15 @@ pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> 
     // The change is in effect, so a failure to save it must not be reported as a failure of the task.
     let saved = save(&mut connection).await;
     Ok(saved.err().map(|error| not_saved(&reason(&error, &[]))))
+}
+
+async fn exists(connection: &mut MultiplexedConnection, name: &str) -> Result<bool, Error> {
+    let found: Result<Value, _> = cmd("ACL")
+        .arg("GETUSER")
+        .arg(name)
+        .query_async(connection)
+        .await;
+    Ok(found.map_err(refused)? != Value::Nil)
 }
 
 async fn save(connection: &mut MultiplexedConnection) -> Result<(), RedisError> {
@@ -144,7 +151,7 @@ async fn connect(server: &Server) -> Result<MultiplexedConnection, Error> {
         if !password.is_empty() {
             account = account.set_password(password.as_str());
         }
-        match super::pinned::redis(&host, port, tls.clone(), &account).await? {
+        match super::pinned::redis(&host, port, tls.clone(), &server.tls_name, &account).await? {
             Ok(connection) => return Ok(connection),
             Err(error) => failed = Error::Connect(reason(&error, &[password])),
         }

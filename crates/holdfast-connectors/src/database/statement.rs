@@ -1,6 +1,8 @@
-//! Inserts values into statements. Each value is escaped for its place: within quotes, or as a bare word.
+//! Decodes statements and inserts values into them. Each value is escaped for its place: within quotes, or as a bare word.
 
 use super::Error;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
 /// Maximum size of a database statement in bytes, after its placeholders are replaced.
@@ -44,6 +46,18 @@ enum Place {
     Quoted { by: char, backslash: bool },
     LineComment,
     Comment { depth: u32 },
+}
+
+/// The statements in a role's list. As in Vault, an entry can be a JSON array of statements, and it
+/// can be in base64.
+pub(super) fn decode(written: &[String]) -> Vec<String> {
+    let decoded = written.iter().flat_map(|entry| {
+        let bytes = STANDARD.decode(entry.trim().replace(['\r', '\n'], "")).ok();
+        let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+        let text = text.unwrap_or_else(|| entry.clone());
+        serde_json::from_str::<Vec<String>>(&text).unwrap_or_else(|_| vec![text])
+    });
+    decoded.filter(|text| !text.trim().is_empty()).collect()
 }
 
 /// Replaces `{{name}}`, `{{username}}`, `{{password}}` and `{{expiration}}`.
@@ -247,6 +261,19 @@ mod tests {
         };
         let rendered = render(text, dialect, values).ok()?;
         Some((*rendered).clone())
+    }
+
+    #[test]
+    fn statements_can_be_json_or_base64() {
+        let written = [
+            r#"["a", "b"]"#,
+            "WyJjIiwi\nZCJd",
+            "ZTsgZg==",
+            " ",
+            "ROLLBACK",
+        ];
+        let expected = ["a", "b", "c", "d", "e; f", "ROLLBACK"];
+        assert_eq!(decode(&written.map(str::to_owned)), expected);
     }
 
     #[test]

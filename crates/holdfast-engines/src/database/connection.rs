@@ -3,9 +3,10 @@
 use super::settings::Connection;
 use super::{ROTATE, root_rotation, upstream};
 use crate::support::storage::Collection;
-use crate::support::{password, template};
+use crate::support::{incomplete, password};
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use holdfast_lease::{jobs, leases};
+use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -35,8 +36,9 @@ pub(super) fn of_role(
         }
     };
     if !found.allowed_roles.iter().any(admits) {
-        let text = "the role is not in the allowed_roles of its connection";
-        return Err(Refusal::Invalid(text.to_owned()));
+        return Err(Refusal::Invalid(format!(
+            "the role is not in the allowed_roles of its connection: {role:?} is not an allowed role"
+        )));
     }
     Ok(found)
 }
@@ -58,6 +60,20 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 pub(super) fn reset(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
     Ok(Reply::none())
+}
+
+/// `reload/{plugin_name}`. Names the plugin's connections, for which there is nothing to reset.
+pub(super) fn reload(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let mut names = Vec::new();
+    for name in ALL.names(ctx)? {
+        if load(ctx, &name)?.is_some_and(|found| found.plugin_name == call.param("plugin_name")) {
+            names.push(name);
+        }
+    }
+    names.sort_unstable();
+    Ok(Reply::json(
+        json!({ "connections": names, "count": names.len() }),
+    ))
 }
 
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -100,20 +116,30 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let known = load(ctx, name)?;
     let mut connection = known.as_deref().cloned().unwrap_or_default();
     connection.update(&call.fields)?;
+    if ctx.txn.format()? >= 4 {
+        connection.remember(&call.fields);
+    }
     let server = connection.server()?;
-    server
+    let warning = server
         .check()
         .map_err(|why| Refusal::Invalid(why.to_string()))?;
-    if !connection.password_policy.is_empty() {
-        generate_password(ctx, &connection, "")?;
-    }
-    template::check(connection.template()?)?;
+    // Names need not be unique: see `Account::may_be_taken`.
+    incomplete::check_template(ctx, connection.template()?)?;
     let verifies = call.fields.boolean("verify_connection").unwrap_or(true);
     // It is only read back, which is no reason to refuse a write during an upgrade.
     connection.unverified = !verifies && ctx.txn.format()? >= 3;
-    let mut reply = Reply::none();
+    let mut reply = upstream::with_warning(Reply::none(), warning);
     if verifies {
-        reply.warnings.extend(upstream::check(ctx, server, "")?);
+        let verified = upstream::check(ctx, server, "").map_err(|why| match why {
+            Refusal::Upstream(why) => Refusal::Invalid(format!(
+                "error creating database object: error verifying connection: {why}"
+            )),
+            other => other,
+        });
+        reply.warnings.extend(verified?);
+    }
+    if connection.has_password_in_url() {
+        reply = reply.warn("Password found in connection_url, use a templated url to enable root rotation and prevent read access to password information.");
     }
     if connection.ignores_tls() {
         reply =

@@ -28,27 +28,15 @@ pub(super) const INERT_DETAILS: [Field; 3] = [
 const NO_CLOUD_LOGIN: &str =
     "Cloud SQL's IAM authentication is not available; use `username` and `password`.";
 
-const REFUSED: [Field; 8] = [
+const REFUSED: [Field; 6] = [
     refused("auth_type", FieldKind::Text, NO_CLOUD_LOGIN).public(),
     refused("service_account_json", FieldKind::Text, NO_CLOUD_LOGIN),
     refused("use_private_ip", FieldKind::Boolean, NO_CLOUD_LOGIN).public(),
     refused("use_psc", FieldKind::Boolean, NO_CLOUD_LOGIN).public(),
     refused(
-        "tls_server_name",
-        FieldKind::Text,
-        "The host name in the address is verified.",
-    )
-    .public(),
-    refused(
         "self_managed",
         FieldKind::Boolean,
         "The connection's own account changes all passwords.",
-    )
-    .public(),
-    refused(
-        "skip_static_role_import_rotation",
-        FieldKind::Boolean,
-        "A static role's password is always changed when the role is created.",
     )
     .public(),
     refused(
@@ -61,7 +49,7 @@ const REFUSED: [Field; 8] = [
 
 pub(super) const FIELDS: &[Field] = joined![OWN, rotation::SCHEDULE, INERT_DETAILS, REFUSED];
 
-const OWN: [Field; 24] = [
+const OWN: [Field; 26] = [
     in_path("name", "Name of the connection."),
     text(
         "plugin_name",
@@ -94,7 +82,10 @@ const OWN: [Field; 24] = [
         "Statements that rotate the root password.",
     ),
     text("password_policy", "Policy for generated passwords."),
-    text("username_template", "Template for dynamic usernames."),
+    text(
+        "username_template",
+        "Template for dynamic usernames. A name that is taken is refused.",
+    ),
     text(
         "password_authentication",
         "For PostgreSQL: `scram-sha-256` (default) sends only hashes of new passwords, `password` the passwords.",
@@ -109,6 +100,14 @@ const OWN: [Field; 24] = [
         "Trusted CA certificates (PEM); by default those of the operating system.",
     )
     .formerly(&["ca_cert"]),
+    text(
+        "tls_server_name",
+        "Name in the server's certificate; the host by default.",
+    ),
+    flag(
+        "skip_static_role_import_rotation",
+        "Default of `skip_import_rotation` for new static roles.",
+    ),
     text("tls_certificate", "TLS client certificate (PEM)."),
     secret("private_key", "TLS client key. It is never returned."),
     secret(

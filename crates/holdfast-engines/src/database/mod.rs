@@ -22,8 +22,10 @@ use crate::rotation;
 use crate::rotation::static_role::{credentials, rotate};
 use crate::support::fields::{ROLE, in_path};
 use crate::support::listing::{AFTER, LIMIT};
-use crate::support::named;
-use holdfast_contract::{Class, Context, Field, Job, Kind, Method, Refusal, RotationStatus, Route};
+use crate::support::{input, named};
+use holdfast_contract::{
+    Class, Context, Field, Fields, Job, Kind, Method, Refusal, RotationStatus, Route,
+};
 use static_role::StaticRole;
 use std::time::Duration;
 
@@ -72,6 +74,12 @@ static ROUTES: &[Route] = &[
         &[Method::write(connection::reset)],
     ),
     Route::new(
+        "reload/{plugin_name}",
+        "Lists the connections of a plugin. Nothing is reloaded: connections are closed after each use.",
+        &[in_path("plugin_name", "Name of the plugin.")],
+        &[Method::write(connection::reload)],
+    ),
+    Route::new(
         "rotate-root/{name}",
         "Rotates the root password of a connection. The new one cannot be read.",
         &CONNECTION,
@@ -108,6 +116,15 @@ static ROUTES: &[Route] = &[
         &[Method::write(rotate::<StaticRole>)],
     ),
 ];
+
+/// Replaces a list of statements if the field is given. Vault trims them.
+fn statements(fields: &Fields, field: &str, target: &mut Vec<String>) -> Result<(), Refusal> {
+    input::list(fields, field, target)?;
+    for statement in target {
+        *statement = statement.trim().to_owned();
+    }
+    Ok(())
+}
 
 /// The job: changes passwords that are due, and erases deleted connections. Returns the time until the next run.
 fn run_job(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {

@@ -9,8 +9,8 @@ use crate::support::{input, object, template};
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Lease, LeaseHandlers, NewLease, Object, Refusal, Reply,
-    Sensitivity,
+    Call, Context, Field, FieldKind, Lease, LeaseHandlers, LeaseState, NewLease, Object, Refusal,
+    Reply, Sensitivity,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -82,6 +82,10 @@ struct Account {
     name: String,
     /// The role's revocation statements, in case the role is deleted first.
     revocation: Vec<String>,
+    /// The name has too few random characters to be unique. An account with it belongs to this
+    /// lease only if the creation has succeeded.
+    #[serde(default)]
+    may_be_taken: bool,
 }
 
 impl Named for Role {
@@ -106,7 +110,10 @@ impl Named for Role {
         let mut role = Self::ALL.draft(ctx, call.param("name"))?;
         input::text(fields, "db_name", &mut role.connection)?;
         if role.connection.is_empty() {
-            return Err(Refusal::field("db_name", "is required"));
+            return Err(Refusal::field(
+                "db_name",
+                "is required (database name is required)",
+            ));
         }
         for (field, target) in [
             ("creation_statements", &mut role.creation),
@@ -114,22 +121,11 @@ impl Named for Role {
             ("rollback_statements", &mut role.rollback),
             ("renew_statements", &mut role.renewal),
         ] {
-            input::list(fields, field, target)?;
+            super::statements(fields, field, target)?;
         }
-        input::ttls(
-            fields,
-            ["default_ttl", "max_ttl"],
-            &mut role.ttl_s,
-            &mut role.max_ttl_s,
-        )?;
+        input::seconds(fields, "default_ttl", &mut role.ttl_s);
+        input::seconds(fields, "max_ttl", &mut role.max_ttl_s);
         let warning = credential::update(fields, &mut role.password_policy);
-        // Terraform may create a role before its connection.
-        if let Some(connection) = connection::ALL.load(ctx, &role.connection)?
-            && role.creation.is_empty()
-            && connection.system()? != System::Redis
-        {
-            return Err(Refusal::field("creation_statements", "is required"));
-        }
         Self::ALL.store(ctx, call.param("name"), &role)?;
         Ok(upstream::with_warning(Reply::none(), warning))
     }
@@ -138,13 +134,20 @@ impl Named for Role {
 /// Chooses name and password of a new account. The pipeline commits them, then calls [`create`].
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let role = Role::ALL.require(ctx, name, "unknown role")?;
+    let role = Role::ALL.require(ctx, name, &format!("unknown role: {name}"))?;
     let connection = connection::of_role(ctx, &role.connection, name)?;
+    if role.creation.iter().all(String::is_empty) && connection.system()? != System::Redis {
+        return Err(Refusal::field(
+            "creation_statements",
+            "is required (empty creation statements)",
+        ));
+    }
     let mut lease = NewLease::new(&Account {
         connection: role.connection.clone(),
         role: name.to_owned(),
         name: template::new_name(ctx, connection.template()?, name)?,
         revocation: role.revocation.clone(),
+        may_be_taken: template::check(connection.template()?).is_err(),
     });
     lease.secret = connection::generate_password(ctx, &connection, &role.password_policy)?;
     (lease.ttl_s, lease.max_ttl_s) = (role.ttl_s, role.max_ttl_s);
@@ -162,6 +165,7 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
         .ttl_s
         .min(lease.last_ms.saturating_sub(lease.issued_ms) / 1000);
     task.statements.clone_from(&role.creation);
+    task.must_be_new = account.may_be_taken;
     upstream::change(ctx, connection.server()?, task)?;
     Ok(object::of([
         ("username", account.name.into()),
@@ -195,6 +199,9 @@ fn renew(ctx: &mut Context<'_>, lease: &Lease, valid_s: u64) -> Result<(), Refus
 
 fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let account: Account = lease.data()?;
+    if account.may_be_taken && matches!(lease.state, LeaseState::Pending | LeaseState::Repeating) {
+        return Ok(());
+    }
     let (connection, role) = origin(ctx, &account)?;
     let mut task = Task::new(Action::Remove, &account.name);
     if let Some(role) = &role {

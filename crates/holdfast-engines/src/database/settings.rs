@@ -25,10 +25,27 @@ const PLUGINS: [(&str, System); 8] = [
     ("valkey-database-plugin", System::Redis),
 ];
 
+/// Vault shows the details that were written, also with a zero value. The members of a connection
+/// do not tell these from absent ones.
+const AS_WRITTEN: [&str; 12] = [
+    "disable_escaping",
+    "max_connection_lifetime",
+    "max_idle_connections",
+    "max_open_connections",
+    "password_authentication",
+    "tls",
+    "tls_ca",
+    "tls_certificate",
+    "tls_server_name",
+    "tls_skip_verify",
+    "username",
+    "username_template",
+];
+
 /// A connection. Has no `Debug`, because it contains passwords.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Connection {
-    plugin_name: String,
+    pub(super) plugin_name: String,
     plugin_version: String,
     pub(super) connection_url: String,
     host: String,
@@ -59,21 +76,39 @@ pub(super) struct Connection {
     /// The last write had `verify_connection=false`.
     pub(super) unverified: bool,
     inert_fields: InertFields,
+    tls_server_name: String,
+    pub(super) skip_import_rotation: bool,
+    /// All parameters of a MySQL address apply. Before format 4 only `tls` did, and a stored
+    /// address must keep working until it is written again.
+    uses_parameters: bool,
+    /// Those of [`AS_WRITTEN`] that were written: names, and values as JSON.
+    written: Vec<(String, String)>,
 }
 
 impl Stored for Connection {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &[
-            "reassign_owned_to",
-            "persistence_mode",
-            "rotation_schedule",
-            "disable_automated_rotation",
-            "unverified",
-            "inert_fields",
-        ],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &[
+                "reassign_owned_to",
+                "persistence_mode",
+                "rotation_schedule",
+                "disable_automated_rotation",
+                "unverified",
+                "inert_fields",
+            ],
+        },
+        Appended {
+            format: 4,
+            members: &[
+                "tls_server_name",
+                "skip_import_rotation",
+                "uses_parameters",
+                "written",
+            ],
+        },
+    ];
 }
 
 impl Connection {
@@ -92,6 +127,7 @@ impl Connection {
             ("username_template", &mut self.username_template),
             ("password_authentication", &mut self.password_authentication),
             ("tls_certificate", &mut self.tls_certificate),
+            ("tls_server_name", &mut self.tls_server_name),
             ("private_key", &mut self.private_key),
             ("reassign_owned_to", &mut self.reassign_owned_to),
             ("persistence_mode", &mut self.persistence_mode),
@@ -116,11 +152,16 @@ impl Connection {
             self.tls_certificate.clear();
         }
         input::list(fields, "allowed_roles", &mut self.allowed_roles)?;
-        input::list(
+        super::statements(
             fields,
             "root_rotation_statements",
             &mut self.root_statements,
         )?;
+        input::flag(
+            fields,
+            "skip_static_role_import_rotation",
+            &mut self.skip_import_rotation,
+        );
         input::flag(fields, "tls", &mut self.tls);
         input::flag(fields, "tls_skip_verify", &mut self.tls_skip_verify);
         if let Some(port) = fields.integer("port") {
@@ -135,11 +176,36 @@ impl Connection {
         }
         fields.check_moved("password", is_stored, before != address(self))?;
         self.rotation_schedule = Schedule::update_optional(self.rotation_schedule.take(), fields)?;
-        self.disable_automated_rotation = fields
-            .boolean("disable_automated_rotation")
-            .unwrap_or(self.disable_automated_rotation);
+        input::flag(
+            fields,
+            "disable_automated_rotation",
+            &mut self.disable_automated_rotation,
+        );
         self.inert_fields.update(&INERT_DETAILS, fields);
         self.check()
+    }
+
+    /// The part of [`Self::update`] that needs format 4, although the request worked before.
+    pub(super) fn remember(&mut self, fields: &Fields) {
+        self.uses_parameters |=
+            fields.has("connection_url") && matches!(self.system(), Ok(System::MySql));
+        for name in AS_WRITTEN {
+            let Some(value) = fields.get(name) else {
+                continue;
+            };
+            self.written.retain(|(known, _)| known != name);
+            // The members have all other texts.
+            if fields.text(name).is_none_or(str::is_empty) {
+                self.written
+                    .push((name.to_owned(), value.to_json().to_string()));
+            }
+        }
+    }
+
+    /// Whether the address is a URL with a password in place of the placeholder.
+    pub(super) fn has_password_in_url(&self) -> bool {
+        url::Url::parse(&self.connection_url).is_ok_and(|url| url.password().is_some())
+            && !self.connection_url.contains("{{password}}")
     }
 
     fn check(&self) -> Result<(), Refusal> {
@@ -190,10 +256,13 @@ impl Connection {
         let known = PLUGINS.iter().find(|(name, _)| *name == self.plugin_name);
         known.map(|(_, system)| *system).ok_or_else(|| {
             let names: Vec<&str> = PLUGINS.iter().map(|(name, _)| *name).collect();
-            Refusal::field(
-                "plugin_name",
-                &format!("must be one of {}", names.join(", ")),
-            )
+            let why = if self.plugin_name.is_empty() {
+                "empty plugin name"
+            } else {
+                "plugin not found in the catalog"
+            };
+            let text = format!("must be one of {} ({why})", names.join(", "));
+            Refusal::field("plugin_name", &text)
         })
     }
 
@@ -220,6 +289,8 @@ impl Connection {
             passwords,
             ca_pem: self.tls_ca.clone(),
             client_pem: client_pem.trim().to_owned(),
+            tls_name: self.tls_server_name.clone(),
+            uses_parameters: self.uses_parameters,
             insecure: self.tls_skip_verify,
             // Redshift does not know SCRAM.
             plain_passwords: self.password_authentication == "password"
@@ -267,6 +338,7 @@ impl Connection {
                 self.password_authentication.clone(),
             ),
             ("tls_ca", self.tls_ca.clone()),
+            ("tls_server_name", self.tls_server_name.clone()),
             ("tls_certificate", self.tls_certificate.clone()),
             ("reassign_owned_to", self.reassign_owned_to.clone()),
             ("persistence_mode", self.persistence_mode.clone()),
@@ -297,6 +369,10 @@ impl Connection {
                 details.insert(field.name.to_owned(), value);
             }
         }
+        for (name, json) in &self.written {
+            let value = serde_json::from_str(json).unwrap_or_default();
+            details.insert(name.clone(), value);
+        }
         if matches!(self.system(), Ok(System::Redis)) {
             for (own, of_plugin) in [("tls_ca", "ca_cert"), ("tls_skip_verify", "insecure_tls")] {
                 if let Some(value) = details.get(own).cloned() {
@@ -320,7 +396,7 @@ impl Connection {
             "rotation_policy": "",
             "rotation_schedule": "",
             "rotation_window": 0,
-            "skip_static_role_import_rotation": false,
+            "skip_static_role_import_rotation": self.skip_import_rotation,
             "verify_connection": !self.unverified,
         });
         if let (Some(schedule), Some(data)) = (&self.rotation_schedule, shown.as_object_mut()) {
@@ -330,25 +406,34 @@ impl Connection {
     }
 }
 
-/// Replaces a password in an address by stars.
+/// Replaces the passwords in an address by `xxxxx`, as Vault does in URLs.
 fn without_password(url: &str) -> String {
-    if let Some((start, rest)) = url.split_once("password=")
-        && !rest.starts_with("{{")
-    {
-        let quoted = rest.strip_prefix('\'').and_then(|text| text.find('\''));
-        let end = quoted.map_or_else(|| rest.find([' ', '&']), |end| Some(end + 2));
-        return format!(
-            "{start}password=*****{}",
-            &rest[end.unwrap_or(rest.len())..]
-        );
+    let mut shown = String::new();
+    let mut rest = url;
+    while let Some((start, value)) = rest.split_once("password=") {
+        let quoted = value.strip_prefix('\'').and_then(|text| text.find('\''));
+        let end = quoted.map_or_else(|| value.find([' ', '&']), |end| Some(end + 2));
+        let (value, after) = value.split_at(end.unwrap_or(value.len()));
+        let value = if value.trim_matches('\'') == "{{password}}" {
+            value
+        } else {
+            "xxxxx"
+        };
+        shown.extend([start, "password=", value]);
+        rest = after;
     }
+    shown.push_str(rest);
+    without_account_password(&shown)
+}
+
+fn without_account_password(url: &str) -> String {
     let Some((account, address)) = url.rsplit_once('@') else {
         return url.to_owned();
     };
     let start = account.find("://").map_or(0, |scheme| scheme + 3);
     match account[start..].split_once(':') {
         Some((name, password)) if password != "{{password}}" => {
-            format!("{}{name}:*****@{address}", &account[..start])
+            format!("{}{name}:xxxxx@{address}", &account[..start])
         }
         _ => url.to_owned(),
     }
@@ -380,20 +465,24 @@ mod tests {
             ),
             (
                 "postgresql://u:canary@h:5432/d",
-                "postgresql://u:*****@h:5432/d",
+                "postgresql://u:xxxxx@h:5432/d",
             ),
-            ("u:can@ary:x@tcp(h:3306)/", "u:*****@tcp(h:3306)/"),
+            (
+                "postgres://u:canary@h/d?sslpassword=canary&password=canary",
+                "postgres://u:xxxxx@h/d?sslpassword=xxxxx&password=xxxxx",
+            ),
+            ("u:can@ary:x@tcp(h:3306)/", "u:xxxxx@tcp(h:3306)/"),
             (
                 "host=h password=canary dbname=d",
-                "host=h password=***** dbname=d",
+                "host=h password=xxxxx dbname=d",
             ),
             (
                 "host=h password='can ary' dbname=d",
-                "host=h password=***** dbname=d",
+                "host=h password=xxxxx dbname=d",
             ),
             (
                 "postgresql://h/d?user=u&password=canary",
-                "postgresql://h/d?user=u&password=*****",
+                "postgresql://h/d?user=u&password=xxxxx",
             ),
         ] {
             assert_eq!(without_password(url), expected);

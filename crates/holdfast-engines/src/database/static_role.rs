@@ -3,7 +3,7 @@
 use super::{ROTATE, connection, credential, upstream};
 use crate::rotation::static_role::{self, Accounts, Static};
 use crate::rotation::{self, Credential, Rotating, Rotation};
-use crate::support::fields::{ROLE, joined, public, refused, text};
+use crate::support::fields::{ROLE, flag, joined, public, refused, text};
 use crate::support::input;
 use crate::support::storage::Collection;
 use holdfast_barrier::{Appended, Stored};
@@ -11,8 +11,6 @@ use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
-
-const ALWAYS_ROTATED: &str = "The password is always changed when the role is created.";
 
 const OWN_FIELDS: [Field; 10] = [
     ROLE,
@@ -31,8 +29,15 @@ const OWN_FIELDS: [Field; 10] = [
         FieldKind::Text,
         "The connection's own account changes all passwords.",
     ),
-    refused("password", FieldKind::Text, ALWAYS_ROTATED),
-    refused("skip_import_rotation", FieldKind::Boolean, ALWAYS_ROTATED).public(),
+    refused(
+        "password",
+        FieldKind::Text,
+        "An existing password is not stored; clients get one after the first rotation.",
+    ),
+    flag(
+        "skip_import_rotation",
+        "When the role is created, leave the password unchanged until the first rotation is due.",
+    ),
 ];
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, static_role::FIELDS];
 
@@ -47,14 +52,22 @@ pub(super) struct StaticRole {
     rotation: Rotation,
     /// From `credential_config`; empty for that of the connection.
     password_policy: String,
+    /// The role was created without a rotation.
+    skipped_import: bool,
 }
 
 impl Stored for StaticRole {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["password_policy"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["password_policy"],
+        },
+        Appended {
+            format: 4,
+            members: &["skipped_import"],
+        },
+    ];
 }
 
 impl Rotating for StaticRole {
@@ -121,7 +134,7 @@ impl Static for StaticRole {
         input::text(fields, "db_name", &mut self.connection)?;
         input::text(fields, "username", &mut self.username)?;
         input::text(fields, "alternate_username", &mut self.alternate_username)?;
-        input::list(fields, "rotation_statements", &mut self.statements)?;
+        super::statements(fields, "rotation_statements", &mut self.statements)?;
         self.accounts().check_names()?;
         if stored.is_some_and(|old| {
             old.connection != self.connection || old.accounts() != self.accounts()
@@ -141,10 +154,16 @@ impl Static for StaticRole {
     fn onboard(&mut self, ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
         static_role::check_unused(ctx, |other: &Self| self.shares_account(other))?;
         let connection = connection::of_role(ctx, &self.connection, call.param("name"))?;
+        let skips = call.fields.boolean("skip_import_rotation");
+        self.skipped_import = skips.unwrap_or(connection.skip_import_rotation);
         for account in self.accounts().names() {
             upstream::check(ctx, connection.server()?, account)?;
         }
         Ok(())
+    }
+
+    fn skipped_import(&self) -> Option<&str> {
+        self.skipped_import.then_some(self.username.as_str())
     }
 
     /// Warns if a restart of Redis would undo the rotation.
@@ -166,6 +185,10 @@ impl Static for StaticRole {
         ]);
         let statements = self.statements.clone();
         data.insert("rotation_statements".to_owned(), statements.into());
+        data.insert(
+            "skip_import_rotation".to_owned(),
+            self.skipped_import.into(),
+        );
         credential::show(&self.password_policy, &mut data);
         data
     }

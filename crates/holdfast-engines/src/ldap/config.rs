@@ -1,9 +1,9 @@
 //! `config` and `rotate-root`: the directory and the engine's own account there. The names of the settings are Vault's.
 
-use super::directory::{Account, Find, set_passwords};
+use super::directory::{Account, set_passwords};
 use super::{JOB, RETRY_MS, library};
 use crate::support::fields::{
-    ROOT_ROTATION, duration, flag, inert, joined, refused, secret, shown_with, text,
+    ROOT_ROTATION, duration, flag, inert, joined, number, secret, shown_with, text,
 };
 use crate::support::storage::Singleton;
 use crate::support::{input, password};
@@ -19,6 +19,13 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
+
+/// Length of generated passwords without a policy.
+const LENGTH_USUAL: u16 = 64;
+/// Minimum `length` of passwords in the LDAP secrets engine.
+const LENGTH_MIN: u16 = 8;
+/// Maximum `length` of passwords in the LDAP secrets engine.
+const LENGTH_MAX: u16 = 1024;
 
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, LOGIN_FIELDS, ROOT_ROTATION];
 const OWN_FIELDS: [Field; 22] = [
@@ -46,10 +53,9 @@ const OWN_FIELDS: [Field; 22] = [
         "The engine authenticates as BINDDN@UPNDOMAIN, for Active Directory.",
     ),
     text("password_policy", "Policy for generated passwords."),
-    refused(
+    number(
         "length",
-        FieldKind::Integer,
-        "Use a `password_policy` with this length.",
+        "Deprecated: length of generated passwords without a `password_policy`; 64 by default.",
     ),
     text(
         "certificate",
@@ -153,14 +159,22 @@ pub(super) struct Config {
     max_ttl_s: u64,
     pub(super) skip_import_rotation: bool,
     inert: InertFields,
+    /// 0 for the default.
+    length: u16,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["ttl_s", "max_ttl_s", "skip_import_rotation", "inert"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["ttl_s", "max_ttl_s", "skip_import_rotation", "inert"],
+        },
+        Appended {
+            format: 4,
+            members: &["length"],
+        },
+    ];
 }
 
 pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
@@ -237,6 +251,13 @@ impl Config {
             usual.clone_into(&mut self.userattr);
         }
         input::ttls(fields, input::TTLS, &mut self.ttl_s, &mut self.max_ttl_s)?;
+        if let Some(length) = fields.integer("length") {
+            let is_valid =
+                |length: &u16| *length == 0 || (LENGTH_MIN..=LENGTH_MAX).contains(length);
+            let text = format!("must be {LENGTH_MIN} to {LENGTH_MAX}");
+            let length = u16::try_from(length).ok().filter(is_valid);
+            self.length = length.ok_or_else(|| Refusal::field("length", &text))?;
+        }
         self.inert.update(FIELDS, fields);
         let given = |field| fields.text(field).unwrap_or_default();
         check_ca_pem(given("certificate")).map_err(input::pem_error("certificate"))?;
@@ -256,6 +277,9 @@ impl Config {
         }
         if !["openldap", "ad", "racf"].contains(&self.schema.as_str()) {
             return wrong("schema", "must be openldap, ad or racf");
+        }
+        if self.length > 0 && !self.password_policy.is_empty() {
+            return wrong("length", "cannot set both 'password_policy' and 'length'");
         }
         if !["password", "phrase"].contains(&self.credential_type.as_str()) {
             return wrong("credential_type", "must be password or phrase");
@@ -367,6 +391,9 @@ impl Config {
         }
         data.insert("ttl".to_owned(), self.ttl_s.into());
         data.insert("max_ttl".to_owned(), self.max_ttl_s.into());
+        if self.length > 0 {
+            data.insert("length".to_owned(), self.length.into());
+        }
         data
     }
 }
@@ -382,7 +409,11 @@ pub(super) fn new_password(
     ctx: &mut Context<'_>,
     config: &Config,
 ) -> Result<Zeroizing<String>, Refusal> {
-    password::generate(ctx, &config.password_policy)
+    let length = match config.length {
+        0 => LENGTH_USUAL,
+        length => length,
+    };
+    password::generate_or_plain(ctx, &config.password_policy, length.into())
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -393,23 +424,7 @@ pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = CONFIG.draft(ctx)?;
     config.update(&call.fields)?;
-    new_password(ctx, &config)?;
     let mut reply = Reply::none();
-    let config = Arc::new(config);
-    let check = Find {
-        config: Arc::clone(&config),
-        accounts: Vec::new(),
-    };
-    match ctx.lookup(&check) {
-        // Tools may configure the engine before the directory is there.
-        Err(Refusal::Upstream(why)) => {
-            reply = reply.warn(format!(
-                "the settings are stored, but do not work yet: {why}"
-            ));
-        }
-        Err(other) => return Err(other),
-        Ok(_) => {}
-    }
     let has_tls = config.starttls || config.urls().all(|url| url.starts_with("ldaps:"));
     if config.schema == "ad" && !has_tls {
         let text = "Active Directory changes passwords only over TLS; use ldaps:// or starttls";

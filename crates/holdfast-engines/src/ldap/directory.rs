@@ -19,7 +19,7 @@ pub(super) enum Account {
     Name(String),
 }
 
-/// Finds accounts. An empty list only checks the engine's own account.
+/// Finds accounts.
 #[derive(Clone, PartialEq)]
 pub(super) struct Find {
     pub(super) config: Arc<Config>,

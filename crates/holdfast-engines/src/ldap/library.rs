@@ -6,7 +6,7 @@
 use super::config::{self, Config};
 use super::directory::{Account as Entry, Failure, Find, set_passwords};
 use super::static_role::StaticRole;
-use super::{JOB, RETRY_MS};
+use super::{JOB, RETRY_MS, names};
 use crate::rotation::Rotating;
 use crate::support::fields::{duration, flag, in_path, list};
 use crate::support::input;
@@ -21,14 +21,14 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// Maximum number of service accounts per LDAP library set.
-const ACCOUNTS_MAX: usize = 100;
+const ACCOUNTS_MAX: usize = 500;
 /// Maximum number of LDAP library sets per mount.
 const SETS_MAX: usize = 1_000;
 /// Maximum number of passwords that one run of the job sets.
 const PASSWORDS_AT_ONCE: usize = 16;
 const DAY_S: u64 = 24 * 60 * 60;
 
-pub(super) static FIELDS: [Field; 5] = [
+pub(super) const FIELDS: [Field; 5] = [
     in_path("name", "Name of the set."),
     list(
         "service_account_names",
@@ -124,7 +124,11 @@ impl Account {
 }
 
 pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Arc<Set>, Refusal> {
-    Set::ALL.require(ctx, name, "unknown library set")
+    Set::ALL.require(
+        ctx,
+        name,
+        &format!("unknown library set: {name:?} doesn't exist"),
+    )
 }
 
 /// A name as directories compare it: without regard to case and to repeated spaces.
@@ -178,7 +182,12 @@ impl Named for Set {
     }
 
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-        let name = call.param("name");
+        let name = names::writable(call)?;
+        let actions = ["/status", "/check-out", "/check-in"];
+        if name.starts_with("manage/") || actions.iter().any(|action| name.ends_with(action)) {
+            let text = "must not start with manage/ or end in /status, /check-out or /check-in";
+            return Err(Refusal::field("name", text));
+        }
         let known = Self::ALL.load(ctx, name)?;
         if known.is_none() && Self::ALL.has_at_least(ctx, SETS_MAX)? {
             let text = format!("a mount can have {SETS_MAX} sets; use another mount");
@@ -275,12 +284,16 @@ fn add(
     let wrong = |text: &str| Err(Refusal::field("service_account_names", text));
     for account in names {
         if contains(ctx, account)? {
-            return wrong("contains an account of another set");
+            return wrong(
+                "contains an account of another set (is already managed by the secrets engine)",
+            );
         }
     }
     let uses_one = |role: &StaticRole| names.iter().any(|name| role.uses(name));
     if StaticRole::RECORDS.any(ctx, uses_one)? {
-        return wrong("contains the account of a static role");
+        return wrong(
+            "contains the account of a static role (is already managed by the secrets engine)",
+        );
     }
     let entries = names.iter().cloned().map(Entry::Name).collect();
     ctx.lookup(&Find {

@@ -5,7 +5,7 @@ use crate::support::fields::{ROLE, duration, secret, text};
 use crate::support::named::Named;
 use crate::support::storage::Collection;
 use crate::support::template::{self, Facts};
-use crate::support::{input, object};
+use crate::support::{incomplete, input, object};
 use holdfast_barrier::Stored;
 use holdfast_connectors::ldap::Change;
 use holdfast_contract::{
@@ -96,22 +96,21 @@ impl Named for Role {
             }
         }
         input::text(fields, "username_template", &mut role.username_template)?;
-        input::ttls(
-            fields,
-            ["default_ttl", "max_ttl"],
-            &mut role.ttl_s,
-            &mut role.max_ttl_s,
-        )?;
+        input::seconds(fields, "default_ttl", &mut role.ttl_s);
+        input::seconds(fields, "max_ttl", &mut role.max_ttl_s);
+        let mut reply = Reply::none();
+        reply
+            .warnings
+            .extend(incomplete::check_template(ctx, role.template())?);
         role.check()?;
         Self::ALL.store(ctx, name, &role)?;
-        Ok(Reply::none())
+        Ok(reply)
     }
 }
 
 impl Role {
-    /// Evaluates all templates for an example.
+    /// Evaluates all LDIF for an example.
     fn check(&self) -> Result<(), Refusal> {
-        template::check(self.template())?;
         for (field, ldif, password, is_required) in [
             ("creation_ldif", &self.creation, Some("example"), true),
             ("deletion_ldif", &self.deletion, None, true),
@@ -225,10 +224,10 @@ impl<'a> Values<'a> {
 /// Chooses name and password of a new account. The pipeline commits them, then calls [`create`].
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let role = Role::ALL.require(ctx, name, "unknown role")?;
+    let role = Role::ALL.load(ctx, name)?.ok_or(Refusal::NotFound)?;
     let config = config::load(ctx)?;
     let display_name = ctx.caller.map_or("", |caller| &caller.display_name);
-    let account_name = template::new_name(ctx, role.template(), name)?;
+    let account_name = incomplete::unique_name(ctx, role.template(), name)?;
     let mut lease = NewLease::new(&LeaseData::Account(Account {
         role: name.to_owned(),
         name: account_name,

@@ -17,7 +17,7 @@ static ROTATE_FIELDS: [Field; 3] = [
 static SET: [Field; 1] = [in_path("name", "Name of the set.")];
 const PAGE: [Field; 2] = [AFTER, LIMIT];
 
-/// The route of a role whose name can contain slashes. It also lists the names below a path.
+/// The route of a role or set whose name can contain slashes. It also lists the names below a path.
 const fn nested<R: Named>(
     pattern: &'static str,
     summary: &'static str,
@@ -80,34 +80,33 @@ pub(super) static ROUTES: &[Route] = &[
         &ROTATE_FIELDS,
         &[Method::write(rotate::<StaticRole>)],
     ),
-    named::list::<library::Set>("library", "Lists the library sets."),
-    named::route::<library::Set>(
-        "library/{name}",
-        "A library set: service accounts that can be checked out. Their passwords are rotated when they are added.",
-        &library::FIELDS,
+    Route::new(
+        "library/manage/{name*}/check-in",
+        "Checks in any client's service accounts and rotates their passwords.",
+        &checkout::IN_FIELDS,
+        &[Method::write(checkout::force_check_in)],
     ),
     Route::new(
-        "library/{name}/status",
+        "library/{name*}/status",
         "Shows which accounts of a set are checked out.",
         &SET,
         &[Method::read(checkout::status)],
     ),
     Route::new(
-        "library/{name}/check-out",
+        "library/{name*}/check-out",
         "Checks out a service account with a lease.",
         &checkout::OUT_FIELDS,
         &[Method::write(checkout::check_out)],
     ),
     Route::new(
-        "library/{name}/check-in",
+        "library/{name*}/check-in",
         "Checks in the caller's service accounts and rotates their passwords.",
         &checkout::IN_FIELDS,
         &[Method::write(checkout::check_in)],
     ),
-    Route::new(
-        "library/manage/{name}/check-in",
-        "Checks in any client's service accounts and rotates their passwords.",
-        &checkout::IN_FIELDS,
-        &[Method::write(checkout::force_check_in)],
+    nested::<library::Set>(
+        "library/{name*}",
+        "A library set: service accounts that can be checked out. Their passwords are rotated when they are added.",
+        joined![library::FIELDS, PAGE],
     ),
 ];

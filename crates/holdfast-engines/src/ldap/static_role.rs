@@ -8,7 +8,7 @@ use crate::support::fields::{ROLE, flag, joined, text};
 use crate::support::input;
 use crate::support::storage::Collection;
 use holdfast_barrier::{Appended, Stored};
-use holdfast_contract::{Call, Context, Field, Object, Refusal, Reply};
+use holdfast_contract::{Call, Context, Field, Object, Refusal};
 use serde::{Deserialize, Serialize};
 
 const OWN_FIELDS: [Field; 5] = [
@@ -34,14 +34,24 @@ pub(super) struct StaticRole {
     rotation: Rotation,
     /// The role was created without a rotation.
     skipped_import: bool,
+    /// The password before the current one.
+    last_password: String,
+    /// The current password, while a rotation replaces it.
+    replaced: String,
 }
 
 impl Stored for StaticRole {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["skipped_import"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["skipped_import"],
+        },
+        Appended {
+            format: 4,
+            members: &["last_password", "replaced"],
+        },
+    ];
 }
 
 impl Rotating for StaticRole {
@@ -62,7 +72,19 @@ impl Rotating for StaticRole {
     /// As soon as another password is chosen, it is not certain that the current one is valid. This must not happen while the
     /// directory does not answer.
     fn begin(&mut self, ctx: &mut Context<'_>, _: &str) -> Result<(), Refusal> {
+        // With two accounts, the previous password belongs to the other one.
+        if self.alternate_username.is_empty() && ctx.txn.format()? >= 4 {
+            self.replaced.clone_from(&self.rotation.current.secret);
+        }
         self.find(ctx)
+    }
+
+    fn settle(&mut self, _: &mut Context<'_>, _: &str, changed: bool) -> Result<(), Refusal> {
+        let replaced = std::mem::take(&mut self.replaced);
+        if changed {
+            self.last_password = replaced;
+        }
+        Ok(())
     }
 
     fn choose(&self, ctx: &mut Context<'_>, _: &str) -> Result<Credential, Refusal> {
@@ -115,10 +137,10 @@ impl StaticRole {
     }
 
     fn show_accounts(&self) -> Object {
-        self.rotation.show_with(&[
-            ("dn", &self.dn),
-            ("alternate_username", &self.alternate_username),
-        ])
+        let alternate = ("alternate_username", self.alternate_username.as_str());
+        let mut data = self.rotation.show_with(&[alternate]);
+        data.insert("dn".to_owned(), self.dn.as_str().into());
+        data
     }
 }
 
@@ -143,7 +165,7 @@ impl Static for StaticRole {
     fn onboard(&mut self, ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
         for account in self.accounts().names() {
             if library::contains(ctx, account)? {
-                let text = "belongs to a library set, which changes its password";
+                let text = "belongs to a library set, which changes its password (is already managed by the secrets engine)";
                 return Err(Refusal::field("username", text));
             }
         }
@@ -157,16 +179,21 @@ impl Static for StaticRole {
             let text = "is the engine's own account; use rotate-root to change its password";
             return Err(Refusal::field("username", text));
         }
+        if self.skipped_import {
+            // As in Vault, the account need not exist before its first rotation.
+            return Ok(());
+        }
         self.find(ctx)
     }
 
-    fn is_created(&self) -> bool {
-        self.rotation.is_set() || self.skipped_import
+    fn skipped_import(&self) -> Option<&str> {
+        self.skipped_import.then_some(self.username.as_str())
     }
 
     fn settings(&self, _: &str) -> Object {
         let mut data = self.show_accounts();
         data.insert("username".to_owned(), self.username.as_str().into());
+        data.retain(|_, value| !value.is_null());
         data
     }
 
@@ -175,21 +202,14 @@ impl Static for StaticRole {
         if credential.id != self.username {
             data.remove("dn");
         }
+        let is_current = *credential == self.rotation.current;
+        let last = if is_current {
+            &self.last_password
+        } else {
+            &self.replaced
+        };
+        data.insert("last_password".to_owned(), last.as_str().into());
         self.rotation.show_password(ctx, credential, &mut data);
         data
-    }
-
-    /// As in Vault, the password is empty until the first rotation.
-    fn before_first_rotation(&self, ctx: &Context<'_>) -> Option<Reply> {
-        if !self.skipped_import || self.rotation.is_set() {
-            return None;
-        }
-        let unknown = Credential {
-            id: self.username.clone(),
-            secret: String::new(),
-        };
-        let text =
-            "the password is not known before the first rotation; rotate-role changes it now";
-        Some(Reply::data(self.credential(ctx, &unknown)).warn(text))
     }
 }

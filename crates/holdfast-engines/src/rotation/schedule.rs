@@ -49,7 +49,7 @@ impl Schedule {
             .filter(|text| !text.is_empty());
         let window = fields.seconds("rotation_window");
         if period.is_some_and(|period| period > 0) && cron.is_some() {
-            let text = "cannot be combined with rotation_period";
+            let text = "cannot be combined with rotation_period (mutually exclusive fields rotation_period and rotation_schedule were both specified)";
             return Err(Refusal::field("rotation_schedule", text));
         }
         if let Some(cron) = cron {
@@ -63,11 +63,21 @@ impl Schedule {
             (self.cron, self.period_s, self.window_s) = (String::new(), period, 0);
         }
         if self.cron.is_empty() && self.period_s < PERIOD_S_MIN {
-            let text = "must be at least 5 seconds, unless there is a rotation_schedule";
-            return Err(Refusal::field("rotation_period", text));
+            let in_vault = match self.period_s {
+                0 => "one of rotation_schedule or rotation_period must be provided",
+                _ => "rotation_period must be 5 seconds or more",
+            };
+            let text = format!(
+                "must be at least 5 seconds, unless there is a rotation_schedule ({in_vault})"
+            );
+            return Err(Refusal::field("rotation_period", &text));
         }
         if let Some(window) = window.filter(|window| *window > 0) {
-            if self.cron.is_empty() || window < WINDOW_S_MIN {
+            if self.cron.is_empty() {
+                let text = "needs a rotation_schedule (rotation_window is invalid with use of rotation_period; rotation_window does not apply to period)";
+                return Err(Refusal::field("rotation_window", text));
+            }
+            if window < WINDOW_S_MIN {
                 let text = "must be at least an hour, and needs a rotation_schedule";
                 return Err(Refusal::field("rotation_window", text));
             }

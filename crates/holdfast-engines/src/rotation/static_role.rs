@@ -36,7 +36,7 @@ pub(crate) trait Static: Rotating + Default {
     /// Creating a role takes several transactions, which must all need the same capability. So a
     /// role does not exist for policies until its first rotation has finished.
     fn is_created(&self) -> bool {
-        self.rotation().is_set()
+        self.rotation().is_set() || self.skipped_import().is_some()
     }
 
     /// Does the next step of a rotation for a client.
@@ -55,8 +55,8 @@ pub(crate) trait Static: Rotating + Default {
     /// The data of a read of the credential.
     fn credential(&self, ctx: &Context<'_>, credential: &Credential) -> Object;
 
-    /// The response to a read of the credential if the first rotation was skipped and is pending.
-    fn before_first_rotation(&self, _: &Context<'_>) -> Option<Reply> {
+    /// The account's name, if the role was created without a rotation.
+    fn skipped_import(&self) -> Option<&str> {
         None
     }
 }
@@ -104,9 +104,19 @@ impl<R: Static> Named for R {
 /// `static-creds/{name}`.
 pub(crate) fn credentials<R: Static>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let role = R::RECORDS.require(ctx, name, "unknown role")?;
-    if let Some(reply) = role.before_first_rotation(ctx) {
-        return Ok(reply);
+    let role = R::RECORDS.require(ctx, name, &format!("unknown role: {name}"))?;
+    if let Some(username) = role.skipped_import().filter(|_| !role.rotation().is_set()) {
+        // As in Vault, the password is empty until the first rotation.
+        let unknown = Credential {
+            id: username.to_owned(),
+            secret: String::new(),
+        };
+        let text =
+            "the password is not known before the first rotation; rotate-role changes it now";
+        let reply = Reply::data(role.credential(ctx, &unknown));
+        return Ok(reply
+            .with("last_vault_rotation", "0001-01-01T00:00:00Z")
+            .warn(text));
     }
     let credential = role.rotation().for_caller(ctx)?;
     Ok(Reply {
@@ -118,13 +128,18 @@ pub(crate) fn credentials<R: Static>(ctx: &mut Context<'_>, call: &Call) -> Resu
 /// `rotate-role/{name}`: rotates the credential now.
 pub(crate) fn rotate<R: Static>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let role = R::RECORDS.require(ctx, name, "unknown static role")?;
+    let unknown = format!(
+        "unknown static role: no static role found for role name; role doesn't exist: {name}"
+    );
+    let role = R::RECORDS.require(ctx, name, &unknown)?;
     Arc::unwrap_or_clone(role).advance(ctx, name)
 }
 
 /// The error for a change of the fields that identify the accounts.
 pub(crate) fn immutable(fields: &str) -> Refusal {
-    Refusal::field(fields, "cannot be changed later; delete the role first")
+    let text =
+        "cannot be changed later; delete the role first (cannot update static account username)";
+    Refusal::field(fields, text)
 }
 
 /// Refuses a new role if a stored one `overlaps` with its accounts.

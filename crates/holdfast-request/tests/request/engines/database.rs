@@ -435,9 +435,11 @@ async fn mariadb_accounts_and_passwords_are_managed() {
     };
     let settings = json!({
         "plugin_name": "mysql-database-plugin", "allowed_roles": "*", "username": "admin", "password": "canary-admin",
-        "connection_url": format!("{{{{username}}}}:{{{{password}}}}@tcp(127.0.0.1:{})/", server.port),
+        "connection_url": format!("{{{{username}}}}:{{{{password}}}}@tcp(127.0.0.1:{})/?parseTime=true&tls=preferred&wait_timeout=77", server.port),
     });
-    let creation = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT, INSERT ON *.* TO '{{name}}'@'%';";
+    // The last statement fails unless the parameter has set the variable.
+    let creation = r#"["CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT, INSERT ON *.* TO '{{name}}'@'%';",
+        "SET autocommit = @@wait_timeout - 76"]"#;
     let cluster = open(settings, creation).await;
     let (node, root) = (&cluster.node, &cluster.root);
     node.post(root, "db/rotate-root/main", json!({})).await;

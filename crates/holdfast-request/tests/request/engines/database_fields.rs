@@ -134,7 +134,7 @@ async fn settings_that_cannot_be_enforced_are_refused_by_name() {
         ("config/main", "persistence_mode", json!("always")),
         ("roles/dev", "credential_type", json!("rsa_private_key")),
         ("static-roles/app", "self_managed_password", json!("canary")),
-        ("static-roles/app", "skip_import_rotation", json!(true)),
+        ("static-roles/app", "password", json!("canary")),
     ] {
         let body = json!({ field: value, "verify_connection": false });
         let refusal = expect_refusal(node.call(root, Write, &format!("db/{path}"), body).await);

@@ -389,14 +389,11 @@ async fn unusable_settings_are_named() {
     refused(role, all, "deletion_ldif").await;
     let same =
         json!({ "creation_ldif": CREATE, "deletion_ldif": REMOVE, "username_template": "app" });
-    refused(role, same, "random").await;
+    assert!(node.post(root, role, same).await.warnings[0].contains("random"));
+    let refusal = expect_refusal(cluster.read("ldap/creds/x").await);
+    assert!(refusal.to_string().contains("random"), "{refusal}");
     let wrong = json!({ "bindpass": "canary-wrong" });
-    let reply = node.post(root, "ldap/config", wrong).await;
-    assert!(
-        reply.warnings[0].contains("bindpass"),
-        "{:?}",
-        reply.warnings
-    );
+    node.post(root, "ldap/config", wrong).await;
     refused("ldap/rotate-root", json!({}), "does not accept the account").await;
 }
 
@@ -477,4 +474,46 @@ async fn max_ttl_of_the_directory_limits_accounts_and_check_outs() {
         .post(root, "ldap/library/ops/check-out", json!({}))
         .await;
     assert_eq!(lent.lease.unwrap().duration_s, 600);
+}
+
+#[tokio::test]
+async fn nested_sets_and_last_passwords_are_as_in_vault() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let cluster = open(&directory).await;
+    let role = json!({ "username": "alice", "rotation_period": "3h" });
+    cluster.post("ldap/static-role/alice", role).await;
+    let first = cluster.data("ldap/static-cred/alice").await;
+    assert_eq!(
+        (&first["dn"], &first["last_password"]),
+        (&json!(""), &json!(""))
+    );
+    cluster.post("ldap/config", json!({ "length": 30 })).await;
+    cluster.post("ldap/rotate-role/alice", json!({})).await;
+    let second = cluster.data("ldap/static-cred/alice").await;
+    assert_eq!(second["last_password"], first["password"]);
+    assert_eq!(
+        [&first, &second].map(|data| text(data, "password").len()),
+        [64, 30]
+    );
+    expect_ok(cluster.delete("ldap/static-role/alice").await);
+
+    let set = json!({ "service_account_names": "alice" });
+    expect_refusal(cluster.write("ldap/library/team/status", set.clone()).await);
+    cluster.post("ldap/library/team/ops", set).await;
+    for (path, key) in [("ldap/library/", "team/"), ("ldap/library/team/", "ops")] {
+        let listed = expect_ok(cluster.node.list(&cluster.root, path).await);
+        assert_eq!(listed.data.unwrap()["keys"], json!([key]));
+    }
+    for (path, is_available) in [
+        ("team/ops/check-out", false),
+        ("manage/team/ops/check-in", true),
+    ] {
+        cluster
+            .post(&format!("ldap/library/{path}"), json!({}))
+            .await;
+        let status = cluster.data("ldap/library/team/ops/status").await;
+        assert_eq!(status["alice"]["available"], is_available);
+    }
 }

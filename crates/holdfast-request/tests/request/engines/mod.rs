@@ -4,6 +4,7 @@ mod acme;
 mod aws;
 mod azure;
 pub(crate) mod database;
+mod database_as_vault;
 mod database_fields;
 mod database_limits;
 mod database_revocation;
