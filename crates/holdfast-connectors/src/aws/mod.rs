@@ -1,5 +1,6 @@
 //! Manages users, temporary credentials and files of AWS.
 
+mod groups;
 mod iam;
 pub(crate) mod json;
 pub mod s3;
@@ -51,6 +52,8 @@ pub struct Account {
     pub iam_endpoint: String,
     /// The address of STS; empty for that of the region.
     pub sts_endpoint: String,
+    /// Addresses and regions of STS that are tried in order when the first one is unavailable.
+    pub sts_fallbacks: Vec<(String, String)>,
     /// How often a request is repeated after a temporary error.
     pub retries_max: u32,
 }
@@ -117,6 +120,9 @@ pub enum Error {
         /// The first line of the explanation.
         message: String,
     },
+    /// Something is larger than a limit.
+    #[error("{0}")]
+    Limit(&'static str),
     /// An answer without an expected element.
     #[error("AWS answered {0} with unexpected data")]
     Unexpected(&'static str),
@@ -196,7 +202,17 @@ impl Account {
         for service in [Service::Iam, Service::Sts] {
             self.endpoint(service)?;
         }
-        Ok(())
+        self.fallbacks()
+            .try_for_each(|other| other.endpoint(Service::Sts).map(drop))
+    }
+
+    /// The account with each further address of STS.
+    fn fallbacks(&self) -> impl Iterator<Item = Self> {
+        self.sts_fallbacks.iter().map(|(endpoint, region)| Self {
+            sts_endpoint: endpoint.clone(),
+            sts_region: region.clone(),
+            ..self.clone()
+        })
     }
 
     /// Does a task.
@@ -269,7 +285,8 @@ impl Account {
         };
         let url = match given.as_str() {
             "" => Url::parse(&format!("https://{host}")),
-            given => Url::parse(given),
+            given if given.contains("://") => Url::parse(given),
+            host => Url::parse(&format!("https://{host}")),
         };
         let url = url
             .ok()
@@ -367,6 +384,7 @@ mod tests {
             sts_region: String::new(),
             iam_endpoint: endpoint.to_owned(),
             sts_endpoint: String::new(),
+            sts_fallbacks: Vec::new(),
             retries_max: 0,
         };
         for (region, iam, sts) in [

@@ -22,8 +22,8 @@ const PART_TIME: Duration = Duration::from_secs(120);
 /// Attempts for each request, with growing waits.
 const ATTEMPTS: u32 = 4;
 const RETRY_WAIT: Duration = Duration::from_millis(500);
-/// Maximum number of pages of 1,000 objects per S3 listing. Further objects are not listed.
-const PAGES_MAX: usize = 20;
+/// Maximum number of pages of 1,000 objects per S3 listing. A longer listing fails.
+const PAGES_MAX: usize = 200;
 
 /// A bucket, or a part of it. Has no `Debug`, because it contains a secret.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -152,11 +152,15 @@ impl Bucket {
             names.extend(xml::all(&text, "Key"));
             match xml::first(&text, "NextContinuationToken") {
                 Some(token) if !token.is_empty() => next = token,
-                _ => break,
+                _ => {
+                    names.sort_unstable();
+                    return Ok(names);
+                }
             }
         }
-        names.sort_unstable();
-        Ok(names)
+        Err(Error::Limit(
+            "more than 200 pages of objects have this prefix; use a prefix of its own",
+        ))
     }
 
     /// Deletes a file. Succeeds if there is none.

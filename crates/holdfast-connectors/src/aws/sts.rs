@@ -3,6 +3,7 @@
 use super::iam::key;
 use super::{Account, Answer, Error, Parameters, Service, add_tags, parameters, xml};
 use std::time::Duration;
+use zeroize::Zeroizing;
 
 /// How often and at which interval a new key is tried.
 const AWAIT_TRIES: u32 = 10;
@@ -19,8 +20,8 @@ pub enum SessionKind {
     SessionToken,
 }
 
-/// Temporary credentials to create.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Temporary credentials to create. Has no `Debug`, because it contains an MFA code.
+#[derive(Clone, PartialEq, Eq)]
 pub struct Session {
     /// The kind.
     pub kind: SessionKind,
@@ -36,6 +37,12 @@ pub struct Session {
     pub policies: Vec<String>,
     /// A further policy as JSON; empty for none.
     pub own_policy: String,
+    /// Names of IAM groups whose policies are added to those above.
+    pub groups: Vec<String>,
+    /// The MFA device of the account's user and its code; only for [`SessionKind::SessionToken`].
+    pub mfa_serial: String,
+    /// See [`Self::mfa_serial`].
+    pub mfa_code: Zeroizing<String>,
     /// Tags.
     pub tags: Vec<(String, String)>,
 }
@@ -60,6 +67,7 @@ impl Account {
     }
 
     pub(super) async fn open(&self, session: &Session) -> Result<Answer, Error> {
+        let session = &self.with_group_policies(session).await?;
         let (action, name) = match session.kind {
             SessionKind::AssumedRole => ("AssumeRole", "RoleSessionName"),
             SessionKind::FederationToken => ("GetFederationToken", "Name"),
@@ -67,7 +75,12 @@ impl Account {
         };
         let duration = session.duration_s.to_string();
         let mut given = parameters(&[("DurationSeconds", &duration)]);
-        if session.kind != SessionKind::SessionToken {
+        if session.kind == SessionKind::SessionToken {
+            given.extend(parameters(&[
+                ("SerialNumber", &session.mfa_serial),
+                ("TokenCode", &session.mfa_code),
+            ]));
+        } else {
             given.extend(parameters(&[
                 (name, &session.name),
                 ("RoleArn", &session.role),
@@ -79,7 +92,13 @@ impl Account {
             }
             add_tags(&mut given, &session.tags);
         }
-        let answer = self.call(Service::Sts, action, &given).await?;
+        let mut answer = self.call(Service::Sts, action, &given).await;
+        for other in self.fallbacks() {
+            if answer.as_ref().is_err_and(Error::is_temporary) {
+                answer = other.call(Service::Sts, action, &given).await;
+            }
+        }
+        let answer = answer?;
         Ok(Answer {
             keys: vec![key(&answer).ok_or(Error::Unexpected(action))?],
             arn: xml::first(&answer, "Arn").unwrap_or_default(),

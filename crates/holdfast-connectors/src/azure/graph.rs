@@ -52,12 +52,22 @@ impl Client<'_> {
     ///
     /// # Errors
     /// When Microsoft refuses.
-    pub async fn create_principal(&self, name: &str) -> Result<(Application, String), Error> {
+    pub async fn create_principal(
+        &self,
+        name: &str,
+        audience: &str,
+        tags: &[String],
+    ) -> Result<(Application, String), Error> {
         let known = self.find("/v1.0/applications", "displayName", name).await?;
         let application = match known.into_iter().next() {
             Some(known) => known,
             None => {
-                let new = json!({ "displayName": name, "signInAudience": "AzureADMyOrg" });
+                let audience = if audience.is_empty() {
+                    "AzureADMyOrg"
+                } else {
+                    audience
+                };
+                let new = json!({ "displayName": name, "signInAudience": audience, "tags": tags });
                 let answer = self
                     .call(Method::POST, "/v1.0/applications", Some(&new))
                     .await?;

@@ -119,6 +119,7 @@ impl Client<'_> {
     }
 
     /// Gives an account exactly these roles on a resource. Its roles with conditions are removed.
+    /// With `only`, it keeps the roles that are not in that list, and those with a condition.
     ///
     /// # Errors
     /// When Google does not answer, or refuses.
@@ -127,13 +128,14 @@ impl Client<'_> {
         resource: &Resource,
         email: &str,
         roles: &[String],
+        only: Option<&[String]>,
     ) -> Result<(), Error> {
         let started = Instant::now();
         let mut attempts = 1;
         loop {
             let old = self.policy(resource).await?;
             let mut new = old.clone();
-            change(&mut new, email, roles);
+            change(&mut new, email, roles, only);
             if new == old {
                 return Ok(());
             }
@@ -190,13 +192,19 @@ impl Client<'_> {
 }
 
 /// Replaces the roles of an account in a policy. Members that were deleted have another form.
-fn change(policy: &mut Json, email: &str, roles: &[String]) {
+fn change(policy: &mut Json, email: &str, roles: &[String], only: Option<&[String]>) {
     let member = format!("serviceAccount:{email}");
     let deleted = format!("deleted:{member}?");
     let mut bindings = policy["bindings"].as_array().cloned().unwrap_or_default();
     for binding in &mut bindings {
-        let is_wanted = binding["condition"].is_null()
-            && roles.iter().any(|role| binding["role"] == role.as_str());
+        let is_among = |roles: &[String]| {
+            binding["condition"].is_null()
+                && roles.iter().any(|role| binding["role"] == role.as_str())
+        };
+        let is_wanted = is_among(roles);
+        if !is_wanted && only.is_some_and(|only| !is_among(only)) {
+            continue;
+        }
         if let Some(members) = binding["members"].as_array_mut() {
             members.retain(|other| {
                 let other = other.as_str().unwrap_or_default();
@@ -238,6 +246,7 @@ mod tests {
             &mut policy,
             "m@p",
             &["roles/a".to_owned(), "roles/b".to_owned()],
+            None,
         );
         assert_eq!(policy["bindings"][0], conditional);
         assert_eq!(
@@ -247,7 +256,15 @@ mod tests {
         let new = json!({ "role": "roles/b", "members": ["serviceAccount:m@p"] });
         assert_eq!(policy["bindings"][2], new);
         policy["bindings"][1]["members"][1] = json!("deleted:serviceAccount:m@p?uid=1");
-        change(&mut policy, "m@p", &[]);
+        let before = policy.clone();
+        change(
+            &mut policy,
+            "m@p",
+            &[],
+            Some(&["roles/unrelated".to_owned()]),
+        );
+        assert_eq!(policy, before);
+        change(&mut policy, "m@p", &[], None);
         assert_eq!(policy, before);
     }
 

@@ -17,10 +17,10 @@ mod static_role;
 mod upstream;
 
 use crate::rotation;
-use crate::rotation::static_role::{credentials, rotate};
-use crate::support::fields::{ROLE, duration, refused, text};
+use crate::rotation::static_role::rotate;
+use crate::support::fields::{ROLE, duration, secret, text};
 use crate::support::named;
-use holdfast_contract::{Class, Field, FieldKind, Job, Kind, Method, Route};
+use holdfast_contract::{Class, Field, Job, Kind, Method, Route};
 use static_role::StaticRole;
 use std::time::Duration;
 
@@ -42,11 +42,12 @@ pub(crate) static AWS: Kind = Kind::new(
 /// The name of the job.
 const ROTATE: &str = "rotate";
 
-const NO_MFA: &str =
-    "MFA codes are not passed to STS; use a root user without that condition, or `assumed_role`.";
 static REQUEST: [Field; 5] = [
     ROLE,
-    refused("mfa_code", FieldKind::Text, NO_MFA),
+    secret(
+        "mfa_code",
+        "Code of the role's MFA device, for `session_token`.",
+    ),
     text(
         "role_arn",
         "ARN of the AWS role to assume, if there are several.",
@@ -115,7 +116,7 @@ static ROUTES: &[Route] = &[
         "static-creds/{name}",
         "Reads the current access key of a static role.",
         &[ROLE],
-        &[Method::read(credentials::<StaticRole>)],
+        &[Method::read(static_role::credentials)],
     ),
     Route::new(
         "rotate-role/{name}",

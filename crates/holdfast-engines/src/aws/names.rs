@@ -1,6 +1,6 @@
 //! Names of users and sessions.
 
-use crate::support::template;
+use crate::support::{incomplete, template};
 use holdfast_contract::{Context, Refusal};
 
 /// What a name is for. AWS has different limits.
@@ -10,23 +10,27 @@ pub(super) enum Use {
     Session,
 }
 
-const USER: &str = "{{ printf \"vault-%s-%s-%s\" (printf \"%s-%s\" (.DisplayName) (.RoleName) | truncate 31) (unix_time) (random 15) | truncate 64 }}";
-const SESSION: &str = "{{ printf \"vault-%s-%s\" (unix_time) (random 20) | truncate 32 }}";
+/// Vault's default. Long names of callers and roles leave only four random characters, which is
+/// enough together with the time.
+const USUAL: &str = r#"{{ if (eq .Type "STS") }}{{ printf "vault-%s-%s"  (unix_time) (random 20) | truncate 32 }}{{ else }}{{ printf "vault-%s-%s-%s" (printf "%s-%s" (.DisplayName) (.PolicyName) | truncate 42) (unix_time) (random 20) | truncate 64 }}{{ end }}"#;
+
+/// The template in effect.
+pub(super) fn or_usual(template: &str) -> &str {
+    if template.trim().is_empty() {
+        USUAL
+    } else {
+        template
+    }
+}
 
 /// The part of a template for this use. Vault's templates have a condition for the two, and call the role a policy.
 fn part(template: &str, name: Use) -> String {
-    let template = template.replace(".PolicyName", ".RoleName");
+    let template = or_usual(template).replace(".PolicyName", ".RoleName");
     let is_condition = |code: &str| code.replace(['(', ')', ' '], "") == "ifeq.Type\"STS\"";
     let (mut left, mut is_else) = match block(&template) {
         Some((_, code, rest)) if is_condition(code) => (rest, false),
-        _ if !template.trim().is_empty() => return template.trim().to_owned(),
-        _ => {
-            let usual = match name {
-                Use::User => USER,
-                Use::Session => SESSION,
-            };
-            return usual.to_owned();
-        }
+        _ if name == Use::User => return template.trim().replace(".Type", "\"IAM\""),
+        _ => return template.trim().replace(".Type", "\"STS\""),
     };
     let mut found = String::new();
     while let Some((before, code, rest)) = block(left) {
@@ -52,10 +56,14 @@ fn block(template: &str) -> Option<(&str, &str, &str)> {
     Some((before, code.trim(), rest))
 }
 
-/// Checks a template. Empty stands for the usual names.
-pub(super) fn check(template: &str) -> Result<(), Refusal> {
-    template::check(&part(template, Use::User))?;
-    template::check(&part(template, Use::Session))
+/// Checks a template, and may return a warning. Empty stands for the usual names.
+pub(super) fn check(ctx: &Context<'_>, template: &str) -> Result<Option<String>, Refusal> {
+    if or_usual(template) == USUAL {
+        return Ok(None);
+    }
+    // Sessions are never removed, so their names need not be unique.
+    incomplete::check_template(ctx, &part(template, Use::Session))?;
+    incomplete::check_template(ctx, &part(template, Use::User))
 }
 
 /// A name for new credentials of the caller.
@@ -65,7 +73,11 @@ pub(super) fn new(
     role: &str,
     name: Use,
 ) -> Result<String, Refusal> {
-    let made = template::new_name(ctx, &part(template, name), role)?;
+    let made = if name == Use::Session || or_usual(template) == USUAL {
+        template::new_name(ctx, &part(template, name), role)?
+    } else {
+        incomplete::unique_name(ctx, &part(template, name), role)?
+    };
     let longest = match name {
         Use::User => 64,
         Use::Session => 32,
@@ -87,7 +99,5 @@ mod tests {
         let found = |name| part(template, name);
         assert_eq!(found(Use::Session), "{{ printf \"s-%s\" (random 20) }}");
         assert_eq!(found(Use::User), "u-{{ .RoleName }}-{{ random 9 }}");
-        assert!(check(template).is_ok() && check("").is_ok());
-        assert!(check("{{.PolicyName}}").is_err() && check("name").is_err());
     }
 }

@@ -1,12 +1,11 @@
 //! `roles/{name}`: what credentials can do.
 
-use super::NO_MFA;
-use crate::support::fields::{ROLE, duration, list, map, refused, text};
-use crate::support::input;
+use crate::support::fields::{ROLE, duration, list, map, text, with_nulls};
 use crate::support::named::Named;
 use crate::support::storage::Collection;
+use crate::support::{incomplete, input};
 use holdfast_barrier::{Appended, Stored};
-use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply};
+use holdfast_contract::{Call, Context, Field, Fields, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -25,7 +24,10 @@ pub(super) static FIELDS: [Field; 16] = [
         "ARNs of managed policies. They are attached to IAM users and limit STS credentials.",
     ),
     text("policy_document", "An inline IAM policy as JSON."),
-    list("iam_groups", "Names of groups that users join."),
+    list(
+        "iam_groups",
+        "Names of groups that users join. Their policies limit STS credentials.",
+    ),
     list("role_arns", "ARNs of the AWS roles that can be assumed."),
     duration(
         "default_sts_ttl",
@@ -51,7 +53,10 @@ pub(super) static FIELDS: [Field; 16] = [
         "arn",
         "Deprecated: the ARN of a policy for IAM users, or of a role to assume.",
     ),
-    refused("mfa_serial_number", FieldKind::Text, NO_MFA),
+    text(
+        "mfa_serial_number",
+        "MFA device of the root user. As in Vault, only `session_token` uses it.",
+    ),
 ];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,14 +93,32 @@ pub(super) struct Role {
     pub(super) session_tags: Vec<(String, String)>,
     /// The role was written with `policy`, so `sts/{name}` issues federation tokens.
     pub(super) federates_on_sts: bool,
+    pub(super) mfa_serial: String,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["federates_on_sts"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["federates_on_sts"],
+        },
+        Appended {
+            format: 4,
+            members: &["mfa_serial"],
+        },
+    ];
+}
+
+/// A JSON text without the spaces between its tokens, as Vault shows it.
+fn compact(json: &str) -> String {
+    let (mut is_quoted, mut is_escaped) = (false, false);
+    let kept = json.chars().filter(|c| {
+        is_quoted ^= *c == '"' && !is_escaped;
+        is_escaped = *c == '\\' && !is_escaped;
+        is_quoted || !c.is_ascii_whitespace()
+    });
+    kept.collect()
 }
 
 fn object(tags: &[(String, String)]) -> Json {
@@ -115,10 +138,10 @@ impl Named for Role {
                 .find(|(_, kind)| *kind == self.kind)
                 .map(|(name, _)| *name)
         };
-        Ok(Reply::json(json!({
+        let reply = Reply::json(json!({
             "credential_type": kind,
             "policy_arns": self.policies,
-            "policy_document": self.own_policy,
+            "policy_document": compact(&self.own_policy),
             "iam_groups": self.groups,
             "role_arns": self.aws_roles,
             "default_sts_ttl": self.session_s,
@@ -128,7 +151,16 @@ impl Named for Role {
             "iam_tags": object(&self.user_tags),
             "external_id": self.external_id,
             "session_tags": object(&self.session_tags),
-        })))
+            "mfa_serial_number": self.mfa_serial,
+        }));
+        let optional = [
+            "policy_arns",
+            "iam_groups",
+            "role_arns",
+            "iam_tags",
+            "session_tags",
+        ];
+        Ok(with_nulls(reply, &optional))
     }
 
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -152,6 +184,12 @@ impl Named for Role {
             reply = reply.warn(format!("{field} is deprecated; use credential_type with policy_document, policy_arns or role_arns"));
         }
         role.check()?;
+        incomplete::allow(ctx, role.check_complete())?;
+        // Nodes before format 4 would not limit the credentials by the groups.
+        if role.kind != Type::User && !role.groups.is_empty() && ctx.txn.format()? < 4 {
+            let text = "cannot be used with this credential_type until all nodes are upgraded";
+            return Err(Refusal::field("iam_groups", text));
+        }
         Self::ALL.store(ctx, call.param("name"), &role)?;
         Ok(reply)
     }
@@ -225,6 +263,7 @@ impl Role {
             ("permissions_boundary_arn", &mut self.boundary),
             ("user_path", &mut self.path),
             ("external_id", &mut self.external_id),
+            ("mfa_serial_number", &mut self.mfa_serial),
         ] {
             input::text(fields, field, target)?;
         }
@@ -249,6 +288,17 @@ impl Role {
     fn check(&self) -> Result<(), Refusal> {
         self.check_use()?;
         self.check_form()?;
+        if self.session_max_s > 0 && self.session_s > self.session_max_s {
+            return Err(Refusal::field(
+                "default_sts_ttl",
+                "must not exceed max_sts_ttl",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Refuses a role that names no rights.
+    pub(super) fn check_complete(&self) -> Result<(), Refusal> {
         let is_without = self.policies.is_empty() && self.own_policy.is_empty();
         match self.kind {
             Type::User | Type::FederationToken if is_without && self.groups.is_empty() => {
@@ -257,10 +307,6 @@ impl Role {
             }
             Type::AssumedRole if self.aws_roles.is_empty() => {
                 Err(Refusal::field("role_arns", "is required"))
-            }
-            _ if self.session_max_s > 0 && self.session_s > self.session_max_s => {
-                let text = "must not exceed max_sts_ttl";
-                Err(Refusal::field("default_sts_ttl", text))
             }
             _ => Ok(()),
         }
@@ -272,14 +318,13 @@ impl Role {
         for (field, is_given, is_allowed) in [
             ("policy_arns", !self.policies.is_empty(), has_policies),
             ("policy_document", !self.own_policy.is_empty(), has_policies),
-            ("iam_groups", !self.groups.is_empty(), is_user),
+            ("iam_groups", !self.groups.is_empty(), has_policies),
             (
                 "permissions_boundary_arn",
                 !self.boundary.is_empty(),
                 is_user,
             ),
             ("user_path", !self.path.is_empty(), is_user),
-            ("iam_tags", !self.user_tags.is_empty(), is_user),
             ("role_arns", !self.aws_roles.is_empty(), is_role),
             ("external_id", !self.external_id.is_empty(), is_role),
             ("session_tags", !self.session_tags.is_empty(), is_role),
@@ -287,26 +332,21 @@ impl Role {
             ("max_sts_ttl", self.session_max_s > 0, !is_user),
         ] {
             if is_given && !is_allowed {
-                let text = "cannot be used with this credential_type";
-                return Err(Refusal::field(field, text));
+                let text =
+                    format!("cannot be used with this credential_type (cannot supply {field})");
+                return Err(Refusal::field(field, &text));
             }
         }
         Ok(())
     }
 
     fn check_form(&self) -> Result<(), Refusal> {
-        let is_arn = |arn: &String| arn.starts_with("arn:");
-        for (field, arns) in [
-            ("policy_arns", &self.policies),
-            ("role_arns", &self.aws_roles),
-        ] {
-            if !arns.iter().all(is_arn) {
-                return Err(Refusal::field(field, "must be ARNs, which start with arn:"));
-            }
-        }
         let (document, path) = (&self.own_policy, &self.path);
         if !document.is_empty() && serde_json::from_str::<Json>(document).is_err() {
-            return Err(Refusal::field("policy_document", "must be JSON"));
+            return Err(Refusal::field(
+                "policy_document",
+                "must be JSON (cannot parse policy document)",
+            ));
         }
         if !(path.is_empty() || path.starts_with('/') && path.ends_with('/')) {
             let text = "must begin and end with a slash";

@@ -2,10 +2,11 @@
 
 use super::{names, upstream};
 use crate::support::fields::{
-    FEDERATION, NO_FEDERATION, ROOT_ROTATION, joined, number, refused, secret, shown_with, text,
+    FEDERATION, FOR_FEDERATION, ROOT_ROTATION, inert, joined, list, number, secret, shown_with,
+    text,
 };
-use crate::support::input;
 use crate::support::storage::Singleton;
+use crate::support::{incomplete, input};
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::aws::{Account, Key, Task};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
@@ -20,8 +21,6 @@ const RETRIES_USUAL: u32 = 3;
 /// Maximum number of retries per request to AWS. A higher `max_retries` is capped.
 const RETRIES_MAX: u32 = 6;
 
-const NO_FALLBACK: &str = "Only `sts_endpoint` and `sts_region` are used.";
-
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, FEDERATION, ROOT_ROTATION];
 const OWN_FIELDS: [Field; 11] = [
     text("access_key", "ID of the access key."),
@@ -32,15 +31,22 @@ const OWN_FIELDS: [Field; 11] = [
     text("sts_region", "Region of STS, if it is another one."),
     text(
         "username_template",
-        "Template for names of users and sessions. Each name must have at least 8 random characters.",
+        "Template for names of users and sessions. The name of a user must have at least 8 random characters.",
     ),
     number(
         "max_retries",
         "Number of retries after a temporary error, up to 6; 3 by default.",
     ),
-    refused("role_arn", FieldKind::Text, NO_FEDERATION),
-    refused("sts_fallback_endpoints", FieldKind::TextList, NO_FALLBACK),
-    refused("sts_fallback_regions", FieldKind::TextList, NO_FALLBACK),
+    inert("role_arn", FieldKind::Text, FOR_FEDERATION),
+    Field::new(
+        "sts_fallback_endpoints",
+        FieldKind::TextList,
+        "Endpoints of STS that are tried in order when `sts_endpoint` is unavailable.",
+    ),
+    list(
+        "sts_fallback_regions",
+        "The region of each fallback endpoint.",
+    ),
 ];
 
 /// Has no `Debug`, because it contains secrets.
@@ -56,6 +62,8 @@ pub(super) struct Root {
     retries_max: Option<u32>,
     rotation: Rotation,
     inert: InertFields,
+    sts_fallback_endpoints: Vec<String>,
+    sts_fallback_regions: Vec<String>,
 }
 
 /// How far a replacement of the key has come. After a crash, the next request continues.
@@ -72,11 +80,17 @@ enum Rotation {
 }
 
 impl Stored for Root {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["inert"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["inert"],
+        },
+        Appended {
+            format: 4,
+            members: &["sts_fallback_endpoints", "sts_fallback_regions"],
+        },
+    ];
 }
 
 const ROOT: Singleton<Root> = Singleton::new("root");
@@ -99,7 +113,21 @@ impl Root {
         self.account_with(&self.access_key, &self.secret_key)
     }
 
+    fn check_key(&self) -> Result<(), Refusal> {
+        for (field, text) in [
+            ("access_key", &self.access_key),
+            ("secret_key", &self.secret_key),
+        ] {
+            if text.is_empty() {
+                let text = "is required in config/root; the node's own credentials are never used";
+                return Err(Refusal::field(field, text));
+            }
+        }
+        Ok(())
+    }
+
     fn account_with(&self, id: &str, secret: &str) -> Account {
+        let endpoints = self.sts_fallback_endpoints.iter().cloned();
         Account {
             key: Key {
                 id: id.to_owned(),
@@ -110,13 +138,18 @@ impl Root {
             sts_region: self.sts_region.clone(),
             iam_endpoint: self.iam_endpoint.clone(),
             sts_endpoint: self.sts_endpoint.clone(),
-            retries_max: self.retries_max.unwrap_or(RETRIES_USUAL),
+            sts_fallbacks: endpoints
+                .zip(self.sts_fallback_regions.iter().cloned())
+                .collect(),
+            retries_max: self.retries_max.unwrap_or(RETRIES_USUAL).min(RETRIES_MAX),
         }
     }
 }
 
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Root>, Refusal> {
-    ROOT.require(ctx, "config/root must be written first")
+    let root = ROOT.require(ctx, "config/root must be written first")?;
+    root.check_key()?;
+    Ok(root)
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -127,7 +160,9 @@ pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         "iam_endpoint": root.iam_endpoint,
         "sts_endpoint": root.sts_endpoint,
         "sts_region": root.sts_region,
-        "username_template": root.username_template,
+        "sts_fallback_endpoints": root.sts_fallback_endpoints,
+        "sts_fallback_regions": root.sts_fallback_regions,
+        "username_template": names::or_usual(&root.username_template),
         "max_retries": root.retries_max.map_or(-1, i64::from),
     });
     shown_with(&data, &root.inert, FIELDS)
@@ -154,24 +189,45 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         ("access_key", &root.access_key),
         ("secret_key", &root.secret_key),
     ] {
-        if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(Refusal::field(
-                field,
-                "is required, and cannot contain spaces",
-            ));
+        if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(Refusal::field(field, "cannot contain spaces"));
         }
+    }
+    incomplete::allow(ctx, root.check_key())?;
+    input::list(
+        fields,
+        "sts_fallback_endpoints",
+        &mut root.sts_fallback_endpoints,
+    )?;
+    input::list(
+        fields,
+        "sts_fallback_regions",
+        &mut root.sts_fallback_regions,
+    )?;
+    if root.sts_fallback_endpoints.len() != root.sts_fallback_regions.len() {
+        let text = "fallback endpoints and fallback regions must be the same length";
+        return Err(Refusal::field("sts_fallback_regions", text));
     }
     if let Some(number) = fields.integer("max_retries") {
         // Vault's clients send -1 for the default.
         let number = u32::try_from(number).ok();
-        root.retries_max = number.map(|number| number.min(RETRIES_MAX));
+        // Nodes before format 4 do not cap the stored number.
+        let cap = if ctx.txn.format()? >= 4 {
+            u32::MAX
+        } else {
+            RETRIES_MAX
+        };
+        root.retries_max = number.map(|number| number.min(cap));
     }
     root.inert.update(FIELDS, fields);
-    names::check(&root.username_template)?;
+    let mut reply = Reply::none();
+    reply
+        .warnings
+        .extend(names::check(ctx, &root.username_template)?);
     let checked = root.account().check();
     checked.map_err(|why| Refusal::Invalid(why.to_string()))?;
     ROOT.store(ctx, &root)?;
-    Ok(Reply::none())
+    Ok(reply)
 }
 
 /// Replaces the key in several transactions, so that one of the stored keys is valid whatever fails.
@@ -223,7 +279,7 @@ fn check_only_key(ctx: &mut Context<'_>, root: &Root) -> Result<(), Refusal> {
 }
 
 pub(super) fn read_terms(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let terms = TERMS.draft(ctx)?;
+    let terms = TERMS.load(ctx)?.ok_or(Refusal::NotFound)?;
     let show = |seconds| format_go_duration(Duration::from_secs(seconds));
     Ok(Reply::json(
         json!({ "lease": show(terms.ttl_s), "lease_max": show(terms.max_ttl_s) }),
@@ -232,12 +288,8 @@ pub(super) fn read_terms(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refus
 
 pub(super) fn write_terms(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut terms = TERMS.draft(ctx)?;
-    input::ttls(
-        &call.fields,
-        ["lease", "lease_max"],
-        &mut terms.ttl_s,
-        &mut terms.max_ttl_s,
-    )?;
+    input::seconds(&call.fields, "lease", &mut terms.ttl_s);
+    input::seconds(&call.fields, "lease_max", &mut terms.max_ttl_s);
     TERMS.store(ctx, &terms)?;
     Ok(Reply::none())
 }

@@ -9,6 +9,7 @@ use holdfast_connectors::aws::{NewUser, Session, SessionKind, Task};
 use holdfast_contract::{Call, Context, Lease, LeaseHandlers, NewLease, Object, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use zeroize::Zeroizing;
 
 /// Default TTL of STS credentials in seconds.
 const SESSION_S: u64 = 60 * 60;
@@ -39,7 +40,8 @@ struct Leased {
 /// Chooses what to create. The pipeline commits it, then calls [`create`].
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let role = Role::ALL.require(ctx, name, "unknown role")?;
+    let role = Role::ALL.require(ctx, name, &format!("unknown role: Role {name:?} not found"))?;
+    role.check_complete()?;
     let template = root::load(ctx)?.username_template.clone();
     let is_federated = role.federates_on_sts && call.path.as_str().starts_with("sts/");
     let is_user = role.kind == Type::User && !is_federated;
@@ -64,6 +66,8 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
         let session_s = session_s(&role, call)?;
         (lease.ttl_s, lease.max_ttl_s) = (session_s, session_s);
         lease.renewable = false;
+        let code = call.fields.text("mfa_code").unwrap_or_default();
+        lease.secret = Zeroizing::new(code.to_owned());
     }
     Ok(Reply::leased(Object::new(), lease))
 }
@@ -102,7 +106,7 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let leased: Leased = lease.data()?;
     let role = Role::ALL.load(ctx, &leased.role)?.ok_or(Refusal::Denied)?;
     let account = root::load(ctx)?.account();
-    let made = upstream::change(ctx, account, task(&role, &leased, lease.ttl_s)?)?;
+    let made = upstream::change(ctx, account, task(&role, &leased, lease)?)?;
     let key = made.keys.first();
     let key = key.ok_or(Refusal::Internal("no key in the answer"))?;
     let token = Some(&*key.token).filter(|token| !token.is_empty());
@@ -121,7 +125,8 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
 }
 
 /// What to create. Refuses if the role has been changed since the lease was committed and does not allow it any more.
-fn task(role: &Role, leased: &Leased, ttl_s: u64) -> Result<Task, Refusal> {
+fn task(role: &Role, leased: &Leased, lease: &Lease) -> Result<Task, Refusal> {
+    role.check_complete()?;
     let kind = match role.kind {
         Type::User if leased.is_user => {
             return Ok(Task::CreateUser(NewUser {
@@ -144,11 +149,14 @@ fn task(role: &Role, leased: &Leased, ttl_s: u64) -> Result<Task, Refusal> {
     Ok(Task::Open(Session {
         kind,
         name: leased.name.clone(),
-        duration_s: ttl_s.max(SESSION_S_MIN),
+        duration_s: lease.ttl_s.max(SESSION_S_MIN),
         role: leased.aws_role.clone(),
         external_id: role.external_id.clone(),
         policies: role.policies.clone(),
         own_policy: role.own_policy.clone(),
+        groups: role.groups.clone(),
+        mfa_serial: role.mfa_serial.clone(),
+        mfa_code: Zeroizing::new(lease.secret.clone()),
         tags: role.session_tags.clone(),
     }))
 }

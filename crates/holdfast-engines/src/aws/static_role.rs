@@ -76,6 +76,14 @@ impl Rotating for StaticRole {
     }
 }
 
+/// `static-creds/{name}`. Unlike the other engines, Vault's answers 404 for an unknown role.
+pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    StaticRole::RECORDS
+        .load(ctx, call.param("name"))?
+        .ok_or(Refusal::NotFound)?;
+    static_role::credentials::<StaticRole>(ctx, call)
+}
+
 impl Static for StaticRole {
     fn update(&mut self, call: &Call, stored: Option<&Self>) -> Result<Option<String>, Refusal> {
         input::text(&call.fields, "username", &mut self.username)?;

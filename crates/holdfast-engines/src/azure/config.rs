@@ -6,8 +6,8 @@ use crate::support::cloud::{self, ask};
 use crate::support::fields::{
     FEDERATION, ROOT_ROTATION, duration, inert, joined, secret, shown_with, text,
 };
-use crate::support::input;
 use crate::support::storage::Singleton;
+use crate::support::{incomplete, input};
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
@@ -16,8 +16,8 @@ use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Validity of a new own secret in seconds, if none is configured: 182 days.
-const ROOT_S: u64 = 182 * 24 * 60 * 60;
+/// Validity of a new own secret in seconds, if none is configured: half a year.
+const ROOT_S: u64 = 4380 * 60 * 60;
 
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, OTHER_FIELDS];
 /// The fields that are members of [`Config`].
@@ -25,7 +25,7 @@ const OWN_FIELDS: [Field; 8] = [
     inert(
         "subscription_id",
         FieldKind::Text,
-        "Required as in Vault, but the scopes of a role name their subscriptions.",
+        "The scopes of a role name their subscriptions.",
     ),
     text("tenant_id", "ID of the tenant."),
     text("client_id", "Client ID of the application."),
@@ -36,7 +36,7 @@ const OWN_FIELDS: [Field; 8] = [
     ),
     duration(
         "root_password_ttl",
-        "Validity of the secret that `rotate-root` creates; 182 days by default.",
+        "Validity of the secret that `rotate-root` creates; 4380 hours by default.",
     ),
     secret(
         "endpoint",
@@ -99,13 +99,16 @@ pub(super) fn tenant(ctx: &mut Context<'_>) -> Result<Arc<Tenant>, Refusal> {
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let config = CONFIG.load(ctx)?.ok_or(Refusal::NotFound)?;
+    // As in Vault, absent settings are shown with zero values.
+    let config = CONFIG.load(ctx)?;
+    let root_ttl_s = config.as_ref().map_or(0, |config| config.root_ttl_s());
+    let config = config.unwrap_or_default();
     let data = json!({
         "subscription_id": config.subscription_id,
         "tenant_id": config.tenant_id,
         "client_id": config.client_id,
         "environment": config.environment,
-        "root_password_ttl": config.root_ttl_s(),
+        "root_password_ttl": root_ttl_s,
         "endpoint": config.endpoint,
         "ca_cert": config.ca_pem,
     });
@@ -127,9 +130,10 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         ("client_id", &mut config.client_id),
     ] {
         input::text(fields, field, target)?;
-        let plain = |c: char| c.is_ascii_alphanumeric() || "-.".contains(c);
-        if target.is_empty() || !target.chars().all(plain) {
-            return Err(Refusal::field(field, "is required and must be an id"));
+        let plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+        // Only the tenant becomes a part of URLs.
+        if field == "tenant_id" && !target.chars().all(plain) {
+            return Err(Refusal::field(field, "must be an id"));
         }
     }
     if fields.has("client_secret") {
@@ -137,15 +141,17 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         config.next = None;
         config.old_key_id.clear();
     }
-    if config.client_secret.is_empty() {
-        return Err(Refusal::field("client_secret", "is required"));
-    }
+    incomplete::allow(ctx, config.check_complete())?;
     input::text(fields, "environment", &mut config.environment)?;
     config.cloud()?;
     input::seconds(fields, "root_password_ttl", &mut config.root_ttl_s);
     let endpoint = config.endpoint.clone();
     input::address(fields, "endpoint", &mut config.endpoint)?;
-    fields.check_moved("client_secret", true, endpoint != config.endpoint)?;
+    fields.check_moved(
+        "client_secret",
+        !config.client_secret.is_empty(),
+        endpoint != config.endpoint,
+    )?;
     input::ca_pem(fields, "ca_cert", &mut config.ca_pem)?;
     config.inert.update(OTHER_FIELDS, fields);
     CONFIG.store(ctx, &config)?;
@@ -166,7 +172,22 @@ impl Config {
         Cloud::named(&self.environment).ok_or_else(|| Refusal::field("environment", text))
     }
 
+    fn check_complete(&self) -> Result<(), Refusal> {
+        for (field, text) in [
+            ("tenant_id", &self.tenant_id),
+            ("client_id", &self.client_id),
+            ("client_secret", &self.client_secret),
+        ] {
+            if text.is_empty() {
+                let text = "is required in config; the node's own identity is never used";
+                return Err(Refusal::field(field, text));
+            }
+        }
+        Ok(())
+    }
+
     fn tenant(&self) -> Result<Arc<Tenant>, Refusal> {
+        self.check_complete()?;
         Ok(Arc::new(Tenant {
             id: self.tenant_id.clone(),
             client_id: self.client_id.clone(),

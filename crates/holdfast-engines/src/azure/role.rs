@@ -2,7 +2,7 @@
 
 use super::config;
 use crate::support::cloud::{Task, ask};
-use crate::support::fields::{ROLE, duration, flag, public, refused, text};
+use crate::support::fields::{ROLE, duration, flag, list, public, refused, text};
 use crate::support::input;
 use crate::support::named::Named;
 use crate::support::storage::Collection;
@@ -15,9 +15,16 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 /// Maximum number of entries in each of `azure_roles` and `azure_groups` of an Azure role.
-const ENTRIES_MAX: usize = 20;
+const ENTRIES_MAX: usize = 500;
 /// Maximum size of a scope or role ID in `azure_roles` in bytes.
 const SCOPE_MAX: usize = 1024;
+
+const AUDIENCES: [&str; 4] = [
+    "AzureADMyOrg",
+    "AzureADMultipleOrgs",
+    "AzureADandPersonalMicrosoftAccount",
+    "PersonalMicrosoftAccount",
+];
 
 pub(super) static FIELDS: [Field; 11] = [
     ROLE,
@@ -47,18 +54,14 @@ pub(super) static FIELDS: [Field; 11] = [
     ),
     text(
         "sign_in_audience",
-        "Who can sign in to new applications; only `AzureADMyOrg` (default) is available.",
+        "Who can sign in to new applications; `AzureADMyOrg` by default.",
     ),
     refused(
         "persist_app",
         FieldKind::Boolean,
         "Create the application in Azure and set `application_object_id`.",
     ),
-    refused(
-        "tags",
-        FieldKind::TextList,
-        "New applications get no tags; use `application_object_id` with a tagged one.",
-    ),
+    list("tags", "Tags of new applications."),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -74,15 +77,22 @@ pub(super) struct Role {
     pub(super) for_good: bool,
     pub(super) explicit_max_ttl_s: u64,
     /// As written.
-    sign_in_audience: String,
+    pub(super) sign_in_audience: String,
+    pub(super) tags: Vec<String>,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["explicit_max_ttl_s", "sign_in_audience"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["explicit_max_ttl_s", "sign_in_audience"],
+        },
+        Appended {
+            format: 4,
+            members: &["tags"],
+        },
+    ];
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,7 +126,7 @@ impl Named for Role {
             "explicit_max_ttl": self.explicit_max_ttl_s,
             "sign_in_audience": self.sign_in_audience,
             "persist_app": false,
-            "tags": [],
+            "tags": self.tags,
         })))
     }
 
@@ -135,10 +145,17 @@ impl Named for Role {
             ));
         }
         input::text(fields, "sign_in_audience", &mut role.sign_in_audience)?;
-        if !matches!(role.sign_in_audience.as_str(), "" | "AzureADMyOrg") {
-            let what = "must be AzureADMyOrg; for another audience, use application_object_id";
-            return Err(Refusal::field("sign_in_audience", what));
+        // Nodes before format 4 create applications only with the first audience.
+        let known = if ctx.txn.format()? >= 4 {
+            &AUDIENCES[..]
+        } else {
+            &AUDIENCES[..1]
+        };
+        if !role.sign_in_audience.is_empty() && !known.contains(&role.sign_in_audience.as_str()) {
+            let what = format!("must be one of {}", known.join(", "));
+            return Err(Refusal::field("sign_in_audience", &what));
         }
+        input::list(fields, "tags", &mut role.tags)?;
         input::flag(fields, "permanently_delete", &mut role.for_good);
         if role.object_id.is_empty() && role.roles.is_empty() && role.groups.is_empty() {
             let text = "one of these is required";

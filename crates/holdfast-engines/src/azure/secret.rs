@@ -35,12 +35,20 @@ struct Secret {
     roles: Vec<Assignment>,
     groups: Vec<String>,
     for_good: bool,
+    #[serde(default)]
+    audience: String,
+    #[serde(default)]
+    tags: Vec<String>,
 }
 
 /// Chooses all names and ids. The pipeline commits them, then calls [`create`].
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let role = Role::ALL.require(ctx, name, "unknown role")?;
+    let role = Role::ALL.require(
+        ctx,
+        name,
+        &format!("unknown role: role '{name}' does not exist"),
+    )?;
     config::tenant(ctx)?;
     let facts = Facts {
         display_name: "",
@@ -78,6 +86,8 @@ impl Secret {
                 .collect(),
             groups: groups.map(|group| group.object_id.clone()).collect(),
             for_good: role.for_good,
+            audience: role.sign_in_audience.clone(),
+            tags: role.tags.clone(),
         }
     }
 }
@@ -86,7 +96,12 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let secret: Secret = lease.data()?;
     let tenant = config::tenant(ctx)?;
     let (application, client_id) = if secret.application.is_empty() {
-        let made = ask(ctx, &tenant, CreatePrincipal(secret.name.clone()))?;
+        let create = CreatePrincipal {
+            name: secret.name.clone(),
+            audience: secret.audience,
+            tags: secret.tags,
+        };
+        let made = ask(ctx, &tenant, create)?;
         let (application, principal) = &*made;
         let grant = Grant {
             principal: principal.clone(),

@@ -94,7 +94,11 @@ impl Task<Tenant> for Remove {
 
 /// Creates an application with this name and a principal. The answer has the principal's id.
 #[derive(Clone, PartialEq)]
-pub(super) struct CreatePrincipal(pub(super) String);
+pub(super) struct CreatePrincipal {
+    pub(super) name: String,
+    pub(super) audience: String,
+    pub(super) tags: Vec<String>,
+}
 
 impl Task<Tenant> for CreatePrincipal {
     type Answer = (Application, String);
@@ -102,7 +106,9 @@ impl Task<Tenant> for CreatePrincipal {
 
     async fn run(&self, tenant: &Tenant) -> Result<Self::Answer, Error> {
         let client = tenant.client(Api::Graph).await?;
-        client.create_principal(&self.0).await
+        client
+            .create_principal(&self.name, &self.audience, &self.tags)
+            .await
     }
 }
 

@@ -2,13 +2,14 @@
 //!
 //! Both have the same routes; the path of a call says which one is meant.
 
-use super::upstream::{Describe, Impersonate};
+use super::bindings::{self, Bindings};
+use super::upstream::{Bind, Describe, Impersonate};
 use super::{NAME, config};
 use crate::support::cloud::ask;
-use crate::support::fields::{duration, public, refused, text};
+use crate::support::fields::{duration, public, text};
 use crate::support::input;
 use crate::support::storage::Collection;
-use holdfast_barrier::Stored;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::google::ALL_APIS;
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply};
 use serde::{Deserialize, Serialize};
@@ -40,10 +41,9 @@ pub(super) static STATIC_FIELDS: [Field; 5] = [
         "`access_token` (default) or `service_account_key`.",
     ),
     SCOPES,
-    refused(
+    text(
         "bindings",
-        FieldKind::Text,
-        "Grant roles to existing accounts in Google Cloud, or use a roleset.",
+        "Roles that the account has while it is configured here, as for a roleset.",
     ),
 ];
 pub(super) static IMPERSONATED_FIELDS: [Field; 4] = [
@@ -66,10 +66,20 @@ pub(super) struct Account {
     pub(super) scopes: Vec<String>,
     /// Lifetime of access tokens; 0 = the default.
     pub(super) ttl_s: u64,
+    pub(super) bindings: Bindings,
+    /// The roles that the account may have got from here. They are committed before they are
+    /// granted, so that an interrupted write leaves none that a deletion would miss.
+    pub(super) granted: Bindings,
+    /// The first write has not finished. All its transactions must need the same capability.
+    pub(super) is_new: bool,
 }
 
 impl Stored for Account {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["bindings", "granted", "is_new"],
+    }];
 }
 
 fn is_impersonated(call: &Call) -> bool {
@@ -86,19 +96,29 @@ fn all(call: &Call) -> Collection<Account> {
 
 /// The account of a request for a secret.
 pub(super) fn of_call(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Account>, Refusal> {
-    all(call).require(ctx, call.param("name"), "unknown account")
+    let (all, name) = (all(call), call.param("name"));
+    let kind = all.folder.replace('-', " ");
+    all.require(
+        ctx,
+        name,
+        &format!("unknown account: {kind} {name:?} does not exists"),
+    )
 }
 
 pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    all(call).contains(ctx, call.param("name"))
+    let found = all(call).load(ctx, call.param("name"))?;
+    Ok(found.is_some_and(|account| !account.is_new))
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     all(call).list(ctx, call)
 }
 
-/// Deletes the account here. Its keys remain valid until their leases end.
+/// Deletes the account here and withdraws its `bindings`. Its keys remain valid until their leases end.
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    if let Some(account) = all(call).load(ctx, call.param("name"))? {
+        account.bind(ctx, &Bindings::new())?;
+    }
     all(call).delete(ctx, call.param("name"))?;
     Ok(Reply::none())
 }
@@ -106,11 +126,14 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let account = all(call).load(ctx, call.param("name"))?;
     let account = account.ok_or(Refusal::NotFound)?;
-    let reply = Reply::json(json!({
+    let mut reply = Reply::json(json!({
         "service_account_email": account.email,
         "service_account_project": account.project,
         "token_scopes": account.scopes,
     }));
+    if !account.bindings.is_empty() {
+        reply = reply.with("bindings", json!(account.bindings));
+    }
     Ok(if is_impersonated(call) {
         reply.with("ttl", account.ttl_s)
     } else {
@@ -137,7 +160,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     if account.ttl_s > TOKEN_S_MAX {
         return Err(Refusal::field("ttl", "must be at most 12 hours"));
     }
-    if let Some(known) = known
+    if let Some(known) = &known
         && (&known.email, known.has_keys) != (&account.email, account.has_keys)
     {
         let text = "cannot be changed later; delete the account first";
@@ -148,8 +171,22 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let described = ask(ctx, &by, Describe(account.email.clone()))?;
     account.project.clone_from(&described.project_id);
     account.unique_id.clone_from(&described.unique_id);
+    let wanted = match fields.text("bindings") {
+        None => account.bindings.clone(),
+        Some(text) if text.trim().is_empty() => Bindings::new(),
+        Some(text) => bindings::parse(text)?,
+    };
+    let again = account.note(&wanted);
+    account.is_new = again && known.is_none_or(|known| known.is_new);
+    if !again {
+        account.bind(ctx, &wanted)?;
+        (account.granted, account.bindings) = (wanted.clone(), wanted);
+    }
     all(call).store(ctx, call.param("name"), &account)?;
-    Ok(Reply::none())
+    Ok(Reply {
+        again,
+        ..Reply::none()
+    })
 }
 
 /// Changes the type of secrets and the scopes.
@@ -200,6 +237,34 @@ pub(super) fn token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 }
 
 impl Account {
+    /// Adds roles to [`Self::granted`]. Returns whether one was missing.
+    fn note(&mut self, wanted: &Bindings) -> bool {
+        let before = self.granted.clone();
+        for (resource, roles) in wanted {
+            let granted = self.granted.entry(resource.clone()).or_default();
+            for role in roles {
+                if !granted.contains(role) {
+                    granted.push(role.clone());
+                }
+            }
+        }
+        before != self.granted
+    }
+
+    /// Grants roles that were noted and committed before, and withdraws the other noted ones.
+    fn bind(&self, ctx: &mut Context<'_>, wanted: &Bindings) -> Result<(), Refusal> {
+        if self.granted.is_empty() {
+            return Ok(());
+        }
+        let by = config::load(ctx)?.service_account()?;
+        let bind = Bind {
+            email: self.email.clone(),
+            wanted: wanted.clone(),
+            granted: self.granted.clone(),
+        };
+        ask(ctx, &by, bind).map(drop)
+    }
+
     /// The response with an access token.
     pub(super) fn token(&self, ctx: &mut Context<'_>) -> Result<Reply, Refusal> {
         if self.has_keys {

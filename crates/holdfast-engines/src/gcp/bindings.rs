@@ -1,4 +1,4 @@
-//! The roles of a roleset's account, on each resource.
+//! The roles of a roleset or static account, on each resource.
 
 use data_encoding::BASE64;
 use holdfast_access::labelled_lists;
@@ -6,10 +6,10 @@ use holdfast_connectors::google::Resource;
 use holdfast_contract::Refusal;
 use std::collections::BTreeMap;
 
-/// Maximum number of resources in the bindings of a Google Cloud roleset.
-const RESOURCES_MAX: usize = 20;
-/// Maximum number of IAM roles in the bindings of a Google Cloud roleset, over all resources.
-const ROLES_MAX: usize = 100;
+/// Maximum number of resources in the bindings of a Google Cloud roleset or static account.
+const RESOURCES_MAX: usize = 500;
+/// Maximum number of IAM roles in the bindings of a Google Cloud roleset or static account, over all resources.
+const ROLES_MAX: usize = 5_000;
 
 /// The roles on each resource.
 pub(super) type Bindings = BTreeMap<String, Vec<String>>;

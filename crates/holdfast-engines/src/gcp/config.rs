@@ -4,10 +4,10 @@ use super::upstream::{Accepted, RemoveOwn, Upload};
 use crate::pki;
 use crate::support::cloud::{self, ask};
 use crate::support::fields::{
-    FEDERATION, NO_FEDERATION, ROOT_ROTATION, duration, joined, refused, secret, shown_with, text,
+    FEDERATION, FOR_FEDERATION, ROOT_ROTATION, duration, inert, joined, secret, shown_with, text,
 };
 use crate::support::storage::Singleton;
-use crate::support::{input, new_key};
+use crate::support::{incomplete, input, new_key};
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::google::{KeyFile, ServiceAccount};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Object, Refusal, Reply};
@@ -32,7 +32,7 @@ const OWN_FIELDS: [Field; 6] = [
         "ca_cert",
         "Trusted CA certificates (PEM); by default those of the operating system.",
     ),
-    refused("service_account_email", FieldKind::Text, NO_FEDERATION),
+    inert("service_account_email", FieldKind::Text, FOR_FEDERATION),
 ];
 
 /// Has no `Debug`, because it contains keys.
@@ -101,15 +101,24 @@ pub(super) fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
     let mut config = CONFIG.draft(ctx)?;
+    let mut reply = Reply::none();
     if let Some(text) = fields.text("credentials") {
-        config.use_file(text)?;
+        let used = config.use_file(text);
+        // Vault stores any JSON object. A key that works is never replaced by one that does not.
+        if config.key.is_none() && serde_json::from_str::<Object>(text).is_ok() {
+            reply.warnings.extend(incomplete::allow(ctx, used)?);
+        } else {
+            used?;
+        }
     }
-    if config.key.is_none() {
-        return Err(Refusal::field("credentials", "is required"));
-    }
+    incomplete::allow(ctx, config.key().map(drop))?;
     let endpoint = config.endpoint.clone();
     input::address(fields, "endpoint", &mut config.endpoint)?;
-    fields.check_moved("credentials", true, endpoint != config.endpoint)?;
+    fields.check_moved(
+        "credentials",
+        config.key.is_some(),
+        endpoint != config.endpoint,
+    )?;
     input::ca_pem(fields, "ca_cert", &mut config.ca_pem)?;
     input::ttls(
         fields,
@@ -119,7 +128,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     )?;
     config.inert.update(FIELDS, fields);
     CONFIG.store(ctx, &config)?;
-    Ok(Reply::none())
+    Ok(reply)
 }
 
 impl Config {
@@ -138,11 +147,16 @@ impl Config {
         Ok(())
     }
 
+    fn key(&self) -> Result<&PrivateKey, Refusal> {
+        let text = "is required in config; the node's own identity is never used";
+        self.key
+            .as_ref()
+            .ok_or_else(|| Refusal::field("credentials", text))
+    }
+
     /// The client for Google's APIs.
     pub(super) fn service_account(&self) -> Result<Arc<ServiceAccount>, Refusal> {
-        let key = self.key.as_ref();
-        let key = key.ok_or(Refusal::Internal("credentials without a key"))?;
-        let key_der = key.traditional_der();
+        let key_der = self.key()?.traditional_der();
         Ok(Arc::new(ServiceAccount {
             email: self.email.clone(),
             key_id: self.key_id.clone(),

@@ -166,4 +166,6 @@ static ROUTES: &[Route] = &[
         &key::FIELDS,
         &issue(roleset::credentials),
     ),
+    Route::new("token/{name}", "Deprecated: the same as `roleset/{name}/token`.", &[roleset::NAME], &issue(roleset::token)),
+    Route::new("key/{name}", "Deprecated: the same as `roleset/{name}/key`.", &key::FIELDS, &issue(roleset::credentials)),
 ];

@@ -121,6 +121,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
         "secret_type": account::secret_type(roleset.has_keys),
         "service_account_email": email,
         "service_account_project": roleset.project,
+        "project": roleset.project,
         "bindings": roleset.bindings(),
         "token_scopes": roleset.scopes,
     })))
@@ -338,8 +339,13 @@ pub(super) fn clean(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> 
 }
 
 fn of_call(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Roleset>, Refusal> {
-    let unknown = || Refusal::Invalid("unknown roleset".to_owned());
-    load(ctx, call.param("name"))?.ok_or_else(unknown)
+    let name = call.param("name");
+    let unknown = || {
+        Refusal::Invalid(format!(
+            "unknown roleset: role set {name:?} does not exists"
+        ))
+    };
+    load(ctx, name)?.ok_or_else(unknown)
 }
 
 /// The current account, in the form that issues secrets.

@@ -1,5 +1,6 @@
 //! Questions to Google Cloud.
 
+use super::bindings::Bindings;
 use crate::support::cloud::Task;
 use holdfast_connectors::google::{AccessToken, Account, Resource, ServiceAccount};
 use holdfast_connectors::http::Error;
@@ -113,9 +114,42 @@ impl Task<ServiceAccount> for CreateAccount {
         let client = by.client().await?;
         let made = client.create_account(&self.project, &self.email).await?;
         for (resource, roles) in &self.bindings {
-            client.set_roles(resource, &self.email, roles).await?;
+            client.set_roles(resource, &self.email, roles, None).await?;
         }
         Ok(made)
+    }
+}
+
+/// Gives an existing account the `wanted` roles, and withdraws the others in `granted`.
+#[derive(Clone, PartialEq)]
+pub(super) struct Bind {
+    pub(super) email: String,
+    pub(super) wanted: Bindings,
+    /// Includes the wanted ones.
+    pub(super) granted: Bindings,
+}
+
+impl Task<ServiceAccount> for Bind {
+    type Answer = ();
+    const WORK: Work = Work::Change;
+
+    async fn run(&self, by: &ServiceAccount) -> Result<(), Error> {
+        let client = by.client().await?;
+        for (name, granted) in &self.granted {
+            let Some(resource) = Resource::parse(name) else {
+                continue;
+            };
+            let wanted = self.wanted.get(name).map_or(&[][..], Vec::as_slice);
+            match client
+                .set_roles(&resource, &self.email, wanted, Some(granted))
+                .await
+            {
+                Err(Error::Refused { status: 404, .. } | Error::Status { status: 404, .. })
+                    if wanted.is_empty() => {}
+                done => done?,
+            }
+        }
+        Ok(())
     }
 }
 
@@ -135,7 +169,7 @@ impl Task<ServiceAccount> for DeleteAccount {
         let client = by.client().await?;
         client.delete_account(&self.email).await?;
         for resource in &self.resources {
-            match client.set_roles(resource, &self.email, &[]).await {
+            match client.set_roles(resource, &self.email, &[], None).await {
                 Err(Error::Refused { status: 404, .. } | Error::Status { status: 404, .. }) => {}
                 done => done?,
             }

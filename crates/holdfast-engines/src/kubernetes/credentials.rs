@@ -16,7 +16,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 /// Minimum TTL of a Kubernetes service account token in seconds. Kubernetes sets the limit.
-pub(super) const SECONDS_MIN: u64 = 600;
+const SECONDS_MIN: u64 = 600;
 /// Maximum number of characters that `name_template` contributes to the name of a Kubernetes
 /// object. The rest is cut off, because a name must fit in a label of 63 characters.
 const NAME_START_MAX: usize = 46;
@@ -214,7 +214,11 @@ fn objects(role: &Role, namespace: &str, name: &str, in_cluster: bool) -> Vec<Ob
 /// Chooses the names of all objects. The pipeline commits them, then calls [`create`].
 fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
-    let role = Role::ALL.require(ctx, call.param("name"), "the role does not exist")?;
+    let unknown = format!(
+        "the role does not exist: role '{}' does not exist",
+        call.param("name")
+    );
+    let role = Role::ALL.require(ctx, call.param("name"), &unknown)?;
     let namespace = namespace(ctx, call, &role)?;
     let in_cluster = fields.boolean("cluster_role_binding").unwrap_or(false);
     if in_cluster

@@ -13,9 +13,10 @@ mod credentials;
 mod role;
 
 use crate::support::fields::{flag, secret, text};
-use crate::support::input::{self, updated};
 use crate::support::storage::Singleton;
+use crate::support::{incomplete, input};
 use holdfast_barrier::Stored;
+use holdfast_connectors::http::is_ca_pem;
 use holdfast_connectors::kubernetes::Cluster;
 use holdfast_contract::{Call, Class, Context, Kind, Method, Refusal, Reply, Route};
 use holdfast_lease::leases;
@@ -37,33 +38,41 @@ pub(crate) static KUBERNETES: Kind = Kind::new(
 /// The address of the API server for pods.
 const LOCAL_HOST: &str = "https://kubernetes.default.svc";
 
-static ROUTES: &[Route] = &[Route::new(
-    "config",
-    "The Kubernetes cluster.",
-    &[
-        secret(
-            "kubernetes_host",
-            "URL of the API server; by default that of the cluster in which this server runs.",
-        ),
-        text(
-            "kubernetes_ca_cert",
-            "CA certificates of the API server (PEM); by default those of this server's pod.",
-        ),
-        secret(
-            "service_account_jwt",
-            "Token that creates accounts and tokens; by default that of this server's pod.",
-        ),
-        flag(
-            "disable_local_ca_jwt",
-            "Do not use the CA certificate and token of this server's pod.",
-        ),
-    ],
-    &[
-        Method::read(read),
-        Method::write(write),
-        Method::delete(delete),
-    ],
-)];
+static ROUTES: &[Route] = &[
+    Route::new(
+        "config",
+        "The Kubernetes cluster.",
+        &[
+            secret(
+                "kubernetes_host",
+                "URL of the API server; by default that of the cluster in which this server runs.",
+            ),
+            text(
+                "kubernetes_ca_cert",
+                "CA certificates of the API server (PEM); by default those of this server's pod.",
+            ),
+            secret(
+                "service_account_jwt",
+                "Token that creates accounts and tokens; by default that of this server's pod.",
+            ),
+            flag(
+                "disable_local_ca_jwt",
+                "Do not use the CA certificate and token of this server's pod.",
+            ),
+        ],
+        &[
+            Method::read(read),
+            Method::write(write),
+            Method::delete(delete),
+        ],
+    ),
+    Route::new(
+        "check",
+        "Checks that this node has the environment variables of a pod.",
+        &[],
+        &[Method::read(check)],
+    ),
+];
 
 /// The members have the names of the fields.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -78,11 +87,33 @@ impl Stored for Config {
     const VERSION: u8 = 1;
 }
 
+impl Config {
+    fn check_ca(&self) -> Result<(), Refusal> {
+        if self.kubernetes_ca_cert.is_empty() || is_ca_pem(&self.kubernetes_ca_cert) {
+            return Ok(());
+        }
+        Err(Refusal::field(
+            "kubernetes_ca_cert",
+            "must contain certificates in PEM",
+        ))
+    }
+
+    fn check_token(&self) -> Result<(), Refusal> {
+        if self.disable_local_ca_jwt && self.service_account_jwt.is_empty() {
+            let text = "is required when disable_local_ca_jwt is true";
+            return Err(Refusal::field("service_account_jwt", text));
+        }
+        Ok(())
+    }
+}
+
 const CONFIG: Singleton<Config> = Singleton::new("config");
 
 /// The configured cluster, or else the one in which this server runs.
 fn cluster(ctx: &mut Context<'_>) -> Result<Cluster, Refusal> {
     let config = CONFIG.load(ctx)?.unwrap_or_default();
+    config.check_ca()?;
+    config.check_token()?;
     Ok(Cluster {
         host: match config.kubernetes_host.as_str() {
             "" => LOCAL_HOST.to_owned(),
@@ -106,7 +137,18 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let known = CONFIG.load(ctx)?.unwrap_or_default();
-    let mut config: Config = updated(&*known, &call.fields)?;
+    let mut config = Config::clone(&known);
+    input::text(&call.fields, "kubernetes_host", &mut config.kubernetes_host)?;
+    input::text(
+        &call.fields,
+        "service_account_jwt",
+        &mut config.service_account_jwt,
+    )?;
+    input::flag(
+        &call.fields,
+        "disable_local_ca_jwt",
+        &mut config.disable_local_ca_jwt,
+    );
     let token = config.service_account_jwt.trim().to_owned();
     config.service_account_jwt = token;
     let is_stored = !known.service_account_jwt.is_empty();
@@ -118,17 +160,36 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "must be a URL of the form https://HOST:PORT";
         return Err(Refusal::field("kubernetes_host", text));
     }
-    input::ca_pem(
+    let ca = input::ca_pem(
         &call.fields,
         "kubernetes_ca_cert",
         &mut config.kubernetes_ca_cert,
-    )?;
-    if config.disable_local_ca_jwt && config.service_account_jwt.is_empty() {
-        let text = "is required when disable_local_ca_jwt is true";
-        return Err(Refusal::field("service_account_jwt", text));
+    );
+    let mut reply = Reply::none();
+    // A damaged PEM file is refused, so that no part of it is ignored.
+    match call.fields.text("kubernetes_ca_cert") {
+        Some(text) if text == config.kubernetes_ca_cert && !text.contains("-----") => {
+            reply.warnings.extend(incomplete::allow(ctx, ca)?);
+        }
+        _ => ca?,
     }
+    incomplete::allow(ctx, config.check_token())?;
     CONFIG.store(ctx, &config)?;
-    Ok(Reply::none())
+    Ok(reply)
+}
+
+/// Tenants learn nothing about the node's environment, which they cannot use.
+fn check(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    let mut missing = vec!["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT_HTTPS"];
+    missing.retain(|name| ctx.namespace != NamespaceId::ROOT || !is_set(name));
+    if missing.is_empty() {
+        return Ok(Reply::none());
+    }
+    Err(Refusal::Invalid(format!(
+        "Missing environment variables: {}",
+        missing.join(", ")
+    )))
 }
 
 /// Refused while there are leases: without the settings, their accounts could not be deleted.

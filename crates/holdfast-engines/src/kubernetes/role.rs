@@ -1,11 +1,11 @@
 //! `roles/{name}`: which tokens may be requested, and with which rights.
 
-use super::credentials::{SECONDS_MIN, object_name};
-use crate::support::fields::{ROLE, duration, flag, list, map, public, shown, text};
+use super::credentials::object_name;
+use crate::support::fields::{ROLE, duration, flag, list, map, public, shown, text, with_nulls};
 use crate::support::input::{self, updated};
 use crate::support::named::{self, Named};
 use crate::support::storage::Collection;
-use holdfast_barrier::Stored;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::kubernetes::{DOCUMENT_LIMITS, Selector, document};
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply, Route};
 use serde::{Deserialize, Serialize};
@@ -85,10 +85,17 @@ pub(super) struct Role {
     pub(super) name_template: String,
     pub(super) extra_annotations: BTreeMap<String, String>,
     pub(super) extra_labels: BTreeMap<String, String>,
+    /// Selector and rules as they were written; empty if only the normal form is known.
+    written_selector: String,
+    written_rules: String,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["written_selector", "written_rules"],
+    }];
 }
 
 /// Whether a text is a name that Kubernetes accepts for namespaces and service accounts, and thus safe in a URL.
@@ -104,6 +111,25 @@ pub(super) fn is_name(text: &str, bytes_max: usize) -> bool {
 }
 
 impl Role {
+    /// Gives lists and names the form that Vault stores.
+    fn tidy(&mut self) {
+        for namespace in &mut self.allowed_kubernetes_namespaces {
+            namespace.make_ascii_lowercase();
+        }
+        for list in [
+            &mut self.allowed_kubernetes_namespaces,
+            &mut self.token_default_audiences,
+        ] {
+            list.sort_unstable();
+            list.dedup();
+        }
+        for kind in ["Role", "ClusterRole"] {
+            if self.kubernetes_role_type.eq_ignore_ascii_case(kind) {
+                kind.clone_into(&mut self.kubernetes_role_type);
+            }
+        }
+    }
+
     fn check(&self) -> Result<(), Refusal> {
         let sources = [
             &self.service_account_name,
@@ -111,7 +137,7 @@ impl Role {
             &self.generated_role_rules,
         ];
         if sources.iter().filter(|source| !source.is_empty()).count() != 1 {
-            let text = "exactly one of service_account_name, kubernetes_role_name and generated_role_rules is required";
+            let text = "exactly one of service_account_name, kubernetes_role_name and generated_role_rules is required (one (and only one) of service_account_name, kubernetes_role_name or generated_role_rules must be set)";
             return Err(Refusal::Invalid(text.to_owned()));
         }
         if !self.service_account_name.is_empty() && !is_name(&self.service_account_name, 253) {
@@ -121,20 +147,12 @@ impl Role {
         if self.allowed_kubernetes_namespaces.is_empty()
             && self.allowed_kubernetes_namespace_selector.is_empty()
         {
-            let text = "is required, unless allowed_kubernetes_namespace_selector is given";
+            let text = "is required, unless allowed_kubernetes_namespace_selector is given (one (at least) of allowed_kubernetes_namespaces or allowed_kubernetes_namespace_selector must be set)";
             return Err(Refusal::field("allowed_kubernetes_namespaces", text));
         }
         if !["Role", "ClusterRole"].contains(&self.kubernetes_role_type.as_str()) {
-            let text = "must be Role or ClusterRole";
+            let text = "must be Role or ClusterRole (kubernetes_role_type must be either 'Role' or 'ClusterRole')";
             return Err(Refusal::field("kubernetes_role_type", text));
-        }
-        for (field, ttl) in [
-            ("token_max_ttl", self.token_max_ttl),
-            ("token_default_ttl", self.token_default_ttl),
-        ] {
-            if (1..SECONDS_MIN).contains(&ttl) {
-                return Err(Refusal::field(field, "must be at least 10 minutes"));
-            }
         }
         if self.token_max_ttl > 0 && self.token_default_ttl > self.token_max_ttl {
             let text = "must not be longer than token_max_ttl";
@@ -182,13 +200,15 @@ fn normalise(
     field: &str,
     normal: impl FnOnce(&Json) -> Option<String>,
     what: &str,
-    target: &mut String,
+    [target, written]: [&mut String; 2],
 ) -> Result<(), Refusal> {
     let Some(given) = fields.json(field) else {
         return Ok(());
     };
     let text = normal(given).filter(|text| text.len() <= DOCUMENT_BYTES_MAX);
     *target = text.ok_or_else(|| Refusal::field(field, &format!("{what} ({DOCUMENT_LIMITS})")))?;
+    let text = given.as_str().filter(|_| !target.is_empty());
+    text.unwrap_or_default().clone_into(written);
     Ok(())
 }
 
@@ -196,7 +216,23 @@ impl Named for Role {
     const ALL: Collection<Self> = Collection::new("role");
 
     fn show(&self, name: &str) -> Result<Reply, Refusal> {
-        Ok(shown(self)?.with("name", name))
+        let mut reply = shown(self)?.with("name", name);
+        let data = reply.data.get_or_insert_default();
+        for (member, field) in [
+            ("written_selector", "allowed_kubernetes_namespace_selector"),
+            ("written_rules", "generated_role_rules"),
+        ] {
+            if let Some(written) = data.shift_remove(member).filter(|text| text != "") {
+                data.insert(field.to_owned(), written);
+            }
+        }
+        let optional = [
+            "allowed_kubernetes_namespaces",
+            "token_default_audiences",
+            "extra_annotations",
+            "extra_labels",
+        ];
+        Ok(with_nulls(reply, &optional))
     }
 
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -213,15 +249,22 @@ impl Named for Role {
             "allowed_kubernetes_namespace_selector",
             Selector::normalised,
             "must be a label selector with matchLabels or matchExpressions",
-            &mut role.allowed_kubernetes_namespace_selector,
+            [
+                &mut role.allowed_kubernetes_namespace_selector,
+                &mut role.written_selector,
+            ],
         )?;
         normalise(
             &call.fields,
             "generated_role_rules",
             rules,
             "must contain rules with apiGroups, resources and verbs",
-            &mut role.generated_role_rules,
+            [&mut role.generated_role_rules, &mut role.written_rules],
         )?;
+        if ctx.txn.format()? < 4 {
+            (role.written_selector, role.written_rules) = Default::default();
+        }
+        role.tidy();
         role.check()?;
         object_name(ctx, &role, name)?;
         Self::ALL.store(ctx, name, &role)?;

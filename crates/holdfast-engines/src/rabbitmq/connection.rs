@@ -1,7 +1,7 @@
 //! `config/connection` and `config/lease`.
 
 use crate::support::storage::Singleton;
-use crate::support::{input, password, template};
+use crate::support::{incomplete, input, password};
 use holdfast_barrier::Stored;
 use holdfast_connectors::rabbitmq::Server;
 use holdfast_contract::{BoxFuture, Call, Context, Lookup, LookupError, Refusal, Reply, Work};
@@ -10,6 +10,8 @@ use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
+/// Length of generated passwords without a policy, as in Vault.
+const PASSWORD_LENGTH: usize = 36;
 const USUAL_NAME: &str = "{{ printf \"%s-%s\" (.DisplayName | truncate 64) (uuid) }}";
 
 /// Has no `Debug`, because it contains a password.
@@ -68,7 +70,7 @@ impl Connection {
 
     /// A name for a new account of the caller.
     pub(super) fn new_name(&self, ctx: &Context<'_>, role: &str) -> Result<String, Refusal> {
-        template::new_name(ctx, self.template(), role)
+        incomplete::unique_name(ctx, self.template(), role)
     }
 
     fn template(&self) -> &str {
@@ -79,7 +81,7 @@ impl Connection {
     }
 
     pub(super) fn new_password(&self, ctx: &mut Context<'_>) -> Result<Zeroizing<String>, Refusal> {
-        password::generate(ctx, &self.password_policy)
+        password::generate_or_plain(ctx, &self.password_policy, PASSWORD_LENGTH)
     }
 }
 
@@ -116,8 +118,10 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     }
     let is_moved = before.0 != connection.uri;
     call.fields.check_moved("password", before.1, is_moved)?;
-    template::check(connection.template())?;
-    connection.new_password(ctx)?;
+    let mut reply = Reply::none();
+    reply
+        .warnings
+        .extend(incomplete::check_template(ctx, connection.template())?);
     let server = connection.server();
     let is_encrypted = server.is_encrypted();
     let is_encrypted = is_encrypted.map_err(|why| Refusal::Invalid(why.to_string()))?;
@@ -126,27 +130,24 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     }
     CONNECTION.store(ctx, &connection)?;
     Ok(if is_encrypted {
-        Reply::none()
+        reply
     } else {
-        Reply::none().warn("passwords are sent to RabbitMQ without encryption; use https")
+        reply.warn("passwords are sent to RabbitMQ without encryption; use https")
     })
 }
 
 pub(super) fn read_terms(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let terms = TERMS.draft(ctx)?;
+    let terms = TERMS.load(ctx)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(
         json!({ "ttl": terms.ttl_s, "max_ttl": terms.max_ttl_s }),
     ))
 }
 
 pub(super) fn write_terms(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut terms = TERMS.draft(ctx)?;
-    input::ttls(
-        &call.fields,
-        input::TTLS,
-        &mut terms.ttl_s,
-        &mut terms.max_ttl_s,
-    )?;
+    let terms = Terms {
+        ttl_s: call.fields.seconds("ttl").unwrap_or_default(),
+        max_ttl_s: call.fields.seconds("max_ttl").unwrap_or_default(),
+    };
     TERMS.store(ctx, &terms)?;
     Ok(Reply::none())
 }

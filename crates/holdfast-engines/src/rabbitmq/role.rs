@@ -1,6 +1,7 @@
 //! `roles/{name}` and `creds/{name}`.
 
 use super::connection;
+use crate::support::fields::with_nulls;
 use crate::support::named::Named;
 use crate::support::storage::Collection;
 use crate::support::{input, object};
@@ -17,9 +18,9 @@ use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
 /// Maximum number of permissions per RabbitMQ role. Each costs a request to the server.
-const PERMISSIONS_MAX: usize = 64;
+const PERMISSIONS_MAX: usize = 1024;
 /// Maximum size of `vhosts` or `vhost_topics` of a RabbitMQ role in bytes, if sent as a string.
-const JSON_BYTES_MAX: usize = 64 * 1024;
+const JSON_BYTES_MAX: usize = 256 * 1024;
 
 pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
     create: Some(create),
@@ -131,21 +132,24 @@ impl Named for Role {
     const ALL: Collection<Self> = Collection::new("role");
 
     fn show(&self, _: &str) -> Result<Reply, Refusal> {
-        Ok(Reply::json(json!({
+        let reply = Reply::json(json!({
             "tags": self.tags, "vhosts": self.vhosts, "vhost_topics": self.topics,
-        })))
+        }));
+        Ok(with_nulls(reply, &["vhost_topics"]))
     }
 
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-        let mut role = Self::ALL.draft(ctx, call.param("name"))?;
+        // As in Vault, a write replaces the role, so omitted permissions are withdrawn.
+        let mut role = Self::default();
         input::text(&call.fields, "tags", &mut role.tags)?;
         map(&call.fields, "vhosts", &mut role.vhosts)?;
         map(&call.fields, "vhost_topics", &mut role.topics)?;
         let number = role.permissions().len();
-        if number == 0 && role.tags.is_empty() {
+        let has_vhosts = call.fields.json("vhosts").is_some_and(|given| given != "");
+        if number == 0 && role.tags.is_empty() && !has_vhosts {
             return Err(Refusal::field(
                 "vhosts",
-                "is required, unless there are tags",
+                "is required, unless there are tags (both tags and vhosts not specified)",
             ));
         }
         if number > PERMISSIONS_MAX {
@@ -160,7 +164,7 @@ impl Named for Role {
 /// Chooses name and password of a new account. The pipeline commits them, then calls [`create`].
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = call.param("name");
-    Role::ALL.require(ctx, role, "unknown role")?;
+    Role::ALL.require(ctx, role, &format!("unknown role: {role}"))?;
     let connection = connection::load(ctx)?;
     let mut lease = NewLease::new(&Leased {
         name: connection.new_name(ctx, role)?,

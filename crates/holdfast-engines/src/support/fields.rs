@@ -130,7 +130,11 @@ pub(crate) const ROOT_ROTATION: [Field; 5] = [
     ),
 ];
 
-pub(crate) const NO_FEDERATION: &str =
+/// For the fields that name the account of workload identity federation.
+pub(crate) const FOR_FEDERATION: &str =
+    "As in Vault, it is only used together with `identity_token_audience`.";
+
+const NO_FEDERATION: &str =
     "Workload identity federation is not available; configure a key or secret.";
 
 /// Vault Enterprise's workload identity federation, for cloud engines.
@@ -164,6 +168,18 @@ pub(crate) fn to_object(settings: &impl Serialize) -> Result<Object, Refusal> {
         Ok(Json::Object(data)) => Ok(data),
         _ => Err(Refusal::Internal("settings have no JSON form")),
     }
+}
+
+/// Replaces empty lists and maps by null, which is how Vault shows those that were never set.
+pub(crate) fn with_nulls(mut reply: Reply, names: &[&str]) -> Reply {
+    for (name, value) in reply.data.iter_mut().flatten() {
+        let is_empty = value.as_array().is_some_and(Vec::is_empty)
+            || value.as_object().is_some_and(Object::is_empty);
+        if is_empty && names.contains(&name.as_str()) {
+            *value = Json::Null;
+        }
+    }
+    reply
 }
 
 /// A response with settings.

@@ -96,6 +96,7 @@ impl Microsoft {
         let id = self.new_id("new");
         let new = json!({
             "id": id, "appId": format!("client-{id}"), "displayName": body["displayName"], "passwordCredentials": [],
+            "tags": body["tags"], "signInAudience": body["signInAudience"],
         });
         self.applications.insert(id, new.clone());
         new
@@ -277,10 +278,16 @@ async fn secret_of_existing_application_ends_with_lease() {
 #[tokio::test]
 async fn new_application_ends_with_its_lease() {
     let (cluster, microsoft) = open().await;
+    let role = json!({ "tags": "team:a", "sign_in_audience": "AzureADMultipleOrgs" });
+    cluster.post("azure/roles/new", role).await;
     let reply = expect_ok(new_secret(&cluster, "new").await);
     let client_id = reply.data.as_ref().unwrap()["client_id"].clone();
     {
         let microsoft = microsoft.lock().unwrap();
+        let mut all = microsoft.applications.values();
+        let made = all.find(|known| known["appId"] == client_id).unwrap();
+        assert_eq!(made["tags"], json!(["team:a"]));
+        assert_eq!(made["signInAudience"], "AzureADMultipleOrgs");
         assert!(microsoft.principals.contains(client_id.as_str().unwrap()));
         assert_eq!((microsoft.created(), microsoft.members.len()), (3, 1));
     }

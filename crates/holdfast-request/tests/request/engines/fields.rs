@@ -39,7 +39,6 @@ async fn promises_that_are_not_kept_are_refused() {
     let cluster = open(&["aws", "azure", "gcp", "ldap", "pki", "ssh", "transit"]).await;
     for (path, field, value) in [
         ("aws/config/root", "rotation_period", json!("24h")),
-        ("aws/roles/r", "mfa_serial_number", json!("device")),
         ("azure/config", "rotation_schedule", json!("0 0 * * *")),
         ("gcp/config", "identity_token_audience", json!("a")),
         ("ldap/config", "rotation_period", json!(3600)),

@@ -242,7 +242,7 @@ async fn roleset_account_is_replaced_and_deleted() {
     assert!(first.starts_with("vaultmyteam-"), "{first}");
     expect_ok(write_roleset(&cluster, "projects/proj").await);
     assert_eq!(only_account(&google), first);
-    let token = node.data(root, "gcp/roleset/My_Team/token").await;
+    let token = node.data(root, "gcp/token/My_Team").await;
     assert_eq!(token["token"], "3600s");
     node.post(root, "gcp/roleset/My_Team/rotate", json!({}))
         .await;
@@ -316,4 +316,28 @@ async fn interrupted_rolesets_leave_no_unknown_account() {
     assert_eq!(google.lock().unwrap().accounts.len(), 0);
     let refusal = expect_refusal(write_roleset(&cluster, "//other.example/x").await);
     assert!(refusal.to_string().contains("not supported"), "{refusal}");
+}
+
+#[tokio::test]
+async fn static_account_has_its_bindings_until_it_is_deleted() {
+    let (cluster, google) = open().await;
+    let path = "gcp/static-account/bound";
+    let account = json!({
+        "service_account_email": APP, "secret_type": "service_account_key",
+        "bindings": "resource \"projects/proj\" { roles = [\"roles/viewer\"] }",
+    });
+    let token = cluster
+        .token_with(&format!(
+            "path \"{path}\" {{ capabilities = [\"create\"] }}"
+        ))
+        .await;
+    cluster.node.post(&token, path, account).await;
+    assert_eq!(
+        google.lock().unwrap().viewers,
+        [format!("serviceAccount:{APP}")]
+    );
+    let expected = json!({ "projects/proj": ["roles/viewer"] });
+    assert_eq!(cluster.data(path).await["bindings"], expected);
+    expect_ok(cluster.delete(path).await);
+    assert!(google.lock().unwrap().viewers.is_empty());
 }

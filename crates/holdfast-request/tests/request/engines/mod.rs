@@ -3,6 +3,7 @@
 mod acme;
 mod aws;
 mod azure;
+mod cloud_settings;
 pub(crate) mod database;
 mod database_as_vault;
 mod database_fields;
