@@ -51,6 +51,15 @@ impl Hash {
         found.map(|(hash, _)| *hash)
     }
 
+    /// The first hash function whose hashes have this length in bytes.
+    #[must_use]
+    pub fn with_length(length: usize) -> Option<Self> {
+        NAMES
+            .iter()
+            .map(|(hash, _)| *hash)
+            .find(|hash| hash.length() == length)
+    }
+
     /// The length of a hash in bytes.
     #[must_use]
     pub const fn length(self) -> usize {

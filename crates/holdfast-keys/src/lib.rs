@@ -12,6 +12,7 @@ pub mod ocsp;
 mod pem;
 mod private;
 mod public;
+mod raw_rsa;
 
 pub use hash::Hash;
 pub use key_type::{KeyType, RsaPadding, Scheme};
