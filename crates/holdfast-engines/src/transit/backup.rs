@@ -2,7 +2,7 @@
 
 use super::cipher::Cipher;
 use super::key::{
-    self, Algorithm, KEYS, Key, Material, Secret, Version, check_name, go_ed25519_key,
+    self, Algorithm, Event, KEYS, Key, Material, Secret, Version, check_name, go_ed25519_key,
 };
 use super::manage::{self, SHOWN_MAX};
 use super::{decimal, rotation};
@@ -59,7 +59,14 @@ pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let mut key = (*key::usable(ctx, name)?).clone();
     let invalid = |text: &str| Err(Refusal::Invalid(text.to_owned()));
     if !key.exportable || !key.allow_backup {
-        return invalid("the key's config does not allow exportable and allow_plaintext_backup");
+        let missing = if key.exportable {
+            "plaintext backup"
+        } else {
+            "exporting"
+        };
+        return invalid(&format!(
+            "the key's config does not allow exportable and allow_plaintext_backup: {missing} is disallowed on the policy"
+        ));
     }
     let Some(number) = type_number(key.algorithm) else {
         return invalid("this type of key has no backup format");
@@ -149,6 +156,10 @@ fn entry(version: Option<&Version>) -> Result<Json, Refusal> {
     entry["time"] = rfc3339_sortable(version.created_ms).into();
     entry["creation_time"] = (version.created_ms / 1000).into();
     entry["hmac_key"] = BASE64.encode(version.hmac_key()).into();
+    if !version.certificate_chain.is_empty() {
+        let chain = version.certificate_chain.iter();
+        entry["certificate_chain"] = chain.map(|der| BASE64.encode(der)).collect();
+    }
     let wrong = || Refusal::Internal("stored key is invalid");
     let material = &*version.material;
     if let Material::Symmetric(secret) = material {
@@ -215,14 +226,22 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
     check_name(name)?;
     let mut key = settings(policy)?;
     let archive = parsed["archived_keys"]["keys"].as_array();
-    let mut versions = Vec::new();
+    let (mut versions, mut reply) = (Vec::new(), Reply::none());
     for number in key.oldest..=key.latest {
         let archived = archive.and_then(|archive| {
             let position = usize::try_from(number - key.min_available).ok()?;
             archive.get(position)
         });
         let stored = policy["keys"].get(number.to_string()).or(archived);
-        versions.push((number, read_version(&key, stored.ok_or_else(invalid)?)?));
+        let mut version = read_version(&key, stored.ok_or_else(invalid)?)?;
+        if !version.certificate_chain.is_empty() && ctx.txn.format()? < 4 {
+            version.certificate_chain.clear();
+            reply.warnings = vec![
+                "Certificate chains were not restored; they need an upgrade of all nodes."
+                    .to_owned(),
+            ];
+        }
+        versions.push((number, version));
     }
     if let Some(existing) = KEYS.load(ctx, name)? {
         if !call.fields.boolean("force").unwrap_or(false) {
@@ -242,7 +261,7 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
     key.restore = Some(rotation::event(ctx, &key));
     rotation::schedule(ctx, name, &mut key, created_ms)?;
     KEYS.store(ctx, name, &key)?;
-    Ok(Reply::none())
+    Ok(reply)
 }
 
 /// The settings of a key in a backup.
@@ -273,6 +292,7 @@ fn settings(policy: &Json) -> Result<Key, Refusal> {
     key.min_encryption = version("min_encryption_version")?;
     key.oldest = key.min_available.max(1);
     key.auto_rotate_s = number("auto_rotate_period") / NANOSECONDS;
+    key.backup = read_event(&policy["backup_info"]);
     key.check()?;
     let ordered = key.oldest <= key.min_decryption && key.min_decryption <= key.latest;
     if !ordered || key.min_encryption > key.latest || key.latest - key.oldest >= SHOWN_MAX {
@@ -284,6 +304,14 @@ fn settings(policy: &Json) -> Result<Key, Refusal> {
         return Err(Refusal::field("backup", what));
     }
     Ok(key)
+}
+
+fn read_event(event: &Json) -> Option<Event> {
+    let time = chrono::DateTime::parse_from_rfc3339(event["time"].as_str()?).ok()?;
+    Some(Event {
+        at_ms: u64::try_from(time.timestamp_millis()).ok()?,
+        version: u32::try_from(event["version"].as_u64()?).ok()?,
+    })
 }
 
 /// A version in a backup.
@@ -306,7 +334,10 @@ fn read_version(key: &Key, entry: &Json) -> Result<Version, Refusal> {
     } else {
         Secret(bytes("hmac_key").ok_or_else(invalid)?.to_vec())
     };
+    let chain = entry["certificate_chain"].as_array().into_iter().flatten();
+    let chain = chain.map(|der| BASE64.decode(der.as_str()?.as_bytes()).ok());
     Ok(Version {
+        certificate_chain: chain.collect::<Option<_>>().ok_or_else(invalid)?,
         created_ms: entry["creation_time"]
             .as_u64()
             .unwrap_or(0)

@@ -2,7 +2,7 @@
 
 use super::work::{Results, item};
 use crate::support::fields::{number, refused};
-use data_encoding::BASE64;
+use data_encoding::BASE64_MIME_PERMISSIVE;
 use holdfast_contract::{Call, Field, FieldKind, Fields, Object, Refusal, Reply};
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
@@ -30,6 +30,10 @@ pub(super) const SIGNATURE_CONTEXT: Field = refused(
     FieldKind::Text,
     "Only pure Ed25519 is available, not Ed25519ctx or Ed25519ph.",
 );
+
+fn missing(name: &str) -> Refusal {
+    Refusal::field(name, &format!("is required (missing {name})"))
+}
 
 /// One input.
 pub(super) enum Item<'a> {
@@ -68,21 +72,24 @@ impl<'a> Item<'a> {
     /// A required text field that must not be empty.
     pub(super) fn required(&self, name: &str) -> Result<&'a str, Refusal> {
         let text = self.text(name)?;
-        text.ok_or_else(|| Refusal::field(name, "is required"))
+        text.ok_or_else(|| missing(name))
     }
 
     /// A field in base 64; empty if it is missing.
     pub(super) fn bytes(&self, name: &str) -> Result<Zeroizing<Vec<u8>>, Refusal> {
         self.raw(name)?.map_or_else(
             || Ok(Zeroizing::default()),
-            |text| base64(text).ok_or_else(|| Refusal::field(name, "must be base 64")),
+            |text| {
+                base64(text)
+                    .ok_or_else(|| Refusal::field(name, "must be base 64 (illegal base64 data)"))
+            },
         )
     }
 
     /// A field in base 64 that must be present, but may be empty.
     pub(super) fn required_bytes(&self, name: &str) -> Result<Zeroizing<Vec<u8>>, Refusal> {
         if self.raw(name)?.is_none() {
-            return Err(Refusal::field(name, "is required"));
+            return Err(missing(name));
         }
         self.bytes(name)
     }
@@ -102,15 +109,13 @@ impl<'a> Item<'a> {
     }
 }
 
-/// Decodes base 64. Ignores line breaks, because command-line tools insert them.
+/// Decodes base64 as Go does: ignores line breaks, and the bits that are left over at the end.
 pub(crate) fn base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
-    let decoded = if text.contains(['\n', '\r']) {
-        let mut joined = Zeroizing::new(text.as_bytes().to_vec());
-        joined.retain(|byte| !matches!(byte, b'\n' | b'\r'));
-        BASE64.decode(&joined)
-    } else {
-        BASE64.decode(text.as_bytes())
-    };
+    // The library would decode several padded texts in a row.
+    if text.trim_end_matches(['=', '\r', '\n']).contains('=') {
+        return None;
+    }
+    let decoded = BASE64_MIME_PERMISSIVE.decode(text.as_bytes());
     decoded.ok().map(Zeroizing::new)
 }
 
@@ -119,6 +124,8 @@ pub(super) struct Batch<'a> {
     pub(super) items: Vec<Item<'a>>,
     /// Whether the client sent `batch_input`.
     pub(super) is_list: bool,
+    /// A member that every result in a list has, also after an error, with its default.
+    always: Option<(&'static str, Json)>,
 }
 
 impl<'a> Batch<'a> {
@@ -128,19 +135,43 @@ impl<'a> Batch<'a> {
             return Ok(Self {
                 items: vec![Item::Single(&call.fields)],
                 is_list: false,
+                always: None,
             });
         };
         let wrong = || Refusal::field("batch_input", "must be a list of objects");
         let list = list.as_array().ok_or_else(wrong)?;
         if list.is_empty() || list.len() > ITEMS_MAX {
-            let what = format!("must contain 1 to {ITEMS_MAX} items");
+            let empty = if list.is_empty() {
+                " (missing batch input to process)"
+            } else {
+                ""
+            };
+            let what = format!("must contain 1 to {ITEMS_MAX} items{empty}");
             return Err(Refusal::field("batch_input", &what));
         }
         let object = |item: &'a Json| item.as_object().map(Item::InBatch).ok_or_else(wrong);
         Ok(Self {
             items: list.iter().map(object).collect::<Result<_, _>>()?,
             is_list: true,
+            always: None,
         })
+    }
+
+    /// Gives every result in a list a member.
+    pub(super) fn always(mut self, name: &'static str, default: impl Into<Json>) -> Self {
+        self.always = Some((name, default.into()));
+        self
+    }
+
+    /// Whether the items have a context. All must have one, or none.
+    pub(super) fn has_contexts(&self) -> Result<bool, Refusal> {
+        let has = |item: &&Item<'_>| matches!(item.text("context"), Ok(Some(_)));
+        let count = self.items.iter().filter(has).count();
+        if count > 0 && count < self.items.len() {
+            let what = "context should be set either in all the request blocks or in none";
+            return Err(Refusal::field("batch_input", what));
+        }
+        Ok(count > 0)
     }
 
     /// Prepares each item. An error of one item does not end the request.
@@ -165,6 +196,9 @@ impl<'a> Batch<'a> {
                 object.insert("error".to_owned(), error.into());
                 object
             });
+            if let Some((name, default)) = &self.always {
+                object.entry(*name).or_insert_with(|| default.clone());
+            }
             let reference = item.raw("reference").ok().flatten().unwrap_or_default();
             object.insert("reference".to_owned(), reference.into());
             list.push(Json::Object(object));
@@ -198,15 +232,22 @@ impl<'a> Batch<'a> {
 }
 
 /// Splits a ciphertext, signature or HMAC such as `vault:v1:…` into version and content.
-pub(super) fn split(text: &str) -> Result<(u32, &str), Refusal> {
-    let parts = text
+pub(super) fn split<'a>(kind: &str, text: &'a str) -> Result<(u32, &'a str), Refusal> {
+    let invalid = |why: &str| {
+        Refusal::Invalid(format!(
+            "invalid {kind}: {why}; it must begin with `vault:v` and a version"
+        ))
+    };
+    let rest = text
         .strip_prefix("vault:v")
-        .and_then(|rest| rest.split_once(':'));
-    let parts = parts.and_then(|(version, content)| Some((version.parse().ok()?, content)));
-    parts.ok_or_else(|| {
-        let text = "invalid ciphertext or signature: must begin with `vault:v` and a version";
-        Refusal::Invalid(text.to_owned())
-    })
+        .ok_or_else(|| invalid("no prefix"))?;
+    let (version, content) = rest
+        .split_once(':')
+        .ok_or_else(|| invalid("wrong number of fields"))?;
+    let version = version
+        .parse()
+        .map_err(|_| invalid("version number could not be decoded"))?;
+    Ok((version, content))
 }
 
 #[cfg(test)]
@@ -214,14 +255,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn base64_may_have_line_breaks() {
+    fn base64_is_decoded_as_in_go() {
+        assert_eq!(*base64("adba32==").unwrap(), [0x69, 0xd6, 0xda, 0xdf]);
+        assert!(base64("YQ==YQ==").is_none());
         assert_eq!(*base64("aGVs\r\nbG8=\n").unwrap(), b"hello");
         assert!(base64("aGVs bG8=").is_none() && base64("aGVsbG8").is_none());
     }
 
     #[test]
     fn version_and_content_are_split() {
-        assert_eq!(split("vault:v12:a:b").ok(), Some((12, "a:b")));
+        assert_eq!(split("HMAC", "vault:v12:a:b").ok(), Some((12, "a:b")));
         for text in [
             "",
             "vault:1:a",
@@ -230,7 +273,7 @@ mod tests {
             "vault:v1",
             "v1:a",
         ] {
-            assert!(split(text).is_err(), "{text}");
+            assert!(split("HMAC", text).is_err(), "{text}");
         }
     }
 }

@@ -80,8 +80,13 @@ struct Ciphertext {
 
 impl Ciphertext {
     fn read(item: &Item<'_>, padding: Padding) -> Result<Self, Refusal> {
-        let (version, text) = split(item.required("ciphertext")?)?;
-        let wrong = || Refusal::field("ciphertext", "must be base 64 after the version");
+        let (version, text) = split("ciphertext", item.required("ciphertext")?)?;
+        let wrong = || {
+            Refusal::field(
+                "ciphertext",
+                "must be base 64 after the version (invalid ciphertext: could not decode base64)",
+            )
+        };
         Ok(Self {
             bytes: base64(text).ok_or_else(wrong)?,
             context: item.bytes("context")?,
@@ -163,7 +168,7 @@ struct Decrypt {
     ciphertext: Zeroizing<Vec<u8>>,
 }
 
-const CANNOT_DECRYPT: &str = "the ciphertext cannot be decrypted: it was changed, or key, context or associated data are not those that encrypted it";
+const CANNOT_DECRYPT: &str = "the ciphertext cannot be decrypted: it was changed, or key, context or associated data are not those that encrypted it (cipher: message authentication failed)";
 
 impl Task for Decrypt {
     type Output = Zeroizing<Vec<u8>>;
@@ -209,7 +214,10 @@ fn check_type(key: &Key) -> Result<(), Refusal> {
     if key.algorithm.encrypts() {
         return Ok(());
     }
-    let text = format!("keys of type {} cannot encrypt", key.algorithm.name());
+    let kind = key.algorithm.name();
+    let text = format!(
+        "keys of type {kind} cannot encrypt: message encryption not supported for key type {kind}"
+    );
     Err(Refusal::Invalid(text))
 }
 
@@ -365,17 +373,8 @@ pub(super) fn encrypt(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
     let batch = Batch::of(call)?;
     let name = call.param("name");
     let inputs = batch.each(Plain::read)?;
+    let derived = batch.has_contexts()?;
     if KEYS.load(ctx, name)?.is_none() {
-        let contexts = inputs
-            .iter()
-            .flatten()
-            .map(|input| !input.context.is_empty());
-        let contexts: Vec<bool> = contexts.collect();
-        let derived = contexts.first() == Some(&true);
-        if contexts.contains(&!derived) {
-            let what = "must be set for all items of a batch or for none, because the key is new";
-            return Err(Refusal::field("context", what));
-        }
         manage::create_to_encrypt(ctx, call, name, derived)?;
     }
     let key = key::usable(ctx, name)?;
@@ -384,7 +383,8 @@ pub(super) fn encrypt(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
 }
 
 pub(super) fn decrypt(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let batch = Batch::of(call)?;
+    let batch = Batch::of(call)?.always("plaintext", "");
+    batch.has_contexts()?;
     let name = call.param("name");
     let key = key::usable(ctx, name)?;
     let inputs =
@@ -401,6 +401,7 @@ pub(super) fn decrypt(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
 
 pub(super) fn rewrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let batch = Batch::of(call)?;
+    batch.has_contexts()?;
     let name = call.param("name");
     let key = key::usable(ctx, name)?;
     let inputs = batch.each(|item| {
@@ -434,7 +435,12 @@ pub(super) fn data_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
     let shown = match call.param("plaintext") {
         "plaintext" => true,
         "wrapped" => false,
-        _ => return Err(Refusal::NotFound),
+        _ => {
+            return Err(Refusal::field(
+                "plaintext",
+                "must be 'plaintext' or 'wrapped'",
+            ));
+        }
     };
     let length = match call.fields.integer("bits").unwrap_or(256) {
         128 => 16,

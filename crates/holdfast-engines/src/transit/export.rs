@@ -1,7 +1,7 @@
 //! Exports keys that allow it, and public keys.
 
 use super::key::{self, KEYS, Key, Material, Version, failed, go_ed25519_key};
-use super::manage;
+use super::{certificates, manage};
 use data_encoding::BASE64;
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use holdfast_keys::pem;
@@ -14,6 +14,7 @@ enum Part {
     Signing,
     Hmac,
     Public,
+    Chain,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,8 +37,9 @@ pub(super) fn export(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         "signing-key" => Part::Signing,
         "hmac-key" => Part::Hmac,
         "public-key" => Part::Public,
+        "certificate-chain" => Part::Chain,
         _ => {
-            let what = "must be encryption-key, signing-key, hmac-key or public-key";
+            let what = "must be encryption-key, signing-key, hmac-key, public-key or certificate-chain (invalid export type)";
             return Err(Refusal::field("type", what));
         }
     };
@@ -50,25 +52,34 @@ pub(super) fn export(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     };
     let key = KEYS.load(ctx, name)?.ok_or(Refusal::NotFound)?;
     key::check_deleted(&key)?;
-    if !key.exportable && part != Part::Public {
+    if !key.exportable && !matches!(part, Part::Public | Part::Chain) {
         return Err(Refusal::Invalid(
             "private key material is not exportable".to_owned(),
         ));
     }
-    let fits = match part {
-        Part::Encryption => key.algorithm.encrypts(),
-        Part::Signing => key.algorithm.signs(),
-        Part::Hmac => true,
-        Part::Public => key.algorithm.signs() && !key.derived,
+    let (fits, purpose) = match part {
+        Part::Encryption => (key.algorithm.encrypts(), "encryption"),
+        Part::Signing | Part::Public | Part::Chain => (key.algorithm.signs(), "signing"),
+        Part::Hmac => (true, "HMAC"),
     };
     if !fits {
-        let text = format!("keys of type {} have no such part", key.algorithm.name());
+        let kind = key.algorithm.name();
+        let text =
+            format!("keys of type {kind} have no such part: {purpose} not supported for the key");
         return Err(Refusal::Invalid(text));
     }
     let mut keys = Object::new();
     for number in selected(&key, call.param("version"))? {
         let version = key::version(ctx, name, number)?;
-        let text = text(&version, part, format)?;
+        let mut text = text(&version, part, format)?;
+        // Vault ends only the PEM of RSA keys with a line break.
+        if part == Part::Chain
+            || format == Format::Usual
+                && !key.algorithm.encrypts()
+                && key.algorithm.parameters().is_none()
+        {
+            text.truncate(text.trim_end().len());
+        }
         keys.insert(number.to_string(), text.into());
     }
     Ok(Reply::json(
@@ -92,6 +103,11 @@ pub(super) fn selected(key: &Key, text: &str) -> Result<std::ops::RangeInclusive
 
 fn text(version: &Version, part: Part, format: Format) -> Result<String, Refusal> {
     let raw = matches!(format, Format::Usual | Format::Raw);
+    if part == Part::Chain {
+        let text = "selected key version does not have a certificate chain imported";
+        let chain = Some(certificates::chain(version)).filter(|chain| !chain.is_empty());
+        return chain.ok_or_else(|| Refusal::Invalid(text.to_owned()));
+    }
     if part == Part::Hmac {
         let key = BASE64.encode(version.hmac_key());
         return if raw { Ok(key) } else { Err(wrong_format()) };

@@ -35,6 +35,7 @@ pub(super) fn wrapping_key(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Ref
                 created_ms: ctx.stamp_ms(),
                 material: Arc::new(Material::pair(private)?),
                 hmac: Secret::default(),
+                certificate_chain: Vec::new(),
             };
             ctx.txn.store(&name, &version)?;
             Arc::new(version)

@@ -4,7 +4,7 @@
 use super::cipher::Cipher;
 use crate::support::storage::Collection;
 use hkdf::Hkdf;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{Context, Refusal};
 use holdfast_keys::{Hash, KeyType, MlDsaKey, MlDsaType, PrivateKey, PublicKey};
 use serde::{Deserialize, Serialize};
@@ -174,7 +174,7 @@ impl Key {
         }
         let symmetric = matches!(self.algorithm, Algorithm::Symmetric(_));
         if self.convergent && !(self.derived && symmetric) {
-            let what = "requires derived=true and a symmetric type";
+            let what = "requires derived=true and a symmetric type (convergent encryption requires derivation to be enabled)";
             return Err(Refusal::field("convergent_encryption", what));
         }
         Ok(())
@@ -190,11 +190,11 @@ impl Key {
         if version > self.latest {
             return Err(Refusal::field(
                 "key_version",
-                "is higher than the latest version",
+                "is higher than the latest version (requested version is higher than the latest key version)",
             ));
         }
         if version < self.min_encryption.max(self.min_decryption) {
-            let what = "is lower than min_encryption_version or min_decryption_version of the key";
+            let what = "is lower than min_encryption_version or min_decryption_version of the key (requested version is less than the minimum encryption key version)";
             return Err(Refusal::field("key_version", what));
         }
         Ok(version)
@@ -206,7 +206,9 @@ impl Key {
         let version = version.max(1);
         let invalid = |text: &str| Err(Refusal::Invalid(text.to_owned()));
         if version > self.latest {
-            return invalid("the version of the ciphertext or signature does not exist");
+            return invalid(
+                "the version of the ciphertext or signature does not exist: version is too new",
+            );
         }
         if version < self.min_decryption {
             return invalid(
@@ -293,10 +295,16 @@ pub(super) struct Version {
     pub(super) material: Arc<Material>,
     /// The key for HMACs. Empty for HMAC keys, which use their own, and for managed keys, which have none.
     pub(super) hmac: Secret,
+    /// The certificate of the public key and its issuers, in DER.
+    pub(super) certificate_chain: Vec<Vec<u8>>,
 }
 
 impl Stored for Version {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["certificate_chain"],
+    }];
 }
 
 impl Version {
@@ -316,7 +324,7 @@ impl Version {
         if context.is_empty() {
             return Err(Refusal::field(
                 "context",
-                "is required, because the key is derived",
+                "is required, because the key is derived (missing 'context' for key derivation)",
             ));
         }
         let stored = match &*self.material {
@@ -373,6 +381,19 @@ pub(super) fn usable(ctx: &mut Context<'_>, name: &str) -> Result<Arc<Key>, Refu
     let key = KEYS.require(ctx, name, "encryption key not found")?;
     check_deleted(&key)?;
     Ok(key)
+}
+
+/// Like [`usable`], with the words of Vault for this use in the error, such as `signing`.
+pub(super) fn usable_for(
+    ctx: &mut Context<'_>,
+    name: &str,
+    purpose: &str,
+) -> Result<Arc<Key>, Refusal> {
+    if !KEYS.contains(ctx, name)? {
+        let text = format!("{purpose} key not found (encryption key not found)");
+        return Err(Refusal::Invalid(text));
+    }
+    usable(ctx, name)
 }
 
 pub(super) fn check_deleted(key: &Key) -> Result<(), Refusal> {

@@ -2,7 +2,7 @@
 
 use super::batch::base64;
 use super::key::{self, Algorithm, Event, KEYS, Key, Material, check_deleted, check_name};
-use super::{managed, rotation, sign};
+use super::{certificates, managed, rotation, sign};
 use crate::support::input;
 use crate::support::storage::Singleton;
 use data_encoding::BASE64;
@@ -46,9 +46,7 @@ pub(super) fn read_keys_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply,
 
 pub(super) fn write_keys_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut settings = SETTINGS.draft(ctx)?;
-    if let Some(disable) = call.fields.boolean("disable_upsert") {
-        settings.disable_upsert = disable;
-    }
+    settings.disable_upsert = call.fields.boolean("disable_upsert").unwrap_or(false);
     SETTINGS.store(ctx, &settings)?;
     read_keys_config(ctx, call)
 }
@@ -72,7 +70,7 @@ pub(super) fn algorithm(fields: &Fields) -> Result<Algorithm, Refusal> {
     let text = |name: &str| fields.text(name).unwrap_or_default();
     let name = text("type").to_ascii_lowercase();
     Algorithm::parse(&name, text("parameter_set")).ok_or_else(|| {
-        let what = "must be aes256-gcm96, aes128-gcm96, chacha20-poly1305, xchacha20-poly1305, ed25519, ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa-2048, rsa-3072, rsa-4096, hmac, or ml-dsa with parameter_set 44, 65 or 87";
+        let what = "must be aes256-gcm96, aes128-gcm96, chacha20-poly1305, xchacha20-poly1305, ed25519, ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa-2048, rsa-3072, rsa-4096, hmac, or ml-dsa with parameter_set 44, 65 or 87 (unknown key type)";
         Refusal::field("type", what)
     })
 }
@@ -101,7 +99,7 @@ pub(super) fn new_key(fields: &Fields) -> Result<Key, Refusal> {
 fn auto_rotate(fields: &Fields) -> Result<Option<u64>, Refusal> {
     let seconds = fields.seconds("auto_rotate_period");
     if seconds.is_some_and(|seconds| (1..AUTO_ROTATE_S_MIN).contains(&seconds)) {
-        let what = "must be 0 or at least one hour";
+        let what = "must be 0 or at least one hour (auto rotate period must be 0 to disable or at least an hour)";
         return Err(Refusal::field("auto_rotate_period", what));
     }
     Ok(seconds)
@@ -138,10 +136,10 @@ pub(super) fn create_to_encrypt(
     }
     check_name(name)?;
     let mut key = Key::new(algorithm(&call.fields)?);
-    if !matches!(key.algorithm, Algorithm::Symmetric(_)) {
+    if !key.algorithm.encrypts() {
         return Err(Refusal::field(
             "type",
-            "must be symmetric, because the key is new",
+            "must be symmetric or RSA, because the key is new",
         ));
     }
     key.derived = derived;
@@ -217,7 +215,8 @@ pub(super) fn describe(
         add("kdf", "hkdf_sha256".into());
         add("convergent_encryption", key.convergent.into());
         if key.convergent {
-            add("convergent_encryption_version", 3.into());
+            // Vault's value for keys in which each version records its own scheme.
+            add("convergent_encryption_version", (-1).into());
         }
     }
     let mut versions = Object::new();
@@ -267,7 +266,8 @@ fn describe_version(
     let mut shown = json!({
         "name": kind,
         "public_key": public,
-        "certificate_chain": "",
+        "hybrid_public_key": "",
+        "certificate_chain": certificates::chain(&version).trim_end(),
         "creation_time": rfc3339_sortable(version.created_ms),
     });
     if let Some(managed) = managed {
@@ -366,9 +366,7 @@ pub(super) fn trim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let Some(found) = KEYS.load(ctx, name)? else {
-        return Ok(Reply::none());
-    };
+    let found = KEYS.require(ctx, name, "could not delete key; not found")?;
     let mut key = (*found).clone();
     if !key.deletion_allowed {
         let text = "deletion is not allowed for this key; set deletion_allowed in its config first";

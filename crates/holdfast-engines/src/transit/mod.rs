@@ -18,6 +18,7 @@
 
 mod backup;
 mod batch;
+mod certificates;
 mod cipher;
 mod decimal;
 mod encrypt;

@@ -87,6 +87,7 @@ pub(super) fn add_version(
         created_ms: ctx.stamp_ms(),
         material: Arc::new(material),
         hmac,
+        certificate_chain: Vec::new(),
     };
     key.latest += 1;
     let place = key::versions(ctx, name).with(key.latest.to_string());

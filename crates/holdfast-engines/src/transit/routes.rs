@@ -2,7 +2,7 @@
 
 use super::batch::{BATCH_INPUT, IV, NONCE, PARTIAL_FAILURE, SIGNATURE_CONTEXT};
 use super::key::KEYS;
-use super::{backup, encrypt, export, import, manage, rotation, sign};
+use super::{backup, certificates, encrypt, export, import, manage, rotation, sign};
 use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
 use crate::support::fields::{
     duration, flag, in_path, inert, joined, number, refused, secret, text,
@@ -63,7 +63,7 @@ const INPUT: Field = secret("input", "The data in base64.");
 const HASH_IN_PATH: Field = in_path("urlalgorithm", "The same as `hash_algorithm`, in the path.");
 const HASH: Field = text(
     "hash_algorithm",
-    "Hash function, such as `sha2-256` (default), `sha2-512` or `sha3-256`. Ed25519 and ML-DSA ignore it.",
+    "Hash function, such as `sha2-256` (default), `sha2-512` or `sha3-256`. Ed25519 and ML-DSA ignore it. With `none`, `prehashed` and `pkcs1v15`, the input is signed as it is.",
 );
 const HASH_OLD: Field = text("algorithm", "Older name of `hash_algorithm`.");
 const PREHASHED: Field = flag(
@@ -98,7 +98,7 @@ const HASH_FUNCTION: Field = text(
 );
 const EXPORT_TYPE: Field = in_path(
     "type",
-    "`encryption-key`, `signing-key`, `hmac-key` or `public-key`.",
+    "`encryption-key`, `signing-key`, `hmac-key`, `public-key` or `certificate-chain`.",
 );
 const VERSION: Field = in_path("version", "A version of the key, or `latest`.");
 const FORMAT: Field = text(
@@ -331,6 +331,33 @@ pub(super) static ROUTES: &[Route] = &[
             number("min_available_version", "The lowest version to keep."),
         ],
         &[Method::write(manage::trim)],
+    ),
+    Route::new(
+        "keys/{name}/csr",
+        "Creates a certificate signing request (CSR) for a version of a key.",
+        &[
+            NAME,
+            number("version", "Version of the key; the latest by default."),
+            secret(
+                "csr",
+                "A CSR in PEM whose subject and extensions are copied; none by default.",
+            ),
+        ],
+        &[Method::query(certificates::csr)],
+    ),
+    Route::new(
+        "keys/{name}/set-certificate",
+        "Stores the certificate chain of a version of a key.",
+        &[
+            NAME,
+            number("version", "Version of the key; the latest by default."),
+            secret(
+                "certificate_chain",
+                "The key's certificate and then its issuers, in PEM.",
+            )
+            .required(),
+        ],
+        &[Method::write(certificates::set_chain)],
     ),
     Route::new(
         "keys/{name}/soft-delete",

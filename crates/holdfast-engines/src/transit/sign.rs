@@ -28,6 +28,9 @@ pub(super) const fn cost_us(key_type: KeyType) -> u64 {
 /// The estimated time to verify a signature or to sign with ML-DSA, in microseconds.
 const OTHER_US: u64 = 500;
 
+/// How many times longer an RSA signature takes with `hash_algorithm=none`.
+const RAW_FACTOR: u64 = 30;
+
 /// The length of the salt of RSA-PSS.
 #[derive(Clone, Copy)]
 enum Salt {
@@ -40,7 +43,8 @@ enum Salt {
 /// How to sign or verify all items of a request.
 #[derive(Clone, Copy)]
 struct Options {
-    hash: Hash,
+    /// `None` to sign the input as it is.
+    hash: Option<Hash>,
     prehashed: bool,
     /// PKCS#1 v1.5 instead of PSS.
     pkcs1: bool,
@@ -49,24 +53,37 @@ struct Options {
     salt: Salt,
 }
 
-/// The hash function of a request.
-pub(crate) fn hash_of(call: &Call) -> Result<Hash, Refusal> {
-    let in_path = call.param("urlalgorithm");
-    let mut names = vec![in_path];
+fn hash_name(call: &Call) -> &str {
+    let mut names = vec![call.param("urlalgorithm")];
     names.extend(call.fields.text("hash_algorithm"));
     names.extend(call.fields.text("algorithm"));
-    let name = names.into_iter().find(|name| !name.is_empty());
-    let what = "must be sha1, sha2-224, sha2-256, sha2-384, sha2-512, sha3-224, sha3-256, sha3-384 or sha3-512";
-    Hash::from_name(name.unwrap_or("sha2-256"))
-        .ok_or_else(|| Refusal::field("hash_algorithm", what))
+    names
+        .into_iter()
+        .find(|name| !name.is_empty())
+        .unwrap_or("sha2-256")
+}
+
+/// The hash function of a request.
+pub(crate) fn hash_of(call: &Call) -> Result<Hash, Refusal> {
+    let what = "must be sha1, sha2-224, sha2-256, sha2-384, sha2-512, sha3-224, sha3-256, sha3-384 or sha3-512 (invalid hash algorithm)";
+    Hash::from_name(hash_name(call)).ok_or_else(|| Refusal::field("hash_algorithm", what))
 }
 
 impl Options {
     fn read(call: &Call) -> Result<Self, Refusal> {
         let text = |name: &str| call.fields.text(name).unwrap_or_default();
+        let prehashed = call.fields.boolean("prehashed").unwrap_or(false);
+        let hash = match hash_name(call) {
+            "none" if prehashed && text("signature_algorithm") == "pkcs1v15" => None,
+            "none" => {
+                let text = "hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15";
+                return Err(Refusal::Invalid(text.to_owned()));
+            }
+            _ => Some(hash_of(call)?),
+        };
         Ok(Self {
-            hash: hash_of(call)?,
-            prehashed: call.fields.boolean("prehashed").unwrap_or(false),
+            hash,
+            prehashed,
             pkcs1: match text("signature_algorithm") {
                 "" | "pss" => false,
                 "pkcs1v15" => true,
@@ -87,7 +104,7 @@ impl Options {
                     ));
                 }
             },
-            salt: match text("salt_length") {
+            salt: match text("salt_length").to_ascii_lowercase().as_str() {
                 // Vault also accepts the numbers that Go uses for these two.
                 "" | "auto" | "0" => Salt::Auto,
                 "hash" | "-1" => Salt::Hash,
@@ -99,9 +116,18 @@ impl Options {
         })
     }
 
-    fn scheme(self, salt_length: Option<usize>) -> Scheme {
+    /// The options for one input. An ECDSA signature does not name its hash function, so a digest
+    /// only needs the length of any.
+    fn for_input(mut self, material: &Material, input: &[u8]) -> Self {
+        if self.prehashed && is_ecdsa(material) {
+            self.hash = Some(Hash::with_length(input.len()).unwrap_or(Hash::Sha256));
+        }
+        self
+    }
+
+    fn scheme(self, hash: Hash, salt_length: Option<usize>) -> Scheme {
         Scheme {
-            hash: self.hash,
+            hash,
             prehashed: self.prehashed,
             padding: if self.pkcs1 {
                 RsaPadding::Pkcs1v15
@@ -112,12 +138,16 @@ impl Options {
     }
 
     /// The schemes with which a signature may have been made. The first one is for new signatures.
+    /// Empty for RSA without a hash function.
     fn schemes(self, material: &Material) -> Vec<Scheme> {
+        let Some(hash) = self.hash else {
+            return Vec::new();
+        };
         let key_type = material.public().map(holdfast_keys::PublicKey::key_type);
-        let longest = key_type.and_then(|key_type| key_type.pss_salt_max(self.hash));
+        let longest = key_type.and_then(|key_type| key_type.pss_salt_max(hash));
         match (self.salt, longest) {
             (Salt::Auto, Some(longest)) if !self.pkcs1 => {
-                let mut lengths = vec![longest, self.hash.length()];
+                let mut lengths = vec![longest, hash.length()];
                 lengths.extend(
                     [0, 20, 32, 48, 64]
                         .iter()
@@ -125,11 +155,11 @@ impl Options {
                 );
                 lengths
                     .into_iter()
-                    .map(|length| self.scheme(Some(length)))
+                    .map(|length| self.scheme(hash, Some(length)))
                     .collect()
             }
-            (Salt::Bytes(length), _) => vec![self.scheme(Some(length))],
-            _ => vec![self.scheme(None)],
+            (Salt::Bytes(length), _) => vec![self.scheme(hash, Some(length))],
+            _ => vec![self.scheme(hash, None)],
         }
     }
 
@@ -151,6 +181,10 @@ impl Options {
         let wrong = || Refusal::field("signature", "has the wrong encoding after the version");
         if !self.jws {
             let signature = base64(text).ok_or_else(wrong)?;
+            if is_ecdsa(material) && signature.first() != Some(&0x30) {
+                let what = "is not an ASN.1 sequence (supplied signature is invalid)";
+                return Err(Refusal::field("signature", what));
+            }
             return Ok(Some(signature.to_vec()));
         }
         let signature = BASE64URL_NOPAD
@@ -163,6 +197,12 @@ impl Options {
             },
         )
     }
+}
+
+fn is_ecdsa(material: &Material) -> bool {
+    material
+        .public()
+        .is_some_and(|public| public.key_type().curve_bytes().is_some())
 }
 
 /// The key of a version, or the one that is derived for a context.
@@ -193,7 +233,8 @@ pub(super) fn derived_public(
 #[derive(Clone, PartialEq)]
 struct Sign {
     material: Arc<Material>,
-    scheme: Scheme,
+    /// `None` for RSA without a hash function.
+    scheme: Option<Scheme>,
     message: Zeroizing<Vec<u8>>,
     version: u32,
 }
@@ -203,12 +244,16 @@ impl Task for Sign {
 
     fn cost_us(&self) -> u64 {
         let public = self.material.public();
-        public.map_or(OTHER_US, |public| cost_us(public.key_type()))
+        let factor = if self.scheme.is_none() { RAW_FACTOR } else { 1 };
+        public.map_or(OTHER_US, |public| factor * cost_us(public.key_type()))
     }
 
     fn run(&self) -> Result<Self::Output, String> {
         let signature = match &*self.material {
-            Material::Pair { private, .. } => private.sign(self.scheme, &self.message),
+            Material::Pair { private, .. } => match self.scheme {
+                Some(scheme) => private.sign(scheme, &self.message),
+                None => private.sign_raw(&self.message),
+            },
             Material::MlDsa { key, .. } => key.sign(&self.message),
             Material::Public(_) | Material::Symmetric(_) | Material::Managed { .. } => {
                 return Err("the key version has no private key".to_owned());
@@ -240,6 +285,7 @@ impl Task for Verify {
     fn cost_us(&self) -> u64 {
         match self {
             Self::Known(_) => 0,
+            Self::Signature(signed) if signed.schemes.is_empty() => 10 * OTHER_US,
             Self::Signature(_) => OTHER_US,
         }
     }
@@ -253,6 +299,10 @@ impl Task for Verify {
             Material::Pair { public, .. }
             | Material::Public(public)
             | Material::Managed { public, .. } => {
+                if signed.schemes.is_empty() {
+                    let valid = public.verify_raw(&signed.message, &signed.signature);
+                    return valid.map_err(|why| why.to_string());
+                }
                 for scheme in &signed.schemes {
                     let valid = public.verify(*scheme, &signed.message, &signed.signature);
                     if valid.map_err(|why| why.to_string())? {
@@ -284,15 +334,16 @@ fn check_type(key: &Key, options: Options) -> Result<(), Refusal> {
     if key.algorithm.signs() {
         return Ok(());
     }
-    let text = format!("keys of type {} cannot sign", key.algorithm.name());
+    let kind = key.algorithm.name();
+    let text = format!("keys of type {kind} cannot sign: key type {kind} does not support signing");
     Err(Refusal::Invalid(text))
 }
 
 pub(super) fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let batch = Batch::of(call)?;
+    let batch = Batch::of(call)?.always("key_version", 0);
     let name = call.param("name");
     let options = Options::read(call)?;
-    let key = key::usable(ctx, name)?;
+    let key = key::usable_for(ctx, name, "signing")?;
     check_type(&key, options)?;
     // Vault reads the version from the request, not from the items.
     let for_all = Item::Single(&call.fields).key_version()?;
@@ -302,22 +353,30 @@ pub(super) fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
         let version = key.version_to_use(if own == 0 { for_all } else { own })?;
         let stored = key::version(ctx, name, version)?;
         let material = material(&key, &stored, &item.bytes("context")?)?;
+        let message = item.required_bytes("input")?;
+        let options = options.for_input(&material, &message);
         let scheme = match (key.algorithm, options.salt) {
             // Certified modules accept no salt that is longer than the hash.
-            (Algorithm::Managed(_), Salt::Auto) => options.scheme(None),
-            _ => options.schemes(&material)[0],
+            (Algorithm::Managed(_), Salt::Auto) => {
+                options.hash.map(|hash| options.scheme(hash, None))
+            }
+            _ => options.schemes(&material).first().copied(),
         };
         Ok(Sign {
             scheme,
             material,
-            message: item.required_bytes("input")?,
+            message,
             version,
         })
     })?;
     let tasks = Arc::new(tasks);
     let signatures = match key.algorithm {
         Algorithm::Managed(_) => managed::run(ctx, &tasks, |ctx, task| {
-            managed::of(ctx, &task.material)?.to_sign(ctx, task.scheme, &task.message)
+            let what = "must not be none for a key in a hardware security module";
+            let scheme = task
+                .scheme
+                .ok_or_else(|| Refusal::field("hash_algorithm", what))?;
+            managed::of(ctx, &task.material)?.to_sign(ctx, scheme, &task.message)
         }),
         _ => work::run(ctx, &tasks),
     }?;
@@ -347,16 +406,16 @@ pub(super) fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 }
 
 pub(super) fn verify(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let batch = Batch::of(call)?;
+    let batch = Batch::of(call)?.always("valid", false);
     let name = call.param("name");
     let options = Options::read(call)?;
-    let key = key::usable(ctx, name)?;
+    let key = key::usable_for(ctx, name, "signature verification")?;
     let tasks = batch.each(|item| {
         let (signature, hmac) = (item.text("signature")?, item.text("hmac")?);
         match (signature, hmac) {
             (Some(signature), None) => to_verify(ctx, name, &key, options, item, signature),
             (None, Some(hmac)) => {
-                verify_hmac(ctx, name, &key, options.hash, item, hmac).map(Verify::Known)
+                verify_hmac(ctx, name, &key, hash_of(call)?, item, hmac).map(Verify::Known)
             }
             _ => Err(Refusal::field(
                 "signature",
@@ -383,7 +442,7 @@ fn to_verify(
 ) -> Result<Verify, Refusal> {
     check_type(key, options)?;
     item.check_refused(&SIGNATURE_CONTEXT)?;
-    let (version, text) = split(signature)?;
+    let (version, text) = split("signature", signature)?;
     let stored = key::version(ctx, name, key.version_to_decrypt_or_verify(version)?)?;
     let material = material(key, &stored, &item.bytes("context")?)?;
     let message = item.required_bytes("input")?;
@@ -391,7 +450,7 @@ fn to_verify(
         return Ok(Verify::Known(false));
     };
     Ok(Verify::Signature(Signed {
-        schemes: options.schemes(&material),
+        schemes: options.for_input(&material, &message).schemes(&material),
         material,
         message,
         signature,
@@ -415,7 +474,7 @@ fn verify_hmac(
     hmac: &str,
 ) -> Result<bool, Refusal> {
     check_hmac(key)?;
-    let (version, text) = split(hmac)?;
+    let (version, text) = split("HMAC to verify", hmac)?;
     let stored = key::version(ctx, name, key.version_to_decrypt_or_verify(version)?)?;
     let given = base64(text).ok_or_else(|| Refusal::field("hmac", "must be base 64"))?;
     let own = hash.hmac(stored.hmac_key(), &item.required_bytes("input")?);
@@ -423,7 +482,7 @@ fn verify_hmac(
 }
 
 pub(super) fn hmac(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let batch = Batch::of(call)?;
+    let batch = Batch::of(call)?.always("valid", false);
     let name = call.param("name");
     let hash = hash_of(call)?;
     let key = key::usable(ctx, name)?;
