@@ -53,7 +53,7 @@ static ROUTES: &[Route] = &[
             ),
             secret(
                 "url",
-                "An `otpauth://` URL that contains a key and its settings.",
+                "An `otpauth://` URL that contains a key. Its settings take precedence over the other fields.",
             ),
             secret("key", "A key in base32."),
             text("issuer", "Name of the service."),
@@ -111,15 +111,20 @@ impl Named for StoredKey {
         let fields = &call.fields;
         let generate = fields.boolean("generate").unwrap_or(false);
         let mut given = Given::default();
-        if let Some(url) = fields.text("url").filter(|url| !url.is_empty()) {
-            if generate {
-                return Err(Refusal::field("url", "cannot be combined with generate"));
+        for name in ["url", "key"] {
+            if generate && fields.text(name).is_some_and(|text| !text.is_empty()) {
+                let what = format!(
+                    "cannot be combined with generate (a {name} should not be passed if generate is true)"
+                );
+                return Err(Refusal::field(name, &what));
             }
+        }
+        if let Some(url) = fields.text("url").filter(|url| !url.is_empty()) {
             given = Given::from_url(url)?;
         }
         let text = |name: &str, from_url: &Option<String>| {
             let own = fields.text(name).map(str::to_owned);
-            own.or_else(|| from_url.clone()).unwrap_or_default()
+            from_url.clone().or(own).unwrap_or_default()
         };
         let issuer = text("issuer", &given.issuer);
         let account = text("account_name", &given.account);
@@ -173,18 +178,29 @@ fn new_secret(ctx: &Context<'_>, call: &Call) -> Result<Vec<u8>, Refusal> {
 }
 
 fn given_secret(call: &Call, from_url: Option<String>) -> Result<Vec<u8>, Refusal> {
-    let text = call.fields.text("key").map(str::to_owned).or(from_url);
+    let text = from_url.or_else(|| call.fields.text("key").map(str::to_owned));
     let text = text.ok_or_else(|| Refusal::field("key", "is required, unless generate is true"))?;
     let mut text = Zeroizing::new(text.to_ascii_uppercase());
     text.retain(|c| !c.is_ascii_whitespace() && c != '=');
-    let secret = BASE32_NOPAD.decode(text.as_bytes()).ok();
+    // Services pick random letters, so the bits after the last whole byte need not be zero.
+    let mut base32 = BASE32_NOPAD.specification();
+    base32.check_trailing_bits = false;
+    let base32 = base32
+        .encoding()
+        .map_err(|_| Refusal::Internal("invalid encoding"))?;
+    let secret = base32.decode(text.as_bytes()).ok();
     let secret = secret.filter(|secret| !secret.is_empty() && secret.len() <= *KEY_BYTES.end());
-    secret.ok_or_else(|| Refusal::field("key", "must be 1 to 128 bytes in base 32"))
+    secret.ok_or_else(|| {
+        Refusal::field(
+            "key",
+            "must be 1 to 128 bytes in base 32 (invalid key value)",
+        )
+    })
 }
 
 fn period(call: &Call, from_url: Option<u64>) -> Result<u64, Refusal> {
     let own = call.fields.seconds("period");
-    let period_s = own.or(from_url).unwrap_or(30);
+    let period_s = from_url.or(own).unwrap_or(30);
     if !(1..=PERIOD_S_MAX).contains(&period_s) {
         return Err(Refusal::field("period", "must be one second to one day"));
     }
@@ -192,14 +208,16 @@ fn period(call: &Call, from_url: Option<u64>) -> Result<u64, Refusal> {
 }
 
 fn algorithm(call: &Call, from_url: Option<&str>) -> Result<Algorithm, Refusal> {
-    let name = call.fields.text("algorithm").or(from_url).unwrap_or("SHA1");
+    let name = from_url
+        .or_else(|| call.fields.text("algorithm"))
+        .unwrap_or("SHA1");
     Algorithm::parse(name)
         .ok_or_else(|| Refusal::field("algorithm", "must be SHA1, SHA256 or SHA512"))
 }
 
 /// Reads a number that must be one of a few values. The first one is the default.
 fn one_of(call: &Call, name: &str, from_url: Option<i64>, allowed: &[u32]) -> Result<u32, Refusal> {
-    let requested = call.fields.integer(name).or(from_url);
+    let requested = from_url.or_else(|| call.fields.integer(name));
     let requested = requested.unwrap_or_else(|| i64::from(allowed[0]));
     let found = allowed.iter().find(|value| i64::from(**value) == requested);
     found.copied().ok_or_else(|| {
@@ -209,8 +227,7 @@ fn one_of(call: &Call, name: &str, from_url: Option<i64>, allowed: &[u32]) -> Re
 }
 
 fn generate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let stored = StoredKey::ALL.load(ctx, call.param("name"))?;
-    let stored = stored.ok_or(Refusal::NotFound)?;
+    let stored = StoredKey::ALL.require(ctx, call.param("name"), "unknown key")?;
     let code = stored.key.code(ctx.stamp_ms());
     Ok(Reply::json(json!({ "code": code })))
 }
@@ -262,18 +279,22 @@ impl Given {
     fn from_url(text: &str) -> Result<Self, Refusal> {
         let wrong = || Refusal::field("url", "must be an otpauth://totp/ URL");
         let url = Url::parse(text).map_err(|_| wrong())?;
-        if url.scheme() != "otpauth" || url.host_str() != Some("totp") {
+        if url.scheme() != "otpauth"
+            || !url
+                .host_str()
+                .is_some_and(|host| host.eq_ignore_ascii_case("totp"))
+        {
             return Err(wrong());
         }
         let label = percent_decode_str(url.path().trim_start_matches('/'));
         let label = label.decode_utf8().map_err(|_| wrong())?;
         let (issuer, account) = label.split_once(':').unwrap_or(("", &label));
         let mut given = Self {
-            issuer: Some(issuer.to_owned()),
-            account: Some(account.trim().to_owned()),
+            issuer: Some(issuer.to_owned()).filter(|text| !text.is_empty()),
+            account: Some(account.to_owned()).filter(|text| !text.is_empty()),
             ..Self::default()
         };
-        for (name, value) in url.query_pairs() {
+        for (name, value) in url.query_pairs().filter(|(_, value)| !value.is_empty()) {
             match &*name {
                 "secret" => given.secret = Some(value.into_owned()),
                 "issuer" => given.issuer = Some(value.into_owned()),

@@ -5,10 +5,18 @@ use crate::png;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use data_encoding::BASE32_NOPAD;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
+
+/// The characters that are escaped in the issuer and the account name of a URL.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b'@');
 
 /// A key with its settings. The serde representation is a storage format.
 ///
@@ -85,7 +93,7 @@ impl Key {
     /// The `otpauth://` URL from which authenticator apps import the key.
     #[must_use]
     pub fn url(&self) -> Zeroizing<String> {
-        let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
+        let encode = |text: &str| utf8_percent_encode(text, ESCAPED).to_string();
         let secret = Zeroizing::new(BASE32_NOPAD.encode(&self.secret));
         Zeroizing::new(format!(
             "otpauth://totp/{issuer}:{account}?algorithm={algorithm}&digits={digits}&issuer={issuer}&period={period}&secret={secret}",

@@ -38,7 +38,7 @@ pub(super) static ROUTES: &[Route] = &[
             ),
             text(
                 "public_key",
-                "The public key of an imported private key; checked if given.",
+                "The public key of an imported private key. It is checked, and read back as sent.",
             ),
             refused("managed_key_name", FieldKind::Text, NO_MANAGED_KEY),
             refused("managed_key_id", FieldKind::Text, NO_MANAGED_KEY),
@@ -118,10 +118,12 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::Invalid(text.to_owned()));
     }
     let fields = &call.fields;
-    let has_key = fields
-        .text("private_key")
-        .is_some_and(|text| !text.is_empty());
+    let given = |name| fields.text(name).filter(|text| !text.trim().is_empty());
+    let has_key = given("private_key").is_some();
+    let sent = given("public_key").filter(|_| has_key);
     let key = match fields.boolean("generate_signing_key") {
+        // Vault's default is true, so some clients send that with a key pair.
+        _ if sent.is_some() => import(fields)?,
         Some(true) if has_key => {
             let text = "cannot be combined with generate_signing_key";
             return Err(Refusal::field("private_key", text));
@@ -134,7 +136,10 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
     };
     let broken = |_| Refusal::Internal("the key has no SSH form");
-    let public_key = public_text(public_key(&key).map_err(broken)?).map_err(broken)?;
+    let public_key = match sent {
+        Some(sent) => sent.to_owned(),
+        None => public_text(public_key(&key).map_err(broken)?).map_err(broken)?,
+    };
     let reply = Reply::json(json!({ "public_key": public_key }));
     CA.store(ctx, &Authority { key, public_key })?;
     Ok(reply)
@@ -160,7 +165,13 @@ fn import(fields: &Fields) -> Result<PrivateKey, Refusal> {
     let what = "must be an RSA key with 2048, 3072 or 4096 bits, an ECDSA or an Ed25519 key in PEM, without a passphrase";
     let block = pem_block(text, &[PemKind::PrivateKey]).map_err(pem_error("private_key"))?;
     let key = parse_private(&block).map_err(|_| Refusal::field("private_key", what))?;
-    let given = fields.text("public_key").unwrap_or_default().trim();
+    let given = fields.text("public_key").unwrap_or_default();
+    input::check_length("public_key", given, KEY_BYTES_MAX)?;
+    let given = given.trim();
+    // Hosts trust each line of this text.
+    if given.contains(['\n', '\r']) {
+        return Err(Refusal::field("public_key", "must be one line"));
+    }
     if !given.is_empty() {
         let given = PublicKey::from_openssh(given).ok();
         let own = public_key(&key).ok();

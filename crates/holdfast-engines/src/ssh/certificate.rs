@@ -7,7 +7,7 @@ use super::role::{self, Role};
 use crate::support::fields::{ROLE, duration, list, map, number, secret, text};
 use crate::support::input::text_map;
 use crate::support::new_key::{generate, key_type};
-use data_encoding::HEXLOWER;
+use data_encoding::{BASE64, HEXLOWER};
 use holdfast_access::templates;
 use holdfast_contract::{
     Call, Context, Field, Fields, Identity, Method, Refusal, Reply, Route, join,
@@ -81,8 +81,10 @@ fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::require(ctx, call, "ca")?;
     let text = call.fields.text("public_key").unwrap_or_default().trim();
     let key = Some(text).filter(|text| text.len() <= KEY_BYTES_MAX);
-    let key = key.and_then(|text| PublicKey::from_openssh(text).ok());
-    let what = "must be a public key such as the content of id_ed25519.pub";
+    // Vault also takes the base64 part alone.
+    let bare = |text: &str| PublicKey::from_bytes(&BASE64.decode(text.as_bytes()).ok()?).ok();
+    let key = key.and_then(|text| PublicKey::from_openssh(text).ok().or_else(|| bare(text)));
+    let what = "must be a public key such as the content of id_ed25519.pub (failed to parse public_key as SSH key)";
     let key = key.ok_or_else(|| Refusal::field("public_key", what))?;
     certify(ctx, call, &role, key.key_data())
 }
@@ -200,7 +202,9 @@ fn ttl_s(ctx: &Context<'_>, fields: &Fields, role: &Role) -> Result<u64, Refusal
         0 => Ok(or(role.ttl, ctx.mount.default_ttl_s()).min(max_s)),
         wanted_s if wanted_s <= max_s => Ok(wanted_s),
         _ => {
-            let text = format!("exceeds the maximum of {max_s} seconds");
+            let text = format!(
+                "exceeds the maximum of {max_s} seconds (ttl is larger than maximum allowed {max_s})"
+            );
             Err(Refusal::field("ttl", &text))
         }
     }
@@ -230,7 +234,7 @@ fn key_id(ctx: &Context<'_>, call: &Call, role: &Role, key: &KeyData) -> Result<
     } else if role.allow_user_key_ids {
         given.to_owned()
     } else {
-        return refuse("is not allowed by the role");
+        return refuse("is not allowed by the role (setting key_id is not allowed by role)");
     };
     if id.len() > KEY_ID_BYTES_MAX || id.contains(char::is_control) {
         return refuse("has more than 1024 bytes or a control character");
@@ -247,7 +251,7 @@ fn critical_options(
     let given = text_map(fields, "critical_options")?;
     let allowed = &role.allowed_critical_options;
     if !allowed.is_empty() && !given.keys().all(|name| allowed.contains(name)) {
-        let text = "contains an option that the role does not allow";
+        let text = "contains an option that the role does not allow (critical options not on allowed list)";
         return Err(Refusal::field("critical_options", text));
     }
     let mut options = match kind {
@@ -269,7 +273,7 @@ fn extensions(
     if !given.is_empty() {
         let allowed = &role.allowed_extensions;
         if *allowed != ["*"] && !given.keys().all(|name| allowed.contains(name)) {
-            let text = "contains an extension that the role does not allow";
+            let text = "contains an extension that the role does not allow (extensions are not on allowed list)";
             return Err(Refusal::field("extensions", text));
         }
         return Ok((given, true));

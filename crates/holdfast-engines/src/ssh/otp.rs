@@ -65,6 +65,16 @@ pub(super) static ROUTES: &[Route] = &[
             Method::delete(delete_zero),
         ],
     ),
+    Route::new(
+        "tidy/dynamic-keys",
+        "Does nothing: there are no host keys of Vault's former key type `dynamic` to delete.",
+        &[],
+        &[Method::delete(|_, _| {
+            Ok(Reply::json(
+                json!({ "message": "Removed 0 of 0 host keys." }),
+            ))
+        })],
+    ),
 ];
 
 pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
@@ -135,7 +145,7 @@ fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let ip = address(call)?;
     let zero = ZERO_ADDRESS.draft(ctx)?;
     if !admits_address(&zero, call.param("name"), &role, ip) {
-        let text = "is not in the role's cidr_list, and the role is not in config/zeroaddress";
+        let text = "is not in the role's cidr_list, and the role is not in config/zeroaddress (IP does not belong to role)";
         return Err(Refusal::field("ip", text));
     }
     let identity = ctx.caller.and_then(|caller| caller.identity.as_deref());
@@ -174,7 +184,7 @@ fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         ("key_type", "otp".into()),
         ("username", record.user.into()),
         ("ip", record.ip.into()),
-        ("port", role.port.into()),
+        ("port", role.port.cast_signed().into()),
     ]);
     Ok(Reply::leased(data, lease))
 }
@@ -214,6 +224,7 @@ fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             found.push(name);
         }
     }
+    let found = (!found.is_empty()).then_some(found);
     Ok(Reply::json(json!({ "roles": found })))
 }
 
@@ -227,11 +238,16 @@ fn read_zero(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn write_zero(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let roles = texts(&call.fields, "roles")?.to_vec();
+    if roles.is_empty() {
+        let text = "is required (Missing roles); delete this path to remove all roles";
+        return Err(Refusal::field("roles", text));
+    }
     for name in &roles {
-        let role = Role::ALL.load(ctx, name)?;
-        if role.is_none_or(|role| role.key_type != "otp") {
-            let text = "contains a name that is not a role with the key_type otp";
-            return Err(Refusal::field("roles", text));
+        if !Role::ALL.contains(ctx, name)? {
+            return Err(Refusal::field(
+                "roles",
+                "contains a role that does not exist",
+            ));
         }
     }
     ZERO_ADDRESS.store(ctx, &ZeroAddress { roles })?;

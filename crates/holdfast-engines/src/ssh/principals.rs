@@ -62,7 +62,7 @@ pub(super) fn principals(
     // Such a certificate is valid for everybody, even if the role allows every name.
     if wanted.is_empty() && !role.allow_empty_principals {
         return Err(refuse(
-            "is required, unless the role has a default_user or allow_empty_principals",
+            "is required, unless the role has a default_user or allow_empty_principals (empty valid principals not allowed by role)",
         ));
     }
     for name in &wanted {
@@ -75,7 +75,9 @@ pub(super) fn principals(
             allows_user(role, identity, name)
         };
         if !allowed {
-            return Err(refuse("contains a name that the role does not allow"));
+            return Err(refuse(
+                "contains a name that the role does not allow: it is not a valid value for valid_principals",
+            ));
         }
     }
     Ok(wanted)

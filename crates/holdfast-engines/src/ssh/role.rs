@@ -6,7 +6,7 @@ use crate::support::input::{self, updated};
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::named::{self, Named};
 use crate::support::storage::Collection;
-use holdfast_barrier::Stored;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, check_networks,
 };
@@ -19,6 +19,8 @@ use std::sync::Arc;
 const NAME_BYTES_MAX: usize = 256;
 /// Maximum number of sizes per key type in `allowed_user_key_lengths` of an SSH role.
 const KEY_LENGTHS_MAX: usize = 32;
+/// Maximum size in bytes of a list of an SSH role as one text, with its commas and spaces.
+const WRITTEN_BYTES_MAX: usize = 256 * 1024;
 
 pub(super) static ROUTES: &[Route] = &[
     Route::new(
@@ -154,20 +156,30 @@ pub(super) struct Role {
     pub(super) not_before_duration: u64,
     pub(super) ttl: u64,
     pub(super) max_ttl: u64,
+    /// The bits of an `i64`. It is only passed on to clients, and Vault takes any number.
     pub(super) port: u64,
     pub(super) cidr_list: Vec<String>,
     pub(super) exclude_cidr_list: Vec<String>,
+    /// The lists whose text had more than commas between the entries, as they were written.
+    pub(super) written: BTreeMap<String, String>,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["written"],
+    }];
 }
 
 impl Role {
     fn check(&self) -> Result<(), Refusal> {
         match self.key_type.as_str() {
             "otp" if self.default_user.is_empty() => {
-                return Err(Refusal::field("default_user", "is required for otp"));
+                return Err(Refusal::field(
+                    "default_user",
+                    "is required for otp (missing default user)",
+                ));
             }
             "ca" if !self.allow_user_certificates && !self.allow_host_certificates => {
                 let text = "either allow_user_certificates or allow_host_certificates must be true";
@@ -184,12 +196,30 @@ impl Role {
         if self.max_ttl > 0 && self.ttl > self.max_ttl {
             return Err(Refusal::field("ttl", "must not be longer than max_ttl"));
         }
-        if !(1..=65535).contains(&self.port) {
-            return Err(Refusal::field("port", "must be 1 to 65535"));
+        for (field, networks) in [
+            ("cidr_list", &self.cidr_list),
+            ("exclude_cidr_list", &self.exclude_cidr_list),
+        ] {
+            let invalid = |why| Refusal::Invalid(format!("{why} (invalid CIDR address)"));
+            check_networks(field, networks).map_err(invalid)?;
         }
-        check_networks("cidr_list", &self.cidr_list)?;
-        check_networks("exclude_cidr_list", &self.exclude_cidr_list)
+        Ok(())
     }
+}
+
+/// The texts of lists that would read back differently.
+fn written(fields: &Fields) -> Result<BTreeMap<String, String>, Refusal> {
+    let mut written = BTreeMap::new();
+    for field in FIELDS {
+        let text = fields.written(field.name).and_then(Json::as_str);
+        if let (Some(text), Some(list)) = (text, fields.texts(field.name))
+            && text != list.join(",")
+        {
+            input::check_length(field.name, text, WRITTEN_BYTES_MAX)?;
+            written.insert(field.name.to_owned(), text.to_owned());
+        }
+    }
+    Ok(written)
 }
 
 /// The sizes in the field `allowed_user_key_lengths`.
@@ -212,7 +242,17 @@ fn key_lengths(fields: &Fields) -> Result<BTreeMap<String, Vec<u64>>, Refusal> {
     let known = |name: &str| {
         let curves = ["nistp256", "nistp384", "nistp521"];
         let curve = name.strip_prefix("ecdsa-sha2-");
-        ["rsa", "ssh-rsa", "ec", "ecdsa", "ed25519", "ssh-ed25519"].contains(&name)
+        [
+            "rsa",
+            "ssh-rsa",
+            "dsa",
+            "ssh-dss",
+            "ec",
+            "ecdsa",
+            "ed25519",
+            "ssh-ed25519",
+        ]
+        .contains(&name)
             || curve.is_some_and(|curve| curves.contains(&curve))
     };
     let entry = |(name, value): (&String, &Json)| {
@@ -232,7 +272,11 @@ pub(super) fn require(
     call: &Call,
     kind: &str,
 ) -> Result<Arc<Role>, Refusal> {
-    let role = Role::ALL.require(ctx, call.param("name"), "the role does not exist")?;
+    let role = Role::ALL.require(
+        ctx,
+        call.param("name"),
+        "Unknown role: the role does not exist",
+    )?;
     if role.key_type != kind {
         let text = format!("the role does not have the key_type {kind}");
         return Err(Refusal::Invalid(text));
@@ -263,6 +307,14 @@ impl Named for Role {
                 *value = Json::from(texts.join(","));
             }
         }
+        data.shift_remove("written");
+        for (name, text) in &self.written {
+            data.insert(name.clone(), text.as_str().into());
+        }
+        data.insert("port".to_owned(), self.port.cast_signed().into());
+        if self.algorithm_signer.is_empty() {
+            data.insert("algorithm_signer".to_owned(), "default".into());
+        }
         let lengths = data.shift_remove("key_lengths").unwrap_or_default();
         if self.key_type == "ca" {
             data.insert("allowed_user_key_lengths".to_owned(), lengths);
@@ -282,10 +334,17 @@ impl Named for Role {
         input::check_length("name", call.param("name"), NAME_BYTES_MAX)?;
         let initial = Self {
             not_before_duration: 30,
-            port: 22,
             ..Self::default()
         };
-        let mut role = updated(&initial, &call.fields)?;
+        let others = call.fields.iter().filter(|(name, _)| *name != "port");
+        let others = others.map(|(name, value)| (name, value.clone())).collect();
+        let mut role = updated(&initial, &Fields::new(others, Object::new()))?;
+        let port = call.fields.integer("port").filter(|port| *port != 0);
+        role.port = port.unwrap_or(22).cast_unsigned();
+        role.key_type.make_ascii_lowercase();
+        if ctx.txn.format()? >= 4 {
+            role.written = written(&call.fields)?;
+        }
         role.key_lengths = key_lengths(&call.fields)?;
         role.check()?;
         Self::ALL.store(ctx, call.param("name"), &role)?;

@@ -24,3 +24,4 @@ mod ssh;
 mod sync;
 mod totp;
 mod transit;
+mod transit_parity;

@@ -1,0 +1,194 @@
+//! The transit, SSH and TOTP engines answer as Vault 2.0.1 does.
+
+use crate::fixture::{TestCluster, expect_ok, expect_refusal};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value as Json, json};
+
+async fn mounted(kinds: &[&str]) -> TestCluster {
+    let cluster = TestCluster::open().await;
+    for kind in kinds {
+        cluster
+            .post(&format!("sys/mounts/{kind}"), json!({ "type": kind }))
+            .await;
+    }
+    cluster
+}
+
+async fn post(cluster: &TestCluster, path: &str, body: Json) -> Json {
+    cluster
+        .post(path, body)
+        .await
+        .data
+        .unwrap_or_default()
+        .into()
+}
+
+#[tokio::test]
+async fn key_gets_a_certificate_that_a_backup_keeps() {
+    let cluster = mounted(&["transit", "pki"]).await;
+    let root = json!({ "common_name": "ca", "key_type": "ec", "ttl": "2h" });
+    let root = post(&cluster, "pki/root/generate/internal", root).await["certificate"].clone();
+    let key = json!({ "type": "ecdsa-p384", "exportable": true, "allow_plaintext_backup": true });
+    cluster.post("transit/keys/k", key).await;
+    let template = json!({ "common_name": "app.example.com", "key_type": "ec" });
+    let template = post(&cluster, "pki/intermediate/generate/internal", template).await;
+    let csr = post(
+        &cluster,
+        "transit/keys/k/csr",
+        json!({ "csr": template["csr"] }),
+    )
+    .await;
+    let body = json!({ "csr": csr["csr"], "ttl": "1h" });
+    let leaf = post(&cluster, "pki/sign-verbatim", body).await["certificate"].clone();
+    let (leaf, root) = (leaf.as_str().unwrap().trim(), root.as_str().unwrap().trim());
+    let set = |chain: String| {
+        cluster.write(
+            "transit/keys/k/set-certificate",
+            json!({ "certificate_chain": chain }),
+        )
+    };
+    expect_refusal(set(format!("{root}\n{leaf}")).await);
+    expect_refusal(set(format!("{leaf}\n{leaf}")).await);
+    let chain = format!("{leaf}\n{root}");
+    expect_ok(set(chain.clone()).await);
+
+    let backup = cluster.data("transit/backup/k").await;
+    cluster.post("transit/restore/copy", backup.into()).await;
+    let copy = cluster.data("transit/keys/copy").await;
+    assert_eq!(copy["keys"]["1"]["certificate_chain"], chain);
+    assert_eq!(copy["backup_info"]["version"], 1);
+    let exported = cluster.data("transit/export/certificate-chain/k").await;
+    assert_eq!(exported["keys"]["1"], chain);
+
+    cluster.post("transit/keys/k/rotate", json!({})).await;
+    expect_refusal(set(chain).await);
+}
+
+#[tokio::test]
+async fn digest_is_signed_without_a_hash_function() {
+    let cluster = mounted(&["transit"]).await;
+    for kind in ["rsa-2048", "ecdsa-p384"] {
+        cluster
+            .post(&format!("transit/keys/{kind}"), json!({ "type": kind }))
+            .await;
+        let (sign, verify) = (
+            format!("transit/sign/{kind}"),
+            format!("transit/verify/{kind}"),
+        );
+        let mut body = json!({ "input": STANDARD.encode([7; 48]), "hash_algorithm": "none", "prehashed": true });
+        expect_refusal(cluster.write(&sign, body.clone()).await);
+        body["signature_algorithm"] = json!("pkcs1v15");
+        body["signature"] = post(&cluster, &sign, body.clone()).await["signature"].clone();
+        assert_eq!(post(&cluster, &verify, body.clone()).await["valid"], true);
+        body["input"] = STANDARD.encode([8; 48]).into();
+        assert_eq!(post(&cluster, &verify, body).await["valid"], false);
+    }
+}
+
+#[tokio::test]
+async fn failed_items_and_errors_have_the_members_and_words_of_vault() {
+    let cluster = mounted(&["transit"]).await;
+    cluster.post("transit/keys/k", json!({})).await;
+    cluster
+        .post("transit/keys/e", json!({ "type": "ed25519" }))
+        .await;
+    for (path, member, value) in [
+        ("decrypt/k", "plaintext", json!("")),
+        ("sign/e", "key_version", json!(0)),
+        ("verify/e", "valid", json!(false)),
+        ("hmac/k", "valid", json!(false)),
+    ] {
+        let reply = post(
+            &cluster,
+            &format!("transit/{path}"),
+            json!({ "batch_input": [{}] }),
+        )
+        .await;
+        let item = &reply["batch_results"][0];
+        assert!(item["error"].is_string() && item[member] == value, "{item}");
+    }
+    let forged = format!("vault:v1:{}", STANDARD.encode([0; 40]));
+    let mixed = json!([{ "plaintext": "", "context": "YQ==" }, { "plaintext": "" }]);
+    for (path, body, text) in [
+        (
+            "decrypt/k",
+            json!({ "ciphertext": forged }),
+            "cipher: message authentication failed",
+        ),
+        (
+            "decrypt/k",
+            json!({ "ciphertext": "x" }),
+            "invalid ciphertext: no prefix",
+        ),
+        (
+            "encrypt/k",
+            json!({ "batch_input": mixed }),
+            "in all the request blocks or in none",
+        ),
+        (
+            "sign/absent",
+            json!({ "input": "" }),
+            "signing key not found",
+        ),
+    ] {
+        let refusal = expect_refusal(cluster.write(&format!("transit/{path}"), body).await);
+        assert!(refusal.to_string().contains(text), "{refusal}");
+    }
+    expect_refusal(cluster.delete("transit/keys/absent").await);
+}
+
+#[tokio::test]
+async fn ssh_settings_are_read_back_as_sent() {
+    let cluster = mounted(&["ssh"]).await;
+    let key = holdfast_keys::PrivateKey::from_ed25519_seed(&[1; 32]).unwrap();
+    let mut ca = json!({ "private_key": key.pkcs8_pem().as_str() });
+    let public = post(&cluster, "ssh/config/ca", ca.clone()).await["public_key"].clone();
+    let public = format!("{} ca@example", public.as_str().unwrap().trim());
+    expect_ok(cluster.delete("ssh/config/ca").await);
+    ca["public_key"] = format!("{public}\n{public}").into();
+    expect_refusal(cluster.write("ssh/config/ca", ca.clone()).await);
+    ca["public_key"] = public.clone().into();
+    cluster.post("ssh/config/ca", ca).await;
+    assert_eq!(cluster.data("ssh/config/ca").await["public_key"], public);
+
+    let role =
+        json!({ "key_type": "CA", "allow_user_certificates": true, "allowed_users": "b, a" });
+    cluster.post("ssh/roles/ca", role).await;
+    let role = cluster.data("ssh/roles/ca").await;
+    let shown = json!([
+        role["key_type"],
+        role["allowed_users"],
+        role["algorithm_signer"]
+    ]);
+    assert_eq!(shown, json!(["ca", "b, a", "default"]));
+    let bare = json!({ "public_key": public.split(' ').nth(1), "valid_principals": "a" });
+    cluster.post("ssh/sign/ca", bare).await;
+    for (port, shown) in [(0, 22), (99_999, 99_999), (-1, -1)] {
+        let role = json!({ "key_type": "otp", "default_user": "u", "port": port });
+        cluster.post("ssh/roles/otp", role).await;
+        assert_eq!(cluster.data("ssh/roles/otp").await["port"], shown);
+    }
+}
+
+#[tokio::test]
+async fn totp_key_may_have_leftover_bits_and_its_url_takes_precedence() {
+    let cluster = mounted(&["totp"]).await;
+    let url = "otpauth://totp/Shop:me?secret=KRUGKIDROVUWG2ZAMJZH&digits=8";
+    cluster
+        .post("totp/keys/a", json!({ "url": url, "key": "", "digits": 6 }))
+        .await;
+    cluster
+        .post(
+            "totp/keys/b",
+            json!({ "key": "krug kidr ovuw g2za mjza====", "digits": 8 }),
+        )
+        .await;
+    cluster.set_time_ms(60_000).await;
+    assert_eq!(cluster.data("totp/keys/a").await["digits"], 8);
+    let code = cluster.data("totp/code/a").await;
+    assert_eq!(
+        post(&cluster, "totp/code/b", code.into()).await["valid"],
+        true
+    );
+}
