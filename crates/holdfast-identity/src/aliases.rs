@@ -1,10 +1,10 @@
 //! Aliases: the names under which auth methods know entities and groups.
 
 use crate::input::{
-    AFTER, ID, LIMIT, auth_mount, check_name, keys_with_info, map, metadata, new_subject, page,
-    public, show_inert, text, update_inert,
+    AFTER, ID, LIMIT, auth_mount, check_name, keys_with_info, map, metadata, namespace_text,
+    new_subject, page, public, show_inert, text, update_inert,
 };
-use crate::store::{Entity, Group, Record, Store, StoredAlias};
+use crate::store::{Entity, Group, Record, Store, StoredAlias, name_taken};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, Object, Refusal, Reply, Route, join,
     mounts,
@@ -66,28 +66,68 @@ const INERT: [Field; 2] = [
 static OF_ENTITY: [Field; 7] = join(FIELDS, INERT);
 static OF_ENTITY_BY_ID: [Field; 7] = join(BY_ID, INERT);
 
+static WRITE: &[Method] = &[Method::write(write::<Entity>)];
+static LIST: &[Method] = &[Method::list(list::<Entity>)];
+static ONE: &[Method] = &[
+    Method::read(read::<Entity>),
+    Method::write(write::<Entity>),
+    Method::delete(delete::<Entity>),
+];
+
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "entity-alias",
         "Creates or changes an alias of an entity.",
         &OF_ENTITY,
-        &[Method::write(write::<Entity>)],
+        WRITE,
     ),
     Route::new(
         "entity-alias/id",
         "Lists the aliases of entities.",
         &[AFTER, LIMIT],
-        &[Method::list(list::<Entity>)],
+        LIST,
     ),
     Route::new(
         "entity-alias/id/{id}",
         "An alias of an entity.",
         &OF_ENTITY_BY_ID,
-        &[
-            Method::read(read::<Entity>),
-            Method::write(write::<Entity>),
-            Method::delete(delete::<Entity>),
-        ],
+        ONE,
+    ),
+    Route::new(
+        "alias",
+        "Deprecated name of `entity-alias`.",
+        &OF_ENTITY,
+        WRITE,
+    ),
+    Route::new(
+        "alias/id",
+        "Deprecated name of `entity-alias/id`.",
+        &[AFTER, LIMIT],
+        LIST,
+    ),
+    Route::new(
+        "alias/id/{id}",
+        "Deprecated name of `entity-alias/id/ID`.",
+        &OF_ENTITY_BY_ID,
+        ONE,
+    ),
+    Route::new(
+        "persona",
+        "Deprecated name of `entity-alias`.",
+        &OF_ENTITY,
+        WRITE,
+    ),
+    Route::new(
+        "persona/id",
+        "Deprecated name of `entity-alias/id`.",
+        &[AFTER, LIMIT],
+        LIST,
+    ),
+    Route::new(
+        "persona/id/{id}",
+        "Deprecated name of `entity-alias/id/ID`.",
+        &OF_ENTITY_BY_ID,
+        ONE,
     ),
     Route::new(
         "group-alias",
@@ -115,6 +155,10 @@ pub(crate) static ROUTES: &[Route] = &[
 
 /// An entity or group, which reacts to changes of its aliases.
 pub(crate) trait Aliased: Record {
+    /// Whether a record has only one alias. A new alias then replaces it, and never takes the
+    /// name of an existing one.
+    const HAS_ONE: bool;
+
     /// A record for an alias that was created without one.
     fn for_alias(store: &Store<'_>) -> Self;
     /// Called after an alias was added, changed or removed.
@@ -122,6 +166,8 @@ pub(crate) trait Aliased: Record {
 }
 
 impl Aliased for Entity {
+    const HAS_ONE: bool = false;
+
     fn for_alias(store: &Store<'_>) -> Self {
         Self {
             subject: new_subject::<Self>(store.txn, None),
@@ -131,6 +177,8 @@ impl Aliased for Entity {
 }
 
 impl Aliased for Group {
+    const HAS_ONE: bool = true;
+
     fn for_alias(store: &Store<'_>) -> Self {
         Self {
             subject: new_subject::<Self>(store.txn, None),
@@ -162,14 +210,19 @@ pub(crate) fn show(
     let path = mount.map_or_else(String::new, |(mount, _)| mount.path.clone());
     put("mount_path", path.into());
     put("metadata", map(&alias.metadata));
-    put("custom_metadata", map(&alias.custom_metadata));
+    let inert = owner.alias_inert(&alias.id);
+    // Vault has an empty object for aliases of entities, and null for those of groups.
+    let custom = match map(&alias.custom_metadata) {
+        Json::Null if inert.is_some() => json!({}),
+        custom => custom,
+    };
+    put("custom_metadata", custom);
+    put("namespace_id", namespace_text(ctx.namespace).into());
     put("creation_time", rfc3339(alias.created_ms).into());
     put("last_update_time", rfc3339(alias.updated_ms).into());
     put("local", false.into());
     put("merged_from_canonical_ids", Json::Null);
-    if let Some(inert) = owner.alias_inert(&alias.id) {
-        show_inert(&inert, &INERT, &mut data);
-    }
+    show_inert(&inert.unwrap_or_default(), &INERT, &mut data);
     Ok(data)
 }
 
@@ -231,7 +284,10 @@ fn write<T: Aliased>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     if let Some(id) = id.or_else(|| text(call, "id")) {
         known = find::<T>(&mut Store::of(ctx), id)?;
         if known.is_none() {
-            return Err(Refusal::field("id", "is not the id of an alias"));
+            return Err(Refusal::field(
+                "id",
+                "is not the id of an alias (invalid alias ID)",
+            ));
         }
     }
     let current = known
@@ -250,18 +306,20 @@ fn write<T: Aliased>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     if known.is_none()
         && let Some(owner) = store.by_alias::<T>(accessor, &mount.kind, name)?
     {
+        if T::HAS_ONE {
+            return Err(name_taken::<T>(T::ALIAS_TAKEN));
+        }
         let mut aliases = owner.subject().aliases.iter();
         let at = aliases.position(|alias| alias.accessor == accessor);
         known = at.map(|at| (owner, at));
     }
-    let target = match text(call, "canonical_id") {
-        Some(id) => Some(
-            store
-                .get::<T>(id)?
-                .ok_or_else(|| Refusal::field("canonical_id", "is unknown"))?,
-        ),
-        None => known.as_ref().map(|(owner, _)| Arc::clone(owner)),
-    };
+    let target =
+        match text(call, "canonical_id") {
+            Some(id) => Some(store.get::<T>(id)?.ok_or_else(|| {
+                Refusal::field("canonical_id", "is unknown (invalid canonical ID)")
+            })?),
+            None => known.as_ref().map(|(owner, _)| Arc::clone(owner)),
+        };
     let mut alias = StoredAlias::new(store.txn, &mount, name);
     let mut inert = InertFields::default();
     if let Some((owner, at)) = &known {
@@ -277,11 +335,16 @@ fn write<T: Aliased>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     if let Some(given) = metadata(call, "custom_metadata")? {
         alias.custom_metadata = given;
     }
+    let before = inert.clone();
     update_inert(&mut inert, &INERT, call)?;
+    if known.is_some() && inert != before {
+        let text = "changes to external_id and issuer after alias creation are prohibited";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
     replace(&mut store, known, target, alias, inert)
 }
 
-/// Stores an alias with its new owner.
+/// Stores an alias with its new owner. Responds with 204 if nothing changes.
 fn replace<T: Aliased>(
     store: &mut Store<'_>,
     known: Option<(Arc<T>, usize)>,
@@ -297,6 +360,13 @@ fn replace<T: Aliased>(
         Some((owner, at)) if stays(&owner) => {
             let mut new = (*owner).clone();
             let previous = new.subject_mut().aliases.remove(at);
+            let same = StoredAlias {
+                updated_ms: alias.updated_ms,
+                ..previous.clone()
+            };
+            if same == alias {
+                return Ok(Reply::none());
+            }
             if (&previous.accessor, &previous.name) != (&alias.accessor, &alias.name) {
                 new.aliases_changed();
             }
@@ -310,6 +380,9 @@ fn replace<T: Aliased>(
                 Some(target) => (**target).clone(),
                 None => T::for_alias(store),
             };
+            if T::HAS_ONE {
+                new.subject_mut().aliases.clear();
+            }
             new.aliases_changed();
             let at = new.subject().aliases.len();
             (target, new, at)

@@ -1,8 +1,8 @@
 //! Entities: people and services, with the names under which auth methods know them.
 
 use crate::input::{
-    AFTER, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, limited, new_subject, public,
-    show_inert, show_subject, text, update_inert, update_subject,
+    AFTER, AFTER_NAME, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, limited,
+    new_subject, public, show_inert, show_subject, text, update_inert, update_subject,
 };
 use crate::mfa;
 use crate::records::{
@@ -11,13 +11,15 @@ use crate::records::{
 };
 use crate::store::{Entity, Record, Store};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, join,
+    Call, Context, Field, FieldKind, LeaseReply, Method, Object, Refusal, Reply, Route, join,
 };
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
-/// Maximum number of IDs per list in a request that deletes or merges entities.
+/// Maximum number of IDs per list in a request that merges entities.
 const AT_ONCE_MAX: usize = 1000;
+/// Maximum number of entities per request to `identity/entity/batch-delete`.
+const BATCH_MAX: usize = 10_000;
 /// Most entities deleted in one transaction.
 const DELETED_AT_ONCE: usize = 100;
 
@@ -71,11 +73,11 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "entity/name",
         "Lists entities by name.",
-        LIST,
+        &[AFTER_NAME, LIMIT],
         &[Method::list(list_names::<Entity>)],
     ),
     Route::new(
-        "entity/name/{name}",
+        "entity/name/{name*}",
         "An entity, by name.",
         &writable(NAME, SAME_ID),
         &[
@@ -133,7 +135,7 @@ pub(crate) static ROUTES: &[Route] = &[
 ];
 
 impl Managed for Entity {
-    const UNKNOWN_ID: &'static str = "is not the id of an entity";
+    const UNKNOWN_ID: &'static str = "is not the id of an entity (entity not found from id)";
 
     fn show(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal> {
         let aliases = show_aliases(self, ctx)?;
@@ -159,6 +161,15 @@ impl Managed for Entity {
         Ok(data)
     }
 
+    fn summary(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal> {
+        let mut data = Object::new();
+        data.insert("name".to_owned(), self.subject.name.as_str().into());
+        if !self.subject.aliases.is_empty() {
+            data.insert("aliases".to_owned(), show_aliases(self, ctx)?.into());
+        }
+        Ok(data)
+    }
+
     /// Clients distinguish a new entity from a changed one by the response's content.
     fn save(
         store: &mut Store<'_>,
@@ -173,14 +184,14 @@ impl Managed for Entity {
                 ..Self::default()
             },
         };
-        update_subject(&mut entity.subject, call)?;
+        update_subject(store.txn, &mut entity.subject, call)?;
         update_inert(&mut entity.inert, &[EXTERNAL_ID], call)?;
         if let Some(disabled) = call.fields.boolean("disabled") {
             entity.disabled = disabled;
         }
         store.put(known.as_deref(), &mut entity)?;
         if known.is_some() {
-            return Ok(Reply::none());
+            return Ok(updated(call));
         }
         let Self { subject, .. } = entity;
         Ok(Reply::json(
@@ -194,6 +205,20 @@ impl Managed for Entity {
     }
 }
 
+/// Vault answers an update with 200 and null as data. Terraform's provider crashes on that if it
+/// meant to create the entity, and reports the conflict after a 204.
+fn updated(call: &Call) -> Reply {
+    let names_entity = !call.params.is_empty() || text(call, "id").is_some();
+    Reply {
+        lease: names_entity.then(|| LeaseReply {
+            lease_id: String::new(),
+            duration_s: 0,
+            renewable: false,
+        }),
+        ..Reply::none()
+    }
+}
+
 fn several<'a>(call: &'a Call, field: &str) -> Result<&'a [String], Refusal> {
     Ok(limited(call, field, AT_ONCE_MAX)?.unwrap_or_default())
 }
@@ -201,8 +226,14 @@ fn several<'a>(call: &'a Call, field: &str) -> Result<&'a [String], Refusal> {
 fn delete_several(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
     let mut deleted = 0;
-    for id in several(call, "entity_ids")? {
-        if let Some(entity) = store.get::<Entity>(id)? {
+    let ids = limited(call, "entity_ids", BATCH_MAX)?.unwrap_or_default();
+    if ids.is_empty() {
+        return Err(Refusal::field("entity_ids", "missing entity ids to delete"));
+    }
+    for id in ids {
+        if store.has::<Entity>(id)?
+            && let Some(entity) = store.get::<Entity>(id)?
+        {
             store.delete(&*entity)?;
             deleted += 1;
         }

@@ -1,15 +1,16 @@
 //! Groups: their members get their policies.
 
 use crate::input::{
-    AFTER, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, new_subject, public,
-    show_subject, text, update_subject,
+    AFTER, AFTER_NAME, ID, LIMIT, METADATA, NAME, POLICIES, SAME_ID, SCIM_CLIENT, new_subject,
+    public, show_subject, text, update_subject,
 };
+use crate::members::{self, Changes};
 use crate::records::{
     Managed, delete_by_id, delete_by_name, list_ids, list_names, look_up, read_by_id, read_by_name,
     show_aliases, write, write_by_id, write_by_name,
 };
-use crate::store::{Entity, Group, Membership, Store};
-use holdfast_barrier::{Name, TxnError};
+use crate::store::{Group, Store, name_taken};
+use holdfast_barrier::TxnError;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, join,
 };
@@ -19,14 +20,12 @@ use std::sync::Arc;
 
 /// Maximum number of levels of nested identity groups.
 const DEPTH_MAX: usize = 16;
-/// Maximum number of entities that one request adds to or removes from a group.
-const CHANGES_MAX: usize = 1000;
 /// Maximum number of member groups per identity group.
-const MEMBER_GROUPS_MAX: usize = 500;
-/// Maximum number of direct group memberships per entity.
-pub(crate) const GROUPS_MAX: usize = 1000;
+const MEMBER_GROUPS_MAX: usize = 1500;
 /// Most records of members deleted in one transaction.
 const DELETED_AT_ONCE: usize = 1000;
+
+const UNKNOWN_MEMBER: &str = "contains an unknown id (invalid member group ID)";
 
 const TYPE: Field = public(
     "type",
@@ -82,11 +81,11 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "group/name",
         "Lists groups by name.",
-        LIST,
+        &[AFTER_NAME, LIMIT],
         &[Method::list(list_names::<Group>)],
     ),
     Route::new(
-        "group/name/{name}",
+        "group/name/{name*}",
         "A group, by name.",
         &writable(NAME, SAME_ID),
         &[
@@ -104,51 +103,53 @@ pub(crate) static ROUTES: &[Route] = &[
 ];
 
 impl Managed for Group {
-    const UNKNOWN_ID: &'static str = "is not the id of a group";
+    const UNKNOWN_ID: &'static str = "is not the id of a group (invalid group ID)";
 
     fn show(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal> {
         let alias = show_aliases(self, ctx)?.pop().unwrap_or_default();
         let mut store = Store::of(ctx);
-        let entities = members(&mut store, self)?;
+        let entities = members::all(&mut store, self)?;
         let mut data = Object::new();
         show_subject(&self.subject, ctx.namespace, &mut data);
         let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
-        let or_null = |ids: &[String]| json!((!ids.is_empty()).then_some(ids));
         put("alias", alias.into());
         put("type", kind(self.external).into());
-        // Clients expect null for external groups without members.
-        put(
-            "member_entity_ids",
-            if self.external {
-                or_null(&entities)
-            } else {
-                entities.into()
-            },
-        );
-        put("member_group_ids", or_null(&self.member_groups));
-        put("parent_group_ids", or_null(&self.parents));
         put("modify_index", self.changes.into());
+        for (name, list) in [
+            ("policies", &self.subject.policies),
+            ("member_entity_ids", &entities),
+            ("member_group_ids", &self.member_groups),
+            ("parent_group_ids", &self.parents),
+        ] {
+            let is_set = !list.is_empty() || self.sent_empty.iter().any(|sent| sent == name);
+            put(name, json!(is_set.then_some(list)));
+        }
         Ok(data)
     }
 
+    fn summary(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal> {
+        let mut data = Object::new();
+        let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
+        put("name", self.subject.name.as_str().into());
+        put(
+            "num_member_entities",
+            members::count(&mut Store::of(ctx), self)?.into(),
+        );
+        put("num_parent_groups", self.parents.len().into());
+        if let Some(alias) = show_aliases(self, ctx)?.pop() {
+            put("alias", alias.into());
+        }
+        Ok(data)
+    }
+
+    /// Clients distinguish a new group from a changed one by the response's content.
     fn save(
         store: &mut Store<'_>,
         call: &Call,
         known: Option<Arc<Self>>,
         name: Option<&str>,
     ) -> Result<Reply, Refusal> {
-        let external = match text(call, "type") {
-            None => known.as_ref().is_some_and(|known| known.external),
-            Some("internal") => false,
-            Some("external") => true,
-            Some(_) => return Err(Refusal::field("type", "must be internal or external")),
-        };
-        if known
-            .as_ref()
-            .is_some_and(|known| known.external != external)
-        {
-            return Err(Refusal::Invalid("group type cannot be changed".to_owned()));
-        }
+        let external = is_external(call, known.as_deref())?;
         let mut group = match &known {
             Some(known) => (**known).clone(),
             None => Self {
@@ -157,25 +158,33 @@ impl Managed for Group {
                 ..Self::default()
             },
         };
-        update_subject(&mut group.subject, call)?;
-        let entities = call.fields.texts("member_entity_ids");
-        if let Some(entities) = entities {
-            if external && !entities.is_empty() {
-                let text =
-                    "cannot be set: the members of an external group come from its auth method";
-                return Err(Refusal::field("member_entity_ids", text));
-            }
-            // Concurrent changes of the members must conflict.
-            group.changes += 1;
-        }
+        update_subject(store.txn, &mut group.subject, call)?;
         let old_children = group.member_groups.clone();
         if let Some(children) = call.fields.texts("member_group_ids") {
             group.member_groups = unique(children);
         }
-        store.put(known.as_deref(), &mut group)?;
+        if store.txn.format()? >= 4 {
+            group.sent_empty = sent_empty(call);
+        }
+        let mut again = false;
+        if let Some(wanted) = call.fields.texts("member_entity_ids").filter(|_| !external) {
+            let changes = Changes::of(store, &mut group, &unique(wanted), (known.is_none(), name))?;
+            again = changes.is_partial();
+            if again {
+                check_ahead(store, &group)?;
+            }
+            if !changes.apply(store, &group, known.as_deref())? {
+                return Ok(Reply::again());
+            }
+        }
+        // Also without a difference, so that concurrent changes of the members conflict.
+        store.write(known.as_deref(), &mut group)?;
         set_member_groups(store, &group, &old_children)?;
-        if let Some(entities) = entities.filter(|_| !external) {
-            set_entities(store, &group, entities)?;
+        if known.is_some() {
+            return Ok(Reply {
+                again,
+                ..Reply::none()
+            });
         }
         let Self { subject, .. } = group;
         Ok(Reply::json(
@@ -207,15 +216,58 @@ const fn kind(external: bool) -> &'static str {
     if external { "external" } else { "internal" }
 }
 
-fn members_name(store: &Store<'_>, group: &Group) -> Name {
-    let members = store.root().with("member").with(group.subject.id.clone());
-    members.with(group.generation.to_string())
+/// The type of a group after a write. Refuses members that the type cannot have.
+fn is_external(call: &Call, known: Option<&Group>) -> Result<bool, Refusal> {
+    let external = match text(call, "type") {
+        None => known.is_some_and(|known| known.external),
+        Some("internal") => false,
+        Some("external") => true,
+        Some(_) => {
+            let text = "must be internal or external (invalid group type)";
+            return Err(Refusal::field("type", text));
+        }
+    };
+    if known.is_some_and(|known| known.external != external) {
+        return Err(Refusal::Invalid("group type cannot be changed".to_owned()));
+    }
+    let sets = |field| external && call.fields.texts(field).is_some_and(|ids| !ids.is_empty());
+    if sets("member_entity_ids") {
+        let text = "cannot be set: the members of an external group come from its auth method \
+            (member entities can't be set manually for external groups)";
+        return Err(Refusal::field("member_entity_ids", text));
+    }
+    // External groups of older formats can have member groups, which stay manageable.
+    if sets("member_group_ids") && known.is_none_or(|known| known.member_groups.is_empty()) {
+        let text = "member groups can't be set for external groups";
+        return Err(Refusal::field("member_group_ids", text));
+    }
+    Ok(external)
 }
 
-fn members(store: &mut Store<'_>, group: &Group) -> Result<Vec<String>, TxnError> {
-    let name = members_name(store, group);
-    let found = store.txn.list(&name)?;
-    Ok(found.into_iter().map(|child| child.segment).collect())
+fn sent_empty(call: &Call) -> Vec<String> {
+    let is_empty = |name: &&str| {
+        call.fields.written(name).is_some() && call.fields.texts(name).is_none_or(<[_]>::is_empty)
+    };
+    let lists = ["policies", "member_entity_ids", "member_group_ids"];
+    lists
+        .into_iter()
+        .filter(is_empty)
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Finds mistakes in a group that takes several transactions, before the first one commits.
+fn check_ahead(store: &mut Store<'_>, group: &Group) -> Result<(), Refusal> {
+    let named = store.by_name::<Group>(&group.subject.name)?;
+    if named.is_some_and(|named| named.subject.id != group.subject.id) {
+        return Err(name_taken::<Group>("group name is already in use"));
+    }
+    for id in &group.member_groups {
+        if !store.has::<Group>(id)? {
+            return Err(Refusal::field("member_group_ids", UNKNOWN_MEMBER));
+        }
+    }
+    Ok(())
 }
 
 /// Changes a group if it exists.
@@ -256,13 +308,15 @@ fn set_member_groups(
     }
     for id in &group.member_groups {
         if !before.contains(id) && !change(store, id, |child| child.parents.push(own.clone()))? {
-            return Err(Refusal::field(field, "contains an unknown id"));
+            return Err(Refusal::field(field, UNKNOWN_MEMBER));
         }
     }
     let above = levels(store, own, |group| &group.parents)?;
     let below = levels(store, own, |group| &group.member_groups)?;
     if above + below > DEPTH_MAX + 1 {
-        let text = format!("makes a cycle, or more than {DEPTH_MAX} levels of groups");
+        let text = format!(
+            "makes a cycle, or more than {DEPTH_MAX} levels of groups (cyclic relationship detected)"
+        );
         return Err(Refusal::field(field, &text));
     }
     Ok(())
@@ -287,36 +341,4 @@ fn levels(
         count += 1;
     }
     Ok(count)
-}
-
-/// Makes these entities the only direct members of an internal group.
-fn set_entities(store: &mut Store<'_>, group: &Group, wanted: &[String]) -> Result<(), Refusal> {
-    let field = "member_entity_ids";
-    let wanted: BTreeSet<String> = unique(wanted).into_iter().collect();
-    let current: BTreeSet<String> = members(store, group)?.into_iter().collect();
-    if wanted.symmetric_difference(&current).count() > CHANGES_MAX {
-        let text = format!("changes more than {CHANGES_MAX} members; use several requests");
-        return Err(Refusal::field(field, &text));
-    }
-    let membership = Membership {
-        group: group.subject.id.clone(),
-        generation: group.generation,
-    };
-    for id in wanted.symmetric_difference(&current) {
-        let Some(known) = store.get::<Entity>(id)? else {
-            return Err(Refusal::field(field, "contains an unknown id"));
-        };
-        let mut entity = (*known).clone();
-        entity.groups.retain(|of| *of != membership);
-        if wanted.contains(id) {
-            entity.groups.push(membership.clone());
-            entity.groups.sort();
-        }
-        if entity.groups.len() > GROUPS_MAX {
-            let text = format!("contains an entity that is in {GROUPS_MAX} groups already");
-            return Err(Refusal::field(field, &text));
-        }
-        store.put(Some(&*known), &mut entity)?;
-    }
-    Ok(())
 }

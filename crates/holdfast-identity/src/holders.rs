@@ -44,8 +44,8 @@ fn examine<T: Record>(
     let records = store.txn.read_below::<T>(&names, &mut Vec::new(), limit)?;
     for (_, record) in &records {
         let subject = record.subject();
-        let own = subject.policies.iter().filter(|own| policies.contains(own));
-        let own: Vec<String> = own.cloned().collect();
+        let own = subject.policy_names().filter(|own| policies.contains(own));
+        let own: Vec<String> = own.collect();
         if !own.is_empty() {
             found.push(Holder {
                 kind: T::KIND,

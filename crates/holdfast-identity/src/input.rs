@@ -52,6 +52,11 @@ pub(crate) const AFTER: Field = public(
     "For lists: return only keys after this one.",
 )
 .in_query();
+/// `after` in a list of names, which ignore case.
+pub(crate) const AFTER_NAME: Field = Field {
+    kind: FieldKind::Name,
+    ..AFTER
+};
 pub(crate) const LIMIT: Field = public(
     "limit",
     FieldKind::Integer,
@@ -137,20 +142,29 @@ pub(crate) fn check_same_id<T: Record>(call: &Call, known: Option<&T>) -> Result
     }
 }
 
-/// Policy names in their normal form. `root` is refused in any spelling.
-pub(crate) fn policies(call: &Call) -> Result<Option<Vec<String>>, Refusal> {
+/// Sorted policy names. `root` is refused in any spelling. They keep the client's case, which
+/// Terraform compares, once all nodes ignore it.
+fn policies(txn: &Txn, call: &Call) -> Result<Option<Vec<String>>, Refusal> {
     let Some(given) = limited(call, "policies", TOKEN_POLICIES_MAX)? else {
         return Ok(None);
+    };
+    let written: Vec<&str> = match call.fields.written("policies") {
+        _ if txn.format()? < 4 => Vec::new(),
+        Some(Json::String(joined)) => joined.split(',').collect(),
+        Some(Json::Array(list)) => list.iter().filter_map(Json::as_str).collect(),
+        _ => Vec::new(),
     };
     let mut names = Vec::new();
     for text in given.iter().filter(|text| !text.is_empty()) {
         let name = PolicyName::parse(text);
         let name = name.map_err(|why| Refusal::field("policies", &why.to_string()))?;
         if name.is_root() || name.is_internal() {
-            let text = "must not contain root or internal policies";
+            let text = "must not contain root or internal policies (policies cannot contain root)";
             return Err(Refusal::field("policies", text));
         }
-        names.push(name.as_str().to_owned());
+        let mut spellings = written.iter().map(|text| text.trim());
+        let spelling = spellings.find(|text| text.eq_ignore_ascii_case(name.as_str()));
+        names.push(spelling.unwrap_or(name.as_str()).to_owned());
     }
     names.sort();
     names.dedup();
@@ -183,7 +197,7 @@ pub(crate) fn new_subject<T: Record>(txn: &Txn, name: Option<&str>) -> Subject {
 }
 
 /// Changes what entities and groups have in common.
-pub(crate) fn update_subject(subject: &mut Subject, call: &Call) -> Result<(), Refusal> {
+pub(crate) fn update_subject(txn: &Txn, subject: &mut Subject, call: &Call) -> Result<(), Refusal> {
     if call.param("name").is_empty()
         && let Some(name) = text(call, "name")
     {
@@ -193,7 +207,7 @@ pub(crate) fn update_subject(subject: &mut Subject, call: &Call) -> Result<(), R
     if let Some(metadata) = metadata(call, "metadata")? {
         subject.metadata = metadata;
     }
-    if let Some(policies) = policies(call)? {
+    if let Some(policies) = policies(txn, call)? {
         subject.policies = policies;
     }
     Ok(())
@@ -227,6 +241,11 @@ pub(crate) fn namespace_text(namespace: NamespaceId) -> String {
     } else {
         namespace.to_string()
     }
+}
+
+/// A value of a public field for an error that clients match: quoted, and of limited length.
+pub(crate) fn quoted(text: &str) -> String {
+    format!("{:?}", text.chars().take(128).collect::<String>())
 }
 
 /// A JSON object; null if there are no members.

@@ -6,6 +6,7 @@ mod groups;
 mod holders;
 mod input;
 mod logins;
+mod members;
 mod mfa;
 mod oidc;
 mod records;

@@ -1,13 +1,15 @@
 //! Finds the identity behind a login or a token.
 
 use crate::aliases::{Aliased, remove};
-use crate::groups::GROUPS_MAX;
+use crate::members::{GROUPS_MAX, has_drafts};
 use crate::store::{Entity, Group, Membership, Store, StoredAlias};
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{Alias, AliasMetadata, Context, Identity, Login, MountEntry, Refusal};
 use holdfast_types::NamespaceId;
 use std::sync::Arc;
 
+/// Maximum number of groups that an auth method reports for a user, with or without a group alias.
+const REPORTED_GROUPS_MAX: usize = 20_000;
 /// Most aliases removed in one transaction.
 const REMOVED_AT_ONCE: usize = 100;
 
@@ -124,13 +126,28 @@ fn follow(
         .iter()
         .filter(|group| !group.subject.aliases.iter().any(of_mount));
     let mut groups: Vec<Membership> = others.map(|group| membership(group)).collect();
+    // A group that does not exist may be one that is being created.
+    if direct.len() < entity.groups.len() && has_drafts(store)? {
+        let is_invalid = |of: &&Membership| direct.iter().all(|group| group.subject.id != of.group);
+        groups.extend(entity.groups.iter().filter(is_invalid).cloned());
+    }
     let aliases = store.names::<Group>("-login").with(mount.accessor.clone());
     if !names.is_empty() && store.txn.count_below(&aliases, 1)? > 0 {
-        if names.len() > GROUPS_MAX {
-            let text = format!("the user is in more than {GROUPS_MAX} groups of the auth method");
+        if names.len() > REPORTED_GROUPS_MAX {
+            let text =
+                format!("the user is in more than {REPORTED_GROUPS_MAX} groups of the auth method");
             return Err(Refusal::Invalid(text));
         }
+        let others = groups.len();
         for name in names {
+            // Most groups of a directory have no alias, and must not fill the read set.
+            if !store.has_group_alias(mount, name)? {
+                continue;
+            }
+            if groups.len() - others == GROUPS_MAX {
+                let text = format!("the user is in more than {GROUPS_MAX} external groups");
+                return Err(Refusal::Invalid(text));
+            }
             let group = store.by_alias::<Group>(&mount.accessor, &mount.kind, name)?;
             groups.extend(group.map(|group| membership(&group)));
         }
@@ -145,9 +162,9 @@ fn identity(store: &mut Store<'_>, entity: &Entity) -> Result<Arc<Identity>, Ref
     let direct = store.direct_groups(entity)?;
     let groups = store.with_parents(direct)?;
     let subject = &entity.subject;
-    let mut policies = subject.policies.clone();
+    let mut policies: Vec<String> = subject.policy_names().collect();
     for group in groups.values() {
-        policies.extend_from_slice(&group.subject.policies);
+        policies.extend(group.subject.policy_names());
     }
     // No identity has it, and none may ever get it.
     policies.retain(|policy| policy != "root");

@@ -4,7 +4,6 @@ use crate::aliases;
 use crate::input::{self, check_same_id, keys_with_info, page, text};
 use crate::store::{Record, Store};
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
-use serde_json::json;
 use std::sync::Arc;
 
 /// An entity or group with its own response, update and deletion.
@@ -13,6 +12,9 @@ pub(crate) trait Managed: Record {
     const UNKNOWN_ID: &'static str;
 
     fn show(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal>;
+
+    /// The details in a list of IDs.
+    fn summary(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal>;
 
     /// Changes `known`, or creates a record with this name or a random one.
     fn save(
@@ -59,7 +61,8 @@ pub(crate) fn write_by_id<T: Managed>(
     call: &Call,
 ) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
-    let known = store.get(call.param("id"))?.ok_or(Refusal::NotFound)?;
+    let known = store.get(call.param("id"))?;
+    let known = known.ok_or_else(|| Refusal::field("id", T::UNKNOWN_ID))?;
     T::save(&mut store, call, Some(known), None)
 }
 
@@ -70,7 +73,7 @@ pub(crate) fn write_by_name<T: Managed>(
     let mut store = Store::of(ctx);
     let known = store.by_name::<T>(call.param("name"))?;
     check_same_id(call, known.as_deref())?;
-    T::save(&mut store, call, known, Some(call.param("name")))
+    T::save(&mut store, call, known, Some(call.written_name("name")))
 }
 
 pub(crate) fn delete_by_id<T: Managed>(
@@ -104,22 +107,34 @@ pub(crate) fn list_ids<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result
     let names = store.names::<T>("");
     let keys = page(&mut store, call, &names)?;
     keys_with_info(keys, |id| {
-        let found = store.get::<T>(id)?;
-        Ok(found.map(|found| json!({ "name": found.subject().name })))
+        let found = Store::of(ctx).get::<T>(id)?;
+        found
+            .map(|found| Ok(found.summary(ctx)?.into()))
+            .transpose()
     })
 }
 
-/// Lists names in the form in which they are compared.
+/// Lists names as they were written, in the order of their normal forms.
 pub(crate) fn list_names<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
     let names = store.names::<T>("-name");
-    Reply::keys(page(&mut store, call, &names)?)
+    let mut written = Vec::new();
+    for name in page(&mut store, call, &names)? {
+        written.extend(store.written_name::<T>(&name)?);
+    }
+    Reply::keys(written)
 }
 
 /// Finds a record by one of several criteria. Responds with 204 if there is none.
 pub(crate) fn look_up<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let alias_name = text(call, "alias_name");
     let accessor = text(call, "alias_mount_accessor");
+    let criteria = ["id", "name", "alias_id"];
+    let given = criteria.iter().filter_map(|name| text(call, name));
+    if given.chain(alias_name.or(accessor)).count() > 1 {
+        let text = "query parameter conflict; send only one of id, name, alias_id and alias_name";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
     let found = if let Some(id) = text(call, "id") {
         Store::of(ctx).get::<T>(id)?
     } else if let Some(name) = text(call, "name") {
@@ -131,8 +146,10 @@ pub(crate) fn look_up<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result<
             Some(mount) => Store::of(ctx).by_alias(accessor, &mount.kind, name)?,
             None => None,
         }
+    } else if criteria.iter().any(|name| call.fields.has(name)) {
+        None
     } else {
-        let text = "one of id, name, alias_id, or alias_name with alias_mount_accessor is required";
+        let text = "query parameter not supplied: one of id, name, alias_id, or alias_name with alias_mount_accessor is required";
         return Err(Refusal::Invalid(text.to_owned()));
     };
     match found {

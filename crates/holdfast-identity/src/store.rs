@@ -8,6 +8,7 @@
 //! group-…                                the same for groups
 //! merged/<id>                            id of the entity that replaces this one
 //! member/<group>/<generation>/<entity>   direct members of groups
+//! draft/<hash of a request>              id of a large group whose members are being added
 //! ```
 //! Each request of a token with an entity reads the entity and its groups. So a group's record does not contain its
 //! entities: it would change whenever a new user logs in.
@@ -26,11 +27,18 @@ pub(crate) struct Subject {
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) metadata: Vec<(String, String)>,
-    /// Never contains `root`.
+    /// Never contains `root`. Since format 4 in the client's case: see [`Subject::policy_names`].
     pub(crate) policies: Vec<String>,
     pub(crate) aliases: Vec<StoredAlias>,
     pub(crate) created_ms: u64,
     pub(crate) updated_ms: u64,
+}
+
+impl Subject {
+    /// The policies in the form in which they are compared.
+    pub(crate) fn policy_names(&self) -> impl Iterator<Item = String> {
+        self.policies.iter().map(|name| name.to_ascii_lowercase())
+    }
 }
 
 /// The name under which an auth method knows an entity or a group.
@@ -99,10 +107,12 @@ pub(crate) struct Group {
     pub(crate) parents: Vec<String>,
     /// Number of changes.
     pub(crate) changes: u64,
+    /// The lists that the last write sent without entries. Other empty lists are read back as null.
+    pub(crate) sent_empty: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Id(String);
+pub(crate) struct Id(pub(crate) String);
 
 impl Stored for Id {
     const VERSION: u8 = 1;
@@ -117,13 +127,19 @@ impl Stored for Entity {
 }
 
 impl Stored for Group {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["sent_empty"],
+    }];
 }
 
 /// An entity or a group.
 pub(crate) trait Record: Stored + Clone + Default + PartialEq {
     /// First part of the names of its records.
     const KIND: &'static str;
+    /// The error for an alias that another record has, in Vault's words.
+    const ALIAS_TAKEN: &'static str;
     fn subject(&self) -> &Subject;
     fn subject_mut(&mut self) -> &mut Subject;
     /// Further names that refer to the record, below the root.
@@ -143,6 +159,8 @@ pub(crate) trait Record: Stored + Clone + Default + PartialEq {
 
 impl Record for Entity {
     const KIND: &'static str = "entity";
+    const ALIAS_TAKEN: &'static str =
+        "alias with combination of mount accessor and name already exists";
 
     fn subject(&self) -> &Subject {
         &self.subject
@@ -187,12 +205,13 @@ impl Record for Entity {
     fn conflict(&self, alias: &StoredAlias) -> Option<&'static str> {
         let same = |own: &StoredAlias| own.accessor == alias.accessor;
         let taken = self.subject.aliases.iter().any(same);
-        taken.then_some("the entity already has an alias on this mount")
+        taken.then_some("the entity already has an alias on this mount: alias already exists for requested entity and mount accessor")
     }
 }
 
 impl Record for Group {
     const KIND: &'static str = "group";
+    const ALIAS_TAKEN: &'static str = "combination of mount and group alias name is already in use";
 
     fn subject(&self) -> &Subject {
         &self.subject
@@ -207,10 +226,9 @@ impl Record for Group {
     }
 
     fn conflict(&self, _: &StoredAlias) -> Option<&'static str> {
-        if !self.external {
-            return Some("only external groups can have an alias");
-        }
-        (!self.subject.aliases.is_empty()).then_some("the group already has an alias")
+        let text =
+            "only external groups can have an alias: alias can't be set on an internal group";
+        (!self.external).then_some(text)
     }
 }
 
@@ -241,6 +259,42 @@ impl<'a> Store<'a> {
     pub(crate) fn get<T: Record>(&mut self, id: &str) -> Result<Option<Arc<T>>, TxnError> {
         let name = self.names::<T>("").with(id);
         self.txn.load(&name)
+    }
+
+    /// Whether a record was committed. The commit does not verify this, so a request can ask about
+    /// any number of records.
+    pub(crate) fn has<T: Record>(&mut self, id: &str) -> Result<bool, TxnError> {
+        let name = self.names::<T>("").with(id);
+        Ok(self.txn.count_below(&name, 1)? > 0)
+    }
+
+    /// Reads a committed record without adding it to the read set.
+    fn peek<T: Stored>(&mut self, name: &Name) -> Result<Option<T>, TxnError> {
+        let mut found = self.txn.read_below(name, &mut Vec::new(), 1)?;
+        Ok(found.pop().map(|(_, record)| record))
+    }
+
+    /// The name of a record as it was written. Like [`Self::has`], it is not verified.
+    pub(crate) fn written_name<T: Record>(
+        &mut self,
+        normal: &str,
+    ) -> Result<Option<String>, TxnError> {
+        let Some(Id(id)) = self.peek(&self.names::<T>("-name").with(normal))? else {
+            return Ok(None);
+        };
+        let found = self.peek::<T>(&self.names::<T>("").with(id))?;
+        Ok(found.map(|found| found.subject().name.clone()))
+    }
+
+    /// Whether a group has this alias. Like [`Self::has`], it is not verified.
+    pub(crate) fn has_group_alias(
+        &mut self,
+        mount: &MountEntry,
+        name: &str,
+    ) -> Result<bool, TxnError> {
+        let names = self.names::<Group>("-login").with(mount.accessor.clone());
+        let name = names.with(alias_key(&mount.kind, name));
+        Ok(self.txn.count_below(&name, 1)? > 0)
     }
 
     /// The entity with this id, or the one into which it was merged.
@@ -302,6 +356,11 @@ impl<'a> Store<'a> {
         if old == Some(&*new) {
             return Ok(());
         }
+        self.write(old, new)
+    }
+
+    /// Like [`Self::put`], also if nothing differs.
+    pub(crate) fn write<T: Record>(&mut self, old: Option<&T>, new: &mut T) -> Result<(), Refusal> {
         new.changed();
         new.subject_mut().updated_ms = self.txn.stamp_ms();
         let before = old.map(|old| self.index(old)).unwrap_or_default();
@@ -313,8 +372,14 @@ impl<'a> Store<'a> {
         for name in after.difference(&before) {
             let taken = self.txn.load::<Id>(name)?;
             if taken.is_some_and(|other| other.0 != *id) {
-                let text = format!("the name or alias belongs to another {}", T::KIND);
-                return Err(Refusal::Invalid(text));
+                let own = self
+                    .names::<T>("-name")
+                    .with(normal_name(&new.subject().name));
+                return Err(if *name == own {
+                    name_taken::<T>(&format!("{} name is already in use", T::KIND))
+                } else {
+                    name_taken::<T>(T::ALIAS_TAKEN)
+                });
             }
             self.txn.store(name, &Id(id.clone()))?;
         }
@@ -361,11 +426,18 @@ impl<'a> Store<'a> {
     }
 }
 
+pub(crate) fn name_taken<T: Record>(detail: &str) -> Refusal {
+    Refusal::Invalid(format!(
+        "the name or alias belongs to another {}: {detail}",
+        T::KIND
+    ))
+}
+
 /// The form in which names of aliases are compared. Some auth methods ignore case in the names of users and groups. In
 /// others, names that differ only in case belong to different people.
 fn alias_key(kind: &str, name: &str) -> String {
     match kind {
-        "userpass" | "ldap" | "kerberos" | "radius" | "token" => normal_name(name),
+        "userpass" | "ldap" | "github" | "kerberos" | "radius" | "token" => normal_name(name),
         _ => CanonPath::normalise(name).into_owned(),
     }
 }
