@@ -174,7 +174,7 @@ async fn create_application(root: &Http, callback: &str) -> Json {
     let entity = login.expect(200).body["auth"]["entity_id"].clone();
     let entity = format!("identity/entity/id/{}", entity.as_str().expect("an id"));
     let named = json!({ "name": "ann", "metadata": { "email": "ann@example.com" } });
-    root.post(&entity, named).await.expect(204);
+    root.post(&entity, named).await.expect(200);
     root.get(client).await.expect(200).body["data"].clone()
 }
 

@@ -1,19 +1,19 @@
 //! Login enforcements: which logins need which MFA methods.
 
-use super::Settings;
-use crate::input::{limited, public};
-use crate::store::new_id;
+use super::{Settings, with_namespace};
+use crate::input::{keys_with_info, limited, public};
+use crate::store::{Entity, Group, Store, new_id};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Identity, Method, MountEntry, Refusal, Reply, Route,
+    Call, Class, Context, Field, FieldKind, Identity, Method, MountEntry, Refusal, Reply, Route,
+    mounts,
 };
-use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 /// Maximum number of MFA login enforcements per namespace. Every login checks all of them.
 const ENFORCEMENTS_MAX: usize = 100;
 /// Maximum number of entries per list in an MFA login enforcement.
-const LIST_MAX: usize = 100;
+const LIST_MAX: usize = 5000;
 
 const NAME: Field = Field::new("name", FieldKind::Text, "Name of the enforcement.")
     .public()
@@ -71,6 +71,19 @@ pub(super) struct Enforcement {
 }
 
 impl Enforcement {
+    fn show(&self, ctx: &Context<'_>) -> Json {
+        let shown = json!({
+            "name": self.name,
+            "id": self.id,
+            "mfa_method_ids": self.methods,
+            "auth_method_accessors": self.accessors,
+            "auth_method_types": self.kinds,
+            "identity_group_ids": self.groups,
+            "identity_entity_ids": self.entities,
+        });
+        with_namespace(ctx, shown)
+    }
+
     /// Whether a login to an auth method needs a code.
     pub(super) fn applies(&self, mount: &MountEntry, identity: Option<&Identity>) -> bool {
         self.accessors.contains(&mount.accessor)
@@ -102,7 +115,10 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         .map(|one| one.name.clone())
         .collect();
     names.sort_unstable();
-    Reply::keys(names)
+    keys_with_info(names, |name| {
+        let found = settings.enforcements.iter().find(|one| one.name == name);
+        Ok(found.map(|found| found.show(ctx)))
+    })
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -111,22 +127,44 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         .enforcements
         .iter()
         .find(|one| one.name == call.param("name"));
-    let found = found.ok_or(Refusal::NotFound)?;
-    let namespace = if ctx.namespace == NamespaceId::ROOT {
-        "root".to_owned()
-    } else {
-        ctx.namespace.to_string()
+    Ok(Reply::json(found.ok_or(Refusal::NotFound)?.show(ctx)))
+}
+
+/// Refuses conditions that no login can meet: a typing mistake would leave logins without MFA.
+fn check_conditions(ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
+    let given = |field| call.fields.texts(field).unwrap_or_default();
+    let refuse = |field, what| {
+        Err(Refusal::field(
+            field,
+            &format!("contains an unknown {what}"),
+        ))
     };
-    Ok(Reply::json(json!({
-        "name": found.name,
-        "id": found.id,
-        "namespace_id": namespace,
-        "mfa_method_ids": found.methods,
-        "auth_method_accessors": found.accessors,
-        "auth_method_types": found.kinds,
-        "identity_group_ids": found.groups,
-        "identity_entity_ids": found.entities,
-    })))
+    let mounts = mounts::all(ctx.txn, ctx.namespace)?;
+    for accessor in given("auth_method_accessors") {
+        if !mounts
+            .iter()
+            .any(|mount| mount.is_auth() && mount.accessor == *accessor)
+        {
+            return refuse("auth_method_accessors", "accessor");
+        }
+    }
+    for kind in given("auth_method_types") {
+        if kind != "token" && ctx.kinds.find(Class::Auth, kind, "").is_none() {
+            return refuse("auth_method_types", "auth method type");
+        }
+    }
+    let mut store = Store::of(ctx);
+    for id in given("identity_group_ids") {
+        if !store.has::<Group>(id)? {
+            return refuse("identity_group_ids", "group");
+        }
+    }
+    for id in given("identity_entity_ids") {
+        if !store.has::<Entity>(id)? {
+            return refuse("identity_entity_ids", "entity");
+        }
+    }
+    Ok(())
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -155,6 +193,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             *target = given.to_vec();
         }
     }
+    check_conditions(ctx, call)?;
     for method in &mut changed.methods {
         let found = settings.method(method);
         let unknown = || Refusal::field("mfa_method_ids", "contains an unknown MFA method");

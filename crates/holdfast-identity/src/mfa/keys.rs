@@ -2,6 +2,7 @@
 
 use super::methods::{METHOD_ID, MfaMethod};
 use super::{Settings, root};
+use crate::store::{Entity, Store};
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Identity, LockoutSettings, Method, Refusal, Reply, Route,
@@ -196,8 +197,8 @@ fn admin_destroy(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let method = method(ctx.txn, ctx.namespace, call)?;
     let entity = call.fields.text("entity_id").unwrap_or_default();
     let key = of_method(ctx.namespace, &method.id).with(entity);
-    if !ctx.txn.contains(&key)? {
-        let text = "is not the id of an entity with a key for this method";
+    if Store::of(ctx).get::<Entity>(entity)?.is_none() {
+        let text = "is not the id of an entity";
         return Err(Refusal::field("entity_id", text));
     }
     ctx.txn.delete(&key)?;

@@ -1,6 +1,6 @@
 //! MFA methods: settings of the TOTP keys that are created for entities.
 
-use super::{ATTEMPTS, Settings, keys};
+use super::{ATTEMPTS, Settings, keys, with_namespace};
 use crate::input::public;
 use crate::store::new_id;
 use holdfast_barrier::Txn;
@@ -84,13 +84,13 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "mfa/method/totp",
-        "Lists the TOTP methods, or creates one. Changes apply to new keys.",
+        "Lists the TOTP methods, creates one, or replaces the one with this name. Changes apply to new keys.",
         &SETTINGS,
         &[Method::list(list), Method::write(create)],
     ),
     Route::new(
         "mfa/method/totp/{method_id}",
-        "A TOTP method. Changes apply to new keys.",
+        "A TOTP method. A write replaces all settings except the name. Changes apply to new keys.",
         &SETTINGS_BY_ID,
         &[
             Method::read(read),
@@ -166,15 +166,21 @@ impl MfaMethod {
             let Some(text) = fields.text(name) else {
                 continue;
             };
-            if text.len() > TEXT_BYTES_MAX || text.contains([':', ',']) {
-                let what =
-                    format!("must have at most {TEXT_BYTES_MAX} bytes, without \":\" and \",\"");
+            if text.len() > TEXT_BYTES_MAX {
+                let what = format!("must have at most {TEXT_BYTES_MAX} bytes");
                 return Err(Refusal::field(name, &what));
             }
             text.trim().clone_into(target);
         }
+        // They separate the parts of the header `X-Vault-MFA`.
+        if self.name.contains([':', ',']) {
+            return Err(Refusal::field(
+                "method_name",
+                "must not contain \":\" or \",\"",
+            ));
+        }
         if self.issuer.is_empty() {
-            return Err(Refusal::field("issuer", "is required"));
+            return Err(Refusal::field("issuer", "is required (issuer must be set)"));
         }
         if let Some(period) = fields.duration("period") {
             self.period_s = period.as_secs();
@@ -218,8 +224,8 @@ impl MfaMethod {
         Ok(())
     }
 
-    fn show(&self, settings: &Settings) -> Json {
-        json!({
+    fn show(&self, ctx: &Context<'_>, settings: &Settings) -> Json {
+        let shown = json!({
             "id": self.id,
             "type": "totp",
             "name": self.name,
@@ -231,7 +237,8 @@ impl MfaMethod {
             "digits": self.digits,
             "skew": self.skew,
             "max_validation_attempts": settings.attempts(&self.id),
-        })
+        });
+        with_namespace(ctx, shown)
     }
 }
 
@@ -239,7 +246,7 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let methods = settings.methods.iter();
     let info: Object = methods
-        .map(|method| (method.id.clone(), method.show(&settings)))
+        .map(|method| (method.id.clone(), method.show(ctx, &settings)))
         .collect();
     let mut reply = Reply::keys(info.keys().cloned().collect())?;
     if let Some(data) = &mut reply.data {
@@ -252,22 +259,32 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let method = settings.method(call.param("method_id"));
     Ok(Reply::json(
-        method.ok_or(Refusal::NotFound)?.show(&settings),
+        method.ok_or(Refusal::NotFound)?.show(ctx, &settings),
     ))
 }
 
 fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let method = MfaMethod::new(new_id(ctx.txn));
-    store(ctx, call, method)
+    let settings = Settings::load(ctx.txn, ctx.namespace)?;
+    let name = call.fields.text("method_name").unwrap_or_default().trim();
+    let known = settings.method(name).filter(|known| known.name == name);
+    let id = known.map_or_else(|| new_id(ctx.txn), |known| known.id.clone());
+    store(ctx, call, MfaMethod::new(id.clone()))?;
+    Ok(Reply::json(json!({ "method_id": id })))
 }
 
 fn update(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
-    let method = settings.method(call.param("method_id")).cloned();
-    store(ctx, call, method.ok_or(Refusal::NotFound)?)
+    let known = settings.method(call.param("method_id"));
+    let known = known.ok_or(Refusal::NotFound)?;
+    let method = MfaMethod {
+        name: known.name.clone(),
+        ..MfaMethod::new(known.id.clone())
+    };
+    store(ctx, call, method)?;
+    Ok(Reply::none())
 }
 
-fn store(ctx: &mut Context<'_>, call: &Call, mut method: MfaMethod) -> Result<Reply, Refusal> {
+fn store(ctx: &mut Context<'_>, call: &Call, mut method: MfaMethod) -> Result<(), Refusal> {
     method.change(&call.fields)?;
     let mut settings = (*Settings::load(ctx.txn, ctx.namespace)?).clone();
     let id = method.id.clone();
@@ -286,8 +303,7 @@ fn store(ctx: &mut Context<'_>, call: &Call, mut method: MfaMethod) -> Result<Re
         .integer("max_validation_attempts")
         .map(u32::try_from)
     {
-        None => {}
-        Some(Ok(0 | ATTEMPTS)) => {
+        None | Some(Ok(0 | ATTEMPTS)) => {
             settings.max_validation_attempts.remove(&id);
         }
         Some(Ok(count)) => {
@@ -295,8 +311,7 @@ fn store(ctx: &mut Context<'_>, call: &Call, mut method: MfaMethod) -> Result<Re
         }
         Some(Err(_)) => return Err(Refusal::field("max_validation_attempts", "is out of range")),
     }
-    settings.store(ctx)?;
-    Ok(Reply::json(json!({ "method_id": id })))
+    Ok(settings.store(ctx)?)
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

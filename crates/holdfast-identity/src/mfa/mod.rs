@@ -105,6 +105,13 @@ pub(crate) fn follow_merge(
     Ok(())
 }
 
+/// Adds the namespace to the response about a method or an enforcement.
+fn with_namespace(ctx: &Context<'_>, mut shown: Json) -> Json {
+    shown["namespace_id"] = crate::input::namespace_text(ctx.namespace).into();
+    shown["namespace_path"] = ctx.namespace_path.into();
+    shown
+}
+
 fn root(namespace: NamespaceId) -> Name {
     Name::new(namespace, Class::Engine)
         .with(mounts::IDENTITY.to_string())

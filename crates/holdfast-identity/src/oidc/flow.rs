@@ -2,7 +2,7 @@
 //!
 //! Access tokens are signed and not stored. They only open `userinfo`, which checks the client and the entity again.
 
-use super::keys::{NAME, load_or_default, public_keys, sign_token, verify_token};
+use super::keys::{NAME, NamedKey, load_or_default, public_keys, sign_token, verify_token};
 use super::provider::{Client, Provider, Scope, client, client_name, random_text};
 use super::tokens::{ID_TOKEN, algorithms, caller, check_published, claims};
 use super::{settings, template};
@@ -216,11 +216,25 @@ pub(crate) fn delete_codes(ctx: &mut Context<'_>, client_id: &str) -> Result<(),
 }
 
 fn authorize(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let provider = provider(ctx, call)?;
+    let state = text(call, "state").unwrap_or_default();
+    Ok(new_code(ctx, call)?.with("state", state))
+}
+
+fn new_code(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let provider = match provider(ctx, call) {
+        Err(Refusal::NotFound) => {
+            return Ok(failure("invalid_request", "provider not found").reply());
+        }
+        found => found?,
+    };
     let id = text(call, "client_id").unwrap_or_default();
     let client = client(ctx, id)?.filter(|client| provider.allows(&client.id));
     let Some(client) = client else {
-        return Ok(failure("invalid_client", "the client is unknown to this provider").reply());
+        return Ok(failure(
+            "invalid_client_id",
+            "the client is unknown to this provider",
+        )
+        .reply());
     };
     let mut code = match requested(call, &client, &provider) {
         Ok(code) => code,
@@ -245,11 +259,7 @@ fn authorize(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     codes.0.push(code);
     ctx.txn.store(&name, &codes)?;
-    let mut answer = json!({ "code": given });
-    if let Some(state) = text(call, "state") {
-        answer["state"] = state.into();
-    }
-    Ok(Reply::bare(answer))
+    Ok(Reply::bare(json!({ "code": given })))
 }
 
 /// The page on which users continue must not send anybody to an address that is not the client's, not even with an error.
@@ -262,7 +272,7 @@ fn check_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::field("client_id", text));
     };
     let redirect_uri = text(call, "redirect_uri").unwrap_or_default();
-    if !client.redirect_uris.iter().any(|uri| uri == redirect_uri) {
+    if !client.redirects_to(redirect_uri) {
         let text = "is not allowed for the client";
         return Err(Refusal::field("redirect_uri", text));
     }
@@ -284,8 +294,11 @@ fn requested(call: &Call, client: &Client, provider: &Provider) -> Result<Code, 
         return Err(invalid("a parameter is too long"));
     }
     let redirect_uri = given("redirect_uri");
-    if !client.redirect_uris.iter().any(|uri| uri == redirect_uri) {
-        return Err(invalid("redirect_uri is not allowed for the client"));
+    if !client.redirects_to(redirect_uri) {
+        return Err(failure(
+            "invalid_redirect_uri",
+            "redirect_uri is not allowed for the client",
+        ));
     }
     if given("response_type") != "code" {
         let text = "response_type must be code";
@@ -293,13 +306,18 @@ fn requested(call: &Call, client: &Client, provider: &Provider) -> Result<Code, 
     }
     let scopes: BTreeSet<&str> = given("scope").split(' ').collect();
     if !scopes.contains("openid") {
-        return Err(failure("invalid_scope", "scope must contain openid"));
+        return Err(invalid("scope must contain openid"));
     }
     let challenge = match (given("code_challenge"), given("code_challenge_method")) {
         ("", _) if client.is_public() => {
             return Err(invalid("public clients must use PKCE"));
         }
         ("", _) => None,
+        (challenge, _) if !(43..=128).contains(&challenge.len()) => {
+            return Err(invalid(
+                "invalid code_challenge: it must have 43 to 128 characters",
+            ));
+        }
         (challenge, "S256") => Some((challenge.to_owned(), true)),
         (challenge, "" | "plain") => Some((challenge.to_owned(), false)),
         _ => return Err(invalid("code_challenge_method must be S256 or plain")),
@@ -319,14 +337,13 @@ fn requested(call: &Call, client: &Client, provider: &Provider) -> Result<Code, 
 
 /// The id and secret with which a client authenticates: from the header, or else from the body.
 fn credentials(call: &Call) -> Option<(String, String)> {
-    let Some(header) = text(call, "authorization") else {
+    let header = text(call, "authorization").and_then(|header| header.split_once(' '));
+    // A client that also sends its own token has that in the header.
+    let Some((_, encoded)) = header.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))
+    else {
         let secret = text(call, "client_secret").unwrap_or_default();
         return Some((text(call, "client_id")?.to_owned(), secret.to_owned()));
     };
-    let (scheme, encoded) = header.split_once(' ')?;
-    if !scheme.eq_ignore_ascii_case("basic") {
-        return None;
-    }
     let pair = String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()?;
     let (id, secret) = pair.split_once(':')?;
     // RFC 6749 encodes both like the values of a form.
@@ -352,6 +369,10 @@ fn authenticate(
 
 fn exchange(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let provider = provider(ctx, call)?;
+    let header = text(call, "authorization").filter(|header| !header.starts_with("Bearer "));
+    if header.is_none() && text(call, "client_id").is_none() {
+        return Ok(failure("invalid_request", "client_id parameter is required").reply());
+    }
     let Some(client) = authenticate(ctx, call, &provider)? else {
         let failure = Failure {
             status: 401,
@@ -385,12 +406,12 @@ fn exchange(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         _ => return Ok(refused()),
     };
     let key = load_or_default(ctx, &client.key)?;
-    if !key.is_some_and(|key| key.allows(&client.id)) {
+    let Some(key) = key.filter(|key| key.allows(&client.id)) else {
         let text = "the client's key does not allow its client_id";
         return Ok(failure("unauthorized_client", text).reply());
-    }
+    };
     let issuer = provider.issuer_url(ctx, call.param("name"))?;
-    issue(ctx, &client, &code, &identity, &issuer)
+    issue(ctx, (&client, &key), (&code, given), &identity, &issuer)
 }
 
 /// Finds a code and makes it invalid.
@@ -448,8 +469,8 @@ fn identity(
 /// Creates the ID token and the access token.
 fn issue(
     ctx: &mut Context<'_>,
-    client: &Client,
-    code: &Code,
+    (client, key): (&Client, &NamedKey),
+    (code, given): (&Code, &str),
     identity: &Identity,
     issuer: &str,
 ) -> Result<Reply, Refusal> {
@@ -461,6 +482,8 @@ fn issue(
 
     let mut id = claims(ctx, identity, issuer, (&client.id, client.id_token_ttl_s));
     id.extend(of_scopes(ctx, &code.scopes, identity)?);
+    id.insert("at_hash".to_owned(), key.half_hash(&access).into());
+    id.insert("c_hash".to_owned(), key.half_hash(given).into());
     if !code.nonce.is_empty() {
         id.insert("nonce".to_owned(), code.nonce.as_str().into());
     }
@@ -570,10 +593,10 @@ fn describe(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "id_token_signing_alg_values_supported": algorithms(),
         "response_types_supported": ["code"],
         "scopes_supported": scopes,
-        "claims_supported": ["sub"],
+        "claims_supported": [],
         "subject_types_supported": ["public"],
         "grant_types_supported": ["authorization_code"],
-        "code_challenge_methods_supported": ["S256", "plain"],
-        "token_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post", "none"],
+        "code_challenge_methods_supported": ["plain", "S256"],
+        "token_endpoint_auth_methods_supported": ["none", "client_secret_basic", "client_secret_post"],
     })))
 }

@@ -6,7 +6,7 @@
 
 use super::settings::{self, Setting, seconds, texts};
 use super::signature::{Algorithm, Generate, PublicKey, sign};
-use crate::input::{public, text};
+use crate::input::{public, quoted, text};
 use crate::store::new_id;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -24,7 +24,7 @@ const VERIFICATION_PERIODS_MAX: u64 = 10;
 /// manual rotation fails and an automatic one waits.
 const RETIRED_MAX: usize = 32;
 const DAY_S: u64 = 24 * 3600;
-/// The key that exists without being created.
+/// The key that exists without being created. Its key pairs are generated when it is first used.
 pub(crate) const DEFAULT: &str = "default";
 
 pub(crate) const NAME: Field = public("name", FieldKind::Text, "The name.").in_path();
@@ -63,7 +63,7 @@ pub(crate) static ROUTES: &[Route] = &[
             ),
         ],
         &[
-            Method::read(settings::read::<NamedKey>),
+            Method::read(read),
             Method::write(write),
             Method::delete(delete),
         ],
@@ -76,7 +76,7 @@ pub(crate) static ROUTES: &[Route] = &[
             public(
                 "verification_ttl",
                 FieldKind::Duration,
-                "A new verification TTL.",
+                "How long the previous version verifies tokens; the key's `verification_ttl` by default.",
             ),
         ],
         &[Method::write(rotate_now)],
@@ -111,7 +111,8 @@ impl Stored for NamedKey {
 impl Setting for NamedKey {
     const KIND: &'static str = "key";
     /// Maximum number of OIDC signing keys per namespace.
-    const COUNT_MAX: usize = 100;
+    const COUNT_MAX: usize = 1000;
+    const BUILTIN: Option<&'static str> = Some(DEFAULT);
 
     fn show(&self, _: bool) -> Object {
         let mut data = Object::new();
@@ -129,6 +130,13 @@ impl NamedKey {
     pub(crate) fn allows(&self, client_id: &str) -> bool {
         let mut allowed = self.allowed_client_ids.iter();
         allowed.any(|id| id == "*" || id == client_id)
+    }
+
+    /// The left half of a text's hash, for the claims `at_hash` and `c_hash`.
+    pub(crate) fn half_hash(&self, text: &str) -> String {
+        let hash = aws_lc_rs::digest::digest(self.algorithm.hash(), text.as_bytes());
+        let hash = hash.as_ref();
+        URL_SAFE_NO_PAD.encode(&hash[..hash.len() / 2])
     }
 
     /// All keys that verify tokens now.
@@ -157,12 +165,12 @@ fn generate(ctx: &mut Context<'_>, algorithm: Algorithm, number: u8) -> Result<K
     })
 }
 
-fn new_key(ctx: &mut Context<'_>, algorithm: Algorithm) -> Result<NamedKey, Refusal> {
+fn new_key(ctx: &mut Context<'_>, name: &str, algorithm: Algorithm) -> Result<NamedKey, Refusal> {
     Ok(NamedKey {
         algorithm,
         rotation_period_s: DAY_S,
         verification_ttl_s: DAY_S,
-        allowed_client_ids: Vec::new(),
+        allowed_client_ids: Vec::from_iter((name == DEFAULT).then(|| "*".to_owned())),
         current: generate(ctx, algorithm, 0)?,
         next: generate(ctx, algorithm, 1)?,
         rotated_ms: ctx.now_ms(),
@@ -179,20 +187,37 @@ pub(crate) fn load_or_default(
     if found.is_some() || name != DEFAULT {
         return Ok(found);
     }
-    let mut key = new_key(ctx, Algorithm::Rs256)?;
-    key.allowed_client_ids = vec!["*".to_owned()];
+    let key = new_key(ctx, name, Algorithm::Rs256)?;
     settings::save(ctx, name, &key)?;
     Ok(Some(Arc::new(key)))
+}
+
+fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    match settings::read::<NamedKey>(ctx, call) {
+        Err(Refusal::NotFound) if call.param("name") == DEFAULT => Ok(Reply::json(json!({
+            "algorithm": Algorithm::Rs256.name(),
+            "rotation_period": DAY_S,
+            "verification_ttl": DAY_S,
+            "allowed_client_ids": ["*"],
+        }))),
+        other => other,
+    }
+}
+
+fn algorithm(name: &str) -> Result<Algorithm, Refusal> {
+    Algorithm::parse(name).ok_or_else(|| {
+        let text = format!(
+            "unknown signing algorithm {}; must be RS256, ES256, EdDSA or similar",
+            quoted(name)
+        );
+        Refusal::field("algorithm", &text)
+    })
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let known = settings::load::<NamedKey>(ctx, name)?;
-    let given = text(call, "algorithm").map(Algorithm::parse);
-    let unknown = || Refusal::field("algorithm", "must be RS256, ES256, EdDSA or similar");
-    let given = given
-        .map(|algorithm| algorithm.ok_or_else(unknown))
-        .transpose()?;
+    let given = text(call, "algorithm").map(algorithm).transpose()?;
     let mut key = match known {
         Some(known) => {
             let mut key = (*known).clone();
@@ -200,23 +225,33 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
                 key.algorithm = algorithm;
                 let next = generate(ctx, algorithm, 1)?;
                 discard(ctx, std::mem::replace(&mut key.next, next))?;
-                rotate(ctx, &mut key)?;
+                rotate(ctx, &mut key, None)?;
             }
             key
         }
-        None => new_key(ctx, given.unwrap_or(Algorithm::Rs256))?,
+        None => new_key(ctx, name, given.unwrap_or(Algorithm::Rs256))?,
     };
     if let Some(given) = seconds(call, "rotation_period") {
         key.rotation_period_s = given;
     }
     if let Some(given) = seconds(call, "verification_ttl") {
+        if given < key.verification_ttl_s
+            && let Some(users) = super::users_of_key(ctx, name, Some(given))?
+        {
+            let text = format!(
+                "is shorter than the TTL of tokens: unable to update key because it is {users}"
+            );
+            return Err(Refusal::field("verification_ttl", &text));
+        }
         key.verification_ttl_s = given;
     }
     if let Some(given) = texts(call, "allowed_client_ids")? {
         key.allowed_client_ids = given;
     }
     if key.rotation_period_s < PERIOD_S_MIN {
-        let text = format!("must be at least {PERIOD_S_MIN} seconds");
+        let text = format!(
+            "must be at least {PERIOD_S_MIN} seconds (rotation_period must be at least one minute)"
+        );
         return Err(Refusal::field("rotation_period", &text));
     }
     check_verification(&key)?;
@@ -231,21 +266,22 @@ fn check_verification(key: &NamedKey) -> Result<(), Refusal> {
     if key.verification_ttl_s <= most {
         return Ok(());
     }
-    let text = format!("must be at most {VERIFICATION_PERIODS_MAX} times the rotation_period");
+    let text = format!(
+        "must be at most {VERIFICATION_PERIODS_MAX} times the rotation_period (verification_ttl cannot be longer than 10x rotation_period)"
+    );
     Err(Refusal::field("verification_ttl", &text))
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let Some(key) = settings::load::<NamedKey>(ctx, name)? else {
-        return Ok(Reply::none());
-    };
-    if let Some(user) = super::user_of_key(ctx, name)? {
-        return Err(Refusal::Invalid(format!("the key is used by a {user}")));
+    let known = settings::load::<NamedKey>(ctx, name)?;
+    let users = super::users_of_key(ctx, name, None)?;
+    let reply = settings::delete_unused::<NamedKey>(ctx, call, users)?;
+    if let Some(key) = known {
+        discard(ctx, key.current.clone())?;
+        discard(ctx, key.next.clone())?;
     }
-    discard(ctx, key.current.clone())?;
-    discard(ctx, key.next.clone())?;
-    settings::delete::<NamedKey>(ctx, call)
+    Ok(reply)
 }
 
 /// Deletes a private key.
@@ -255,13 +291,15 @@ fn discard(ctx: &mut Context<'_>, key: Key) -> Result<Key, Refusal> {
     Ok(key)
 }
 
-/// Makes the next key the current one. The former key only verifies.
-fn rotate(ctx: &mut Context<'_>, key: &mut NamedKey) -> Result<(), Refusal> {
+/// Makes the next key the current one. The former key only verifies, by default for the key's
+/// `verification_ttl`.
+fn rotate(ctx: &mut Context<'_>, key: &mut NamedKey, ttl_s: Option<u64>) -> Result<(), Refusal> {
     let now_ms = ctx.now_ms();
     let next = generate(ctx, key.algorithm, 0)?;
     let current = std::mem::replace(&mut key.next, next);
     let former = discard(ctx, std::mem::replace(&mut key.current, current))?;
-    let until_ms = now_ms.saturating_add(key.verification_ttl_s.saturating_mul(1000));
+    let ttl_s = ttl_s.unwrap_or(key.verification_ttl_s);
+    let until_ms = now_ms.saturating_add(ttl_s.saturating_mul(1000));
     key.retired.retain(|(_, until_ms)| *until_ms > now_ms);
     key.retired.push((former, until_ms));
     if key.retired.len() > RETIRED_MAX {
@@ -274,13 +312,13 @@ fn rotate(ctx: &mut Context<'_>, key: &mut NamedKey) -> Result<(), Refusal> {
 
 fn rotate_now(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    let known = settings::load::<NamedKey>(ctx, name)?.ok_or(Refusal::NotFound)?;
-    let mut key = (*known).clone();
-    if let Some(given) = seconds(call, "verification_ttl") {
-        key.verification_ttl_s = given;
-        check_verification(&key)?;
+    let unknown = || Refusal::Invalid(format!("no named key found at {}", quoted(name)));
+    let is_new = settings::load::<NamedKey>(ctx, name)?.is_none();
+    let mut key = (*load_or_default(ctx, name)?.ok_or_else(unknown)?).clone();
+    // Key pairs that this request generated have signed nothing.
+    if !is_new {
+        rotate(ctx, &mut key, seconds(call, "verification_ttl"))?;
     }
-    rotate(ctx, &mut key)?;
     settings::save(ctx, name, &key)?;
     Ok(Reply::none())
 }
@@ -299,7 +337,7 @@ pub(crate) fn sign_token(
     let now_ms = ctx.now_ms();
     let full = key.verifying(now_ms).count() >= 2 + RETIRED_MAX;
     if key.rotated_ms.saturating_add(period_ms) <= now_ms && !full {
-        rotate(ctx, &mut key)?;
+        rotate(ctx, &mut key, None)?;
         settings::save(ctx, name, &key)?;
     }
     let Key { id, algorithm, .. } = &key.current;

@@ -15,17 +15,20 @@ pub(crate) use tokens::ROUTES as TOKEN_ROUTES;
 
 use holdfast_contract::{Context, Refusal};
 
-/// What uses a key, if anything does.
-fn user_of_key(ctx: &mut Context<'_>, key: &str) -> Result<Option<&'static str>, Refusal> {
-    for name in settings::all::<tokens::Role>(ctx)? {
-        if settings::load::<tokens::Role>(ctx, &name)?.is_some_and(|role| role.key == key) {
-            return Ok(Some("role"));
-        }
+/// The roles or clients that use a key; with `ttl_s`, only those whose tokens live longer.
+fn users_of_key(
+    ctx: &mut Context<'_>,
+    key: &str,
+    ttl_s: Option<u64>,
+) -> Result<Option<String>, Refusal> {
+    let outlives = |own_s: u64| ttl_s.is_none_or(|ttl_s| own_s > ttl_s);
+    let roles = settings::users(ctx, |role: &tokens::Role| {
+        role.key == key && outlives(role.ttl_s)
+    })?;
+    if roles.is_some() {
+        return Ok(roles);
     }
-    for name in settings::all::<provider::Client>(ctx)? {
-        if settings::load::<provider::Client>(ctx, &name)?.is_some_and(|client| client.key == key) {
-            return Ok(Some("client"));
-        }
-    }
-    Ok(None)
+    settings::users(ctx, |client: &provider::Client| {
+        client.key == key && outlives(client.id_token_ttl_s)
+    })
 }

@@ -1,10 +1,12 @@
 //! Settings of the OIDC provider: which clients may learn what about whom.
 
 use super::keys::{DEFAULT, NAME, load_or_default};
-use super::settings::{self, Setting, seconds, texts};
+use super::settings::{self, Setting, seconds, sorted};
 use super::template;
-use super::tokens::{TEMPLATE, base_url, fix_address, is_origin, issuer_field, url_below};
-use crate::input::{AFTER, LIMIT, keys_with_info, page_of, public, text};
+use super::tokens::{
+    NEW_ISSUER, TEMPLATE, base_url, fix_address, is_origin, issuer_field, url_below,
+};
+use crate::input::{AFTER, LIMIT, keys_with_info, page_of, public, quoted, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{Name, Stored};
@@ -13,6 +15,7 @@ use holdfast_contract::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
@@ -38,7 +41,7 @@ pub(crate) static ROUTES: &[Route] = &[
         &[
             Method::read(settings::read::<Assignment>),
             Method::write(write_assignment),
-            Method::delete(settings::delete::<Assignment>),
+            Method::delete(delete_assignment),
         ],
     ),
     Route::new(
@@ -58,7 +61,7 @@ pub(crate) static ROUTES: &[Route] = &[
         &[
             Method::read(settings::read::<Scope>),
             Method::write(write_scope),
-            Method::delete(settings::delete::<Scope>),
+            Method::delete(delete_scope),
         ],
     ),
     Route::new(
@@ -214,6 +217,7 @@ impl Setting for Assignment {
     const KIND: &'static str = "assignment";
     /// Maximum number of OIDC assignments per namespace.
     const COUNT_MAX: usize = 1000;
+    const BUILTIN: Option<&'static str> = Some(ALLOW_ALL);
 
     fn show(&self, _: bool) -> Object {
         let mut data = Object::new();
@@ -222,9 +226,9 @@ impl Setting for Assignment {
         data
     }
 
-    fn builtin(name: &str) -> Option<Self> {
+    fn builtin() -> Option<Self> {
         let all = || vec!["*".to_owned()];
-        (name == ALLOW_ALL).then(|| Self {
+        Some(Self {
             entity_ids: all(),
             group_ids: all(),
         })
@@ -287,6 +291,15 @@ impl Client {
         self.secret.is_empty()
     }
 
+    /// Whether codes may be sent to an address. Native applications listen on any free port of the
+    /// loopback interface (RFC 8252, section 7.3).
+    pub(crate) fn redirects_to(&self, uri: &str) -> bool {
+        let loopback = without_loopback_port(uri);
+        let mut allowed = self.redirect_uris.iter();
+        allowed
+            .any(|own| own == uri || loopback.is_some() && without_loopback_port(own) == loopback)
+    }
+
     /// Whether an identity may use the client.
     pub(crate) fn admits(
         &self,
@@ -303,10 +316,23 @@ impl Client {
     }
 }
 
+/// Scheme, host and path of an address on the loopback interface.
+fn without_loopback_port(uri: &str) -> Option<(&str, &str, &str)> {
+    let (scheme, rest) = uri.split_once("://")?;
+    let hosts = ["127.0.0.1", "[::1]", "localhost"];
+    let host = hosts.into_iter().find(|host| rest.starts_with(host))?;
+    let rest = &rest[host.len()..];
+    let (port, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let is_port = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_digit());
+    let is_valid = port.is_empty() || port.strip_prefix(':').is_some_and(is_port);
+    is_valid.then_some((scheme, host, path))
+}
+
 impl Setting for Provider {
     const KIND: &'static str = "provider";
     /// Maximum number of OIDC providers per namespace.
     const COUNT_MAX: usize = 1000;
+    const BUILTIN: Option<&'static str> = Some(DEFAULT);
 
     fn show(&self, _: bool) -> Object {
         let mut data = Object::new();
@@ -317,8 +343,8 @@ impl Setting for Provider {
         data
     }
 
-    fn builtin(name: &str) -> Option<Self> {
-        (name == DEFAULT).then(|| Self {
+    fn builtin() -> Option<Self> {
+        Some(Self {
             allowed_client_ids: vec!["*".to_owned()],
             ..Self::default()
         })
@@ -366,20 +392,32 @@ fn write_assignment(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     }
     let known = settings::load::<Assignment>(ctx, name)?;
     let mut assignment = known.map_or_else(Assignment::default, |known| (*known).clone());
-    if let Some(ids) = texts(call, "entity_ids")? {
+    if let Some(ids) = sorted(call, "entity_ids")? {
         assignment.entity_ids = ids;
     }
-    if let Some(ids) = texts(call, "group_ids")? {
+    if let Some(ids) = sorted(call, "group_ids")? {
         assignment.group_ids = ids;
     }
     settings::save(ctx, name, &assignment)?;
     Ok(Reply::none())
 }
 
+fn delete_assignment(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let name = call.param("name").to_owned();
+    let users = settings::users(ctx, |client: &Client| client.assignments.contains(&name))?;
+    settings::delete_unused::<Assignment>(ctx, call, users)
+}
+
+fn delete_scope(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let name = call.param("name").to_owned();
+    let users = settings::users(ctx, |provider: &Provider| provider.scopes.contains(&name))?;
+    settings::delete_unused::<Scope>(ctx, call, users)
+}
+
 fn write_scope(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     if name == "openid" || name.contains(' ') {
-        let text = "must not be openid, which always exists, and must not contain spaces";
+        let text = "must not be openid, which always exists, and must not contain spaces (the \"openid\" scope name is reserved)";
         return Err(Refusal::field("name", text));
     }
     let known = settings::load::<Scope>(ctx, name)?;
@@ -426,7 +464,10 @@ fn new_client(ctx: &mut Context<'_>, call: &Call) -> Result<Client, Refusal> {
     };
     let key = text(call, "key").unwrap_or(DEFAULT);
     if load_or_default(ctx, key)?.is_none() {
-        return Err(Refusal::field("key", "does not exist"));
+        return Err(Refusal::field(
+            "key",
+            &format!("key {} does not exist", quoted(key)),
+        ));
     }
     let client = Client {
         id: random_text(ctx, 32),
@@ -457,16 +498,18 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             } else {
                 "confidential"
             };
-            let differs = |field, own| text(call, field).is_some_and(|given| given != own);
-            if differs("key", known.key.as_str()) || differs("client_type", kind) {
-                let text = "key and client_type cannot be changed";
-                return Err(Refusal::Invalid(text.to_owned()));
+            for (field, own) in [("key", known.key.as_str()), ("client_type", kind)] {
+                if text(call, field).is_some_and(|given| given != own) {
+                    return Err(Refusal::Invalid(format!(
+                        "key and client_type cannot be changed: {field} modification is not allowed"
+                    )));
+                }
             }
             (*known).clone()
         }
         None => new_client(ctx, call)?,
     };
-    if let Some(uris) = texts(call, "redirect_uris")? {
+    if let Some(uris) = sorted(call, "redirect_uris")? {
         // Applications can have schemes of their own. These would run in the browser.
         let runs = |uri: &String| {
             let scheme = uri.split(':').next().unwrap_or_default().trim();
@@ -478,7 +521,8 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
         client.redirect_uris = uris;
     }
-    if let Some(assignments) = texts(call, "assignments")? {
+    if let Some(assignments) = sorted(call, "assignments")? {
+        settings::check_known::<Assignment>(ctx, "assignments", &assignments)?;
         client.assignments = assignments;
     }
     if let Some(ttl_s) = seconds(call, "id_token_ttl") {
@@ -489,7 +533,7 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let key = load_or_default(ctx, &client.key)?;
     if key.is_some_and(|key| client.id_token_ttl_s > key.verification_ttl_s) {
-        let text = "is longer than the key's verification_ttl";
+        let text = "is longer than the key's verification_ttl (a client's id_token_ttl cannot be greater than the verification_ttl of the key it references)";
         return Err(Refusal::field("id_token_ttl", text));
     }
     settings::save(ctx, name, &client)?;
@@ -544,17 +588,58 @@ fn write_provider(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
     } else if let Some(issuer) = issuer_field(call)? {
         provider.issuer = issuer;
     }
-    if let Some(ids) = texts(call, "allowed_client_ids")? {
+    if let Some(ids) = sorted(call, "allowed_client_ids")? {
         provider.allowed_client_ids = ids;
     }
-    if let Some(scopes) = texts(call, "scopes_supported")? {
-        for scope in &scopes {
-            if settings::load::<Scope>(ctx, scope)?.is_none() {
-                return Err(Refusal::field("scopes_supported", "names an unknown scope"));
-            }
-        }
+    if let Some(scopes) = sorted(call, "scopes_supported")? {
+        settings::check_known::<Scope>(ctx, "scopes_supported", &scopes)?;
         provider.scopes = scopes;
     }
     settings::save(ctx, name, &provider)?;
-    Ok(Reply::none())
+    let mut reply = Reply::none();
+    if text(call, "issuer").is_some() {
+        reply = reply.warn(NEW_ISSUER);
+    }
+    reply.warnings.extend(conflict(ctx, &provider.scopes)?);
+    Ok(reply)
+}
+
+/// A warning if two scopes set the same claim.
+fn conflict(ctx: &mut Context<'_>, scopes: &[String]) -> Result<Option<String>, Refusal> {
+    let mut owners = BTreeMap::new();
+    for name in scopes {
+        let Some(scope) = settings::load::<Scope>(ctx, name)? else {
+            continue;
+        };
+        for claim in template::claim_names(&scope.template) {
+            if let Some(other) = owners.insert(claim.clone(), name) {
+                return Ok(Some(format!(
+                    "The scopes {other} and {name} both set the claim {claim}. A client that requests both gets only one value."
+                )));
+            }
+        }
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_loopback_port as split;
+
+    #[test]
+    fn only_the_port_of_a_loopback_address_is_ignored() {
+        assert_eq!(
+            split("http://127.0.0.1:77/cb"),
+            Some(("http", "127.0.0.1", "/cb"))
+        );
+        assert_eq!(split("http://[::1]?a"), Some(("http", "[::1]", "?a")));
+        for uri in [
+            "http://localhost.example/cb",
+            "http://localhost:1@example/cb",
+            "http://127.0.0.10/cb",
+            "https://app:1/cb",
+        ] {
+            assert_eq!(split(uri), None, "{uri}");
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Signing keys for JSON web tokens.
 
+use aws_lc_rs::digest;
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeySize;
@@ -49,6 +50,14 @@ impl Algorithm {
     pub(crate) fn name(self) -> &'static str {
         let found = Self::ALL.iter().find(|(algorithm, _)| *algorithm == self);
         found.map_or("", |(_, name)| name)
+    }
+
+    pub(crate) const fn hash(self) -> &'static digest::Algorithm {
+        match self {
+            Self::Rs256 | Self::Es256 => &digest::SHA256,
+            Self::Rs384 | Self::Es384 => &digest::SHA384,
+            Self::Rs512 | Self::Es512 | Self::EdDsa => &digest::SHA512,
+        }
     }
 
     /// How to sign and verify with it.

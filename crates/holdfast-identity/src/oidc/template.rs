@@ -14,22 +14,17 @@ const TEMPLATE_BYTES_MAX: usize = 16 * 1024;
 /// Maximum size of the claims that templates produce per OIDC token, in bytes.
 pub(crate) const CLAIMS_BYTES_MAX: usize = 1024 * 1024;
 /// Claims that templates cannot set.
-const RESERVED: [&str; 15] = [
+const RESERVED: [&str; 10] = [
     "iss",
     "sub",
     "aud",
     "exp",
     "iat",
-    "nbf",
-    "jti",
     "nonce",
     "auth_time",
     "at_hash",
     "c_hash",
-    "azp",
-    "acr",
     "namespace",
-    "client_id",
 ];
 
 /// Checks a template and returns its text, which may be given in base 64.
@@ -48,10 +43,18 @@ pub(crate) fn check(given: &str) -> Result<String, Refusal> {
     }
     let mut bytes_left = CLAIMS_BYTES_MAX;
     let claims = render(&template, &Identity::default(), 0, &mut bytes_left)?;
-    if claims.keys().any(|name| RESERVED.contains(&name.as_str())) {
-        return Err(invalid("sets a claim that is reserved"));
+    if let Some(name) = RESERVED.iter().find(|name| claims.contains_key(**name)) {
+        let text = format!("sets a claim that is reserved: top level key \"{name}\" not allowed");
+        return Err(invalid(&text));
     }
     Ok(template)
+}
+
+/// The names of the claims that a checked template sets.
+pub(crate) fn claim_names(template: &str) -> Vec<String> {
+    let mut bytes_left = CLAIMS_BYTES_MAX;
+    let claims = render(template, &Identity::default(), 0, &mut bytes_left);
+    claims.into_iter().flatten().map(|(name, _)| name).collect()
 }
 
 /// The claims of a template. Subtracts their length from `bytes_left`, which begins at [`CLAIMS_BYTES_MAX`].
@@ -65,7 +68,7 @@ pub(crate) fn render(
         return Ok(Object::new());
     }
     let invalid = || {
-        let text = "must be a JSON object with parameters such as {{identity.entity.name}}";
+        let text = "must be a JSON object with parameters such as {{identity.entity.name}} (error parsing template)";
         Refusal::field("template", text)
     };
     let mut text = String::new();
@@ -112,6 +115,7 @@ fn value(parameter: &str, identity: &Identity, now_s: u64) -> Option<Json> {
     Some(match parameter {
         "id" => identity.id.as_str().into(),
         "name" => identity.name.as_str().into(),
+        "groups.ids" | "groups.names" if identity.groups.is_empty() => Json::Null,
         "groups.ids" => json!(identity.groups.iter().map(|of| &of.id).collect::<Vec<_>>()),
         "groups.names" => json!(
             identity

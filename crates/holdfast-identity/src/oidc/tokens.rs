@@ -4,7 +4,7 @@ use super::keys::{NAME, NamedKey, load_or_default, public_keys, sign_token, veri
 use super::settings::{self, Setting, seconds};
 use super::signature::Algorithm;
 use super::template;
-use crate::input::{namespace_text, public, text};
+use crate::input::{namespace_text, public, quoted, text};
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Identity, Method, Object, Refusal, Reply, Route,
@@ -18,6 +18,7 @@ const DAY_S: u64 = 24 * 3600;
 const TEXT_BYTES_MAX: usize = 512;
 /// The `typ` of identity tokens.
 pub(crate) const ID_TOKEN: &str = "JWT";
+pub(crate) const NEW_ISSUER: &str = "All clients must now validate tokens against this issuer.";
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -70,7 +71,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "oidc/introspect",
         "Checks whether an identity token is valid.",
         &[
-            Field::new("token", FieldKind::Text, "The token.").required(),
+            Field::new("token", FieldKind::Text, "The token."),
             public("client_id", FieldKind::Text, "The expected audience."),
         ],
         &[Method::query(introspect)],
@@ -121,7 +122,7 @@ pub(crate) struct Role {
     pub(crate) key: String,
     template: String,
     client_id: String,
-    ttl_s: u64,
+    pub(crate) ttl_s: u64,
 }
 
 impl Stored for Role {
@@ -160,12 +161,14 @@ fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let issuer = issuer_field(call)?.unwrap_or_default();
+    let Some(issuer) = issuer_field(call)? else {
+        return Ok(Reply::none());
+    };
     let name = config_name(ctx);
     let reply = if issuer.is_empty() {
         Reply::none()
     } else {
-        Reply::none().warn("All clients must now validate tokens against this issuer.")
+        Reply::none().warn(NEW_ISSUER)
     };
     ctx.txn.store(&name, &Config { issuer })?;
     let address = Address(address(ctx));
@@ -182,7 +185,8 @@ pub(crate) fn issuer_field(call: &Call) -> Result<Option<String>, Refusal> {
     if given.is_empty() || is_origin(given) {
         return Ok(Some(given.to_owned()));
     }
-    let text = "must be a URL with scheme, host and optional port, and without a path";
+    let text =
+        "must be a URL with scheme, host and optional port, and without a path (invalid issuer)";
     Err(Refusal::field("issuer", text))
 }
 
@@ -191,7 +195,7 @@ pub(crate) fn is_origin(text: &str) -> bool {
     let host = text
         .strip_prefix("https://")
         .or_else(|| text.strip_prefix("http://"));
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte);
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
     let valid = host.is_some_and(|host| !host.is_empty() && host.bytes().all(plain));
     valid && text.len() <= TEXT_BYTES_MAX
 }
@@ -274,7 +278,10 @@ fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         key.clone_into(&mut role.key);
     }
     if role.key.is_empty() {
-        return Err(Refusal::field("key", "is required"));
+        return Err(Refusal::field(
+            "key",
+            "is required (the key parameter is required)",
+        ));
     }
     if let Some(given) = call.fields.text("template") {
         role.template = template::check(given)?;
@@ -286,9 +293,10 @@ fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::field("client_id", "is too long"));
     }
     role.ttl_s = seconds(call, "ttl").unwrap_or(role.ttl_s);
-    let key = settings::load::<NamedKey>(ctx, &role.key)?;
-    if key.is_some_and(|key| role.ttl_s > key.verification_ttl_s) {
-        let text = "is longer than the key's verification_ttl";
+    let unknown = || Refusal::field("key", &format!("cannot find key {}", quoted(&role.key)));
+    let key = load_or_default(ctx, &role.key)?.ok_or_else(unknown)?;
+    if role.ttl_s > key.verification_ttl_s {
+        let text = "is longer than the key's verification_ttl (a role's token ttl cannot be longer than the verification_ttl of the key it references)";
         return Err(Refusal::field("ttl", text));
     }
     settings::save(ctx, name, &role)?;
@@ -307,10 +315,12 @@ pub(crate) fn caller<'a>(ctx: &Context<'a>) -> Option<&'a Identity> {
 
 fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let invalid = |text: &str| Refusal::Invalid(text.to_owned());
-    let role = settings::load::<Role>(ctx, call.param("name"))?.ok_or(Refusal::NotFound)?;
+    let name = call.param("name");
+    let role = settings::load::<Role>(ctx, name)?;
+    let role = role.ok_or_else(|| invalid(&format!("role {} not found", quoted(name))))?;
     let identity = caller(ctx);
     let identity =
-        identity.ok_or_else(|| invalid("the token belongs to no entity of this namespace"))?;
+        identity.ok_or_else(|| invalid("the token belongs to no entity of this namespace: no entity associated with the request's token"))?;
     let key = load_or_default(ctx, &role.key)?;
     let key = key.ok_or_else(|| invalid("the role's key does not exist"))?;
     if !key.allows(&role.client_id) {

@@ -7,6 +7,7 @@ mod device;
 pub(crate) mod fields;
 mod github;
 pub(crate) mod identity;
+mod identity_parity;
 mod identity_tokens;
 mod jwt;
 mod kubernetes;
