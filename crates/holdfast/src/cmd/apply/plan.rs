@@ -202,6 +202,9 @@ impl<'a> Planner<'a> {
         let found = found.and_then(|secret| secret.data);
         Ok(found.map(|mut owner| {
             let mut alias = fields.clone();
+            if let Some(id) = owner.get("alias").and_then(|alias| alias.get("id")) {
+                alias.insert("id".to_owned(), id.clone());
+            }
             alias.insert(
                 "canonical_id".to_owned(),
                 owner.remove("id").unwrap_or_default(),
@@ -296,8 +299,9 @@ impl<'a> Planner<'a> {
         for key in self.session.client.list(list).await? {
             let path = format!("{list}/{key}");
             let is_described = described.contains(&normal(&path));
-            let is_built_in =
-                list == "sys/policies/acl" && BUILT_IN_POLICIES.contains(&key.as_str());
+            let is_built_in = list == "sys/policies/acl"
+                && BUILT_IN_POLICIES.contains(&key.as_str())
+                || BUILT_IN_OIDC.contains(&path.as_str());
             if !is_described && !is_built_in && !key.ends_with('/') {
                 plan.changes.push(Change {
                     verb: Verb::Delete,
@@ -334,6 +338,12 @@ impl<'a> Planner<'a> {
             }
             _ => {}
         }
+        // An existing group alias is changed only by its ID.
+        if path == "identity/group-alias"
+            && let Some(mut known) = self.alias(&path, &fields).await?
+        {
+            fields.extend(known.remove_entry("id"));
+        }
         if path.starts_with("sys/policies/acl/") {
             fields.insert("cas".to_owned(), json!(change.version));
         }
@@ -343,6 +353,13 @@ impl<'a> Planner<'a> {
         Ok(true)
     }
 }
+
+/// Objects that are listed in every namespace and cannot be deleted.
+const BUILT_IN_OIDC: [&str; 3] = [
+    "identity/oidc/assignment/allow_all",
+    "identity/oidc/key/default",
+    "identity/oidc/provider/default",
+];
 
 /// Whether a list belongs to no mount that can be removed.
 fn is_builtin(list: &str) -> bool {
