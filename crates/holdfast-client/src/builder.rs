@@ -4,6 +4,7 @@ use crate::client::{Client, Shared};
 use crate::once::LastIndex;
 use crate::request::Consistency;
 use crate::send::ATTEMPT_TIME_MIN;
+use crate::server_name::ServerName;
 use crate::token::Token;
 use crate::tpm::{HandshakeKey, TpmKey};
 use base64::Engine as _;
@@ -41,6 +42,9 @@ pub enum BuildError {
     /// A Unix socket was given together with other addresses.
     #[error("the address of a Unix socket must be the only one")]
     Socket,
+    /// The TLS server name is not a DNS name, or there are several addresses.
+    #[error("a TLS server name must be a DNS name, and needs exactly one address")]
+    ServerName,
     /// The CA certificate is not PEM.
     #[error("the CA certificate is not a PEM certificate")]
     Authority,
@@ -69,6 +73,7 @@ pub struct ClientBuilder {
     ca_pem: Option<Vec<u8>>,
     client_pem: Option<Vec<u8>>,
     skip_verify: bool,
+    server_name: Option<String>,
     timeout: Duration,
     attempts: u32,
     deadline: Option<Duration>,
@@ -88,6 +93,7 @@ impl Default for ClientBuilder {
             ca_pem: None,
             client_pem: None,
             skip_verify: false,
+            server_name: None,
             timeout: Duration::from_secs(60),
             attempts: 3,
             deadline: None,
@@ -178,6 +184,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Sends this name in the TLS handshake and expects it in the server's certificate, instead of
+    /// the host of the address.
+    #[must_use]
+    pub fn tls_server_name(mut self, name: impl Into<String>) -> Self {
+        self.server_name = Some(name.into());
+        self
+    }
+
     /// Timeout of one attempt; 60 s by default.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
@@ -219,7 +233,13 @@ impl ClientBuilder {
     ///
     /// # Errors
     /// When an address or the CA certificate is not valid.
-    pub fn build(self) -> Result<Client, BuildError> {
+    pub fn build(mut self) -> Result<Client, BuildError> {
+        let server_name = self.server_name.as_deref();
+        let server_name = server_name.map(|name| ServerName::new(name, &self.addresses));
+        let server_name = server_name.transpose()?.flatten();
+        if let Some(named) = &server_name {
+            self.addresses = vec![named.address().to_owned()];
+        }
         if self.addresses.is_empty() || self.addresses.len() > ADDRESSES_MAX {
             return Err(BuildError::Addresses);
         }
@@ -243,6 +263,7 @@ impl ClientBuilder {
             ca_pem: self.ca_pem,
             client_pem: self.client_pem.map(Zeroizing::new),
             skip_verify: self.skip_verify,
+            server_name,
             timeout: self.timeout,
             connect_timeout: self.deadline.map_or(CONNECT_TIME_MAX, |time| {
                 (time / 3).clamp(ATTEMPT_TIME_MIN, CONNECT_TIME_MAX)
@@ -277,6 +298,7 @@ pub(crate) struct HttpSettings {
     ca_pem: Option<Vec<u8>>,
     client_pem: Option<Zeroizing<Vec<u8>>>,
     skip_verify: bool,
+    server_name: Option<ServerName>,
     timeout: Duration,
     /// Leaves time for other nodes.
     connect_timeout: Duration,
@@ -304,6 +326,9 @@ impl HttpSettings {
             .user_agent(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
         if let Some(socket) = &self.socket {
             http = http.unix_socket(socket.as_path());
+        }
+        if let Some(name) = &self.server_name {
+            http = http.dns_resolver(name.clone());
         }
         if let Some(pem) = &self.ca_pem {
             let authorities =

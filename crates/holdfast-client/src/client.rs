@@ -92,6 +92,24 @@ impl Client {
         }
     }
 
+    /// A client that shares the connections, but uses another namespace.
+    #[must_use]
+    pub fn with_namespace(&self, namespace: impl Into<String>) -> Self {
+        Self {
+            namespace: namespace.into(),
+            ..self.clone()
+        }
+    }
+
+    /// A client that shares the connections, but has its responses wrapped for this time.
+    #[must_use]
+    pub fn with_wrap_ttl(&self, ttl: impl Into<String>) -> Self {
+        Self {
+            wrap_ttl: ttl.into(),
+            ..self.clone()
+        }
+    }
+
     /// The token in use.
     #[must_use]
     pub const fn token_in_use(&self) -> Option<&Token> {

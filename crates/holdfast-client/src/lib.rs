@@ -36,6 +36,7 @@ mod renew;
 mod request;
 mod retry;
 mod send;
+mod server_name;
 mod sys;
 mod sys_types;
 mod token;
@@ -44,6 +45,7 @@ mod tpm;
 mod transfer;
 mod watch;
 
+pub use server_name::ServerName;
 pub use builder::{BuildError, ClientBuilder, unix_socket};
 pub use cache::Cache;
 pub use client::Client;
