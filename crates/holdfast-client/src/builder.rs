@@ -1,7 +1,9 @@
 //! Builds a client from its settings.
 
+use crate::ca_path::ca_files;
 use crate::client::{Client, Shared};
 use crate::once::LastIndex;
+use crate::preview::{Observer, Preview};
 use crate::request::Consistency;
 use crate::send::ATTEMPT_TIME_MIN;
 use crate::server_name::ServerName;
@@ -70,6 +72,8 @@ pub struct ClientBuilder {
     namespace: String,
     wrap_ttl: String,
     mfa: Vec<String>,
+    headers: Vec<(String, String)>,
+    dry_run: Option<Observer>,
     ca_pem: Option<Vec<u8>>,
     client_pem: Option<Vec<u8>>,
     skip_verify: bool,
@@ -90,6 +94,8 @@ impl Default for ClientBuilder {
             namespace: String::new(),
             wrap_ttl: String::new(),
             mfa: Vec::new(),
+            headers: Vec::new(),
+            dry_run: None,
             ca_pem: None,
             client_pem: None,
             skip_verify: false,
@@ -166,6 +172,36 @@ impl ClientBuilder {
     #[must_use]
     pub fn ca_cert(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.ca_pem = Some(pem.into());
+        self
+    }
+
+    /// Trusts the PEM certificates in a directory and its subdirectories, and no others, as
+    /// `VAULT_CAPATH` does. Files that are not text, such as Java key stores, are left out.
+    ///
+    /// # Errors
+    /// When the directory or a file cannot be read.
+    pub fn ca_path(self, directory: impl AsRef<Path>) -> std::io::Result<Self> {
+        let mut pem = String::new();
+        for file in ca_files(directory.as_ref())? {
+            let text = String::from_utf8(std::fs::read(file)?).unwrap_or_default();
+            pem.push_str(text.trim_start_matches('\u{feff}'));
+            pem.push('\n');
+        }
+        Ok(self.ca_cert(pem))
+    }
+
+    /// Adds a header to every request, such as one that a reverse proxy requires.
+    #[must_use]
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.headers.push((name.into(), value.into()));
+        self
+    }
+
+    /// Passes each request to `observer` instead of sending it; the call then fails with
+    /// [`crate::CallError::InvalidRequest`]. Only [`crate::Sys::mount_of`] still reaches the server.
+    #[must_use]
+    pub fn dry_run(mut self, observer: impl Fn(Preview) + Send + Sync + 'static) -> Self {
+        self.dry_run = Some(Box::new(observer));
         self
     }
 
@@ -280,6 +316,8 @@ impl ClientBuilder {
                 deadline: self.deadline,
                 region: self.region,
                 last_index: LastIndex::default(),
+                headers: self.headers,
+                dry_run: self.dry_run,
             }),
             token: self.token,
             inline_login: inline_login.into(),
@@ -433,6 +471,22 @@ mod tests {
             Client::builder().addrs(both).build(),
             Err(BuildError::Socket)
         ));
+    }
+
+    #[test]
+    fn ca_path_joins_the_text_files_of_all_subdirectories() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("more")).unwrap();
+        for (name, bytes) in [
+            ("a", &b"\xef\xbb\xbfA"[..]),
+            ("more/b", b"B"),
+            ("z", b"\xfe"),
+        ] {
+            std::fs::write(dir.path().join(name), bytes).unwrap();
+        }
+        let builder = Client::builder().ca_path(dir.path()).unwrap();
+        assert_eq!(builder.ca_pem.unwrap(), b"A\nB\n\n");
+        assert!(Client::builder().ca_path(dir.path().join("none")).is_err());
     }
 
     #[test]

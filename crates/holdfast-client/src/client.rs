@@ -6,6 +6,7 @@ use crate::error::CallError;
 use crate::kv1::Kv1;
 use crate::kv2::Kv2;
 use crate::once::LastIndex;
+use crate::preview::Observer;
 use crate::request::{Consistency, Request};
 use crate::sys::Sys;
 use crate::token::Token;
@@ -33,6 +34,9 @@ pub(crate) struct Shared {
     /// Region of the nodes to prefer; empty for none.
     pub(crate) region: String,
     pub(crate) last_index: LastIndex,
+    /// Further headers of every request.
+    pub(crate) headers: Vec<(String, String)>,
+    pub(crate) dry_run: Option<Observer>,
 }
 
 impl Shared {

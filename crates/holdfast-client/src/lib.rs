@@ -24,6 +24,7 @@
 //! - One redirect is followed, never from TLS to plain HTTP.
 
 mod builder;
+mod ca_path;
 mod cache;
 mod client;
 mod discover;
@@ -32,6 +33,7 @@ mod error;
 mod kv1;
 mod kv2;
 mod once;
+mod preview;
 mod renew;
 mod request;
 mod retry;
@@ -45,16 +47,18 @@ mod tpm;
 mod transfer;
 mod watch;
 
-pub use server_name::ServerName;
 pub use builder::{BuildError, ClientBuilder, unix_socket};
+pub use ca_path::ca_files;
 pub use cache::Cache;
 pub use client::Client;
 pub use envelope::{Auth, Response, Secret};
 pub use error::{CallError, ServerRefusal};
 pub use kv1::Kv1;
 pub use kv2::{Kv2, Version, VersionMetadata};
+pub use preview::Preview;
 pub use renew::Renewal;
 pub use request::{Consistency, Request};
+pub use server_name::ServerName;
 pub use sys::Sys;
 pub use sys_types::{Health, Initialized, Leader, Member, Mount, SealStatus};
 pub use token::Token;

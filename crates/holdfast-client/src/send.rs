@@ -4,6 +4,7 @@ use crate::client::Client;
 use crate::envelope::Response;
 use crate::error::{CallError, ServerRefusal};
 use crate::once::new_key;
+use crate::preview::intercept;
 use crate::request::Request;
 use crate::retry::{Tried, pause, worth_repeating};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
@@ -167,6 +168,16 @@ pub(crate) fn shown(address: &Url) -> &str {
 
 pub(crate) fn headers(client: &Client, request: &Request) -> Result<HeaderMap, CallError> {
     let mut headers = (*client.inline_login).clone();
+    for (name, value) in &client.shared.headers {
+        let header = HeaderName::try_from(name).ok();
+        let (name, value) =
+            header
+                .zip(HeaderValue::try_from(value).ok())
+                .ok_or(CallError::InvalidRequest(
+                    "a header has characters that are not allowed",
+                ))?;
+        headers.append(name, value);
+    }
     headers.insert(
         HeaderName::from_static("x-vault-request"),
         HeaderValue::from_static("true"),
@@ -202,6 +213,8 @@ pub(crate) fn headers(client: &Client, request: &Request) -> Result<HeaderMap, C
             .map_err(|_| CallError::InvalidRequest("the consistency"))?;
         headers.insert(HeaderName::from_static("x-holdfast-consistency"), value);
     }
+    // Every kind of request passes here before it is sent.
+    intercept(client, request, &headers)?;
     Ok(headers)
 }
 

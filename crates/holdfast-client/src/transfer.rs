@@ -110,7 +110,15 @@ impl Client {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn download(&self, path: &str) -> Result<Download, CallError> {
-        let (answer, address) = self.transfer(&Request::get(path), None).await?;
+        self.download_with(&Request::get(path)).await
+    }
+
+    /// Like [`Self::download`], for a read with query parameters.
+    ///
+    /// # Errors
+    /// When the server refuses or cannot be reached.
+    pub async fn download_with(&self, request: &Request) -> Result<Download, CallError> {
+        let (answer, address) = self.transfer(request, None).await?;
         if answer.status().is_success() {
             return Ok(Download { answer, address });
         }
@@ -150,7 +158,10 @@ impl Client {
         loop {
             let address = addresses.get((first + at) % addresses.len());
             let address = address.ok_or(CallError::InvalidRequest("no address"))?;
-            let url = url(address, &path);
+            let mut url = url(address, &path);
+            if !request.query.is_empty() {
+                url.query_pairs_mut().extend_pairs(&request.query);
+            }
             let mut sent = self.shared.http.request(request.method.clone(), url);
             sent = sent.headers(headers.clone()).timeout(TRANSFER_TIME);
             if let Some(body) = body.take() {
