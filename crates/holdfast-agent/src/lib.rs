@@ -40,6 +40,7 @@ mod variable_names;
 mod writer;
 
 pub use agent::agent;
+pub use auth::aws::aws_login;
 #[cfg(feature = "fuzzing")]
 pub use broker::fuzz;
 pub use broker::{BrokerOptions, Credential, Protocol, broker};

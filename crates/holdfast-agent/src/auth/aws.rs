@@ -13,6 +13,14 @@ use zeroize::Zeroizing;
 
 const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
+/// The fields of a login with the credentials in the environment, for `holdfast login`.
+///
+/// # Errors
+/// When there are no credentials.
+pub fn aws_login(role: &str, region: &str, header_value: Option<&str>) -> Result<Json, Error> {
+    login(role, region, header_value, None)
+}
+
 /// The fields of a login.
 pub(super) fn login(
     role: &str,

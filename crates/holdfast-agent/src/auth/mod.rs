@@ -1,6 +1,6 @@
 //! Logs in, with credentials that are read from files at each login.
 
-mod aws;
+pub(crate) mod aws;
 mod keeper;
 
 use crate::config::{AutoAuth, Method};
