@@ -1,6 +1,9 @@
 //! The command line: global flags, exit codes, and support for Vault's single-dash flags.
 
 use crate::cmd::Command;
+use crate::output::{Output, print_stderr};
+use crate::vault;
+use clap::error::ErrorKind;
 use clap::{Args, FromArgMatches, Parser, ValueEnum};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -15,6 +18,8 @@ pub(crate) const EXIT_REFUSED: u8 = 2;
 pub(crate) const EXIT_FOUND: u8 = 3;
 /// Exit code of commands that left something out, such as `scan` if it found no secrets but could not read everything.
 pub(crate) const EXIT_INCOMPLETE: u8 = 4;
+/// Exit code of `vault` and `bao` for a command that does not exist.
+const EXIT_UNKNOWN: u8 = 127;
 
 /// Secrets manager for fleets of services: server, operator and client in one.
 #[derive(Parser)]
@@ -60,6 +65,12 @@ pub(crate) struct Global {
     /// CA certificate (PEM) with which to verify the server.
     #[arg(long, alias = "ca_cert", global = true, value_name = "FILE")]
     pub(crate) ca_cert: Option<PathBuf>,
+    /// Directory of CA certificates (PEM), in place of --ca-cert.
+    #[arg(long, global = true, value_name = "DIR")]
+    ca_path: Option<PathBuf>,
+    /// Name that the server's certificate must have, if it is not the host in --addr.
+    #[arg(long, global = true, value_name = "NAME")]
+    pub(crate) tls_server_name: Option<String>,
     /// Client certificate (PEM) for mutual TLS and the cert auth method.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) client_cert: Option<PathBuf>,
@@ -69,19 +80,35 @@ pub(crate) struct Global {
     /// Skip TLS verification. An attacker on the network can then read and modify all traffic.
     #[arg(long, alias = "tls-skip-verify", global = true)]
     pub(crate) skip_verify: bool,
+    /// Verify TLS whatever the environment says, for `vault -tls-skip-verify=false`.
+    #[arg(long, global = true, hide = true)]
+    no_skip_verify: bool,
+    /// URL of an agent, in place of --addr.
+    #[arg(long, global = true, hide = true, value_name = "URL")]
+    pub(crate) agent_address: Option<String>,
+    /// HTTP header to send with each request. Can be repeated.
+    #[arg(long, global = true, value_name = "NAME=VALUE")]
+    pub(crate) request_header: Vec<String>,
+    /// Print the request as a curl command instead of sending it. The token is not printed.
+    #[arg(long, global = true)]
+    pub(crate) output_curl_string: bool,
     /// Print the output as JSON.
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// Output format; `json` is the same as --json.
-    #[arg(long, global = true, hide = true, value_name = "FORMAT")]
+    /// Output format. `json` is the same as --json; `raw` is the body of the response to `read`.
+    #[arg(long, global = true, ignore_case = true, value_name = "FORMAT")]
     pub(crate) format: Option<Format>,
 }
 
 /// Output formats, as Vault's CLI names them.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
+    #[value(alias = "pretty")]
     Table,
     Json,
+    #[value(alias = "yml")]
+    Yaml,
+    Raw,
 }
 
 impl Global {
@@ -95,11 +122,16 @@ impl Global {
         self.token = self.token.or_else(|| variable("TOKEN"));
         self.namespace = self.namespace.or_else(|| variable("NAMESPACE"));
         self.wrap_ttl = self.wrap_ttl.or_else(|| variable("WRAP_TTL"));
-        self.ca_cert = self.ca_cert.or_else(|| file("CACERT"));
+        // From here on, `ca_cert` can be a directory.
+        self.ca_cert = (self.ca_cert.or(self.ca_path.take()))
+            .or_else(|| file("CACERT"))
+            .or_else(|| file("CAPATH"));
+        self.tls_server_name = self.tls_server_name.or_else(|| variable("TLS_SERVER_NAME"));
         self.client_cert = self.client_cert.or_else(|| file("CLIENT_CERT"));
         self.client_key = self.client_key.or_else(|| file("CLIENT_KEY"));
         let skip_verify = variable("SKIP_VERIFY").unwrap_or_default();
         self.skip_verify |= matches!(&*skip_verify.to_ascii_lowercase(), "1" | "t" | "true");
+        self.skip_verify &= !self.no_skip_verify;
         self
     }
 
@@ -107,20 +139,59 @@ impl Global {
     pub(crate) fn wants_json(&self) -> bool {
         self.json || self.format == Some(Format::Json)
     }
+
+    pub(crate) fn output(&self) -> Output {
+        match self.format {
+            Some(format) if !self.json => Output::of(format),
+            _ => Output::new(self.json),
+        }
+    }
+}
+
+impl Cli {
+    /// Takes the output format from the environment, and refuses flags that the command would ignore.
+    fn completed(mut self) -> Result<Self, &'static str> {
+        let global = &mut self.global;
+        if self.command.is_service() && global.output_curl_string {
+            return Err("--output-curl-string works only with commands that send one request");
+        }
+        // The format of a service is that of its log.
+        if global.format.is_none() && !global.json && !self.command.is_service() {
+            let name = crate::session::variable(&|name| std::env::var(name).ok(), "FORMAT");
+            global.format = (name.map(|name| Format::from_str(&name, true)).transpose())
+                .map_err(|_| "HOLDFAST_FORMAT or VAULT_FORMAT must be table, json, yaml or raw")?;
+        }
+        if global.format == Some(Format::Raw) && !matches!(self.command, Command::Read(_)) {
+            return Err("only `read` supports the format raw");
+        }
+        Ok(self)
+    }
 }
 
 /// Parses the command line. Prints help, the version or a usage error itself, and then returns the exit code.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> {
-    let matches = crate::help::command().try_get_matches_from(with_double_dashes(args));
+    let command = crate::help::command().args_override_self(vault::is_link());
+    let args = match vault::is_link() {
+        true => vault::args::translated(&command, args.into_iter().collect()),
+        false => with_double_dashes(args),
+    };
+    let is_known = args
+        .get(1)
+        .is_some_and(|name| command.find_subcommand(name).is_some());
+    let matches = command.try_get_matches_from(args);
     let cli = matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches));
-    cli.map_err(|message| {
+    let cli = cli.map_err(|message| {
         // The exit code is the same if printing fails.
         drop(message.print());
-        if message.use_stderr() {
-            ExitCode::from(EXIT_LOCAL)
-        } else {
-            ExitCode::SUCCESS
-        }
+        ExitCode::from(match message.kind() {
+            ErrorKind::InvalidSubcommand if vault::is_link() && !is_known => EXIT_UNKNOWN,
+            _ if message.use_stderr() => EXIT_LOCAL,
+            _ => 0,
+        })
+    })?;
+    cli.completed().map_err(|text| {
+        print_stderr(&format!("error: {text}"));
+        ExitCode::from(EXIT_LOCAL)
     })
 }
 

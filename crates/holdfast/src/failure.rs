@@ -1,6 +1,7 @@
 //! Errors of commands: what went wrong, what to do next, and the exit code.
 
 use crate::cli::{EXIT_LOCAL, EXIT_REFUSED};
+use crate::vault;
 use holdfast_client::{BuildError, CallError, ServerRefusal};
 use serde_json::Value as Json;
 use std::error::Error;
@@ -72,20 +73,22 @@ const REPEATED: &str = "Check whether the change was made before you repeat the 
 
 impl From<CallError> for Failure {
     fn from(error: CallError) -> Self {
-        match error {
+        let failure = match error {
             CallError::Refused(refusal) => refused(*refusal),
             CallError::Unreachable { ref addresses, .. } => {
                 let text = chain(&error);
                 if text.contains("invalid HTTP version") {
                     let addresses = addresses.replace("http://", "https://");
-                    return Self::local(format!("this server speaks HTTPS: use {addresses}"));
+                    Self::local(format!("this server speaks HTTPS: use {addresses}"))
+                } else {
+                    let hint = connection_hint(&text);
+                    Self::local(text).with_hint(hint)
                 }
-                let hint = connection_hint(&text);
-                Self::local(text).with_hint(hint)
             }
             CallError::NoAnswer { .. } => Self::local(chain(&error)).with_hint(REPEATED),
             other => Self::local(chain(&other)),
-        }
+        };
+        vault::exits_with(EXIT_REFUSED)(failure)
     }
 }
 
@@ -105,7 +108,10 @@ pub(crate) fn is_outcome_unknown(text: &str) -> bool {
 
 fn refused(refusal: ServerRefusal) -> Failure {
     // It can repeat names that others chose. Its further lines must not pass for hints.
-    let text = refusal.to_string().replace('\n', "\n  ");
+    let text = match vault::is_link() {
+        true => vault::text::refusal(&refusal),
+        false => refusal.to_string().replace('\n', "\n  "),
+    };
     let hint = match refusal.status {
         503 if is_outcome_unknown(&text) => REPEATED,
         // `explain` asks the cluster for the cause.

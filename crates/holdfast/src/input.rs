@@ -1,12 +1,13 @@
 //! Input of commands: `key=value` arguments, files, standard input, hidden prompts. Errors never contain a value.
 
-use crate::failure::Failure;
+use crate::failure::{Failure, cannot};
 use crate::output::{print_stderr, printable};
+use crate::vault;
 use holdfast_text::{LineEnds, decode};
 use serde_json::{Map, Value as Json};
 use std::error::Error;
 use std::fs::File;
-use std::io::{IsTerminal, Write};
+use std::io::{ErrorKind, IsTerminal, Write};
 use std::path::Path;
 use zeroize::Zeroizing;
 
@@ -37,6 +38,22 @@ pub(crate) fn file_value(path: &Path) -> Result<String, Failure> {
 /// Reads a file with certificates or keys.
 pub(crate) fn pem(path: &Path) -> Result<Bytes, Failure> {
     holdfast_text::read_pem(path).map_err(|error| unreadable(&path.to_string_lossy(), &error))
+}
+
+/// Reads CA certificates from a file, or from the text files in a directory.
+pub(crate) fn authorities(path: &Path) -> Result<Vec<u8>, Failure> {
+    if !path.is_dir() {
+        return Ok(pem(path)?.to_vec());
+    }
+    let mut all = Vec::new();
+    for file in holdfast_client::ca_files(path).map_err(cannot("read", path))? {
+        match holdfast_text::read_pem(&file) {
+            // Such directories also contain binary key stores.
+            Err(error) if error.kind() == ErrorKind::InvalidData => {}
+            pem => all.extend(pem.map_err(cannot("read", &file))?.iter().chain(b"\n")),
+        }
+    }
+    Ok(all)
 }
 
 fn stdin_bytes() -> Result<Bytes, Failure> {
@@ -199,7 +216,13 @@ impl Builder<'_> {
             "-" if self.prompts => prompted(&format!("{key} (hidden): "))?.to_string(),
             "-" => {
                 let bytes = self.stdin()?;
-                without_line_break(&self.text(&bytes, STDIN)?).to_owned()
+                let text = self.text(&bytes, STDIN)?;
+                // Vault stores the final line break.
+                if vault::is_link() && self.purpose == Purpose::Data {
+                    text.to_string()
+                } else {
+                    without_line_break(&text).to_owned()
+                }
             }
             _ => match value.strip_prefix('@') {
                 Some(path) if self.purpose == Purpose::Login => file_value(Path::new(path))?,

@@ -2,6 +2,7 @@
 
 mod cli;
 mod cmd;
+mod curl;
 mod document;
 mod explain;
 mod failure;
@@ -16,6 +17,8 @@ mod response;
 mod session;
 mod signals;
 mod token_file;
+mod token_helper;
+mod vault;
 
 use std::process::ExitCode;
 

@@ -2,9 +2,13 @@
 //!
 //! Control characters are escaped here, so that stored text cannot send commands to the terminal or
 //! add rows to a table. Only data for programs (JSON, a value, a document) is written exactly, and
-//! only into a file or a pipe. Only a terminal gets shortened names.
+//! only into a file or a pipe. Only a terminal gets shortened names. As `vault`, a table is such
+//! data too, because scripts cut certificates out of it.
 
+use crate::cli::Format;
+use crate::document::to_yaml;
 use crate::failure::Failure;
+use crate::vault;
 use holdfast_sanitize::printable_json;
 pub(crate) use holdfast_sanitize::{one_line, printable};
 use serde_json::{Map, Value as Json};
@@ -19,22 +23,47 @@ const NAME_CHARS_MIN: usize = 40;
 /// Output format of a command.
 #[derive(Clone, Copy)]
 pub(crate) struct Output {
-    json: bool,
+    format: Format,
 }
 
 impl Output {
     pub(crate) const fn new(json: bool) -> Self {
-        Self { json }
+        Self::of(if json { Format::Json } else { Format::Table })
     }
 
-    /// Whether output is JSON.
+    pub(crate) const fn of(format: Format) -> Self {
+        Self { format }
+    }
+
+    /// Whether output is JSON, or the same data as YAML.
     pub(crate) const fn is_json(self) -> bool {
-        self.json
+        matches!(self.format, Format::Json | Format::Yaml)
     }
 
-    /// Prints indented JSON.
+    pub(crate) const fn is_yaml(self) -> bool {
+        matches!(self.format, Format::Yaml)
+    }
+
+    pub(crate) const fn is_raw(self) -> bool {
+        matches!(self.format, Format::Raw)
+    }
+
+    /// Prints indented JSON, or YAML.
     pub(crate) fn json(self, value: &Json) -> Result<(), Failure> {
-        write_data(&format!("{value:#}\n"), printable_json)
+        match (self.is_yaml(), vault::is_link()) {
+            (true, true) => write_data(&to_yaml(&vault::text::sorted(value)), printable),
+            (true, false) => write_data(&to_yaml(value), printable),
+            (false, true) => write_data(&(vault::text::json(value) + "\n"), printable_json),
+            (false, false) => write_data(&format!("{value:#}\n"), printable_json),
+        }
+    }
+
+    /// Prints bytes exactly, unless a terminal gets them.
+    pub(crate) fn bytes(self, bytes: &[u8]) -> Result<(), Failure> {
+        if std::io::stdout().is_terminal() {
+            return write_out(&printable_file(&String::from_utf8_lossy(bytes)));
+        }
+        write_bytes(bytes)
     }
 
     /// Prints JSON on one line.
@@ -69,11 +98,36 @@ impl Output {
 
     /// Prints a confirmation; nothing with `--json`.
     pub(crate) fn done(self, text: &str) -> Result<(), Failure> {
-        if self.json { Ok(()) } else { self.line(text) }
+        if self.is_json() {
+            Ok(())
+        } else {
+            self.line(text)
+        }
+    }
+
+    /// Like [`Self::done`]. As `vault`, prints Vault's confirmation, which appears in every format.
+    pub(crate) fn success(self, text: &str, of_vault: &str) -> Result<(), Failure> {
+        if vault::is_link() {
+            return self.line(&format!("Success! {of_vault}"));
+        }
+        self.done(text)
+    }
+
+    /// Like [`Self::success`], for writes and deletes of data, which Vault confirms only in tables.
+    pub(crate) fn changed(self, text: &str, of_vault: &str) -> Result<(), Failure> {
+        if self.is_json() {
+            return Ok(());
+        }
+        self.success(text, of_vault)
     }
 
     /// Prints rows below headings.
     pub(crate) fn table(self, headings: &[&str], rows: &[Vec<String>]) -> Result<(), Failure> {
+        if vault::is_link() {
+            let titles = headings.iter().map(|title| (*title).to_owned()).collect();
+            let rows = [&[titles, underlines(headings)], rows].concat();
+            return self.document(&vault::text::columns(&rows));
+        }
         write_out(&table(headings, rows, terminal_width()))
     }
 
@@ -192,8 +246,12 @@ fn columns(text: &str) -> usize {
 }
 
 fn write_out(text: &str) -> Result<(), Failure> {
+    write_bytes(text.as_bytes())
+}
+
+fn write_bytes(bytes: &[u8]) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
-    out.write_all(text.as_bytes())
+    out.write_all(bytes)
         .and_then(|()| out.flush())
         .map_err(|error| {
             // `| head` closes the pipe early, which needs no message.

@@ -5,12 +5,15 @@ use crate::explain;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{Output, plain_text, print_stderr};
-use crate::token_file;
+use crate::{curl, token_file, vault};
 use holdfast_agent::Device;
-use holdfast_client::{Client, Request, Response, Token};
+use holdfast_client::{CallError, Client, Request, Response, Token};
 use holdfast_kubernetes::Connection;
-use serde_json::Value as Json;
+use holdfast_types::parse_duration;
+use serde_json::{Map, Value as Json};
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use zeroize::Zeroizing;
 
 const DEFAULT_ADDR: &str = "https://127.0.0.1:8200";
@@ -34,10 +37,23 @@ struct Settings {
     /// Client certificate with its key.
     client_pem: Option<Zeroizing<Vec<u8>>>,
     skip_verify: bool,
+    server_name: Option<String>,
+    headers: Map<String, Json>,
+    timeout: Option<Duration>,
+    retries: Option<u32>,
+    /// Set if requests are printed instead of being sent.
+    dry_run: Option<Arc<DryRun>>,
     /// The identity of this machine, if the command uses it.
     device: Option<Device>,
     /// Where the identity is or would be.
     device_directory: Option<PathBuf>,
+}
+
+/// The state of `--output-curl-string`.
+struct DryRun {
+    options: Vec<String>,
+    /// The command for the first request.
+    command: OnceLock<String>,
 }
 
 impl Session {
@@ -59,13 +75,13 @@ impl Session {
                 directory.into_os_string().into_string().ok()
             }
             "HOME" => None,
-            _ if name.starts_with("VAULT_") => None,
+            _ if name.starts_with("VAULT_") || name.starts_with("BAO_") => None,
             _ => std::env::var(name).ok(),
         })
     }
 
     fn open_with(global: Global, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Failure> {
-        let out = Output::new(global.wants_json());
+        let out = global.output();
         Self::new(Settings::resolve(global, env)?, out)
     }
 
@@ -85,6 +101,20 @@ impl Session {
             ..self.settings.clone()
         };
         Self::new(settings, self.out)
+    }
+
+    /// The same user, for a response that the command itself needs.
+    pub(crate) fn without_wrapping(&self) -> Result<Self, Failure> {
+        let settings = Settings {
+            wrap_ttl: String::new(),
+            ..self.settings.clone()
+        };
+        Self::new(settings, self.out)
+    }
+
+    /// With `--output-curl-string`, the request that was not sent.
+    pub(crate) fn curl_command(&self) -> Option<&String> {
+        self.settings.dry_run.as_ref()?.command.get()
     }
 
     /// The same user at each address alone.
@@ -123,7 +153,7 @@ impl Session {
     /// Logs in with the identity of this machine if there is no token. A failure is only reported, because the command may need
     /// no token.
     pub(crate) async fn log_in_as_device(&mut self) {
-        let Some(device) = &self.settings.device else {
+        let (Some(device), None) = (&self.settings.device, &self.settings.dry_run) else {
             return;
         };
         let token = match device.stored_token() {
@@ -210,11 +240,43 @@ impl Session {
     /// was done yet.
     pub(crate) async fn call(&self, request: Request) -> Result<Response, Failure> {
         let path = request.path().to_owned();
-        let wraps = path.starts_with("sys/wrapping/");
+        match self.client.call(request).await {
+            Ok(response) => self.received(&path, response),
+            Err(error) => Err(explain::missing(self, error.into(), &path).await),
+        }
+    }
+
+    /// Sends a read as Vault's CLI does: status 404 is `None`, unless it has data or warnings.
+    pub(crate) async fn find(&self, request: Request) -> Result<Option<Response>, Failure> {
+        let path = request.path().to_owned();
         let response = match self.client.call(request).await {
-            Ok(response) => response,
-            Err(error) => return Err(explain::missing(self, error.into(), &path).await),
+            Err(CallError::Refused(refusal)) if refusal.status == 404 => {
+                if refusal.warnings.is_empty() && refusal.data().is_none_or(Map::is_empty) {
+                    return Ok(None);
+                }
+                Response {
+                    status: refusal.status,
+                    index: None,
+                    body: refusal.body,
+                    text: None,
+                }
+            }
+            Ok(response) if response.status == 204 => return Ok(None),
+            answer => answer?,
         };
+        self.received(&path, response).map(Some)
+    }
+
+    /// Sends a read that must find something.
+    pub(crate) async fn read(&self, request: Request) -> Result<Response, Failure> {
+        if !vault::is_link() {
+            return self.call(request).await;
+        }
+        let missing = vault::no_value(request.path());
+        self.find(request).await?.ok_or(missing)
+    }
+
+    fn received(&self, path: &str, response: Response) -> Result<Response, Failure> {
         let warnings = response
             .body
             .as_ref()
@@ -227,7 +289,7 @@ impl Session {
         {
             print_stderr(&format!("warning: {warning}"));
         }
-        if wraps {
+        if path.starts_with("sys/wrapping/") {
             return Ok(response);
         }
         self.accept(response)
@@ -264,12 +326,36 @@ fn waiting(response: Response) -> Failure {
     }
 }
 
-/// A variable that begins with `HOLDFAST_`, or else with `VAULT_`, unless it is empty.
+/// A variable that begins with `HOLDFAST_`, or else with `VAULT_`, unless it is empty. As `bao`,
+/// one that begins with `BAO_` comes between them.
 pub(crate) fn variable(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Option<String> {
     let value = env(&format!("HOLDFAST_{name}"));
     value
+        .or_else(|| env(&format!("BAO_{name}")).filter(|_| vault::program() == "bao"))
         .or_else(|| env(&format!("VAULT_{name}")))
         .filter(|value| !value.is_empty())
+}
+
+/// The value of a variable, if it is set. `expected` describes what `parse` accepts.
+fn parsed_variable<T, E>(
+    env: &dyn Fn(&str) -> Option<String>,
+    name: &str,
+    expected: &str,
+    parse: impl Fn(&str) -> Result<T, E>,
+) -> Result<Option<T>, Failure> {
+    let value = variable(env, name).map(|text| parse(&text)).transpose();
+    value.map_err(|_| {
+        Failure::local(format!(
+            "HOLDFAST_{name} or VAULT_{name} must be {expected}"
+        ))
+    })
+}
+
+/// The agent through which a client connects. The agent itself must ignore this variable.
+fn agent_address(global: &Global, env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
+    let is_default = global.addr.is_empty() && env("HOLDFAST_ADDR").is_none();
+    let default = variable(env, "AGENT_ADDR").filter(|_| is_default);
+    global.agent_address.clone().or(default)
 }
 
 /// A certificate with its key, unless the same file contains it.
@@ -283,8 +369,15 @@ fn client_pem(certificate: PathBuf, key: Option<PathBuf>) -> Result<Zeroizing<Ve
 }
 
 impl Settings {
-    fn resolve(global: Global, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Failure> {
+    fn resolve(mut global: Global, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Failure> {
+        if let Some(agent) = agent_address(&global, env) {
+            global.addr = vec![agent];
+        }
         let global = global.with_environment(env);
+        let dry_run = global.output_curl_string.then(|| DryRun {
+            options: curl::options(&global),
+            command: OnceLock::new(),
+        });
         let (mut addresses, ca_file) = (global.addr, global.ca_cert);
         let stored = || token_file::read(&PathBuf::from(env("HOME")?));
         let token = global.token.map(Token::new).or_else(stored);
@@ -308,8 +401,10 @@ impl Settings {
         if uses_device {
             (certificate, key) = (own.certificate, own.key);
         }
-        let ca_pem = ca_file.or(own.authority).map(|path| input::pem(&path));
-        let ca_pem = ca_pem.transpose()?.map(|pem| pem.to_vec());
+        let ca_pem = ca_file
+            .or(own.authority)
+            .map(|path| input::authorities(&path));
+        let ca_pem = ca_pem.transpose()?;
         let client_pem = certificate.map(|path| client_pem(path, key)).transpose()?;
         Ok(Self {
             addresses,
@@ -320,6 +415,11 @@ impl Settings {
             ca_pem,
             client_pem,
             skip_verify,
+            server_name: global.tls_server_name,
+            headers: input::text_pairs(&global.request_header, "--request-header")?,
+            timeout: parsed_variable(env, "CLIENT_TIMEOUT", "a duration", parse_duration)?,
+            retries: parsed_variable(env, "MAX_RETRIES", "a number", str::parse)?,
+            dry_run: dry_run.map(Arc::new),
             device: device.filter(|_| uses_device),
             device_directory,
         })
@@ -340,6 +440,24 @@ impl Settings {
         }
         if let Some(pem) = &self.client_pem {
             builder = builder.client_cert(pem.to_vec());
+        }
+        if let Some(name) = &self.server_name {
+            builder = builder.tls_server_name(name);
+        }
+        for (name, value) in &self.headers {
+            builder = builder.header(name, plain_text(value));
+        }
+        if let Some(timeout) = self.timeout.filter(|timeout| !timeout.is_zero()) {
+            builder = builder.timeout(timeout);
+        }
+        if let Some(retries) = self.retries {
+            builder = builder.attempts(retries.saturating_add(1));
+        }
+        if let Some(dry_run) = self.dry_run.clone() {
+            builder = builder.dry_run(move |request| {
+                let command = || curl::command(&dry_run.options, &request);
+                dry_run.command.get_or_init(command);
+            });
         }
         Ok(builder.build()?)
     }
@@ -385,6 +503,27 @@ mod tests {
         assert!(resolved(&[], &[("VAULT_SKIP_VERIFY", "true")]).skip_verify);
         assert!(!resolved(&[], &[("VAULT_SKIP_VERIFY", "0")]).skip_verify);
         assert_eq!(resolved(&[], &[("VAULT_NAMESPACE", "n")]).namespace, "n");
+    }
+
+    #[test]
+    fn agent_address_replaces_only_vaults_address() {
+        let env = [
+            ("VAULT_ADDR", "http://v"),
+            ("VAULT_AGENT_ADDR", "http://agent"),
+            ("HOLDFAST_ADDR", "http://h"),
+        ];
+        assert_eq!(resolved(&[], &env[..2]).addresses, ["http://agent"]);
+        assert_eq!(resolved(&[], &env).addresses, ["http://h"]);
+        let flag = ["--addr", "http://f"];
+        assert_eq!(resolved(&flag, &env[..2]).addresses, ["http://f"]);
+    }
+
+    #[test]
+    fn timeout_and_retries_come_from_the_environment() {
+        let env = [("VAULT_CLIENT_TIMEOUT", "90"), ("VAULT_MAX_RETRIES", "0")];
+        let settings = resolved(&[], &env);
+        assert_eq!(settings.timeout, Some(Duration::from_secs(90)));
+        assert_eq!(settings.retries, Some(0));
     }
 
     #[test]

@@ -1,8 +1,11 @@
-//! The token stored between commands: `~/.holdfast-token`, mode 0600. Vault's `~/.vault-token` is read but never written.
+//! The token stored between commands, with mode 0600. `holdfast` writes `~/.holdfast-token`, and
+//! only reads Vault's token helper and `~/.vault-token`. As `vault` or `bao`, it uses only those.
 
 use crate::failure::{Failure, cannot};
 use crate::new_file::replace;
 use crate::output::print_stderr;
+use crate::token_helper::TokenHelper;
+use crate::vault;
 use holdfast_client::Token;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -14,7 +17,32 @@ const BYTES_MAX: u64 = 64 * 1024;
 
 /// Reads the stored token, if there is one.
 pub(crate) fn read(home: &Path) -> Option<Token> {
-    read_own(home).or_else(|| token_in(&home.join(VAULT_FILE)))
+    let file = || token_in(&home.join(VAULT_FILE));
+    if vault::is_link() {
+        return from_helper(home).unwrap_or_else(file);
+    }
+    read_own(home)
+        .or_else(|| from_helper(home).flatten())
+        .or_else(file)
+}
+
+/// The token of the helper; `None` without a helper. A failure causes only a warning, because the
+/// command may need no token.
+fn from_helper(home: &Path) -> Option<Option<Token>> {
+    let token = TokenHelper::configured(home)
+        .transpose()?
+        .and_then(|helper| helper.get())
+        .inspect_err(|failure| print_stderr(&format!("warning: {}", failure.text)));
+    Some(token.ok().filter(|token| !token.is_empty()))
+}
+
+/// Reads the token that `login` has stored under the program's current name.
+pub(crate) fn read_login(home: &Path) -> Option<Token> {
+    if vault::is_link() {
+        read(home)
+    } else {
+        read_own(home)
+    }
 }
 
 /// Reads the token that `holdfast login` has stored.
@@ -37,9 +65,37 @@ fn token_in(path: &Path) -> Option<Token> {
 
 /// Stores a token. Replaces the file atomically; only its owner can read it, whatever mode the old file had.
 pub(crate) fn write(home: &Path, token: &Token) -> Result<PathBuf, Failure> {
-    let path = home.join(HOLDFAST_FILE);
+    if let Some(helper) = helper_of_login(home)? {
+        return helper.store(token);
+    }
+    let path = file_of_login(home);
     replace(&path, token.expose()).map_err(cannot("write", &path))?;
     Ok(path)
+}
+
+/// Deletes the token that [`write`] has stored.
+pub(crate) fn erase(home: &Path) -> Result<(), Failure> {
+    if let Some(helper) = helper_of_login(home)? {
+        return helper.erase();
+    }
+    let path = file_of_login(home);
+    std::fs::remove_file(&path).map_err(cannot("delete", &path))
+}
+
+fn helper_of_login(home: &Path) -> Result<Option<TokenHelper>, Failure> {
+    if vault::is_link() {
+        TokenHelper::configured(home)
+    } else {
+        Ok(None)
+    }
+}
+
+fn file_of_login(home: &Path) -> PathBuf {
+    home.join(if vault::is_link() {
+        VAULT_FILE
+    } else {
+        HOLDFAST_FILE
+    })
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::paths::{self};
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::vault;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
@@ -34,11 +35,14 @@ pub(crate) struct Revoke {
     #[arg(long)]
     prefix: bool,
     /// Delete the leases without revoking their credentials, for systems that no longer exist.
-    #[arg(long, requires = "prefix")]
+    #[arg(long, short, requires = "prefix")]
     force: bool,
     /// Delete only the leases of disabled engines, if another engine is now mounted at the path.
     #[arg(long, requires = "force")]
     removed: bool,
+    /// For compatibility with Vault: the command always waits for the revocation.
+    #[arg(long, hide = true)]
+    sync: bool,
 }
 
 impl Lease {
@@ -62,6 +66,9 @@ impl Lease {
                 }
                 let response = session.call(Request::post(&path, body)).await?;
                 let count = response.data().and_then(|data| data.get("lease_count"));
+                if vault::is_link() {
+                    return session.out.line(&revoke.result_of_vault());
+                }
                 session
                     .out
                     .done(&revoke.result(count.and_then(Json::as_u64)))
@@ -87,6 +94,16 @@ impl Revoke {
                 };
                 (format!("sys/leases/revoke-force/{prefix}"), body)
             }
+        }
+    }
+
+    fn result_of_vault(&self) -> String {
+        let id = &self.id;
+        match (self.force, self.sync, self.prefix) {
+            (true, ..) => format!("Success! Force revoked any leases with prefix: {id}"),
+            (_, true, true) => format!("Success! Revoked any leases with prefix: {id}"),
+            (_, true, false) => format!("Success! Revoked lease: {id}"),
+            _ => "All revocation operations queued successfully!".to_owned(),
         }
     }
 
@@ -120,6 +137,7 @@ mod tests {
                 prefix,
                 force,
                 removed,
+                sync: false,
             };
             revoke.route()
         };
@@ -142,6 +160,7 @@ mod tests {
                 prefix: true,
                 force,
                 removed: false,
+                sync: false,
             };
             revoke.result(count)
         };

@@ -6,8 +6,10 @@ use super::status::add_labelled;
 use crate::cli::EXIT_REFUSED;
 use crate::failure::Failure;
 use crate::input;
-use crate::session::Session;
-use crate::token_file;
+use crate::output::print_stderr;
+use crate::response::{data_of, elements};
+use crate::session::{Session, variable};
+use crate::{token_file, vault};
 use clap::{Args, ValueEnum};
 use holdfast_client::{Client, Request, Response, Token};
 use serde_json::{Map, Value as Json, json};
@@ -27,7 +29,8 @@ use zeroize::Zeroizing;
 ///   jwt             role=NAME jwt=TOKEN
 ///   oidc            role=NAME; optional: port=8250 skip_browser=true callback_mode=device
 ///   cert            name=ROLE; uses --client-cert
-///   aws             the fields of the login request, as key=value
+///   github          token=TOKEN; prompted for if omitted
+///   aws             role=NAME; signs with AWS_ACCESS_KEY_ID; optional: region= header_value=
 #[derive(Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Login {
@@ -44,6 +47,15 @@ pub(crate) struct Login {
     /// Do not store the token.
     #[arg(long)]
     no_store: bool,
+    /// Print nothing.
+    #[arg(long, conflicts_with_all = ["no_store", "token_only", "field"])]
+    no_print: bool,
+    /// Print only the token, and do not store it.
+    #[arg(long, conflicts_with = "field")]
+    token_only: bool,
+    /// Print only this field, such as token or token_accessor, without formatting.
+    #[arg(long, value_name = "NAME")]
+    field: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -56,6 +68,7 @@ enum Method {
     Jwt,
     Oidc,
     Cert,
+    Github,
     Aws,
 }
 
@@ -63,6 +76,9 @@ enum Method {
 const POD_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
 const NOT_ACCEPTED: &str = "the cluster does not accept this token: it has expired, was revoked, is from another cluster, or lacks the policy `default`";
+
+const STORED: &str = "The token is stored, and later commands use it.";
+const NOT_STORED: &str = "The token was not stored.";
 
 const LIFETIME: &str = "Seconds to live";
 /// Printed fields of a token.
@@ -82,7 +98,19 @@ const LOGIN_FIELDS: [(&str, &str); 4] = [
 ];
 
 impl Login {
-    pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, session: &Session) -> Result<(), Failure> {
+        self.no_store |= self.token_only;
+        if self.token_only {
+            self.field = Some("token".to_owned());
+        }
+        // Vault's CLI also takes the mount path as an argument.
+        if let Some(at) = self.args.iter().position(|arg| arg.starts_with("mount=")) {
+            self.path = Some(self.args.remove(at).split_off("mount=".len()));
+        }
+        // Vault's CLI stores a token even if the response is to be wrapped.
+        let unwrapped = (vault::is_link() && !self.no_store).then(|| session.without_wrapping());
+        let unwrapped = unwrapped.transpose()?;
+        let session = unwrapped.as_ref().unwrap_or(session);
         if self.method == Method::Token {
             return self.check_token(session).await;
         }
@@ -90,7 +118,8 @@ impl Login {
         let client = session.client.with_token(Token::new(""));
         let response = self.log_in(&client).await?;
         if response.is_wrapped() {
-            return print_response(session, &response, None);
+            let field = self.token_only.then_some("wrapping_token");
+            return print_response(session, &response, field.or(self.field.as_deref()));
         }
         let response = second_factor(&client, response).await?;
         let auth = response.body.as_ref().and_then(|body| body.get("auth"));
@@ -110,7 +139,7 @@ impl Login {
     async fn check_token(&self, session: &Session) -> Result<(), Failure> {
         let given = match self.args.as_slice() {
             [] => None,
-            [token] => Some(token.as_str()),
+            [token] => Some(token.strip_prefix("token=").unwrap_or(token)),
             _ => return Err(Failure::local("login takes one token")),
         };
         if self.path.is_some() {
@@ -120,12 +149,15 @@ impl Login {
         let client = session.client.with_token(token.clone());
         let found = client.call(Request::get("auth/token/lookup-self")).await;
         let found = found.map_err(|error| match error.status() {
-            Some(403) => Failure::new(EXIT_REFUSED, NOT_ACCEPTED),
+            Some(403) if !vault::is_link() => Failure::new(EXIT_REFUSED, NOT_ACCEPTED),
             _ => error.into(),
         })?;
         let mut fields = Map::new();
         let data = found.data().cloned().unwrap_or_default();
         add_labelled(&mut fields, &data.into(), &TOKEN_FIELDS);
+        if vault::is_link() || self.field.is_some() {
+            return self.finish(session, &token, &as_login(&token, found), &fields);
+        }
         self.finish(session, &token, &found, &fields)
     }
 
@@ -148,7 +180,7 @@ impl Login {
         client.call(request).await.map_err(|error| {
             let mut failure = Failure::from(error);
             // Other refusals have a cause, such as a wrong code.
-            if failure.text.contains("permission denied") {
+            if failure.text.contains("permission denied") && !vault::is_link() {
                 // In a namespace, the server does not say which of these it is.
                 "permission denied\nThe credentials are wrong, the user is disabled or temporarily locked out after failed logins, or the auth method or namespace does not exist.".clone_into(&mut failure.text);
             }
@@ -164,6 +196,17 @@ impl Login {
                 return Err(Failure::local(
                     "approle needs role_id=ID and usually secret_id=ID",
                 ));
+            }
+            Method::Github if !fields.contains_key("token") => {
+                let given = variable(&|name| std::env::var(name).ok(), "AUTH_GITHUB_TOKEN");
+                let token = input::secret(given.as_deref(), "GitHub token (hidden): ")?;
+                fields.insert("token".to_owned(), token.as_str().into());
+                return Ok(fields);
+            }
+            Method::Aws
+                if !fields.contains_key("iam_request_url") && !fields.contains_key("pkcs7") =>
+            {
+                return signed_for_aws(&fields);
             }
             Method::Kubernetes if !fields.contains_key("jwt") => {
                 input::file_text(Path::new(POD_TOKEN))?
@@ -184,6 +227,13 @@ impl Login {
         fields: &Map<String, Json>,
     ) -> Result<(), Failure> {
         let stored = (!self.no_store).then(|| store(token)).transpose()?;
+        let overridden = stored.as_ref().and_then(|_| overriding_variable());
+        if vault::is_link() || self.no_print || self.field.is_some() {
+            overridden
+                .iter()
+                .for_each(|text| print_stderr(&format!("warning: {text}")));
+            return self.print_briefly(session, response);
+        }
         if session.out.is_json() {
             return session.out.body(response.body.as_ref());
         }
@@ -198,17 +248,66 @@ impl Login {
         };
         let text = format!("\nLogged in. The token is stored in {}.", path.display());
         session.out.line(&text)?;
-        let set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-        match ["HOLDFAST_TOKEN", "VAULT_TOKEN"]
-            .iter()
-            .find(|name| set(name))
-        {
-            Some(name) => session.out.line(&format!(
-                "{name} is set, and commands use it instead. To use the stored token: unset {name}"
-            )),
-            None => Ok(()),
-        }
+        overridden.map_or(Ok(()), |text| session.out.line(&text))
     }
+
+    fn print_briefly(&self, session: &Session, response: &Response) -> Result<(), Failure> {
+        if self.no_print {
+            return Ok(());
+        }
+        if self.field.is_none() {
+            let text = if self.no_store { NOT_STORED } else { STORED };
+            session
+                .out
+                .done(&format!("Success! You are now authenticated. {text}\n"))?;
+        }
+        print_response(session, response, self.field.as_deref())
+    }
+}
+
+/// Says so if a variable takes precedence over the stored token.
+fn overriding_variable() -> Option<String> {
+    let names = ["HOLDFAST_TOKEN", "BAO_TOKEN", "VAULT_TOKEN"].into_iter();
+    let name = names
+        .filter(|name| *name != "BAO_TOKEN" || vault::program() == "bao")
+        .find(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()))?;
+    Some(format!(
+        "{name} is set, and commands use it instead. To use the stored token: unset {name}"
+    ))
+}
+
+/// The lookup of a token in the form of a login's response.
+fn as_login(token: &Token, mut lookup: Response) -> Response {
+    let data = data_of(&lookup);
+    let policies = [&data["policies"], &data["identity_policies"]].map(elements);
+    lookup.body = Some(json!({ "auth": {
+        "client_token": token.expose(),
+        "accessor": data["accessor"],
+        "policies": policies.concat(),
+        "token_policies": data["policies"],
+        "identity_policies": data["identity_policies"],
+        "metadata": data["meta"],
+        "lease_duration": data["ttl"],
+        "renewable": data["renewable"] == true,
+    } }));
+    lookup
+}
+
+/// The fields of a login with the AWS credentials in the environment.
+fn signed_for_aws(given: &Map<String, Json>) -> Result<Map<String, Json>, Failure> {
+    let known = ["role", "region", "header_value"];
+    if !given
+        .iter()
+        .all(|(key, value)| known.contains(&key.as_str()) && value.is_string())
+    {
+        return Err(Failure::local(
+            "aws takes role=, region= and header_value= once each, or the fields of a signed request",
+        ));
+    }
+    let [role, region, header] = known.map(|name| given.get(name).and_then(Json::as_str));
+    let region = region.unwrap_or("us-east-1");
+    let body = holdfast_agent::aws_login(role.unwrap_or_default(), region, header)?;
+    Ok(body.as_object().cloned().unwrap_or_default())
 }
 
 /// Continues a login that needs more factors. Asks for a code of one method of each requirement.

@@ -5,6 +5,7 @@ mod agent;
 mod apply;
 mod approvals;
 mod audit;
+mod catalog;
 mod ceremony;
 mod cluster;
 mod dashboard;
@@ -33,6 +34,7 @@ mod scan;
 mod server;
 mod ssh_agent;
 mod status;
+mod stored_token;
 mod sync;
 mod token;
 mod unusual;
@@ -43,11 +45,12 @@ mod whoami;
 pub(crate) use kv::suggestion;
 
 use crate::cli::{Cli, EXIT_LOCAL, Global};
-use crate::explain;
 use crate::failure::Failure;
 use crate::output::{Output, print_stderr};
 use crate::session::Session;
+use crate::{explain, vault};
 use clap::Subcommand;
+use holdfast_client::Request;
 use holdfast_connectors::outbound::Asker;
 use holdfast_memory::{DeathSignal, Hardening};
 use std::process::{ExitCode, Termination};
@@ -60,6 +63,10 @@ pub(crate) enum Command {
     Status,
     Dashboard(dashboard::Dashboard),
     Login(login::Login),
+    Logout(stored_token::Logout),
+    /// Print the token that commands use.
+    #[command(subcommand)]
+    Print(stored_token::Print),
     Device(device::Device),
     /// Initialize, unseal, back up and maintain a cluster.
     #[command(subcommand)]
@@ -69,7 +76,11 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Kv(kv::Kv),
     Read(paths::Read),
+    /// Write data to an API path.
     Write(paths::Write),
+    /// Change some fields at an API path, with a JSON merge patch.
+    Patch(paths::Write),
+    PathHelp(paths::PathHelp),
     List(paths::List),
     Watch(watch::Watch),
     Delete(paths::Delete),
@@ -130,8 +141,12 @@ pub(crate) enum Command {
     Kubernetes(kubernetes::Kubernetes),
     Completion(manual::Completion),
     Man(manual::Man),
-    /// The same as --version, for people who know Vault.
-    #[command(hide = true)]
+    /// List the auth methods, database plugins and secrets engines that are built in.
+    #[command(subcommand)]
+    Plugin(catalog::Plugin),
+    /// List the versions that the cluster has run.
+    VersionHistory,
+    /// Print the version of this program.
     Version,
     /// Use a PKCS#11 library for the server, which starts this.
     #[command(name = "pkcs11-worker", hide = true)]
@@ -162,12 +177,13 @@ impl Command {
 
 /// Runs a command and returns its exit code.
 pub(crate) fn run(cli: Cli, hardening: &Hardening) -> ExitCode {
-    let out = Output::new(cli.global.wants_json());
+    let out = cli.global.output();
     dispatch(cli.command, cli.global, hardening).unwrap_or_else(|failure| report(&failure, out))
 }
 
+#[expect(clippy::too_many_lines, reason = "one line for each command")]
 fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<ExitCode, Failure> {
-    let out = Output::new(global.wants_json());
+    let out = global.output();
     let local = |done: Result<(), Failure>| done.map(Termination::report);
     match command {
         Command::Server(mut c) => {
@@ -178,7 +194,7 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
         Command::Agent(c) => c.run(global),
         Command::Completion(c) => local(c.run(out)),
         Command::Man(c) => local(c.run(out)),
-        Command::Version => local(out.line(concat!("holdfast ", env!("CARGO_PKG_VERSION")))),
+        Command::Version => local(out.line(&vault::version())),
         Command::Pkcs11Worker => local(pkcs11_worker()),
         Command::Cluster(cluster::Cluster::Certs(c)) => local(c.run(out)),
         Command::Operator(operator::Operator::MigrateData(c)) => local(c.run(out)),
@@ -194,6 +210,7 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
         },
         Command::Status => run_in(Session::open(global)?, false, status::run),
         Command::Login(c) => run_in(Session::open(global)?, false, async |s| c.run(s).await),
+        Command::Logout(c) => run_in(Session::open(global)?, false, async |s| c.run(s).await),
         Command::Device(c) => run_in(Session::open(global)?, !c.enrolls(), async |s| {
             c.run(s).await
         }),
@@ -203,6 +220,10 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
         Command::Auth(c) => client(global, async |s| c.run(s, mounts::AUTH).await),
         Command::Secrets(c) => client(global, async |s| c.run(s, mounts::SECRETS).await),
         Command::Cluster(cluster::Cluster::Invite(c)) => client(global, async |s| c.run(s).await),
+        Command::VersionHistory => client(global, catalog::version_history),
+        Command::Print(c) => client(global, async |s| c.run(s)),
+        Command::Write(c) => client(global, async |s| c.run(s, Request::post).await),
+        Command::Patch(c) => client(global, async |s| c.run(s, Request::patch).await),
         Command::Access(c) => client(global, async |s| c.run(s).await),
         Command::Apply(c) => client(global, async |s| c.run(s).await),
         Command::Approvals(c) => client(global, async |s| c.run(s).await),
@@ -221,6 +242,8 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
         Command::Mfa(c) => client(global, async |s| c.run(s).await),
         Command::Namespace(c) => client(global, async |s| c.run(s).await),
         Command::Operator(c) => client(global, async |s| c.run(s).await),
+        Command::PathHelp(c) => client(global, async |s| c.run(s).await),
+        Command::Plugin(c) => client(global, async |s| c.run(s).await),
         Command::Proxy(c) => client(global, async |s| c.run(s).await),
         Command::Read(c) => client(global, async |s| c.run(s).await),
         Command::Redact(c) => client(global, async |s| c.run(s).await),
@@ -235,7 +258,6 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
         Command::Unwrap(c) => client(global, async |s| c.run(s).await),
         Command::Watch(c) => client(global, async |s| c.run(s).await),
         Command::Whoami(c) => client(global, async |s| c.run(s).await),
-        Command::Write(c) => client(global, async |s| c.run(s).await),
     }
 }
 
@@ -248,13 +270,15 @@ fn pkcs11_worker() -> Result<(), Failure> {
 
 fn report(failure: &Failure, out: Output) -> ExitCode {
     if out.is_json()
+        && !vault::is_link()
         && let Some(body) = &failure.body
         && out.json(body).is_err()
     {
         return ExitCode::from(EXIT_LOCAL);
     }
     if !failure.text.is_empty() {
-        print_stderr(&format!("error: {}", failure.text));
+        let prefix = if vault::is_link() { "" } else { "error: " };
+        print_stderr(&format!("{prefix}{}", failure.text));
     }
     ExitCode::from(failure.code)
 }
@@ -280,5 +304,8 @@ fn run_in<T: Termination>(
         runtime.block_on(session.log_in_as_device());
     }
     let done = runtime.block_on(command(&session)).map(T::report);
+    if let Some(command) = session.curl_command() {
+        return session.out.document(command).map(Termination::report);
+    }
     done.map_err(|failure| runtime.block_on(explain::refusal(&session, failure)))
 }

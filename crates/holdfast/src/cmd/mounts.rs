@@ -1,19 +1,41 @@
 //! `holdfast secrets` and `holdfast auth`: the mount table, which holds secrets engines and auth methods.
 
 use super::paths::{self};
+use crate::cli::EXIT_REFUSED;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
-use crate::response::without_nulls;
+use crate::response::{data_of, without_nulls};
 use crate::session::Session;
+use crate::vault;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json, json};
+use std::time::{Duration, Instant};
 
-/// Route of the secrets engines.
-pub(crate) const SECRETS: &str = "sys/mounts";
-/// Route of the auth methods.
-pub(crate) const AUTH: &str = "sys/auth";
+/// Maximum time that `secrets move` and `auth move` wait for the server to finish.
+const MOVE_TIME_MAX: Duration = Duration::from_secs(600);
+const MOVE_POLL_PERIOD: Duration = Duration::from_millis(250);
+
+/// One of the two mount tables.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Table {
+    route: &'static str,
+    /// What the API paths of its mounts begin with.
+    prefix: &'static str,
+    noun: &'static str,
+}
+
+pub(crate) const SECRETS: Table = Table {
+    route: "sys/mounts",
+    prefix: "",
+    noun: "secrets engine",
+};
+pub(crate) const AUTH: Table = Table {
+    route: "sys/auth",
+    prefix: "auth/",
+    noun: "auth method",
+};
 
 #[derive(Subcommand)]
 pub(crate) enum Mounts {
@@ -27,8 +49,19 @@ pub(crate) enum Mounts {
         yes: bool,
     },
     /// List the mounts.
-    List,
+    List {
+        /// Also show TTLs, options and versions.
+        #[arg(long)]
+        detailed: bool,
+    },
     Tune(Tune),
+    /// Move a mount and its data to another path. Policies that name the old path do not change.
+    Move {
+        /// Current mount path.
+        from: String,
+        /// New mount path.
+        to: String,
+    },
 }
 
 /// Enable a secrets engine or an auth method.
@@ -40,9 +73,15 @@ pub(crate) struct Enable {
     /// Mount path. Defaults to the type.
     #[arg(long)]
     path: Option<String>,
-    /// Version of the engine; the same as `--option version=NUMBER`.
-    #[arg(long, value_name = "NUMBER")]
-    version: Option<u8>,
+    /// Stored for compatibility with Vault; has no effect.
+    #[arg(long, hide = true)]
+    local: bool,
+    /// Stored for compatibility with Vault; has no effect.
+    #[arg(long, hide = true)]
+    seal_wrap: bool,
+    /// Stored for compatibility with Vault; has no effect.
+    #[arg(long, hide = true)]
+    force_no_cache: bool,
     #[command(flatten)]
     settings: Settings,
 }
@@ -70,82 +109,195 @@ struct Settings {
     /// Option of the engine or method. Can be repeated.
     #[arg(long = "option", alias = "options", value_name = "KEY=VALUE")]
     options: Vec<String>,
+    /// Version of the engine; the same as `--option version=NUMBER`.
+    #[arg(long, value_name = "NUMBER")]
+    version: Option<u8>,
+    /// `unauth` lists the mount on the login page of the UI; `hidden` does not.
+    #[arg(long, value_name = "VISIBILITY")]
+    listing_visibility: Option<String>,
+    /// Request field that audit devices log in plaintext. Can be repeated.
+    #[arg(long, value_name = "KEY", value_delimiter = ',')]
+    audit_non_hmac_request_keys: Vec<String>,
+    /// Response field that audit devices log in plaintext. Can be repeated.
+    #[arg(long, value_name = "KEY", value_delimiter = ',')]
+    audit_non_hmac_response_keys: Vec<String>,
+    /// Request header that the mount receives. Can be repeated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    passthrough_request_headers: Vec<String>,
+    /// Response header that the mount can set. Can be repeated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    allowed_response_headers: Vec<String>,
+    /// Managed key that the mount can use. Can be repeated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    allowed_managed_keys: Vec<String>,
+    /// Type of the tokens that an auth method issues, such as default-service or batch.
+    #[arg(long, value_name = "TYPE")]
+    token_type: Option<String>,
+    /// Number of failed logins after which an auth method locks a user out.
+    #[arg(long, value_name = "COUNT")]
+    user_lockout_threshold: Option<u64>,
+    /// How long a user stays locked out.
+    #[arg(long, value_name = "DURATION")]
+    user_lockout_duration: Option<String>,
+    /// Time without a failed login after which the count starts again.
+    #[arg(long, value_name = "DURATION")]
+    user_lockout_counter_reset_duration: Option<String>,
+    /// Disable user lockout.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    user_lockout_disable: Option<bool>,
 }
 
 impl Mounts {
-    /// `table` is [`SECRETS`] or [`AUTH`].
-    pub(crate) async fn run(self, session: &Session, table: &str) -> Result<(), Failure> {
+    pub(crate) async fn run(self, session: &Session, table: Table) -> Result<(), Failure> {
         match self {
             Self::Enable(enable) => enable.run(session, table).await,
             Self::Disable { path, yes } => {
                 let path = path.trim_matches('/');
                 let question = format!("Disable {path}/ and delete all its data?");
-                input::confirm(&question, yes)?;
-                let request = Request::delete(&format!("{table}/{path}"));
+                input::confirm(&question, yes || vault::is_link())?;
+                let request = Request::delete(&format!("{}/{path}", table.route));
                 session.call(request).await?;
-                session
-                    .out
-                    .done(&format!("Disabled (if it existed): {path}/"))
+                session.out.success(
+                    &format!("Disabled (if it existed): {path}/"),
+                    &format!("Disabled the {} (if it existed) at: {path}/", table.noun),
+                )
             }
-            Self::List => list(session, table).await,
-            Self::Tune(tune) => tune.run(session, table).await,
+            Self::List { detailed } => list(session, table, detailed).await,
+            Self::Tune(Tune { path, settings }) => match settings.into_body()? {
+                body if body.is_empty() && !vault::is_link() => {
+                    paths::show(session, Request::get(&table.tune_route(&path))).await
+                }
+                body => table.tune(session, &path, body.into()).await,
+            },
+            Self::Move { from, to } => table.remount(session, &from, &to).await,
         }
     }
 }
 
 impl Enable {
-    async fn run(self, session: &Session, table: &str) -> Result<(), Failure> {
-        let path = self.path.as_deref().unwrap_or(&self.kind);
-        let path = path.trim_matches('/').to_owned();
-        let mut body = self.settings.into_body()?;
-        if let Some(version) = self.version {
-            let options = body.entry("options").or_insert_with(|| Map::new().into());
-            options["version"] = Json::from(version.to_string());
+    async fn run(self, session: &Session, table: Table) -> Result<(), Failure> {
+        let (kind, path) = (&self.kind, self.path.as_deref());
+        let path = path.unwrap_or(kind).trim_matches('/');
+        // Vault reads most settings from `config` here, and from the top level in `tune`.
+        let mut config = self.settings.into_body()?;
+        if self.force_no_cache {
+            config.insert("force_no_cache".to_owned(), true.into());
         }
-        // Vault reads these two from `config` here, and from the top level in `tune`.
-        let config: Map<String, Json> = ["default_lease_ttl", "max_lease_ttl"]
-            .into_iter()
-            .filter_map(|name| body.remove_entry(name))
-            .collect();
-        body.insert("config".to_owned(), Json::Object(config));
-        body.insert("type".to_owned(), Json::from(self.kind.as_str()));
-        let request = Request::post(&format!("{table}/{path}"), Json::Object(body));
+        let body = without_nulls(&json!({
+            "type": kind,
+            "description": config.shift_remove("description"),
+            "options": config.shift_remove("options"),
+            "local": self.local.then_some(true),
+            "seal_wrap": self.seal_wrap.then_some(true),
+            "config": config,
+        }));
+        let request = Request::post(&format!("{}/{path}", table.route), body.into());
         session.call(request).await?;
-        session
-            .out
-            .done(&format!("Enabled: {} at {path}/", self.kind))
+        let article = if table == SECRETS { "the " } else { "" };
+        session.out.success(
+            &format!("Enabled: {kind} at {path}/"),
+            &format!("Enabled {article}{kind} {} at: {path}/", table.noun),
+        )
     }
 }
 
-impl Tune {
-    async fn run(self, session: &Session, table: &str) -> Result<(), Failure> {
-        let path = self.path.trim_matches('/');
-        let route = format!("{table}/{path}/tune");
-        let body = self.settings.into_body()?;
-        if body.is_empty() {
-            return paths::show(session, Request::get(&route)).await;
+impl Table {
+    fn tune_route(self, path: &str) -> String {
+        let path = path.trim_matches('/');
+        // Policies that were written for Vault's CLI allow this route, also for auth methods.
+        if vault::is_link() {
+            return format!("{}/{}{path}/tune", SECRETS.route, self.prefix);
         }
+        format!("{}/{path}/tune", self.route)
+    }
+
+    /// Changes the settings of a mount.
+    pub(crate) async fn tune(
+        self,
+        session: &Session,
+        path: &str,
+        body: Json,
+    ) -> Result<(), Failure> {
         session
-            .call(Request::post(&route, Json::Object(body)))
+            .call(Request::post(&self.tune_route(path), body))
             .await?;
-        session.out.done(&format!("Tuned: {path}/"))
+        let path = path.trim_matches('/');
+        session.out.success(
+            &format!("Tuned: {path}/"),
+            &format!("Tuned the {} at: {path}/", self.noun),
+        )
+    }
+
+    async fn remount(self, session: &Session, from: &str, to: &str) -> Result<(), Failure> {
+        // A namespace can come before the prefix.
+        let [from, to] = [from, to].map(|path| match format!("{}/", path.trim_matches('/')) {
+            path if format!("/{path}").contains(&format!("/{}", self.prefix)) => path,
+            path => format!("{}{path}", self.prefix),
+        });
+        let request = Request::post("sys/remount", json!({ "from": from, "to": to }));
+        let id = plain_text(&data_of(&session.call(request).await?)["migration_id"]);
+        let what = format!(
+            "moving {} {from} to {to}, with migration ID {id}",
+            self.noun
+        );
+        if vault::is_link() {
+            session.out.line(&format!("Started {what}"))?;
+        }
+        let started = Instant::now();
+        let problem = loop {
+            let status = session.get(&format!("sys/remount/status/{id}")).await?;
+            match status["data"]["migration_info"]["status"].as_str() {
+                Some("success") => {
+                    let text = format!("Moved: {from} to {to}");
+                    return session.out.success(&text, &format!("Finished {what}"));
+                }
+                Some("failure") => break "failed",
+                _ if started.elapsed() > MOVE_TIME_MAX => break "has not finished",
+                _ => tokio::time::sleep(MOVE_POLL_PERIOD).await,
+            }
+        };
+        let text = format!("the server {problem} {what}; see its log");
+        Err(Failure::new(EXIT_REFUSED, text))
     }
 }
 
 impl Settings {
     fn into_body(self) -> Result<Map<String, Json>, Failure> {
-        let options = input::text_pairs(&self.options, "--option")?;
-        Ok(without_nulls(&json!({
+        let mut options = input::text_pairs(&self.options, "--option")?;
+        options.extend(
+            self.version
+                .map(|number| ("version".to_owned(), number.to_string().into())),
+        );
+        let lockout = without_nulls(&json!({
+            "lockout_threshold": self.user_lockout_threshold.map(|count| count.to_string()),
+            "lockout_duration": self.user_lockout_duration,
+            "lockout_counter_reset_duration": self.user_lockout_counter_reset_duration,
+            "lockout_disable": self.user_lockout_disable,
+        }));
+        let mut body = without_nulls(&json!({
             "description": self.description,
             "default_lease_ttl": self.default_lease_ttl,
             "max_lease_ttl": self.max_lease_ttl,
-            "options": (!options.is_empty()).then_some(options),
-        })))
+            "options": options,
+            "listing_visibility": self.listing_visibility,
+            "audit_non_hmac_request_keys": self.audit_non_hmac_request_keys,
+            "audit_non_hmac_response_keys": self.audit_non_hmac_response_keys,
+            "passthrough_request_headers": self.passthrough_request_headers,
+            "allowed_response_headers": self.allowed_response_headers,
+            "allowed_managed_keys": self.allowed_managed_keys,
+            "token_type": self.token_type,
+            "user_lockout_config": lockout,
+        }));
+        body.retain(|_, value| *value != json!([]) && *value != json!({}));
+        Ok(body)
     }
 }
 
-async fn list(session: &Session, table: &str) -> Result<(), Failure> {
-    let response = session.call(Request::get(table)).await?;
+async fn list(session: &Session, table: Table, detailed: bool) -> Result<(), Failure> {
+    let response = session.call(Request::get(table.route)).await?;
+    if vault::is_link() || (detailed && !session.out.is_json()) {
+        return vault::listings::mounts(session.out, &data_of(&response), table == AUTH, detailed);
+    }
     if session.out.is_json() {
         return session.out.body(response.body.as_ref());
     }

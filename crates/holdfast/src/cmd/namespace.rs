@@ -1,9 +1,10 @@
 //! `holdfast namespace`: namespaces below the current one.
 
-use super::paths::{self, print_keys};
+use super::paths;
 use crate::failure::Failure;
 use crate::input;
 use crate::session::Session;
+use crate::vault;
 use clap::Subcommand;
 use holdfast_client::Request;
 use serde_json::json;
@@ -11,7 +12,11 @@ use serde_json::json;
 #[derive(Subcommand)]
 pub(crate) enum Namespace {
     /// List the child namespaces.
-    List,
+    List {
+        /// Also show their IDs and custom metadata.
+        #[arg(long)]
+        detailed: bool,
+    },
     /// Create a namespace, with its own mounts, policies, identities and tokens.
     Create {
         /// Name of the namespace.
@@ -19,6 +24,17 @@ pub(crate) enum Namespace {
         /// Custom metadata. Can be repeated.
         #[arg(long, value_name = "KEY=VALUE")]
         custom_metadata: Vec<String>,
+    },
+    /// Change the custom metadata of a namespace.
+    Patch {
+        /// Path of the namespace.
+        path: String,
+        /// Custom metadata to set. Can be repeated.
+        #[arg(long, value_name = "KEY=VALUE")]
+        custom_metadata: Vec<String>,
+        /// Custom metadata key to remove. Can be repeated.
+        #[arg(long, value_name = "KEY")]
+        remove_custom_metadata: Vec<String>,
     },
     /// Show a namespace.
     Lookup {
@@ -53,10 +69,9 @@ impl Namespace {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let route = |path: &str| format!("sys/namespaces/{}", path.trim_matches('/'));
         match self {
-            Self::List => print_keys(
-                session,
-                &session.call(Request::list("sys/namespaces")).await?,
-            ),
+            Self::List { detailed } => {
+                paths::list(session, "sys/namespaces", false, detailed).await
+            }
             Self::Create {
                 name,
                 custom_metadata,
@@ -65,16 +80,27 @@ impl Namespace {
                 let body = json!({ "custom_metadata": metadata });
                 paths::show(session, Request::post(&route(&name), body)).await
             }
+            Self::Patch {
+                path,
+                custom_metadata,
+                remove_custom_metadata: removed,
+            } => {
+                let mut metadata = input::text_pairs(&custom_metadata, "--custom-metadata")?;
+                metadata.extend(removed.into_iter().map(|key| (key, json!(null))));
+                let body = json!({ "custom_metadata": metadata });
+                paths::show(session, Request::patch(&route(&path), body)).await
+            }
             Self::Lookup { path } => paths::show(session, Request::get(&route(&path))).await,
             Self::Delete { path, yes } => {
                 let name = path.trim_matches('/');
                 let question =
                     format!("Delete the namespace {name} and all its data? This cannot be undone.");
-                input::confirm(&question, yes)?;
+                input::confirm(&question, yes || vault::is_link())?;
                 session.call(Request::delete(&route(&path))).await?;
-                session
-                    .out
-                    .done("Deleted the namespace. Its data is being erased.")
+                session.out.success(
+                    "Deleted the namespace. Its data is being erased.",
+                    &format!("Namespace deleted at: {name}/"),
+                )
             }
             Self::Lock { path } => {
                 let route = format!("sys/namespaces/api-lock/lock/{}", path.trim_matches('/'));

@@ -1,9 +1,11 @@
-//! `holdfast read | write | list | delete PATH`: direct access to any API path.
+//! `holdfast read | write | patch | list | delete | path-help PATH`: direct access to any API path.
 
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{one_line, plain_text};
+use crate::response::data_of;
 use crate::session::Session;
+use crate::vault;
 use clap::Args;
 use holdfast_client::{Request, Response};
 use serde_json::{Map, Value as Json};
@@ -20,7 +22,6 @@ pub(crate) struct Read {
     field: Option<String>,
 }
 
-/// Write data to an API path.
 #[derive(Args)]
 pub(crate) struct Write {
     /// API path without /v1/.
@@ -43,6 +44,9 @@ pub(crate) struct List {
     /// List recursively.
     #[arg(long)]
     recursive: bool,
+    /// Also show the properties of each key, if the path returns them.
+    #[arg(long)]
+    detailed: bool,
 }
 
 /// Delete the data at an API path.
@@ -52,30 +56,51 @@ pub(crate) struct Delete {
     path: String,
     /// Query parameters as key=value.
     query: Vec<String>,
+    /// Print only this field of the response, without formatting.
+    #[arg(long, value_name = "NAME")]
+    field: Option<String>,
+}
+
+/// Show the server's help for an API path or a mount.
+#[derive(Args)]
+pub(crate) struct PathHelp {
+    /// API path without /v1/.
+    path: String,
 }
 
 impl Read {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let response = session
-            .call(with_query(Request::get(&self.path), &self.query)?)
-            .await?;
-        print_response(session, &response, self.field.as_deref())
+        let request = with_query(Request::get(vault::path(&self.path)), &self.query)?;
+        if !session.out.is_raw() || self.field.is_some() {
+            let response = session.read(request).await?;
+            return print_response(session, &response, self.field.as_deref());
+        }
+        let mut download = session.client.download_with(&request).await?;
+        while let Some(part) = download.next().await? {
+            session.out.bytes(&part)?;
+        }
+        session
+            .out
+            .bytes(if vault::is_link() { b"\n" } else { b"" })
     }
 }
 
 impl Write {
-    pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
+    /// `request` is [`Request::post`] or [`Request::patch`].
+    pub(crate) async fn run(
+        self,
+        session: &Session,
+        request: fn(&str, Json) -> Request,
+    ) -> Result<(), Failure> {
         if self.data.is_empty() && !self.force {
             return Err(Failure::local(
                 "no data: pass key=value, @file.json or -, or use --force to write without data",
             ));
         }
-        let body = input::object(&self.data)?;
-        let response = session
-            .call(Request::post(&self.path, Json::Object(body)))
-            .await?;
+        let (path, body) = (vault::path(&self.path), input::object(&self.data)?);
+        let response = session.call(request(path, body.into())).await?;
         if is_empty(&response) {
-            return session.out.done(&format!("Written: {}", self.path));
+            return confirm_write(session, &format!("Written: {path}"), path);
         }
         print_response(session, &response, self.field.as_deref())
     }
@@ -83,28 +108,75 @@ impl Write {
 
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let request = if self.recursive {
-            Request::scan(&self.path)
-        } else {
-            Request::list(&self.path)
-        };
-        let response = session.call(request).await?;
-        print_keys(session, &response)
+        list(
+            session,
+            vault::path(&self.path),
+            self.recursive,
+            self.detailed,
+        )
+        .await
     }
 }
 
 impl Delete {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let path = vault::path(&self.path);
         let response = session
-            .call(with_query(Request::delete(&self.path), &self.query)?)
+            .call(with_query(Request::delete(path), &self.query)?)
             .await?;
         if response.body.is_none() {
-            return session
-                .out
-                .done(&format!("Deleted (if it existed): {}", self.path));
+            return confirm_delete(session, &format!("Deleted (if it existed): {path}"), path);
         }
-        print_response(session, &response, None)
+        print_response(session, &response, self.field.as_deref())
     }
+}
+
+impl PathHelp {
+    pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let request = Request::get(self.path.trim_matches('/')).query("help", "1");
+        let body = session.call(request).await?.body.unwrap_or_default();
+        match (session.out.is_json(), vault::is_link()) {
+            (true, true) => session.out.json(&body["openapi"]),
+            (true, false) => session.out.json(&body),
+            (false, _) => session.out.line(&plain_text(&body["help"])),
+        }
+    }
+}
+
+/// Prints `text`, or Vault's confirmation of a write to this API path.
+pub(crate) fn confirm_write(session: &Session, text: &str, path: &str) -> Result<(), Failure> {
+    session
+        .out
+        .changed(text, &format!("Data written to: {path}"))
+}
+
+/// Prints `text`, or Vault's confirmation of a delete at this API path.
+pub(crate) fn confirm_delete(session: &Session, text: &str, path: &str) -> Result<(), Failure> {
+    let of_vault = format!("Data deleted (if it existed) at: {path}");
+    session.out.changed(text, &of_vault)
+}
+
+/// Lists a path and prints the keys.
+pub(crate) async fn list(
+    session: &Session,
+    path: &str,
+    recursive: bool,
+    detailed: bool,
+) -> Result<(), Failure> {
+    let request = if recursive {
+        Request::scan(path)
+    } else {
+        Request::list(path)
+    };
+    if vault::is_link() {
+        let response = session.find(request).await?;
+        return vault::listings::keys(session.out, path, response.as_ref(), detailed);
+    }
+    let response = session.call(request).await?;
+    if detailed && !session.out.is_json() {
+        return vault::listings::key_table(session.out, &data_of(&response), true);
+    }
+    print_keys(session, &response)
 }
 
 fn with_query(request: Request, pairs: &[String]) -> Result<Request, Failure> {
@@ -136,7 +208,10 @@ pub(crate) fn print_field(
             "the response has no field \"{name}\"; it has: {names}"
         ))
     };
-    let value = data.get(name).ok_or_else(missing)?;
+    print_value(session, data.get(name).ok_or_else(missing)?)
+}
+
+fn print_value(session: &Session, value: &Json) -> Result<(), Failure> {
     if session.out.is_json() {
         session.out.json(value)
     } else {
@@ -155,6 +230,9 @@ pub(crate) fn print_response(
     response: &Response,
     only: Option<&str>,
 ) -> Result<(), Failure> {
+    if vault::is_link() && response.text.is_none() {
+        return vault::secret::print(session.out, response, only);
+    }
     let body = response.body.as_ref();
     let parts = ["data", "auth", "wrap_info"].map(|part| {
         body.and_then(|body| body.get(part))
@@ -167,6 +245,10 @@ pub(crate) fn print_response(
             .chain([whole])
             .flatten()
             .find(|object| object.contains_key(name));
+        let special = body.and_then(|body| vault::secret::special_field(body, name));
+        if let (None, Some(value)) = (found, special) {
+            return print_value(session, value);
+        }
         let first = parts.into_iter().flatten().find(|part| !part.is_empty());
         return print_field(session, found.or(first).unwrap_or(&Map::new()), name);
     }

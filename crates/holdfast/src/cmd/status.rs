@@ -1,8 +1,9 @@
 //! `holdfast status`: seal status and leader, as one node sees them.
 
-use crate::cli::EXIT_REFUSED;
+use crate::cli::{EXIT_LOCAL, EXIT_REFUSED};
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::vault;
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json};
 use std::process::ExitCode;
@@ -31,9 +32,12 @@ const LEADER: [(&str, &str); 4] = [
 ];
 
 pub(crate) async fn run(session: &Session) -> Result<ExitCode, Failure> {
-    let seal = session.get("sys/seal-status").await?;
+    let seal = session.get("sys/seal-status").await;
+    let seal = seal.map_err(vault::exits_with(EXIT_LOCAL))?;
     let sealed = seal.get("sealed").and_then(Json::as_bool).unwrap_or(true);
-    if session.out.is_json() {
+    if vault::is_link() {
+        vault::seal::status(session, &seal).await?;
+    } else if session.out.is_json() {
         session.out.json(&seal)?;
     } else {
         let mut fields = Map::new();

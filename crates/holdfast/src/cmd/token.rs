@@ -1,20 +1,23 @@
-//! `holdfast token`: create, look up, renew and revoke tokens.
+//! `holdfast token`: create, look up, renew and revoke tokens, and show their capabilities.
 
 use super::paths::{self, print_response};
 use crate::failure::Failure;
 use crate::input;
-use crate::response::without_nulls;
+use crate::output::plain_text;
+use crate::response::{data_of, elements, without_nulls};
 use crate::session::Session;
-use clap::{Args, Subcommand};
+use crate::vault;
+use clap::{Args, Subcommand, ValueEnum};
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json, json};
 
 #[derive(Subcommand)]
 pub(crate) enum TokenCommand {
     Lookup(Lookup),
-    Create(Create),
+    Create(Box<Create>),
     Revoke(Revoke),
     Renew(Renew),
+    Capabilities(Capabilities),
 }
 
 /// The token that a command applies to.
@@ -43,7 +46,7 @@ pub(crate) struct Create {
     #[arg(long = "policy", value_name = "NAME")]
     policies: Vec<String>,
     /// Token role to create the token against.
-    #[arg(long, value_name = "NAME", conflicts_with = "orphan")]
+    #[arg(long, value_name = "NAME")]
     role: Option<String>,
     /// Entity alias in the token auth method to associate the token with. The role must allow it.
     #[arg(long, value_name = "NAME", requires = "role")]
@@ -60,6 +63,9 @@ pub(crate) struct Create {
     /// Create a periodic token: each renewal resets its TTL to this period, indefinitely.
     #[arg(long, value_name = "DURATION")]
     period: Option<String>,
+    /// Value of the token, instead of a random one. Requires a root token.
+    #[arg(long, value_name = "TOKEN")]
+    id: Option<String>,
     /// Name shown in lookups and audit records.
     #[arg(long, value_name = "TEXT")]
     display_name: Option<String>,
@@ -78,7 +84,7 @@ pub(crate) struct Create {
     /// Make the token non-renewable.
     #[arg(long)]
     no_renew: bool,
-    /// Print only this field of the response, such as client_token, without formatting.
+    /// Print only this field of the response, such as token, without formatting.
     #[arg(long, value_name = "NAME")]
     field: Option<String>,
 }
@@ -91,6 +97,28 @@ pub(crate) struct Revoke {
     /// Revoke your own token.
     #[arg(long = "self", conflicts_with_all = ["target", "accessor"])]
     own: bool,
+    /// Revoke something other than a token with its children.
+    #[arg(long, value_enum, requires = "target", conflicts_with_all = ["own", "accessor"])]
+    mode: Option<Mode>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Mode {
+    /// Only the token; its children become orphans.
+    Orphan,
+    /// All tokens that were created below the path given as the argument, such as auth/userpass.
+    Path,
+}
+
+/// Show what a token can do at an API path.
+#[derive(Args)]
+pub(crate) struct Capabilities {
+    /// API path, optionally after a token or `-` for standard input. Defaults to your own token.
+    #[arg(required = true, num_args = 1..=2, value_name = "[TOKEN] PATH")]
+    args: Vec<String>,
+    /// Identify the token by its accessor instead.
+    #[arg(long, value_name = "ACCESSOR")]
+    accessor: Option<String>,
 }
 
 /// Renew a token.
@@ -99,24 +127,24 @@ pub(crate) struct Renew {
     #[command(flatten)]
     target: Target,
     /// Requested TTL from now, such as 1h.
-    #[arg(long, value_name = "DURATION")]
+    #[arg(long, short, value_name = "DURATION")]
     increment: Option<String>,
 }
 
 impl Target {
     /// The route of an operation on this token, and the body that names it.
-    fn request(&self, verb: &str) -> Result<(String, Map<String, Json>), Failure> {
+    fn request(&self, route: &str) -> Result<(String, Map<String, Json>), Failure> {
         let mut body = Map::new();
         if let Some(accessor) = &self.accessor {
             body.insert("accessor".to_owned(), Json::from(accessor.as_str()));
-            return Ok((format!("auth/token/{verb}-accessor"), body));
+            return Ok((format!("{route}-accessor"), body));
         }
         let Some(given) = &self.token else {
-            return Ok((format!("auth/token/{verb}-self"), body));
+            return Ok((format!("{route}-self"), body));
         };
         let token = input::secret(Some(given), "")?;
         body.insert("token".to_owned(), Json::from(token.as_str()));
-        Ok((format!("auth/token/{verb}"), body))
+        Ok((route.to_owned(), body))
     }
 }
 
@@ -124,7 +152,7 @@ impl TokenCommand {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Lookup(Lookup { target }) => {
-                let (path, body) = target.request("lookup")?;
+                let (path, body) = target.request("auth/token/lookup")?;
                 let request = if body.is_empty() {
                     Request::get(&path)
                 } else {
@@ -134,8 +162,9 @@ impl TokenCommand {
             }
             Self::Create(create) => create.run(session).await,
             Self::Revoke(revoke) => revoke.run(session).await,
+            Self::Capabilities(command) => command.run(session).await,
             Self::Renew(Renew { target, increment }) => {
-                let (path, mut body) = target.request("renew")?;
+                let (path, mut body) = target.request("auth/token/renew")?;
                 if let Some(increment) = increment {
                     body.insert("increment".to_owned(), Json::from(increment));
                 }
@@ -150,6 +179,7 @@ impl Create {
         let meta = input::text_pairs(&self.metadata, "--metadata")?;
         let body = without_nulls(&json!({
             "policies": (!self.policies.is_empty()).then_some(self.policies),
+            "id": self.id,
             "ttl": self.ttl,
             "explicit_max_ttl": self.explicit_max_ttl,
             "period": self.period,
@@ -163,9 +193,10 @@ impl Create {
             "renewable": self.no_renew.then_some(false),
         }));
         let path = match (self.orphan, &self.role) {
-            (true, _) => "auth/token/create-orphan".to_owned(),
-            (false, Some(role)) => format!("auth/token/create/{role}"),
-            (false, None) => "auth/token/create".to_owned(),
+            (_, Some(role)) => format!("auth/token/create/{role}"),
+            // Policies that were written for Vault's CLI allow only the other route.
+            (true, None) if !vault::is_link() => "auth/token/create-orphan".to_owned(),
+            (_, None) => "auth/token/create".to_owned(),
         };
         let request = Request::post(&path, Json::Object(body));
         print_response(
@@ -183,10 +214,49 @@ impl Revoke {
                 "no token given: pass a token, --accessor, or --self for your own token",
             ));
         }
-        let (path, body) = self.target.request("revoke")?;
+        let ((path, body), text) = match self.mode {
+            None => (
+                self.target.request("auth/token/revoke")?,
+                "the token and all its children",
+            ),
+            Some(Mode::Orphan) => (
+                self.target.request("auth/token/revoke-orphan")?,
+                "the token; its children are orphans now",
+            ),
+            Some(Mode::Path) => {
+                let prefix = self.target.token.unwrap_or_default();
+                let path = format!("sys/leases/revoke-prefix/{}", prefix.trim_matches('/'));
+                ((path, Map::new()), "all tokens below the path")
+            }
+        };
+        session.call(Request::post(&path, body.into())).await?;
         session
-            .call(Request::post(&path, Json::Object(body)))
-            .await?;
-        session.out.done("Revoked the token and all its children.")
+            .out
+            .success(&format!("Revoked {text}."), "Revoked token (if it existed)")
+    }
+}
+
+impl Capabilities {
+    async fn run(mut self, session: &Session) -> Result<(), Failure> {
+        let (path, token) = (self.args.pop(), self.args.pop());
+        if self.args.len() + usize::from(token.is_some() && self.accessor.is_some()) > 0 {
+            return Err(Failure::local(
+                "pass one path, and at most one token or accessor",
+            ));
+        }
+        let accessor = self.accessor;
+        let (route, mut body) = Target { token, accessor }.request("sys/capabilities")?;
+        body.insert("path".to_owned(), path.into());
+        let response = session.call(Request::post(&route, body.into())).await?;
+        let capabilities = &data_of(&response)["capabilities"];
+        match (session.out.is_json(), vault::is_link()) {
+            (true, true) => session.out.json(capabilities),
+            (true, false) => session.out.body(response.body.as_ref()),
+            (false, _) => {
+                let mut names: Vec<_> = elements(capabilities).iter().map(plain_text).collect();
+                names.sort();
+                session.out.line(&names.join(", "))
+            }
+        }
     }
 }

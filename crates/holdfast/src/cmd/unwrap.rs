@@ -1,12 +1,14 @@
 //! `holdfast unwrap`: the content of a wrapped response.
 
 use super::approvals::print_token;
+use super::paths::print_response;
 use crate::cli::EXIT_REFUSED;
 use crate::failure::Failure;
 use crate::input;
 use crate::session::Session;
+use crate::vault;
 use clap::Args;
-use holdfast_client::{CallError, Request, Token};
+use holdfast_client::{CallError, Request, Response, Token};
 use serde_json::json;
 
 const PATH: &str = "sys/wrapping/unwrap";
@@ -28,6 +30,11 @@ pub(crate) struct Unwrap {
 
 impl Unwrap {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
+        if self.token.is_none() && vault::is_link() {
+            // In Vault, the caller's own token is then the wrapping token.
+            let response = session.call(Request::post(PATH, json!({}))).await?;
+            return self.print(session, &response);
+        }
         let token = input::secret(self.token.as_deref(), "Wrapping token (hidden): ")?;
         // A request that waited for approval needs the requester's token. For a wrapped response, the wrapping token suffices.
         let request = Request::post(PATH, json!({ "token": token.as_str() }));
@@ -42,7 +49,18 @@ impl Unwrap {
             }
             answer => answer.map_err(explain),
         };
-        print_token(session, &response?, self.field.as_deref())
+        self.print(session, &response?)
+    }
+
+    fn print(&self, session: &Session, response: &Response) -> Result<(), Failure> {
+        let field = self.field.as_deref();
+        if !vault::is_link() {
+            return print_token(session, response, field);
+        }
+        if field.is_none() && !response.keys().is_empty() {
+            return vault::listings::keys(session.out, PATH, Some(response), false);
+        }
+        print_response(session, response, field)
     }
 }
 
@@ -57,7 +75,8 @@ fn is_spent(error: &CallError) -> bool {
 fn explain(error: CallError) -> Failure {
     let is_spent = is_spent(&error);
     let failure = Failure::from(error);
-    if is_spent {
+    // Scripts for Vault match the text of the server.
+    if is_spent && !vault::is_link() {
         return Failure {
             code: EXIT_REFUSED,
             text: INVALID.to_owned(),

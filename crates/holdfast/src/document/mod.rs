@@ -3,8 +3,10 @@
 //! YAML itself would make a number of `01067` and a boolean of `NO`. Only the field knows its type.
 
 mod yaml;
+mod yaml_output;
 
 pub(crate) use yaml::parse as parse_yaml;
+pub(crate) use yaml_output::to_yaml;
 
 use holdfast_hcl::Node;
 use serde_json::Value as Json;

@@ -10,22 +10,28 @@ use clap::{Command, CommandFactory};
 
 /// The visible commands by task, separated by spaces.
 const GROUPS: [(&str, &str); 8] = [
-    ("Get started", "dev status login whoami completion man"),
+    (
+        "Get started",
+        "dev status login logout whoami print version completion man",
+    ),
     ("Manage secrets", "kv secrets lease rotation sync import"),
-    ("Call the API", "read write list delete watch unwrap"),
+    (
+        "Call the API",
+        "read write patch list delete watch unwrap path-help",
+    ),
     ("Deliver secrets", "run agent proxy ssh-agent kubernetes"),
     (
         "Control access",
         "auth token policy access mfa device elevate approvals approve reject",
     ),
-    ("Manage configuration", "namespace apply diff"),
+    ("Manage configuration", "namespace apply diff plugin"),
     (
         "Audit and respond",
         "audit inventory unusual incident scan redact",
     ),
     (
         "Operate a cluster",
-        "server cluster operator ceremony dashboard",
+        "server cluster operator ceremony dashboard version-history",
     ),
 ];
 /// Environment variables and exit codes.
@@ -44,7 +50,7 @@ pub(crate) fn command() -> Command {
         template += &format!("\n{header}{title}:{header:#}\n");
         for command in commands {
             let (name, summary) = (command.get_name(), summary(command));
-            template += &format!("  {literal}{name:12}{literal:#}{summary}\n");
+            template += &format!("  {literal}{name:17}{literal:#}{summary}\n");
         }
     }
     template += "\nRun `holdfast help COMMAND` for details and examples.\n";

@@ -5,7 +5,9 @@ mod search;
 use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::output::plain_text;
+use crate::response::data_of;
 use crate::session::Session;
+use crate::vault;
 use clap::{Args, Subcommand};
 use holdfast_audit::{Checkpoint, Verifier};
 use holdfast_client::Request;
@@ -29,7 +31,11 @@ pub(crate) enum Audit {
         path: String,
     },
     /// List the audit devices.
-    List,
+    List {
+        /// For compatibility with Vault: the options are always shown.
+        #[arg(long, hide = true)]
+        detailed: bool,
+    },
     Search(search::Search),
     Verify(Verify),
     Tail(Tail),
@@ -62,6 +68,9 @@ pub(crate) struct Enable {
     /// Never fail a request because this device cannot store its record.
     #[arg(long)]
     optional: bool,
+    /// Stored for compatibility with Vault; has no effect.
+    #[arg(long, hide = true)]
+    local: bool,
 }
 
 /// Verify that no record in an audit log was modified or removed.
@@ -99,11 +108,12 @@ impl Audit {
                 let path = path.trim_matches('/');
                 let request = Request::delete(&format!("{ROUTE}/{path}"));
                 session.call(request).await?;
-                session
-                    .out
-                    .done(&format!("Disabled (if it existed): {path}/"))
+                session.out.success(
+                    &format!("Disabled (if it existed): {path}/"),
+                    &format!("Disabled audit device (if it was enabled) at: {path}/"),
+                )
             }
-            Self::List => list(session).await,
+            Self::List { detailed } => list(session, detailed).await,
             Self::Search(search) => search.run(session).await,
             Self::Verify(verify) => verify.run(session).await,
             Self::Tail(tail) => tail.run(session).await,
@@ -123,17 +133,22 @@ impl Enable {
             "type": self.kind,
             "description": self.description.unwrap_or_default(),
             "options": options,
+            "local": self.local,
         });
         let request = Request::post(&format!("{ROUTE}/{path}"), body);
         session.call(request).await?;
-        session
-            .out
-            .done(&format!("Enabled: {} at {path}/", self.kind))
+        session.out.success(
+            &format!("Enabled: {} at {path}/", self.kind),
+            &format!("Enabled the {} audit device at: {path}/", self.kind),
+        )
     }
 }
 
-async fn list(session: &Session) -> Result<(), Failure> {
+async fn list(session: &Session, detailed: bool) -> Result<(), Failure> {
     let response = session.call(Request::get(ROUTE)).await?;
+    if vault::is_link() {
+        return vault::listings::audit_devices(session.out, &data_of(&response), detailed);
+    }
     if session.out.is_json() {
         return session.out.body(response.body.as_ref());
     }

@@ -27,7 +27,7 @@ pub(super) struct Vault {
     /// Namespace at the source. Defaults to VAULT_NAMESPACE.
     #[arg(long, value_name = "NAME")]
     from_namespace: Option<String>,
-    /// CA certificate of the source (PEM). Defaults to VAULT_CACERT.
+    /// CA certificate of the source (PEM). Defaults to VAULT_CACERT or VAULT_CAPATH.
     #[arg(long, value_name = "FILE")]
     from_ca_cert: Option<PathBuf>,
     /// Import all versions and preserve their numbers, instead of only the latest.
@@ -80,8 +80,9 @@ impl Vault {
             .namespace(namespace.unwrap_or_default())
             .token(self.token()?);
         let authority = self.from_ca_cert.clone();
-        if let Some(file) = authority.or_else(|| variable("CACERT").map(PathBuf::from)) {
-            builder = builder.ca_cert(crate::input::pem(&file)?.as_slice());
+        let default = variable("CACERT").or_else(|| variable("CAPATH"));
+        if let Some(path) = authority.or(default.map(PathBuf::from)) {
+            builder = builder.ca_cert(crate::input::authorities(&path)?);
         }
         let client = builder.build()?;
         let path = self.source.trim_matches('/');

@@ -4,6 +4,7 @@ use super::SecretPath;
 use crate::failure::Failure;
 use crate::output::quoted;
 use crate::session::Session;
+use crate::vault;
 use holdfast_access::KV2_ROUTES;
 use holdfast_client::Mount;
 
@@ -27,7 +28,7 @@ impl SecretPath {
             None => self.path.trim_matches('/').to_owned(),
         };
         let location = Location::find(session, &full_path).await?;
-        if self.mount.is_none() {
+        if self.mount.is_none() && !vault::is_link() {
             location.refuse_api_path()?;
         }
         Ok(location)
@@ -133,7 +134,8 @@ impl Location {
 
     fn new(mount: &Mount, full_path: &str) -> Result<Self, Failure> {
         let root = mount.path.trim_matches('/');
-        if mount.kind != "kv" && mount.kind != "generic" {
+        // Vault treats every other engine, such as the cubbyhole, as KV version 1.
+        if mount.kind != "kv" && mount.kind != "generic" && !vault::is_link() {
             return Err(Failure::local(format!(
                 "{root}/ has the type {}, not kv",
                 mount.kind

@@ -1,11 +1,13 @@
 //! `holdfast kv metadata`: versions and settings of a secret.
 
 use super::SecretPath;
+use crate::cmd::paths::{confirm_delete, confirm_write, print_response};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
 use crate::response::without_nulls;
 use crate::session::Session;
+use crate::vault::{self, secret};
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json, json};
@@ -58,10 +60,11 @@ impl Metadata {
                 session
                     .call(Request::delete(&location.route("metadata")))
                     .await?;
-                session.out.done(&format!(
+                let text = format!(
                     "Deleted with all versions (if it existed): {}",
                     location.shown()
-                ))
+                );
+                confirm_delete(session, &text, &location.route("metadata"))
             }
         }
     }
@@ -90,7 +93,8 @@ impl Settings {
         session
             .call(request(&location.route("metadata"), Json::Object(body)))
             .await?;
-        session.out.done(&format!("Written: {}", location.shown()))
+        let text = format!("Written: {}", location.shown());
+        confirm_write(session, &text, &location.route("metadata"))
     }
 }
 
@@ -98,13 +102,23 @@ async fn get(session: &Session, path: &SecretPath) -> Result<(), Failure> {
     let location = path.locate(session).await?;
     location.require_versions()?;
     let response = session
-        .call(Request::get(&location.route("metadata")))
+        .read(Request::get(&location.route("metadata")))
         .await?;
-    if session.out.is_json() {
-        return session.out.body(response.body.as_ref());
+    if session.out.is_json() || response.is_wrapped() {
+        return print_response(session, &response, None);
     }
     let mut fields = response.data().cloned().unwrap_or_default();
     let versions = fields.shift_remove("versions").unwrap_or_default();
+    if vault::is_link() {
+        secret::print_path(session.out, "Metadata Path", &location.route("metadata"))?;
+        secret::print_section(session.out, "Metadata", &fields.into())?;
+        let mut versions: Vec<_> = versions.as_object().into_iter().flatten().collect();
+        versions.sort_by_key(|(number, _)| (number.len(), *number));
+        return versions.into_iter().try_for_each(|(number, version)| {
+            session.out.line("")?;
+            secret::print_section(session.out, &format!("Version {number}"), version)
+        });
+    }
     session.out.heading("Metadata")?;
     session.out.pairs(&fields)?;
     session.out.line("")?;

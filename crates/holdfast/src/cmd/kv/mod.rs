@@ -5,15 +5,18 @@
 mod location;
 mod metadata;
 mod read;
+mod rollback;
 mod values;
 mod write;
 
 pub(crate) use location::{Location, api_path, suggestion};
 pub(crate) use values::{SecretValues, read_below};
 
+use super::mounts::SECRETS;
 use crate::failure::Failure;
 use crate::session::Session;
 use clap::{Args, Subcommand};
+use serde_json::json;
 
 #[derive(Subcommand)]
 pub(crate) enum Kv {
@@ -26,6 +29,12 @@ pub(crate) enum Kv {
     /// Permanently delete versions.
     Destroy(write::Versions),
     List(read::List),
+    Rollback(rollback::Rollback),
+    /// Upgrade a mount from KV version 1 to version 2. The API paths of its secrets change.
+    EnableVersioning {
+        /// Mount path of the KV engine.
+        mount: String,
+    },
     /// Show and change a secret's versions and settings (KV version 2).
     #[command(subcommand)]
     Metadata(metadata::Metadata),
@@ -51,6 +60,11 @@ impl Kv {
             Self::Undelete(command) => command.run(session, "undelete", "Restored").await,
             Self::Destroy(command) => command.run(session, "destroy", "Destroyed").await,
             Self::List(command) => command.run(session).await,
+            Self::Rollback(command) => command.run(session).await,
+            Self::EnableVersioning { mount } => {
+                let body = json!({ "options": { "version": "2" } });
+                SECRETS.tune(session, &mount, body).await
+            }
             Self::Metadata(command) => command.run(session).await,
         }
     }

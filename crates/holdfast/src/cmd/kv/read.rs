@@ -1,14 +1,16 @@
 //! `holdfast kv get | list`.
 
 use super::{Location, SecretPath};
-use crate::cmd::paths::{self, print_keys};
+use crate::cli::EXIT_REFUSED;
+use crate::cmd::paths;
 use crate::explain;
 use crate::failure::Failure;
 use crate::output::quoted;
 use crate::response::data_of;
 use crate::session::Session;
+use crate::vault::{self, secret};
 use clap::Args;
-use holdfast_client::Request;
+use holdfast_client::{Request, Response};
 use serde_json::Value as Json;
 
 /// Read a secret.
@@ -27,8 +29,12 @@ pub(crate) struct Get {
 /// List the keys below a path.
 #[derive(Args)]
 pub(crate) struct List {
-    #[command(flatten)]
-    path: SecretPath,
+    /// Path including the mount, such as secret/app; with --mount, relative to the mount.
+    #[arg(required_unless_present = "mount")]
+    path: Option<String>,
+    /// Mount path of the KV engine.
+    #[arg(long, value_name = "MOUNT")]
+    mount: Option<String>,
     /// List recursively.
     #[arg(long)]
     recursive: bool,
@@ -38,12 +44,12 @@ impl Get {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let location = self.path.locate(session).await?;
         let mut request = Request::get(&location.route("data"));
-        if let Some(version) = self.version {
+        if let Some(version) = self.version.filter(|version| *version > 0) {
             location.require_versions()?;
             request = request.query("version", version.to_string());
         }
         let response = session
-            .call(request)
+            .read(request)
             .await
             .map_err(|failure| explain_deleted(failure, &location))
             .map_err(|failure| {
@@ -51,6 +57,9 @@ impl Get {
             })?;
         if response.is_wrapped() {
             return paths::print_response(session, &response, self.field.as_deref());
+        }
+        if vault::is_link() {
+            return self.print_as_vault(session, &location, &response);
         }
         let data = data_of(&response);
         let object = |value: &Json| value.as_object().cloned().unwrap_or_default();
@@ -74,6 +83,46 @@ impl Get {
             session.out.heading("Data")?;
         }
         session.out.pairs(&secret)
+    }
+
+    /// A deleted version is no error here: its metadata is printed.
+    fn print_as_vault(
+        &self,
+        session: &Session,
+        location: &Location,
+        response: &Response,
+    ) -> Result<(), Failure> {
+        let (out, data, path) = (session.out, data_of(response), location.route("data"));
+        let fields = if location.is_versioned() {
+            &data["data"]
+        } else {
+            &data
+        };
+        match self.field.as_deref() {
+            field if !location.is_versioned() && field.is_some() => {
+                secret::print(out, response, field)
+            }
+            Some(_) if fields.is_null() => Err(Failure::new(
+                EXIT_REFUSED,
+                format!("No data found at {path}"),
+            )),
+            Some(name @ "data") => {
+                secret::print_field(out, name, fields.get(name).unwrap_or(fields))
+            }
+            Some(name) => secret::print_field(out, name, &fields[name]),
+            None if out.is_json() => secret::print(out, response, None),
+            None => {
+                if location.is_versioned() {
+                    secret::print_path(out, "Secret Path", &path)?;
+                    secret::print_section(out, "Metadata", &data["metadata"])?;
+                    out.line("")?;
+                }
+                if fields.is_null() {
+                    return Ok(());
+                }
+                secret::print_section(out, "Data", fields)
+            }
+        }
     }
 }
 
@@ -108,17 +157,11 @@ fn explain_deleted(mut failure: Failure, location: &Location) -> Failure {
 
 impl List {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let location = self.path.locate(session).await?;
-        let route = location.route("metadata");
-        let request = if self.recursive {
-            Request::scan(&route)
-        } else {
-            Request::list(&route)
-        };
-        let keys = session.call(request).await;
+        let (path, mount) = (self.path.unwrap_or_default(), self.mount);
+        let location = SecretPath { path, mount }.locate(session).await?;
+        let listed = paths::list(session, &location.route("metadata"), self.recursive, false).await;
         let missing = format!("no secrets below {}", location.shown());
-        let keys = keys.map_err(|failure| name_missing(failure, &missing))?;
-        print_keys(session, &keys)
+        listed.map_err(|failure| name_missing(failure, &missing))
     }
 }
 

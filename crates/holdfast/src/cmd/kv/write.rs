@@ -2,10 +2,15 @@
 
 use super::SecretPath;
 use super::location::Location;
+use super::rollback::stored_version;
+use crate::cli::EXIT_REFUSED;
+use crate::cmd::paths::{confirm_delete, confirm_write, is_empty, print_response};
 use crate::failure::Failure;
 use crate::input;
+use crate::response::data_of;
 use crate::session::Session;
-use clap::Args;
+use crate::vault::{self, secret};
+use clap::{Args, ValueEnum};
 use holdfast_client::{Request, Response};
 use serde_json::{Map, Value as Json, json};
 
@@ -20,6 +25,9 @@ pub(crate) struct Put {
     /// Check-and-set: write only if this is the current version, or for 0, if the secret is new.
     #[arg(long, value_name = "VERSION")]
     cas: Option<u64>,
+    /// Print only this field of the response, such as version, without formatting.
+    #[arg(long, value_name = "NAME")]
+    field: Option<String>,
 }
 
 /// Update some fields of a secret and keep the others (KV version 2).
@@ -40,6 +48,20 @@ pub(crate) struct Patch {
     /// Check-and-set: write only if this is the current version.
     #[arg(long, value_name = "VERSION")]
     cas: Option<u64>,
+    /// How to update the secret. Defaults to `patch`.
+    #[arg(long, value_enum)]
+    method: Option<Method>,
+    /// Print only this field of the response, such as version, without formatting.
+    #[arg(long, value_name = "NAME")]
+    field: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Method {
+    /// One request, which needs the `patch` capability.
+    Patch,
+    /// Read the secret and write it with check-and-set, which needs `read` and `update`.
+    Rw,
 }
 
 /// Delete a secret. KV version 2 soft-deletes the latest version, or the given versions.
@@ -79,28 +101,58 @@ impl Put {
         let response = session
             .call(Request::post(&location.route("data"), body))
             .await?;
-        written(session, &location, &response)
+        written(session, &location, &response, self.field.as_deref())
     }
 }
 
 impl Patch {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let mut data = input::object(&self.data)?;
-        data.extend(self.remove.into_iter().map(|key| (key, Json::Null)));
+        data.extend(self.remove.iter().map(|key| (key.clone(), Json::Null)));
         if data.is_empty() {
             return Err(Failure::local(
                 "nothing to change: pass key=value or --remove-data KEY",
             ));
         }
         let location = self.path.locate(session).await?;
-        location.require_versions()?;
-        let response = session
-            .call(Request::patch(
-                &location.route("data"),
-                versioned(data, self.cas),
-            ))
-            .await?;
-        written(session, &location, &response)
+        location
+            .require_versions()
+            .map_err(vault::exits_with(EXIT_REFUSED))?;
+        let request = Request::patch(&location.route("data"), versioned(data.clone(), self.cas));
+        let response = match self.method {
+            Some(Method::Rw) => self.read_and_write(session, &location, data).await?,
+            // Vault's CLI falls back, because many policies are older than the `patch` capability.
+            None if vault::is_link() => match session.client.call(request).await {
+                Err(error) if error.status() == Some(403) => {
+                    self.read_and_write(session, &location, data).await?
+                }
+                answer => session.accept(answer?)?,
+            },
+            None | Some(Method::Patch) => session.call(request).await?,
+        };
+        written(session, &location, &response, self.field.as_deref())
+    }
+
+    async fn read_and_write(
+        &self,
+        session: &Session,
+        location: &Location,
+        changes: Map<String, Json>,
+    ) -> Result<Response, Failure> {
+        let current = stored_version(session, location, None).await?;
+        let mut data = current["data"].as_object().cloned().ok_or_else(|| {
+            let text = format!("the latest version of {} is deleted", location.shown());
+            Failure::new(EXIT_REFUSED, text)
+        })?;
+        for (key, value) in changes {
+            match value {
+                Json::Null => data.shift_remove(&key),
+                value => data.insert(key, value),
+            };
+        }
+        let cas = self.cas.or(current["metadata"]["version"].as_u64());
+        let request = Request::post(&location.route("data"), versioned(data, cas));
+        session.call(request).await
     }
 }
 
@@ -111,7 +163,25 @@ fn versioned(data: Map<String, Json>, cas: Option<u64>) -> Json {
     }
 }
 
-fn written(session: &Session, location: &Location, response: &Response) -> Result<(), Failure> {
+/// Prints the response to a write of a secret.
+pub(super) fn written(
+    session: &Session,
+    location: &Location,
+    response: &Response,
+    field: Option<&str>,
+) -> Result<(), Failure> {
+    let path = location.route("data");
+    let is_short = field.is_some() || response.is_wrapped() || session.out.is_json();
+    match vault::is_link() {
+        true if is_empty(response) => return confirm_write(session, "", &path),
+        true if is_short => return print_response(session, response, field),
+        true => {
+            secret::print_path(session.out, "Secret Path", &path)?;
+            return secret::print_section(session.out, "Metadata", &data_of(response));
+        }
+        false if field.is_some() => return print_response(session, response, field),
+        false => {}
+    }
     if session.out.is_json() {
         return session.out.body(response.body.as_ref());
     }
@@ -141,9 +211,8 @@ impl Delete {
             request = request.query("delete_copies", "true");
         }
         session.call(request).await?;
-        session
-            .out
-            .done(&format!("Deleted (if it existed): {}", location.shown()))
+        let text = format!("Deleted (if it existed): {}", location.shown());
+        confirm_delete(session, &text, &location.route("data"))
     }
 }
 
@@ -159,6 +228,9 @@ impl Versions {
         let request = Request::post(&location.route(kind), json!({ "versions": versions }));
         session.call(request).await?;
         let text = format!("{done} versions {versions:?} of {}", location.shown());
-        session.out.done(&text)
+        match kind {
+            "delete" => confirm_delete(session, &text, &location.route("data")),
+            _ => confirm_write(session, &text, &location.route(kind)),
+        }
     }
 }

@@ -3,12 +3,16 @@
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
+use crate::recipient::Holder;
+use crate::response::without_nulls;
 use crate::session::Session;
+use crate::vault;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use clap::Args;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
+use std::io::IsTerminal as _;
 use zeroize::Zeroizing;
 
 /// Generate a root token with a quorum of key shares.
@@ -28,9 +32,29 @@ pub(crate) struct GenerateRoot {
     /// Cancel the root token generation. Requires a key share.
     #[arg(long, conflicts_with = "decode")]
     cancel: bool,
-    /// Decode this encoded token offline. The OTP is prompted for.
+    /// Decode this encoded token offline. The OTP is prompted for, or read from standard input.
     #[arg(long, value_name = "ENCODED", conflicts_with = "share")]
     decode: Option<String>,
+    /// One-time password for --decode or --init. Other local users can see arguments.
+    #[arg(long, value_name = "OTP")]
+    otp: Option<String>,
+    /// Start the generation with a token that has `sudo`, without submitting a share.
+    #[arg(long, conflicts_with_all = ["share", "status", "cancel", "decode"])]
+    init: bool,
+    /// With --init: PGP public key, age recipient, or file with one, to encrypt the token to.
+    #[arg(
+        long,
+        value_name = "FILE_OR_KEY",
+        requires = "init",
+        conflicts_with = "otp"
+    )]
+    pgp_key: Option<String>,
+    /// Submit the share only to the generation with this nonce.
+    #[arg(long, value_name = "NONCE")]
+    nonce: Option<String>,
+    /// Print a random one-time password for --init.
+    #[arg(long, hide = true, conflicts_with_all = ["share", "init", "cancel", "decode"])]
+    generate_otp: bool,
 }
 
 const ATTEMPT: &str = "sys/generate-root/attempt";
@@ -38,14 +62,34 @@ const ATTEMPT: &str = "sys/generate-root/attempt";
 impl GenerateRoot {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         if let Some(encoded) = &self.decode {
-            let otp = input::secret(None, "One-time password (hidden): ")?;
-            let token = decode(encoded, &otp)?;
+            let encoded = input::secret(Some(encoded), "Encoded token (hidden): ")?;
+            let piped = (!std::io::stdin().is_terminal()).then_some("-");
+            let otp = input::secret(
+                self.otp.as_deref().or(piped),
+                "One-time password (hidden): ",
+            )?;
+            let token = decode(&encoded, &otp)?;
             if session.out.is_json() {
                 return session.out.json(&json!({ "token": token.as_str() }));
             }
             return session.out.value(&token);
         }
+        if self.init {
+            let holder = self.pgp_key.as_deref().map(Holder::read).transpose()?;
+            let key = holder.map(|holder| holder.key);
+            let body = without_nulls(&json!({ "otp": self.otp, "pgp_key": key, "ttl": self.ttl }));
+            return send(session, Request::post(ATTEMPT, body.into())).await;
+        }
+        if self.cancel && self.share.is_none() && vault::is_link() {
+            session.call(Request::delete(ATTEMPT)).await?;
+            return session
+                .out
+                .success("", "Root token generation canceled (if it was started)");
+        }
         let status = session.get(ATTEMPT).await?;
+        if self.generate_otp {
+            return print_new_otp(session, &status);
+        }
         if self.status {
             return show_progress(session, &status);
         }
@@ -56,12 +100,33 @@ impl GenerateRoot {
             session.call(cancel).await?;
             return session.out.done("Canceled.");
         }
-        if status["started"] == true {
-            return contribute(session, &status["nonce"], share).await;
+        if status["started"] == true || self.nonce.is_some() {
+            let nonce = self
+                .nonce
+                .map_or_else(|| status["nonce"].clone(), Json::from);
+            return contribute(session, &nonce, share).await;
         }
-        let body = json!({ "key": share, "ttl": self.ttl });
-        send(session, Request::post(ATTEMPT, body)).await
+        let body = without_nulls(&json!({ "key": share, "otp": self.otp, "ttl": self.ttl }));
+        send(session, Request::post(ATTEMPT, body.into())).await
     }
+}
+
+fn print_new_otp(session: &Session, status: &Json) -> Result<(), Failure> {
+    let mut random = Zeroizing::new([0; 512]);
+    getrandom::fill(&mut *random).map_err(|_| Failure::local("cannot get random numbers"))?;
+    let length = status["otp_length"]
+        .as_u64()
+        .and_then(|length| length.try_into().ok());
+    let otp: String = (BASE64_STANDARD_NO_PAD.encode(random.as_slice()).chars())
+        .filter(char::is_ascii_alphanumeric)
+        .take(length.unwrap_or_default())
+        .collect();
+    if session.out.is_json() {
+        return session
+            .out
+            .json(&json!({ "otp": otp, "otp_length": otp.len() }));
+    }
+    session.out.value(&otp)
 }
 
 /// Submits a share for the attempt with this nonce.
@@ -76,8 +141,8 @@ pub(crate) async fn contribute(
 
 async fn send(session: &Session, request: Request) -> Result<(), Failure> {
     let answer = session.call(request).await?.body.unwrap_or_default();
-    if session.out.is_json() {
-        return session.out.json(&answer);
+    if session.out.is_json() || vault::is_link() {
+        return show_progress(session, &answer);
     }
     show(session, &answer)
 }
@@ -111,6 +176,9 @@ fn show(session: &Session, answer: &Json) -> Result<(), Failure> {
 }
 
 fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> {
+    if vault::is_link() {
+        return vault::seal::root_generation(session.out, status);
+    }
     if session.out.is_json() {
         return session.out.json(status);
     }

@@ -1,16 +1,18 @@
 //! `holdfast operator init`.
 
-use super::shamir::Shamir;
+use super::shamir::{Recovery, Shamir};
 use super::share_number;
+use crate::cli::{EXIT_LOCAL, EXIT_REFUSED};
 use crate::failure::Failure;
 use crate::new_file::NewFile;
 use crate::output::{plain_text, print_stderr};
 use crate::recipient::Holder;
-use crate::response::elements;
+use crate::response::{elements, without_nulls};
 use crate::session::Session;
+use crate::vault;
 use clap::Args;
 use holdfast_client::Request;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use std::path::PathBuf;
 
 /// Initialize the cluster: generate its keys, Shamir key shares and initial root token.
@@ -21,8 +23,10 @@ use std::path::PathBuf;
 pub(crate) struct Init {
     #[command(flatten)]
     shamir: Shamir,
+    #[command(flatten)]
+    recovery: Recovery,
     /// PGP public key, age recipient, or file with one, to encrypt the root token to.
-    #[arg(long, value_name = "FILE_OR_KEY")]
+    #[arg(long, alias = "root-token-pgp-key", value_name = "FILE_OR_KEY")]
     root_token_recipient: Option<String>,
     /// Write the shares and the root token to this new file (mode 0600) instead of printing them.
     #[arg(long, value_name = "FILE")]
@@ -33,7 +37,11 @@ pub(crate) struct Init {
 }
 
 async fn show_status(session: &Session) -> Result<(), Failure> {
-    let body = session.get("sys/init").await?;
+    let body = session.get("sys/init").await;
+    let body = body.map_err(vault::exits_with(EXIT_LOCAL))?;
+    if vault::is_link() {
+        return show_status_as_vault(session, body["initialized"] == true);
+    }
     if session.out.is_json() {
         return session.out.json(&body);
     }
@@ -44,16 +52,40 @@ async fn show_status(session: &Session) -> Result<(), Failure> {
     })
 }
 
+fn show_status_as_vault(session: &Session, is_initialized: bool) -> Result<(), Failure> {
+    match (session.out.is_json(), is_initialized) {
+        (true, _) => session
+            .out
+            .json(&json!({ "Initialized": is_initialized }))?,
+        (false, true) => session.out.line("Vault is initialized")?,
+        (false, false) => session.out.line("Vault is not initialized")?,
+    }
+    is_initialized
+        .then_some(())
+        .ok_or_else(|| Failure::new(EXIT_REFUSED, ""))
+}
+
 impl Init {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         if self.status {
             return show_status(session).await;
         }
-        let (mut body, holders) = self.shamir.request()?;
+        // With auto-unseal, scripts for Vault expect the shares under the name of recovery keys.
+        let is_recovery =
+            vault::is_link() && session.get("sys/seal-status").await?["recovery_seal"] == true;
+        let (mut body, holders) = self.shamir.with(self.recovery, is_recovery).request()?;
+        let [shares, threshold] = ["secret_shares", "secret_threshold"].map(|n| body[n].clone());
+        if is_recovery {
+            body = without_nulls(&json!({
+                "recovery_shares": shares,
+                "recovery_threshold": threshold,
+                "recovery_pgp_keys": body["pgp_keys"],
+            }))
+            .into();
+        }
         if let Some(recipient) = &self.root_token_recipient {
             body["root_token_pgp_key"] = Holder::read(recipient)?.key.into();
         }
-        let [shares, threshold] = ["secret_shares", "secret_threshold"].map(|n| body[n].clone());
         // Create the file first: the keys are returned only once.
         let file = self.out.as_deref().map(NewFile::create).transpose()?;
         let keys = match session.call(Request::post("sys/init", body)).await {
@@ -66,6 +98,7 @@ impl Init {
             }
         };
         match file {
+            None if vault::is_link() => vault::seal::initialized(session.out, &keys, &threshold),
             None if session.out.is_json() => session.out.json(&keys),
             None => print(session, &keys, &threshold, &holders),
             Some(file) => {

@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use crate::output::plain_text;
 use crate::response::elements;
 use crate::session::Session;
+use crate::vault;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json, json};
@@ -98,6 +99,9 @@ async fn replace(session: &Session, node: u64) -> Result<(), Failure> {
 
 pub(super) async fn list(session: &Session) -> Result<(), Failure> {
     let response = session.call(Request::get("sys/ha-status")).await?;
+    if vault::is_link() {
+        return vault::listings::members(session.out, &response.body.unwrap_or_default()["nodes"]);
+    }
     if session.out.is_json() {
         return session.out.body(response.body.as_ref());
     }

@@ -7,6 +7,7 @@ mod init;
 mod members;
 mod members_wait;
 mod migrate_data;
+mod raft;
 pub(crate) mod recover;
 pub(crate) mod rekey;
 mod resume;
@@ -18,6 +19,7 @@ pub(crate) mod unseal;
 use crate::failure::Failure;
 use crate::input;
 use crate::session::Session;
+use crate::vault;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
 use holdfast_crypto::Share;
@@ -48,19 +50,11 @@ pub(crate) enum Operator {
     /// Save, verify, schedule and restore encrypted Raft snapshots.
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
-    /// Aliases for Vault's commands.
-    #[command(subcommand, hide = true)]
-    Raft(Raft),
-}
-
-/// Commands that Vault has here.
-#[derive(Subcommand)]
-pub(crate) enum Raft {
-    /// The same as `holdfast operator members`.
-    ListPeers,
-    /// The same as `holdfast operator snapshot`.
+    /// Show the term and age of the encryption key.
+    KeyStatus,
+    /// Manage members, autopilot and snapshots with Vault's commands.
     #[command(subcommand)]
-    Snapshot(snapshot::SnapshotCommand),
+    Raft(raft::Raft),
 }
 
 /// Transfer leadership to another node.
@@ -81,14 +75,14 @@ impl Operator {
             Self::Rekey(rekey) => rekey.run(session).await,
             Self::Seal { yes } => {
                 // Scripts that were written for Vault pass no `--yes`.
-                let skip = yes || !std::io::stdin().is_terminal();
+                let skip = yes || vault::is_link() || !std::io::stdin().is_terminal();
                 input::confirm(
                     "Seal the whole cluster? Key holders must then unseal it.",
                     skip,
                 )?;
                 session.call(Request::post("sys/seal", json!({}))).await?;
                 session.out
-                    .done("Sealed. Each node discards its keys when it receives this; unreachable nodes do so when they reconnect.")
+                    .success("Sealed. Each node discards its keys when it receives this; unreachable nodes do so when they reconnect.", "Vault is sealed.")
             }
             Self::AutoUnseal(command) => command.run(session).await,
             Self::Recover(recover) => recover.run(session).await,
@@ -96,19 +90,22 @@ impl Operator {
             Self::MigrateData(_) => unreachable!("it needs no server and runs without a session"),
             Self::Members(members) => members.run(session).await,
             Self::Check(check) => check.run(session).await,
-            Self::Snapshot(command) | Self::Raft(Raft::Snapshot(command)) => {
-                command.run(session).await
-            }
-            Self::Raft(Raft::ListPeers) => members::list(session).await,
+            Self::Snapshot(command) => command.run(session).await,
+            Self::Raft(command) => command.run(session).await,
+            Self::KeyStatus => rotate::show_key(session).await,
             Self::StepDown(step_down) => {
                 let body = step_down
                     .to
                     .map_or_else(|| json!({}), |to| json!({ "node_id": to }));
                 session.call(Request::post("sys/step-down", body)).await?;
-                session.out.done(&match step_down.to {
+                let text = match step_down.to {
                     Some(to) => format!("Node {to} is the leader."),
                     None => "The leader stepped down.".to_owned(),
-                })
+                };
+                let addresses = session.connection().addresses.join(",");
+                session
+                    .out
+                    .success(&text, &format!("Stepped down: {addresses}"))
             }
         }
     }

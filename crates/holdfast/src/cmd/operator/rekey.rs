@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
 use crate::session::Session;
+use crate::vault;
 use clap::Args;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
@@ -30,12 +31,38 @@ pub(crate) struct Rekey {
     /// Cancel the rekey and keep the current shares. Requires a key share.
     #[arg(long, conflicts_with = "verify")]
     cancel: bool,
+    /// Start the rekey with a token that has `sudo`, without submitting a share. The new shares
+    /// then need verification only if --verify is set.
+    #[arg(long, conflicts_with_all = ["share", "status", "cancel"])]
+    init: bool,
+    /// With --init: back up the encrypted shares at sys/rekey/backup.
+    #[arg(long, hide = true, requires = "init")]
+    backup: bool,
+    /// Submit the share only to the rekey or verification with this nonce.
+    #[arg(long, value_name = "NONCE")]
+    nonce: Option<String>,
+    /// For compatibility with Vault: the key shares are also the recovery keys.
+    #[arg(long, hide = true, value_parser = ["barrier", "recovery"])]
+    target: Option<String>,
 }
 
 const INIT: &str = "sys/rekey/init";
 
 impl Rekey {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        if self.init {
+            let (mut body, _) = self.shamir.request()?;
+            body["require_verification"] = self.verify.into();
+            body["backup"] = self.backup.into();
+            return send(session, Request::post(INIT, body)).await;
+        }
+        if self.cancel && self.share.is_none() && vault::is_link() {
+            let body = json!({ "nonce": self.nonce.unwrap_or_default() });
+            session.call(Request::delete(INIT).with_body(body)).await?;
+            return session
+                .out
+                .success("", "Canceled rekeying (if it was started)");
+        }
         let status = session.get(INIT).await?;
         if self.status {
             return show_progress(session, &status).await;
@@ -48,10 +75,13 @@ impl Rekey {
             return session.out.done("Canceled. The current shares stay valid.");
         }
         if self.verify {
-            return verify(session, &json!(""), share).await;
+            return verify(session, &self.nonce.unwrap_or_default().into(), share).await;
         }
-        if status["started"] == true {
-            return contribute(session, &status["nonce"], share).await;
+        if status["started"] == true || self.nonce.is_some() {
+            let nonce = self
+                .nonce
+                .map_or_else(|| status["nonce"].clone(), Json::from);
+            return contribute(session, &nonce, share).await;
         }
         let (mut body, _) = self.shamir.request()?;
         body["key"] = share.into();
@@ -72,6 +102,9 @@ pub(crate) async fn contribute(
 
 async fn send(session: &Session, request: Request) -> Result<(), Failure> {
     let answer = session.call(request).await?.body.unwrap_or_default();
+    if vault::is_link() {
+        return vault::seal::rekey(session.out, &answer);
+    }
     if answer["complete"] != true {
         return show_progress(session, &answer).await;
     }
@@ -101,6 +134,10 @@ fn show_shares(session: &Session, answer: &Json) -> Result<(), Failure> {
             share_number(&share)
         ))?;
     }
+    if answer["verification_required"] != true {
+        let text = "\nThese are shown only once: give each to a different person.";
+        return session.out.line(text);
+    }
     let open = if fingerprints.is_some_and(|all| !all.is_empty()) {
         " decrypts the share (`holdfast ceremony open`) and"
     } else {
@@ -112,6 +149,9 @@ fn show_shares(session: &Session, answer: &Json) -> Result<(), Failure> {
 }
 
 async fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> {
+    if vault::is_link() {
+        return vault::seal::rekey(session.out, status);
+    }
     let has = |name: &str| status.get(name).is_some_and(|value| !value.is_null());
     if has("verification_nonce") {
         let status = session.call(Request::get("sys/rekey/verify")).await?.body;
@@ -134,6 +174,9 @@ async fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> 
 }
 
 fn show_verification(session: &Session, status: &Json) -> Result<(), Failure> {
+    if vault::is_link() {
+        return vault::seal::rekey(session.out, status);
+    }
     if session.out.is_json() {
         return session.out.json(status);
     }

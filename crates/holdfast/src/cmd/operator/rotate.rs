@@ -1,8 +1,11 @@
-//! `holdfast operator rotate`.
+//! `holdfast operator rotate` and `key-status`.
 
+use crate::cmd::paths::print_response;
 use crate::failure::Failure;
 use crate::output::plain_text;
+use crate::response::data_of;
 use crate::session::Session;
+use crate::vault;
 use clap::Args;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
@@ -33,12 +36,25 @@ impl Rotate {
                 "Rotated the root key. Key shares stay valid. Nodes that are offline for more than an hour must be unsealed with shares.",
             );
         }
+        if vault::is_link() {
+            session.call(Request::post("sys/rotate", json!({}))).await?;
+            session.out.done("Success! Rotated key\n")?;
+            return show_key(session).await;
+        }
         let request = Request::post("sys/rotate/keyring", json!({}));
         session.call(request).await?;
         session.out.done(
             "Rotated the encryption key. Existing records are re-encrypted in the background.\nNext: holdfast operator rotate --status",
         )
     }
+}
+
+pub(super) async fn show_key(session: &Session) -> Result<(), Failure> {
+    let response = session.call(Request::get("sys/key-status")).await?;
+    if vault::is_link() {
+        return vault::seal::key_status(session.out, &data_of(&response));
+    }
+    print_response(session, &response, None)
 }
 
 async fn show_status(session: &Session) -> Result<(), Failure> {

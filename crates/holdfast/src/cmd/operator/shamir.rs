@@ -24,12 +24,53 @@ pub(super) struct Shamir {
     /// PGP public key, age recipient, or file with one, to encrypt a share to. Repeat per share.
     #[arg(long = "recipient", value_name = "FILE_OR_KEY")]
     recipients: Vec<String>,
+    /// Vault's name for --recipient, with commas between the files.
+    #[arg(
+        long,
+        hide = true,
+        value_delimiter = ',',
+        conflicts_with = "recipients"
+    )]
+    pgp_keys: Vec<String>,
+}
+
+/// Vault's flags for a cluster with auto-unseal, whose key shares are its recovery keys.
+#[derive(Args)]
+pub(super) struct Recovery {
+    /// The same as --shares.
+    #[arg(long, hide = true)]
+    recovery_shares: Option<u8>,
+    /// The same as --threshold.
+    #[arg(long, hide = true)]
+    recovery_threshold: Option<u8>,
+    /// The same as --pgp-keys.
+    #[arg(long, hide = true, value_delimiter = ',')]
+    recovery_pgp_keys: Vec<String>,
 }
 
 impl Shamir {
+    /// Adds the recovery flags. If both kinds are given, `prefers_recovery` chooses.
+    pub(super) fn with(mut self, recovery: Recovery, prefers_recovery: bool) -> Self {
+        let choose = |own: Option<u8>, other: Option<u8>| match prefers_recovery {
+            true => other.or(own),
+            false => own.or(other),
+        };
+        self.shares = choose(self.shares, recovery.recovery_shares);
+        self.threshold = choose(self.threshold, recovery.recovery_threshold);
+        let has_own = !self.recipients.is_empty() || !self.pgp_keys.is_empty();
+        if !recovery.recovery_pgp_keys.is_empty() && (prefers_recovery || !has_own) {
+            (self.recipients, self.pgp_keys) = (Vec::new(), recovery.recovery_pgp_keys);
+        }
+        self
+    }
+
     /// The body of the request, and the holders to whom the shares are encrypted.
     pub(super) fn request(&self) -> Result<(Json, Vec<Holder>), Failure> {
-        let holders = self.recipients.iter().map(|given| Holder::read(given));
+        let holders = self
+            .recipients
+            .iter()
+            .chain(&self.pgp_keys)
+            .map(|given| Holder::read(given));
         let holders = holders.collect::<Result<Vec<_>, _>>()?;
         let by_holders = u8::try_from(holders.len()).ok().filter(|count| *count > 0);
         let shares = self.shares.or(by_holders).unwrap_or(SHARES);

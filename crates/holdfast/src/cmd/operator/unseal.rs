@@ -4,6 +4,7 @@ use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
 use crate::session::Session;
+use crate::vault;
 use clap::Args;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
@@ -23,6 +24,12 @@ pub(crate) struct Unseal {
 
 impl Unseal {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        if vault::is_link() && self.reset && self.share.is_none() {
+            // Without a share, this discards only the shares that came from this address.
+            let request = Request::post("sys/unseal", json!({ "reset": true }));
+            let status = session.call(request).await?.body.unwrap_or_default();
+            return vault::seal::status(session, &status).await;
+        }
         let share = input::secret(self.share.as_deref(), "Share (hidden): ")?;
         submit(session, &share, self.reset).await
     }
@@ -32,6 +39,9 @@ impl Unseal {
 pub(crate) async fn submit(session: &Session, share: &str, reset: bool) -> Result<(), Failure> {
     let body = json!({ "key": share, "reset": reset });
     let response = session.call(Request::post("sys/unseal", body)).await?;
+    if vault::is_link() {
+        return vault::seal::status(session, &response.body.unwrap_or_default()).await;
+    }
     if session.out.is_json() {
         return session.out.body(response.body.as_ref());
     }

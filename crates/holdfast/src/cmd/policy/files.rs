@@ -110,7 +110,11 @@ impl Fmt {
             }
             changed.push(name);
         }
-        if out.is_json() {
+        if crate::vault::is_link() && !self.check {
+            for file in &self.files {
+                out.success("", &format!("Formatted policy: {}", file.display()))?;
+            }
+        } else if out.is_json() {
             out.json(&json!({ "changed": changed }))?;
         } else {
             changed.iter().try_for_each(|name| out.line(name))?;

@@ -9,11 +9,13 @@ pub(crate) use files::{POLICY_EXTENSIONS, as_error, found, policy_name, policy_t
 pub(crate) use lines::difference;
 
 use super::paths::print_keys;
+use crate::cli::EXIT_REFUSED;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::Output;
 use crate::response::data_of;
 use crate::session::Session;
+use crate::vault;
 use clap::Subcommand;
 use holdfast_client::Request;
 use serde_json::json;
@@ -63,24 +65,13 @@ impl Policy {
 
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
-            Self::List => print_keys(
-                session,
-                &session.call(Request::list("sys/policies/acl")).await?,
-            ),
-            Self::Read { name } => {
-                let response = session.call(Request::get(&route(&name))).await?;
-                if session.out.is_json() {
-                    return session.out.body(response.body.as_ref());
-                }
-                let data = data_of(&response);
-                let text = data["policy"].as_str();
-                session.out.document(text.unwrap_or_default().trim_end())
-            }
+            Self::List => list(session).await,
+            Self::Read { name } => read(session, &name).await,
             Self::Write { name, file } => {
                 let text = if file.as_os_str() == "-" {
                     input::stdin_text()?
                 } else {
-                    input::file_text(&file)?
+                    input::file_text(&file).map_err(vault::exits_with(EXIT_REFUSED))?
                 };
                 session
                     .call(Request::post(
@@ -88,7 +79,10 @@ impl Policy {
                         json!({ "policy": text.as_str() }),
                     ))
                     .await?;
-                session.out.done(&format!("Written: policy {name}"))
+                session.out.success(
+                    &format!("Written: policy {name}"),
+                    &format!("Uploaded policy: {}", name.to_lowercase()),
+                )
             }
             Self::Test(test) => test.run(session).await,
             Self::Diff(diff) => diff.run(session).await,
@@ -97,10 +91,38 @@ impl Policy {
             Self::Fmt(_) => Ok(()),
             Self::Delete { name } => {
                 session.call(Request::delete(&route(&name))).await?;
-                session
-                    .out
-                    .done(&format!("Deleted (if it existed): policy {name}"))
+                session.out.success(
+                    &format!("Deleted (if it existed): policy {name}"),
+                    &format!("Deleted policy: {}", name.to_lowercase()),
+                )
             }
         }
+    }
+}
+
+async fn list(session: &Session) -> Result<(), Failure> {
+    let response = session.call(Request::list("sys/policies/acl")).await?;
+    match (vault::is_link(), session.out.is_json()) {
+        (true, true) => session.out.json(&response.keys().into()),
+        (true, false) => session.out.line(&response.keys().join("\n")),
+        (false, _) => print_keys(session, &response),
+    }
+}
+
+async fn read(session: &Session, name: &str) -> Result<(), Failure> {
+    let request = Request::get(&route(name));
+    let response = match vault::is_link() {
+        true => session.find(request).await?,
+        false => Some(session.call(request).await?),
+    };
+    let missing = || Failure::new(EXIT_REFUSED, format!("No policy named: {name}"));
+    let response = response.ok_or_else(missing)?;
+    let data = data_of(&response);
+    let text = data["policy"].as_str().unwrap_or_default();
+    match (vault::is_link(), session.out.is_json()) {
+        (true, true) => session.out.json(&json!({ "policy": text })),
+        (true, false) => session.out.document(text.trim()),
+        (false, true) => session.out.body(response.body.as_ref()),
+        (false, false) => session.out.document(text.trim_end()),
     }
 }

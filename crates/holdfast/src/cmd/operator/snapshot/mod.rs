@@ -7,6 +7,7 @@ use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::output::{plain_text, print_stderr};
 use crate::session::Session;
+use crate::vault;
 use clap::{Args, Subcommand};
 use holdfast_barrier::snapshot::{Snapshot, SnapshotEnd, SnapshotError, SnapshotHeader};
 use holdfast_client::{FileBody, Request};
@@ -121,7 +122,8 @@ impl SnapshotCommand {
 
 impl OneFile {
     async fn save(&self, session: &Session) -> Result<(), Failure> {
-        if self.file.exists() {
+        // Vault's CLI replaces the file. That happens here once the new snapshot is verified.
+        if self.file.exists() && !(vault::is_link() && self.file.is_file()) {
             let text = format!(
                 "{} already exists; choose another name",
                 self.file.display()
@@ -133,6 +135,7 @@ impl OneFile {
         let unfinished = PathBuf::from(unfinished);
         let saved = self.receive(session, &unfinished).await;
         match saved {
+            Ok(_) if vault::is_link() => Ok(()),
             Ok(shown) => show(session, &shown),
             Err(failure) => {
                 // It may not exist.
@@ -177,7 +180,7 @@ impl Restore {
             snapshot.header.cluster_name,
             rfc3339(snapshot.header.time_ms)
         );
-        input::confirm(&question, self.yes)?;
+        input::confirm(&question, self.yes || vault::is_link())?;
         let mut progress = Progress::new("sent", Some(length));
         let body = FileBody::new(file, move |sent| {
             progress.show(sent);

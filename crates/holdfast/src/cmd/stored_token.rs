@@ -1,0 +1,62 @@
+//! `holdfast logout` and `holdfast print token`: the token that commands use.
+
+use crate::failure::Failure;
+use crate::output::print_stderr;
+use crate::session::{Session, variable};
+use crate::{token_file, vault};
+use clap::{Args, Subcommand};
+use holdfast_client::{Request, Token};
+use serde_json::json;
+use std::path::PathBuf;
+
+/// Delete the token that `holdfast login` has stored.
+#[derive(Args)]
+pub(crate) struct Logout {
+    /// Also revoke the token, with its child tokens and leases. Otherwise it stays valid.
+    #[arg(long)]
+    revoke: bool,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Print {
+    /// Print the token that commands use. The server is not asked whether it is valid.
+    Token,
+}
+
+impl Logout {
+    pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
+        let home = PathBuf::from(home.ok_or_else(|| Failure::local("HOME is not set"))?);
+        let text = match token_file::read_login(&home) {
+            None => "No token is stored.",
+            Some(token) if self.revoke => {
+                let client = session.client.with_token(token);
+                // If this fails, the token stays stored, so that the command can be repeated.
+                client
+                    .call(Request::post("auth/token/revoke-self", json!({})))
+                    .await?;
+                token_file::erase(&home)?;
+                "Logged out. The token is revoked."
+            }
+            Some(_) => {
+                token_file::erase(&home)?;
+                "Logged out. The token is deleted here, but stays valid until it expires."
+            }
+        };
+        if variable(&|name| std::env::var(name).ok(), "TOKEN").is_some() {
+            print_stderr("warning: commands still use the token in the environment");
+        } else if token_file::read(&home).is_some() {
+            print_stderr("warning: commands still use the token that `vault login` has stored");
+        }
+        session.out.done(text)
+    }
+}
+
+impl Print {
+    pub(crate) fn run(self, session: &Session) -> Result<(), Failure> {
+        match session.client.token_in_use().map(Token::expose) {
+            None if !vault::is_link() => Err(Failure::local("there is no token: `holdfast login`")),
+            token => session.out.document(token.unwrap_or_default()),
+        }
+    }
+}
