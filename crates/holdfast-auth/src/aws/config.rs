@@ -203,6 +203,7 @@ impl Config {
             sts_region: String::new(),
             iam_endpoint: inert_text(&self.inert_of_client, IAM_ENDPOINT),
             sts_endpoint: self.sts_endpoint.clone(),
+            sts_fallbacks: Vec::new(),
             retries_max: 2,
         }
     }
