@@ -6,7 +6,8 @@ use crate::requests::{names_below, role_stored};
 use crate::written::{Written, deprecated_name};
 use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
-    Call, Context, Fields, Object, Refusal, Reply, TokenSettings, TokenType, check_networks,
+    Call, Context, Fields, Object, Operation, Refusal, Reply, TokenSettings, TokenType,
+    check_networks,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -81,7 +82,15 @@ pub(super) fn find(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Arc<Role
 
 /// Like [`find`], for routes that need an existing role.
 pub(super) fn known(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Role>, Refusal> {
-    find(ctx, call)?.ok_or(Refusal::NotFound)
+    let role = find(ctx, call)?;
+    role.ok_or_else(|| match call.operation {
+        Operation::Read => Refusal::NotFound,
+        _ => Refusal::NoRoute(absent(call)),
+    })
+}
+
+pub(super) fn absent(call: &Call) -> String {
+    format!("role {:?} does not exist", call.param("role_name"))
 }
 
 impl Role {

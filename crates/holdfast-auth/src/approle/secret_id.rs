@@ -306,9 +306,7 @@ fn time_text(ms: u64) -> String {
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = role::find(ctx, call)?.ok_or_else(|| {
-        Refusal::Invalid(format!("role {:?} does not exist", call.param("role_name")))
-    })?;
+    let role = role::find(ctx, call)?.ok_or_else(|| Refusal::Invalid(role::absent(call)))?;
     Reply::keys(names_below(ctx, &names(ctx, &role.key))?)
 }
 

@@ -113,6 +113,7 @@ async fn errors_contain_the_texts_that_clients_match() {
     cluster.post("auth/approle/role/r", json!({})).await;
     let cases = json!([
         ["approle/role/r", { "local_secret_ids": true }, "local_secret_ids can only be modified during role creation"],
+        ["approle/role/none/secret-id", {}, "role \"none\" does not exist"],
         ["approle/role/r/token-ttl", {}, "missing token_ttl"],
         ["aws/config/identity", { "ec2_metadata": "x" }, "contains an unavailable field, please select from"],
         ["aws/config/rotate-root", {}, "can't update access_key because it's unset"],
