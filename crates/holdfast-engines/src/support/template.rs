@@ -1,24 +1,31 @@
-//! Templates for names of accounts: the part of Go's template language that Vault documents for them.
+//! Templates for names of accounts and copies, and for LDIF: Go's language with Vault's functions.
 //!
 //! ```text
 //! {{ printf "v-%s-%s" (.DisplayName | truncate 8) (random 20) | truncate 63 }}
 //! ```
 //!
-//! Every value is charged to a [`Budget`] before it is allocated, and is read by at most one function.
-//! So memory and time are linear in the size of the template plus the budget.
+//! Tenants write these templates. So no function reads the environment or a file, and every value
+//! is charged to a [`Budget`] before it is allocated.
 
 use data_encoding::{BASE64, HEXLOWER};
 use holdfast_contract::{Context, Refusal};
+use holdfast_template::{
+    Call, Error, Functions, Limits, Outcome, Settings, Syntax, Template, Value,
+};
 use sha2::{Digest, Sha256};
-use std::cell::Cell;
+use std::borrow::Cow;
 use time::OffsetDateTime;
 
 /// Maximum size of a username, name or LDIF template in bytes.
 const TEMPLATE_BYTES_MAX: usize = 64 * 1024;
 /// Maximum total size of the values that one evaluation of a template computes in bytes.
 pub(crate) const COMPUTED_BYTES_MAX: usize = 256 * 1024;
-/// Maximum nesting depth of parentheses in a template.
-const DEPTH_MAX: u32 = 8;
+/// Maximum number of actions, operands and iterations in one evaluation of a username, name or
+/// LDIF template.
+const STEPS_MAX: usize = 100_000;
+/// Maximum nesting depth of blocks, parentheses and template calls in a username, name or LDIF
+/// template.
+const DEPTH_MAX: usize = 32;
 /// Maximum length of a generated username in characters.
 const NAME_MAX: usize = 255;
 /// Minimum number of random characters in a generated username.
@@ -34,38 +41,49 @@ pub(crate) struct Facts<'a> {
     pub(crate) fill: &'a dyn Fn(&mut [u8]),
 }
 
-/// The bytes that an evaluation may still compute. The templates of one LDIF text share a budget.
-pub(crate) struct Budget(Cell<usize>);
+/// What an evaluation may still use. The templates of one LDIF text share a budget.
+pub(crate) struct Budget(holdfast_template::Budget);
 
 impl Budget {
     pub(crate) const fn new() -> Self {
-        Self(Cell::new(COMPUTED_BYTES_MAX))
+        Self(holdfast_template::Budget::new(Limits {
+            bytes: COMPUTED_BYTES_MAX,
+            too_large: "the template computes more than 256 KiB, including intermediate values; use fewer or shorter replacements",
+            steps: STEPS_MAX,
+            depth: DEPTH_MAX,
+        }))
+    }
+}
+
+/// What is wrong with a template.
+enum Wrong {
+    AtLine(Error),
+    Whole(&'static str),
+}
+
+impl Wrong {
+    const fn summary(&self) -> &'static str {
+        match self {
+            Self::AtLine(error) => error.summary(),
+            Self::Whole(why) => why,
+        }
     }
 
-    fn charge(&self, bytes: usize) -> Result<(), &'static str> {
-        let left = self.0.get().checked_sub(bytes);
-        self.0.set(left.ok_or(
-            "the template computes more than 256 KiB, including intermediate values; use fewer or shorter replacements",
-        )?);
-        Ok(())
-    }
-
-    /// Computes a value of at most `bytes` bytes, if the budget allows it.
-    fn compute(
-        &self,
-        bytes: usize,
-        value: impl FnOnce() -> String,
-    ) -> Result<String, &'static str> {
-        self.charge(bytes)?;
-        let value = value();
-        debug_assert!(value.len() <= bytes, "a value is larger than its charge");
-        Ok(value)
+    fn refusal(&self) -> Refusal {
+        match self {
+            Self::AtLine(error) => Refusal::field("username_template", &error.to_string()),
+            Self::Whole(why) => Refusal::field("username_template", why),
+        }
     }
 }
 
 /// Creates a name. The error says what is wrong with the template.
 pub(crate) fn render(template: &str, facts: &Facts<'_>) -> Result<String, &'static str> {
-    let name = expand(template, facts, &[], &str::to_owned, &Budget::new())?;
+    plain_name(template, facts).map_err(|wrong| wrong.summary())
+}
+
+fn plain_name(template: &str, facts: &Facts<'_>) -> Result<String, Wrong> {
+    let name = evaluate(template, facts, &[], &str::to_owned, &Budget::new())?;
     // Other characters could have a meaning in statements.
     let plain = |c: char| {
         if c.is_ascii_alphanumeric() || "-_.@".contains(c) {
@@ -76,13 +94,13 @@ pub(crate) fn render(template: &str, facts: &Facts<'_>) -> Result<String, &'stat
     };
     let name: String = name.chars().map(plain).collect();
     if name.is_empty() || name.len() > NAME_MAX {
-        return Err("the name must have 1 to 255 characters");
+        return Err(Wrong::Whole("the name must have 1 to 255 characters"));
     }
     Ok(name)
 }
 
-/// Replaces what is between `{{` and `}}` by its value, in the form that `insert` gives it. `fields` are further fields with
-/// their values.
+/// Evaluates a template. `insert` gives the output of each action its final form. `fields` are
+/// further fields with their values.
 pub(crate) fn expand(
     template: &str,
     facts: &Facts<'_>,
@@ -90,30 +108,42 @@ pub(crate) fn expand(
     insert: &dyn Fn(&str) -> String,
     budget: &Budget,
 ) -> Result<String, &'static str> {
+    evaluate(template, facts, fields, insert, budget).map_err(|wrong| wrong.summary())
+}
+
+fn evaluate(
+    template: &str,
+    facts: &Facts<'_>,
+    fields: &[(&str, &str)],
+    insert: &dyn Fn(&str) -> String,
+    budget: &Budget,
+) -> Result<String, Wrong> {
     if template.len() > TEMPLATE_BYTES_MAX {
-        return Err("the template is longer than 64 KiB");
+        return Err(Wrong::Whole("the template is longer than 64 KiB"));
     }
-    let mut text = String::new();
-    let mut rest = template;
-    while let Some((before, after)) = rest.split_once("{{") {
-        let (code, after) = after.split_once("}}").ok_or("there is no }} for a {{")?;
-        let mut tokens = tokens(code)?;
-        tokens.reverse();
-        let mut evaluation = Evaluation {
-            tokens,
-            facts,
-            fields,
-            budget,
-        };
-        text.push_str(before);
-        text.push_str(&insert(&evaluation.pipeline(0)?));
-        if !evaluation.tokens.is_empty() {
-            return Err("there is a ) without a (");
-        }
-        rest = after;
-    }
-    text.push_str(rest);
-    Ok(text)
+    let syntax = Syntax {
+        is_lenient: true,
+        ..Syntax::default()
+    };
+    let template = Template::parse(template, syntax, facts).map_err(Wrong::AtLine)?;
+    let usual = [
+        ("DisplayName", facts.display_name),
+        ("RoleName", facts.role_name),
+    ];
+    let fields = fields.iter().chain(&usual);
+    let dot = Value::structure("fields", fields.map(|&(name, text)| (name, text.into())));
+    let settings = Settings {
+        functions: facts,
+        budget: &budget.0,
+        fails_on_missing_key: true,
+        insert: &|bytes| match str::from_utf8(&bytes) {
+            Ok(text) => insert(text).into_bytes(),
+            // Never valid, so that parts of a character cannot be joined after escaping.
+            Err(_) => vec![0xff],
+        },
+    };
+    let bytes = template.render(&dot, &settings).map_err(Wrong::AtLine)?;
+    String::from_utf8(bytes).map_err(|_| Wrong::Whole("the result is not UTF-8"))
 }
 
 /// Replaces fixed placeholders such as `{{role_name}}`. Other text is copied, and inserted values are not
@@ -146,7 +176,7 @@ pub(crate) fn new_name(ctx: &Context<'_>, template: &str, role: &str) -> Result<
         now_ms: ctx.stamp_ms(),
         fill: &|bytes| ctx.txn.fill_random(bytes),
     };
-    render(template, &facts).map_err(|why| Refusal::field("username_template", why))
+    plain_name(template, &facts).map_err(|wrong| wrong.refusal())
 }
 
 /// Refuses templates whose names are not unique. Otherwise a new account could replace an existing one, which would be
@@ -160,7 +190,7 @@ pub(crate) fn check(template: &str) -> Result<(), Refusal> {
             now_ms: 0,
             fill: &|bytes| bytes.fill(random),
         };
-        render(template, &facts).map_err(|why| Refusal::field("username_template", why))
+        plain_name(template, &facts).map_err(|wrong| wrong.refusal())
     };
     // A long name must not displace the random part.
     for text in ["x", &long] {
@@ -174,185 +204,84 @@ pub(crate) fn check(template: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-#[derive(Debug, PartialEq, Eq)]
-enum Token {
-    /// The name of a function.
-    Word(String),
-    /// A field such as `.RoleName`, without the dot.
-    Field(String),
-    /// A text or a number.
-    Value(String),
-    Pipe,
-    Open,
-    Close,
-}
+/// Unlike Vault's, these functions accept a number for a string, and digits for a number.
+impl Functions for Facts<'_> {
+    fn signature(&self, name: &str) -> Option<&'static str> {
+        Some(match name {
+            "unix_time" | "unix_time_millis" | "uuid" => "",
+            "uppercase" | "lowercase" | "sha256" | "base64" | "utf16le" => "a",
+            "random" | "timestamp" => "a",
+            "truncate" | "truncate_sha256" => "aa",
+            "replace" => "aaa",
+            "printf" => "aa*",
+            _ => return None,
+        })
+    }
 
-fn tokens(code: &str) -> Result<Vec<Token>, &'static str> {
-    let mut found = Vec::new();
-    let mut rest = code.trim();
-    while let Some(first) = rest.chars().next() {
-        let (token, length) = match first {
-            '|' => (Token::Pipe, 1),
-            '(' => (Token::Open, 1),
-            ')' => (Token::Close, 1),
-            '"' | '`' => {
-                let end = rest[1..].find(first).ok_or("a text has no end")?;
-                let text = &rest[1..=end];
-                if text.contains('\\') {
-                    return Err("texts cannot contain backslashes");
-                }
-                (Token::Value(text.to_owned()), end + 2)
-            }
-            _ => {
-                let end = rest.find(|c: char| c.is_whitespace() || "|()\"`".contains(c));
-                let word = &rest[..end.unwrap_or(rest.len())];
-                let token = match word.strip_prefix('.') {
-                    Some(field) => Token::Field(field.to_owned()),
-                    None if word.bytes().all(|byte| byte.is_ascii_digit()) => {
-                        Token::Value(word.to_owned())
-                    }
-                    None => Token::Word(word.to_owned()),
-                };
-                (token, word.len())
-            }
+    fn call(&self, name: &str, call: &Call<'_>) -> Outcome {
+        let texts: Option<Vec<_>> = call.rest(0).iter().map(text).collect();
+        let texts: Vec<&str> = texts.iter().flatten().map(|text| &**text).collect();
+        if name == "printf" {
+            return printf(call, &texts);
+        }
+        let compute = |bytes: usize, value: &dyn Fn() -> Result<String, &'static str>| {
+            call.budget().charge(bytes)?;
+            let value = value()?;
+            debug_assert!(value.len() <= bytes, "a value is larger than its charge");
+            Ok(value.into())
         };
-        found.push(token);
-        rest = rest[length..].trim_start();
-    }
-    Ok(found)
-}
-
-struct Evaluation<'a> {
-    /// The tokens that are left, last one first.
-    tokens: Vec<Token>,
-    facts: &'a Facts<'a>,
-    fields: &'a [(&'a str, &'a str)],
-    budget: &'a Budget,
-}
-
-impl Evaluation<'_> {
-    /// Commands separated by `|`. Each gets the result of the one before it as its last argument.
-    fn pipeline(&mut self, depth: u32) -> Result<String, &'static str> {
-        if depth > DEPTH_MAX {
-            return Err("there are too many nested parentheses");
-        }
-        let mut result = None;
-        loop {
-            let function = match self.tokens.last() {
-                Some(Token::Word(_)) => self.tokens.pop(),
-                _ => None,
-            };
-            let mut values = Vec::new();
-            while let Some(value) = self.operand(depth)? {
-                values.push(value);
-            }
-            values.extend(result);
-            let value = match function {
-                Some(Token::Word(name)) => self.call(&name, &values)?,
-                _ if values.len() == 1 => values.remove(0),
-                _ => return Err("a command must be a function with its arguments, or one value"),
-            };
-            if self.tokens.last() != Some(&Token::Pipe) {
-                return Ok(value);
-            }
-            self.tokens.pop();
-            result = Some(value);
-        }
-    }
-
-    fn operand(&mut self, depth: u32) -> Result<Option<String>, &'static str> {
-        match self.tokens.pop() {
-            Some(Token::Value(value)) => Ok(Some(value)),
-            Some(Token::Field(name)) => self.field(&name).map(Some),
-            // Functions without arguments can be arguments.
-            Some(Token::Word(name)) => self.call(&name, &[]).map(Some),
-            Some(Token::Open) => {
-                let value = self.pipeline(depth + 1)?;
-                if self.tokens.pop() != Some(Token::Close) {
-                    return Err("there is a ( without a )");
-                }
-                Ok(Some(value))
-            }
-            Some(end) => {
-                self.tokens.push(end);
-                Ok(None)
-            }
-            None => Ok(None),
-        }
-    }
-
-    fn field(&self, name: &str) -> Result<String, &'static str> {
-        let known = self.fields.iter().find(|(known, _)| *known == name);
-        let value = match (name, known) {
-            (_, Some((_, value))) => *value,
-            ("DisplayName", None) => self.facts.display_name,
-            ("RoleName", None) => self.facts.role_name,
-            _ if self.fields.is_empty() => return Err("the fields are .DisplayName and .RoleName"),
-            _ => return Err("there is an unknown field"),
-        };
-        self.budget.compute(value.len(), || value.to_owned())
-    }
-
-    fn call(&self, name: &str, values: &[String]) -> Result<String, &'static str> {
-        let values: Vec<&str> = values.iter().map(String::as_str).collect();
-        let (budget, now_ms) = (self.budget, self.facts.now_ms);
-        match (name, values.as_slice()) {
-            ("printf", [form, values @ ..]) => {
-                // `%q` adds two quotes, which take the place of the verb.
-                budget.charge(form.len() + values.iter().map(|one| one.len()).sum::<usize>())?;
-                printf(form, values)
-            }
+        match (name, texts.as_slice()) {
             ("uppercase", [text]) => {
                 let bytes = text.chars().flat_map(char::to_uppercase);
-                budget.compute(bytes.map(char::len_utf8).sum(), || text.to_uppercase())
+                compute(bytes.map(char::len_utf8).sum(), &|| Ok(text.to_uppercase()))
             }
             ("lowercase", [text]) => {
                 let bytes = text.chars().flat_map(char::to_lowercase);
-                budget.compute(bytes.map(char::len_utf8).sum(), || text.to_lowercase())
+                compute(bytes.map(char::len_utf8).sum(), &|| Ok(text.to_lowercase()))
             }
             ("replace", [from, to, text]) => {
                 let count = text.matches(from).count();
                 let kept = text.len() - count * from.len();
                 let bytes = count.saturating_mul(to.len()).saturating_add(kept);
-                budget.compute(bytes, || text.replace(from, to))
+                compute(bytes, &|| Ok(text.replace(from, to)))
             }
             ("truncate", [length, text]) => {
                 let end = text.char_indices().nth(number(length)?);
                 let kept = &text[..end.map_or(text.len(), |(at, _)| at)];
-                budget.compute(kept.len(), || kept.to_owned())
+                compute(kept.len(), &|| Ok(kept.to_owned()))
             }
             ("truncate_sha256", [length, text]) => {
                 let length = number(length)?;
-                budget.charge(text.len().min(4 * length))?;
-                truncate_sha256(length, text)
+                compute(text.len().min(length.saturating_mul(4)), &|| {
+                    truncate_sha256(length, text)
+                })
             }
-            ("sha256", [text]) => {
-                budget.compute(64, || HEXLOWER.encode(&Sha256::digest(text.as_bytes())))
-            }
-            ("base64", [text]) => budget.compute(BASE64.encode_len(text.len()), || {
-                BASE64.encode(text.as_bytes())
+            ("sha256", [text]) => compute(64, &|| Ok(HEXLOWER.encode(&Sha256::digest(text)))),
+            ("base64", [text]) => compute(BASE64.encode_len(text.len()), &|| {
+                Ok(BASE64.encode(text.as_bytes()))
             }),
-            ("utf16le", [text]) => {
-                budget.charge(2 * text.len())?;
-                utf16le(text)
-            }
+            ("utf16le", [text]) => compute(2 * text.len(), &|| utf16le(text)),
             ("random", [length]) => {
                 let length = number(length)?;
-                budget.compute(length, || self.random(length))
+                compute(length, &|| Ok(self.random(length)))
             }
-            ("unix_time", []) => budget.compute(20, || (now_ms / 1000).to_string()),
-            ("unix_time_millis", []) => budget.compute(20, || now_ms.to_string()),
-            ("timestamp", [form]) => budget.compute(form.len(), || timestamp(form, now_ms / 1000)),
-            ("uuid", []) => budget.compute(36, || self.uuid()),
-            _ => Err("there is an unknown function, or the wrong number of arguments"),
+            ("timestamp", [layout]) => {
+                compute(2 * layout.len(), &|| Ok(time_of(layout, self.now_ms)))
+            }
+            ("unix_time", []) => compute(20, &|| Ok((self.now_ms / 1000).to_string())),
+            ("unix_time_millis", []) => compute(20, &|| Ok(self.now_ms.to_string())),
+            ("uuid", []) => compute(36, &|| Ok(self.uuid())),
+            _ => Err("the arguments must be UTF-8 strings or integers".into()),
         }
     }
+}
 
+impl Facts<'_> {
     fn random(&self, length: usize) -> String {
         let mut text = String::new();
         while text.len() < length {
             let mut bytes = [0; 32];
-            (self.facts.fill)(&mut bytes);
+            (self.fill)(&mut bytes);
             // Larger bytes are discarded, so that all characters are equally likely.
             let usable = bytes.iter().filter(|byte| **byte < 248);
             let letters =
@@ -364,43 +293,48 @@ impl Evaluation<'_> {
 
     fn uuid(&self) -> String {
         let mut bytes = [0; 16];
-        (self.facts.fill)(&mut bytes);
+        (self.fill)(&mut bytes);
         holdfast_types::uuid_v4(bytes)
     }
 }
 
-fn number(text: &str) -> Result<usize, &'static str> {
-    let number = text.parse().ok().filter(|number| *number <= NAME_MAX);
-    number.ok_or("lengths must be numbers up to 255")
+fn text(value: &Value) -> Option<Cow<'_, str>> {
+    match value.bytes() {
+        Some(bytes) => str::from_utf8(bytes).ok().map(Cow::Borrowed),
+        None => value.integer().map(|number| number.to_string().into()),
+    }
 }
 
-fn printf(form: &str, values: &[&str]) -> Result<String, &'static str> {
-    let mut text = String::new();
-    let mut values = values.iter();
-    let mut form = form.chars();
-    while let Some(c) = form.next() {
-        match (c, form.as_str().chars().next()) {
-            ('%', Some('%')) => text.push('%'),
-            ('%', Some('s' | 'd' | 'v')) => {
-                text.push_str(values.next().ok_or("printf has too few values")?);
-            }
-            // Without escapes: Active Directory expects passwords between quotes as they are.
-            ('%', Some('q')) => {
-                let value = values.next().ok_or("printf has too few values")?;
-                text.extend(["\"", value, "\""]);
-            }
-            ('%', _) => return Err("printf supports %s, %d, %v and %q"),
-            _ => {
-                text.push(c);
-                continue;
+fn number(text: &str) -> Result<usize, &'static str> {
+    text.parse().map_err(|_| "a length must be a number")
+}
+
+/// Go's `printf`, except that a format that does not match its values is an error.
+///
+/// In a format of only `%s`, `%d`, `%v` and `%q`, each of them accepts strings and integers, and
+/// `%q` escapes nothing: Active Directory expects a password between quotes as it is.
+fn printf(call: &Call<'_>, texts: &[&str]) -> Outcome {
+    let plain = texts.first().and_then(|format| {
+        let mut plain = String::new();
+        let mut chars = format.chars();
+        while let Some(next) = chars.next() {
+            match (next == '%').then(|| chars.next()) {
+                None => plain.push(next),
+                Some(Some('%')) => plain.push_str("%%"),
+                Some(Some('s' | 'd' | 'v')) => plain.push_str("%v"),
+                Some(Some('q')) => plain.push_str("\"%v\""),
+                Some(_) => return None,
             }
         }
-        form.next();
+        Some(plain)
+    });
+    let mut printer = call.printer();
+    let format = plain.as_ref().map(String::as_bytes);
+    printer.printf(format.unwrap_or(call.bytes(0)), call.rest(1))?;
+    if printer.has_mistakes() {
+        return Err("the values of printf do not match its format".into());
     }
-    if values.next().is_some() {
-        return Err("printf has too many values");
-    }
-    Ok(text)
+    Ok(printer.finish().into())
 }
 
 /// The bytes of a text in UTF-16. Those of other characters than ASCII would not be a text.
@@ -424,31 +358,13 @@ fn truncate_sha256(length: usize, text: &str) -> Result<String, &'static str> {
 }
 
 /// Formats a time in UTC in the way of Go, where parts of an example time stand for the parts of the time.
-pub(crate) fn timestamp(form: &str, seconds: u64) -> String {
-    let seconds = i64::try_from(seconds).unwrap_or_default();
-    let time = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let mut text = String::new();
-    let mut rest = form;
-    while let Some(next) = rest.chars().next() {
-        let parts = [
-            ("2006", i64::from(time.year())),
-            ("01", i64::from(u8::from(time.month()))),
-            ("02", i64::from(time.day())),
-            ("15", i64::from(time.hour())),
-            ("04", i64::from(time.minute())),
-            ("05", i64::from(time.second())),
-        ];
-        let known = parts.iter().find(|(part, _)| rest.starts_with(part));
-        let length = if let Some((part, value)) = known {
-            text.push_str(&format!("{value:02}"));
-            part.len()
-        } else {
-            text.push(next);
-            next.len_utf8()
-        };
-        rest = &rest[length..];
-    }
-    text
+pub(crate) fn timestamp(layout: &str, seconds: u64) -> String {
+    time_of(layout, seconds.saturating_mul(1000))
+}
+
+fn time_of(layout: &str, ms: u64) -> String {
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
+    holdfast_template::format_time(time.unwrap_or(OffsetDateTime::UNIX_EPOCH), layout)
 }
 
 #[cfg(test)]
@@ -487,6 +403,82 @@ mod tests {
             ("a'; DROP {{`\"`}}", "a___DROP__"),
         ] {
             assert_eq!(name(template).as_deref(), Ok(expected), "{template}");
+        }
+    }
+
+    #[test]
+    fn go_syntax_gives_gos_result() {
+        for (template, expected) in [
+            (
+                r#"{{ if eq .RoleName "app" }}a{{ else }}b{{ end }}_{{ random 3 }}"#,
+                "b_abc",
+            ),
+            (
+                "{{ $r := .RoleName | truncate 2 }}{{ $r }}{{ $r | len }}",
+                "my2",
+            ),
+            (
+                "{{- slice .RoleName 3 9 -}}\n_{{- /* note */ -}} x",
+                "custom_x",
+            ),
+            (
+                r#"{{ printf "%.5s-%03d\x41" .DisplayName 7 }}"#,
+                "token-007A",
+            ),
+            (
+                r#"{{ with or "" .RoleName }}{{ truncate 300 . | len }}{{ end }}"#,
+                "23",
+            ),
+            (r#"{{ timestamp "Jan06.000" }}"#, "Feb09.123"),
+        ] {
+            assert_eq!(name(template).as_deref(), Ok(expected), "{template}");
+        }
+    }
+
+    #[test]
+    fn stored_templates_that_go_reads_differently_keep_their_result() {
+        for (template, expected) in [
+            (r#"{{printf "%d-%s" unix_time 5}}"#, "1234567890-5"),
+            (r#"{{007}}{{random 010}}{{random "2"}}"#, "007abcdefghijab"),
+            (r#"{{printf"%s%s"(random 1)"b"|replace 1 2}}"#, "ab"),
+            (r#"{{printf "%q" `a"b` | len}}"#, "5"),
+            (r#"{{"äöü" | truncate 2}}"#, "__"),
+        ] {
+            assert_eq!(name(template).as_deref(), Ok(expected), "{template}");
+        }
+    }
+
+    #[test]
+    fn loops_and_recursion_are_bounded() {
+        let long = r#"{{$a := printf "%9999s" ""}}"#;
+        for (template, expected) in [
+            ("{{range 9000000000}}{{end}}".to_owned(), "too many steps"),
+            (
+                "{{range 9000}}0123456789012345678901234567890{{end}}".to_owned(),
+                "256 KiB",
+            ),
+            (
+                format!("{long}{{{{range 999}}}}{{{{$a}}}}{{{{end}}}}"),
+                "256 KiB",
+            ),
+            (
+                format!("{long}{{{{range 999}}}}{{{{eq $a $a}}}}{{{{end}}}}"),
+                "too many steps",
+            ),
+            (
+                r#"{{$a := "a"}}{{range 99}}{{$a = print $a $a}}{{end}}"#.to_owned(),
+                "256 KiB",
+            ),
+            (
+                r#"{{define "a"}}{{template "a"}}{{end}}{{template "a"}}"#.to_owned(),
+                "too deeply",
+            ),
+            ("{{if 1}}".repeat(8000), "64 levels"),
+            ("{{$a := 1}}".repeat(2000), "1,024 variables"),
+            ("{{random 9000000000}}".to_owned(), "256 KiB"),
+        ] {
+            let error = name(&template).unwrap_err();
+            assert!(error.contains(expected), "{error}: {template:.60}");
         }
     }
 
