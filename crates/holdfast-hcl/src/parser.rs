@@ -288,8 +288,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads `<<MARKER` up to the line that consists of the marker. With `<<-MARKER`, that line can be indented, and all
-    /// others lose the same indentation.
+    /// Reads `<<MARKER` up to the line that consists of the marker, which can be indented. With
+    /// `<<-MARKER`, all lines lose that indentation. Otherwise it ends the text, as in Vault.
     fn here_document(&mut self) -> Result<String, SyntaxError> {
         let not_closed = self.wrong("here-document is not closed");
         let invalid = self.wrong("expected \"<<\" and a marker");
@@ -307,11 +307,13 @@ impl Reader<'_> {
         for line in text.split_inclusive('\n') {
             let plain = line.trim_end_matches(['\n', '\r']);
             let before = plain.strip_suffix(marker);
-            let before = before.filter(|before| before.is_empty() || can_indent);
             let before = before.filter(|before| before.trim().is_empty());
             if let Some(indentation) = before {
                 let content = text.get(..length).unwrap_or_default();
-                let content = without_indentation(content, indentation);
+                let content = match can_indent {
+                    true => without_indentation(content, indentation),
+                    false => format!("{content}{indentation}"),
+                };
                 self.at = self.text.len() - text.len() + length + plain.len();
                 return Ok(content);
             }
@@ -535,13 +537,13 @@ mod tests {
 
     #[test]
     fn config_has_here_documents_and_octal_numbers() {
-        let config = "a = <<EOF\n  x ${y}\n EOF\nEOF\nb = <<-EOT\n    one\n      two\n    EOT\nmode = 0640\nc = \"${d}\"";
+        let config = "a = <<EOF\n  x ${y}\n EOF.\n EOF\nb = <<-EOT\n    one\n      two\n    EOT\nmode = 0640\nc = \"${d}\"";
         let members = read_config(config).unwrap();
         let values: Vec<&Node> = members.iter().map(|member| &member.value).collect();
         assert_eq!(
             values,
             [
-                &text("  x ${y}\n EOF\n"),
+                &text("  x ${y}\n EOF.\n "),
                 &text("one\n  two\n"),
                 &Node::Number("0640".to_owned()),
                 &text("${d}"),
