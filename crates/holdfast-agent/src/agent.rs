@@ -1,6 +1,6 @@
 //! `holdfast agent`: logs in, writes templates, runs a command, serves the proxy and Envoy.
 
-use crate::auth::{Authenticator, Keeper};
+use crate::auth::{Authenticator, Keeper, Sinks};
 use crate::child::STOP_TIME;
 use crate::config::{AutoAuth, Config, Exec};
 use crate::connection::Connection;
@@ -49,7 +49,7 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
     if let Some(proxy) = proxy {
         tasks.spawn(async move { proxy.serve().await.map(|()| 0) });
     }
-    let sources = Sources::new(login, Some(config.interval));
+    let sources = Sources::with_threshold(login, Some(config.interval), config.threshold);
     let exec = config.exec.take();
     if config.exits_after_auth && exec.is_none() {
         return tokio::select! {
@@ -111,11 +111,20 @@ fn identified(
     }
     let auth = config.auto_auth.as_ref();
     let device = auth.and_then(|auth| auth.device.clone());
+    let mut connection = connection;
+    connection
+        .namespace
+        .take_if(|namespace| namespace.is_empty());
+    let is_overridden = connection.namespace.is_some();
     let mut connection = connection.or(&config.server, device.as_ref());
-    if let Some(auth) = auth {
-        let namespace = connection.namespace.take();
-        let namespace = namespace.filter(|namespace| !namespace.is_empty());
-        connection.namespace = namespace.or_else(|| Some(auth.namespace.clone()));
+    // Flags and variables override both namespaces. Each of the two is the default of the other.
+    if let Some(auth) = &mut config.auto_auth {
+        let namespace = connection.namespace.get_or_insert_default();
+        if namespace.is_empty() {
+            namespace.clone_from(&auth.namespace);
+        } else if is_overridden || auth.namespace.is_empty() {
+            auth.namespace.clone_from(namespace);
+        }
     }
     Ok((connection, device))
 }
@@ -141,7 +150,7 @@ fn keeper(
         };
     };
     Ok(Some(Keeper {
-        sinks: std::mem::take(&mut auth.sinks),
+        sinks: Sinks::new(std::mem::take(&mut auth.sinks)),
         pause_min: auth.pause_min,
         pause_max: auth.pause_max.max(auth.pause_min),
         exits_on_error: auth.exits_on_error,
@@ -163,6 +172,7 @@ async fn finish_once(
     keeper.log_in().await?;
     let changes = sources.changes();
     writer::write_templates(&config.templates, sources, changes, config.retries, true).await?;
+    keeper.sinks.written().await;
     Ok(0)
 }
 
@@ -182,6 +192,7 @@ async fn supervise(
         command: &exec.command,
         removed: &[],
         files: None,
+        output: exec.output.each_ref().map(Option::as_deref),
         masks_stdout: false,
         masks_stderr: false,
         on_change: if exec.restarts {
@@ -190,7 +201,10 @@ async fn supervise(
             OnChange::Nothing
         },
     };
-    let collect = async || writer::variables(templates, sources).await;
+    let collect = async || {
+        let variables = writer::variables(templates, sources).await;
+        variables.map_err(|error| Error::invalid(error.to_string()))
+    };
     supervisor.run(variables, changes, signals, collect).await
 }
 

@@ -8,6 +8,7 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,8 @@ pub(crate) struct Program<'a> {
     pub(crate) variables: Vec<(&'a str, &'a str)>,
     /// Variables that the program does not inherit.
     pub(crate) removed: &'a [&'a str],
+    /// Files to which standard output and standard error are appended.
+    pub(crate) output: [Option<&'a Path>; 2],
     pub(crate) masks_stdout: bool,
     pub(crate) masks_stderr: bool,
     /// Values to hide in masked output.
@@ -72,6 +75,15 @@ impl Child {
         command.envs(program.variables.iter().copied());
         if !has_terminal {
             command.process_group(0);
+        }
+        let append = |path: &Path| {
+            crate::file::append(path).map_err(Error::io(format!("write {}", path.display())))
+        };
+        if let Some(path) = program.output[0] {
+            command.stdout(append(path)?);
+        }
+        if let Some(path) = program.output[1] {
+            command.stderr(append(path)?);
         }
         if program.masks_stdout {
             command.stdout(Stdio::piped());

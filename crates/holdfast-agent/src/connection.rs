@@ -3,7 +3,7 @@
 use crate::config::Server;
 use crate::device::Device;
 use crate::error::Error;
-use holdfast_client::{Client, Token, unix_socket};
+use holdfast_client::{Client, ServerName, Token, ca_files, unix_socket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -26,6 +26,8 @@ pub struct Connection {
     pub key: Option<PathBuf>,
     /// Does not verify the certificate of the cluster.
     pub skip_verify: bool,
+    /// The name that the certificate of the cluster has, if not the host of the address.
+    pub server_name: Option<String>,
     /// Token to use if the configuration does not say how to log in.
     pub token: Option<Token>,
 }
@@ -43,7 +45,9 @@ impl Connection {
         if self.addresses.is_empty() {
             self.addresses.push(DEFAULT_ADDRESS.to_owned());
         }
+        self.namespace = self.namespace.or_else(|| server.namespace.clone());
         self.namespace = self.namespace.or(device.namespace);
+        self.server_name = self.server_name.or_else(|| server.name.clone());
         self.authority = self.authority.or_else(|| server.authority.clone());
         self.authority = self.authority.or(device.authority);
         if self.certificate.is_none() {
@@ -60,6 +64,9 @@ impl Connection {
             .addrs(self.addresses.iter().cloned())
             .namespace(self.namespace.clone().unwrap_or_default())
             .skip_verify(self.skip_verify);
+        if let Some(name) = &self.server_name {
+            builder = builder.tls_server_name(name);
+        }
         if let Some(ttl) = wrap_ttl {
             builder = builder.wrap_ttl(format!("{}s", ttl.as_secs().max(1)));
         }
@@ -70,6 +77,12 @@ impl Connection {
             builder = builder.client_cert(pem.to_vec());
         }
         Ok(builder.build()?)
+    }
+
+    /// The address to use with [`Self::http`], if it is not the configured one.
+    pub(crate) fn named(&self) -> Result<Option<ServerName>, Error> {
+        let name = self.server_name.as_deref();
+        Ok(name.map_or(Ok(None), |name| ServerName::new(name, &self.addresses))?)
     }
 
     /// A client for requests that are only passed on. WebSockets need HTTP/1.1.
@@ -88,6 +101,9 @@ impl Connection {
             |what: &'static str| move |_| Error::invalid(format!("{what} is not valid PEM"));
         if http1_only {
             builder = builder.http1_only();
+        }
+        if let Some(name) = self.named()? {
+            builder = builder.dns_resolver(name);
         }
         if let Some(socket) = self.addresses.iter().find_map(|text| unix_socket(text)) {
             builder = builder.unix_socket(socket);
@@ -114,13 +130,7 @@ impl Connection {
             return read_pem(path).map(|pem| Some(pem.to_vec()));
         }
         let mut all = Vec::new();
-        let entries =
-            std::fs::read_dir(path).map_err(Error::io(format!("read {}", path.display())))?;
-        for file in entries
-            .flatten()
-            .map(|entry| entry.path())
-            .filter(|file| file.is_file())
-        {
+        for file in ca_files(path).map_err(Error::io(format!("read {}", path.display())))? {
             match read_pem(&file) {
                 // Directories of certificates also contain binary key stores.
                 Err(Error::Io { source, .. })

@@ -312,8 +312,7 @@ impl Device {
             authority: Some(authority).filter(|path| path.exists()),
             certificate: Some(self.directory.join("certificate.pem")),
             key: Some(self.directory.join("key.pem")),
-            skip_verify: false,
-            token: None,
+            ..Connection::default()
         }
     }
 

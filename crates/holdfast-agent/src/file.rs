@@ -56,6 +56,15 @@ pub(crate) fn open_present(path: &Path, owner: Option<u32>) -> Option<(File, fs:
     (is_own || !is_shared).then_some((file, found))
 }
 
+/// Opens a log, which is created if it is absent.
+pub(crate) fn append(path: &Path) -> io::Result<File> {
+    File::options()
+        .append(true)
+        .create(true)
+        .mode(0o640)
+        .open(path)
+}
+
 /// A file that is replaced when its content changes.
 pub(crate) struct Written<'a> {
     pub(crate) path: &'a Path,

@@ -48,6 +48,6 @@ pub use config::{Config, ConfigError};
 pub use connection::Connection;
 pub use device::{Device, Enrolled, Invitation};
 pub use error::Error;
-pub use log::start_logging;
+pub use log::{LogSettings, log_duration, log_level, start_logging};
 pub use run::{Masking, RunOptions, Variable, run};
 pub use ssh::{SshAgent, SshKeys, ssh_public_keys};

@@ -98,6 +98,7 @@ pub async fn run(client: Client, options: &RunOptions) -> Result<u8, Error> {
             command: &options.command,
             removed: if options.keeps_token { &[] } else { &TOKENS },
             files: options.files.then(MemoryFiles::create).transpose()?,
+            output: [None; 2],
             masks_stdout: masks(io::stdout().is_terminal()),
             masks_stderr: masks(io::stderr().is_terminal()),
             on_change,

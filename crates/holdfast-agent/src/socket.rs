@@ -4,7 +4,9 @@ use crate::config::{Address, TlsFiles};
 use crate::connection::read_pem;
 use crate::error::Error;
 use parking_lot::Mutex;
-use rustls::ServerConfig;
+use rustls::server::WebPkiClientVerifier;
+use rustls::version::{TLS12, TLS13};
+use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::fs::Permissions;
@@ -191,10 +193,23 @@ fn read(files: &TlsFiles) -> Result<Arc<ServerConfig>, Error> {
     let chain: Vec<_> = chain.collect::<Result<_, _>>().map_err(|_| invalid())?;
     let key = PrivateKeyDer::from_pem_slice(&read_pem(&files.key)?).map_err(|_| invalid())?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let clients = match &files.client_authority {
+        None => WebPkiClientVerifier::no_client_auth(),
+        Some(path) => {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(
+                CertificateDer::pem_slice_iter(&read_pem(path)?).flatten(),
+            );
+            WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider))
+                .build()
+                .map_err(|_| Error::invalid("tls_client_ca_file has no certificate in PEM"))?
+        }
+    };
+    let versions = [&TLS13, &TLS12];
     let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(&versions[..=usize::from(files.allows_tls12)])
         .map_err(|_| invalid())?
-        .with_no_client_auth()
+        .with_client_cert_verifier(clients)
         .with_single_cert(chain, key);
     let mut config = config.map_err(|_| invalid())?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];

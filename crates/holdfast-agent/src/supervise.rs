@@ -32,6 +32,8 @@ pub(crate) struct Supervisor<'a> {
     pub(crate) removed: &'a [&'a str],
     /// Secrets are files here instead of variables.
     pub(crate) files: Option<MemoryFiles>,
+    /// Files to which standard output and standard error are appended.
+    pub(crate) output: [Option<&'a std::path::Path>; 2],
     pub(crate) masks_stdout: bool,
     pub(crate) masks_stderr: bool,
     pub(crate) on_change: OnChange,
@@ -98,6 +100,7 @@ impl Supervisor<'_> {
                 .map(|(name, path)| (name.as_str(), path.as_str()))
                 .collect(),
             removed: self.removed,
+            output: self.output,
             masks_stdout: self.masks_stdout,
             masks_stderr: self.masks_stderr,
             hidden: variables.values().map(|value| value.as_str()).collect(),

@@ -1,18 +1,19 @@
 //! Writes templates to files, and again when a secret has changed. Runs their commands after a change.
 
 use crate::child::run_command;
-use crate::config::{Config, EnvTemplate, FileTemplate, TemplateText};
+use crate::config::{Config, EnvTemplate, FileTemplate, TemplateText, Wait};
 use crate::error::Error;
 use crate::file::Written;
 use crate::pause;
 use crate::sources::Sources;
 use crate::supervise::Variables;
-use crate::template::{RenderError, Source};
+use crate::template::RenderError;
 use holdfast_text::LineEnds;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use zeroize::Zeroizing;
 
 /// Initial backoff (before jitter) after a template fails to render.
@@ -43,7 +44,17 @@ pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
         .env_templates
         .iter_mut()
         .map(|template| &mut template.source);
-    files.chain(variables).try_for_each(TemplateText::load)
+    let mut all: Vec<&mut TemplateText> = files.chain(variables).collect();
+    all.iter_mut().try_for_each(|template| template.load())?;
+    let calls = |template: &&mut TemplateText| -> BTreeSet<String> {
+        template.source.certificates().map(str::to_owned).collect()
+    };
+    let calls: Vec<BTreeSet<String>> = all.iter().map(calls).collect();
+    for (template, own) in all.into_iter().zip(&calls) {
+        let sharing = calls.iter().filter(|other| !other.is_disjoint(own));
+        template.source.shares_certificate = sharing.count() > 1;
+    }
+    Ok(())
 }
 
 /// Repeats what failed, with pauses.
@@ -58,9 +69,12 @@ impl Attempts {
         Self { failures: 0, max }
     }
 
-    /// The pause after a failure. An error if there were too many.
-    fn next_pause(&mut self) -> Result<Duration, Error> {
-        if self.max.is_some_and(|max| self.failures >= max) {
+    /// The pause after a failure. An error if there were too many, or if none will help.
+    fn next_pause(&mut self, is_temporary: bool) -> Result<Duration, Error> {
+        if self
+            .max
+            .is_some_and(|max| self.failures >= max || !is_temporary)
+        {
             return Err(Error::invalid(
                 "a template could not be rendered, and exit_on_retry_failure is set",
             ));
@@ -68,6 +82,22 @@ impl Attempts {
         let wait = pause::after_failures(self.failures, PAUSE_MIN, PAUSE_MAX);
         self.failures = self.failures.saturating_add(1);
         Ok(wait)
+    }
+}
+
+/// When a template is rendered next.
+#[derive(Clone, Copy)]
+struct Due {
+    at: Instant,
+    /// Further changes do not delay it beyond this time.
+    latest: Instant,
+}
+
+impl Due {
+    fn after_change(before: Option<Self>, wait: Wait, now: Instant) -> Self {
+        let latest = before.map_or(now + wait.max, |before| before.latest);
+        let at = latest.min(now + wait.min);
+        Self { at, latest }
     }
 }
 
@@ -80,34 +110,67 @@ pub(crate) async fn write_templates(
     once: bool,
 ) -> Result<(), Error> {
     let mut attempts = Attempts::new(retries);
+    let exactly = |at| Some(Due { at, latest: at });
+    let mut dues = vec![exactly(Instant::now()); templates.len()];
+    changes.mark_unchanged();
     loop {
-        changes.mark_unchanged();
-        let mut complete = true;
-        for template in templates {
-            if let Err(error) = write(template, sources).await {
-                complete = false;
-                let file = template.destination.display();
-                tracing::error!(%file, %error, "cannot write a template");
+        let (mut failed, mut is_temporary, mut commands) = (Vec::new(), true, Vec::new());
+        for (template, due) in templates.iter().zip(&mut dues) {
+            if due.take_if(|due| due.at <= Instant::now()).is_none() {
+                continue;
+            }
+            match write(template, sources).await {
+                Ok(has_changed) => commands.extend(has_changed.then_some(template)),
+                Err(error) => {
+                    let file = template.destination.display();
+                    tracing::error!(%file, %error, "cannot write a template");
+                    is_temporary &= error.is_temporary;
+                    failed.push(due);
+                }
             }
         }
-        if complete {
+        run_commands(&commands).await;
+        if !failed.is_empty() {
+            let next = exactly(Instant::now() + attempts.next_pause(is_temporary)?);
+            failed.into_iter().for_each(|due| *due = next);
+        }
+        let next = dues.iter().flatten().map(|due| due.at).min();
+        if next.is_none() {
             if once {
                 return Ok(());
             }
             attempts.failures = 0;
-            if changes.changed().await.is_err() {
-                return Ok(());
-            }
-            continue;
         }
         tokio::select! {
-            () = sleep(attempts.next_pause()?) => {}
-            _ = changes.changed() => {}
+            () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {}
+            changed = changes.changed() => {
+                if changed.is_err() {
+                    return Ok(());
+                }
+                for (template, due) in templates.iter().zip(&mut dues) {
+                    *due = Some(Due::after_change(*due, template.wait, Instant::now()));
+                }
+            }
         }
     }
 }
 
-async fn write(template: &FileTemplate, sources: &Arc<Sources>) -> Result<(), RenderError> {
+/// Runs each command once, after all files are written: a service may need a new certificate and
+/// its key together.
+async fn run_commands(changed: &[&FileTemplate]) {
+    let mut seen = BTreeSet::new();
+    for template in changed {
+        if let Some(command) = template.command.as_ref().filter(|one| seen.insert(*one))
+            && let Err(error) = run_command(command, template.command_time).await
+        {
+            let file = template.destination.display();
+            tracing::error!(%file, error, "template command failed");
+        }
+    }
+}
+
+/// Returns whether the file has changed.
+async fn write(template: &FileTemplate, sources: &Arc<Sources>) -> Result<bool, RenderError> {
     let text = template.source.source.render(sources).await?;
     let file = Written {
         path: &template.destination,
@@ -116,20 +179,13 @@ async fn write(template: &FileTemplate, sources: &Arc<Sources>) -> Result<(), Re
         creates_directories: template.creates_directories,
         keeps_backup: template.keeps_backup,
     };
-    let changed = file
-        .replace(&text)
-        .map_err(|error| RenderError(error.to_string()))?;
-    if !changed {
-        return Ok(());
+    let changed = file.replace(&text);
+    let changed = changed.map_err(|error| RenderError::new(error, true))?;
+    if changed {
+        let file = template.destination.display();
+        tracing::info!(%file, "template rendered");
     }
-    let file = template.destination.display();
-    tracing::info!(%file, "template rendered");
-    if let Some(command) = &template.command
-        && let Err(error) = run_command(command, template.command_time).await
-    {
-        tracing::error!(%file, error, "template command failed");
-    }
-    Ok(())
+    Ok(changed)
 }
 
 /// The variables for the child process. Repeats until all templates could be rendered.
@@ -140,33 +196,55 @@ pub(crate) async fn first_variables(
 ) -> Result<Variables, Error> {
     let mut attempts = Attempts::new(retries);
     loop {
-        match variables(templates, sources).await {
+        let error = match variables(templates, sources).await {
             Ok(variables) => return Ok(variables),
-            Err(error) => tracing::error!(%error, "cannot render an environment template"),
-        }
-        sleep(attempts.next_pause()?).await;
+            Err(error) => error,
+        };
+        tracing::error!(%error, "cannot render an environment template");
+        sleep(attempts.next_pause(error.is_temporary)?).await;
     }
 }
 
 pub(crate) async fn variables(
     templates: &[EnvTemplate],
     sources: &Arc<Sources>,
-) -> Result<Variables, Error> {
+) -> Result<Variables, RenderError> {
     let mut all = Variables::new();
     for EnvTemplate { variable, source } in templates {
-        let text = rendered(&source.source, sources).await;
-        let text = text.map_err(|error| Error::invalid(format!("{variable}: {error}")))?;
-        all.insert(variable.clone(), text);
+        let failed = |error: RenderError| {
+            RenderError::new(format!("{variable}: {error}"), error.is_temporary)
+        };
+        let bytes = source.source.render(sources).await.map_err(failed)?;
+        let text = str::from_utf8(&bytes);
+        let text = text.map_err(|_| failed(RenderError::new("the value is not text", false)))?;
+        all.insert(variable.clone(), Zeroizing::new(text.to_owned()));
     }
     Ok(all)
 }
 
-async fn rendered(
-    source: &Source,
-    sources: &Arc<Sources>,
-) -> Result<Zeroizing<String>, RenderError> {
-    let bytes = source.render(sources).await?;
-    let text =
-        std::str::from_utf8(&bytes).map_err(|_| RenderError("the value is not text".to_owned()))?;
-    Ok(Zeroizing::new(text.to_owned()))
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_delay_a_template_up_to_its_longest_wait() {
+        let (start, seconds) = (Instant::now(), Duration::from_secs);
+        let wait = Wait {
+            min: seconds(2),
+            max: seconds(5),
+        };
+        let mut due = None;
+        for (change, expected) in [(0, 2), (1, 3), (4, 5)] {
+            let next = Due::after_change(due, wait, start + seconds(change));
+            assert_eq!(next.at, start + seconds(expected));
+            due = Some(next);
+        }
+    }
+
+    #[test]
+    fn wrong_template_is_not_retried_if_the_agent_shall_exit() {
+        assert!(Attempts::new(Some(12)).next_pause(true).is_ok());
+        assert!(Attempts::new(Some(12)).next_pause(false).is_err());
+        assert!(Attempts::new(None).next_pause(false).is_ok());
+    }
 }

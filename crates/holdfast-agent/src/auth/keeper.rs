@@ -1,14 +1,12 @@
 //! Keeps the agent logged in: renews the token, logs in again when it ends, and writes each new one to the sinks.
 
-use super::{Authenticator, LoggedIn};
-use crate::config::Sink;
+use super::sinks::Issued;
+use super::{Authenticator, LoggedIn, Sinks};
 use crate::connection::Connection;
 use crate::error::{Error, chain};
-use crate::file::{Owner, Written};
 use crate::login::LoginSender;
 use crate::pause;
 use holdfast_client::{Auth, Client};
-use serde_json::{Value as Json, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -21,7 +19,7 @@ const IDLE: Duration = Duration::from_hours(24);
 pub(crate) struct Keeper {
     pub(crate) authenticator: Authenticator,
     pub(crate) connection: Connection,
-    pub(crate) sinks: Vec<Sink>,
+    pub(crate) sinks: Sinks,
     pub(crate) pause_min: Duration,
     pub(crate) pause_max: Duration,
     pub(crate) exits_on_error: bool,
@@ -34,7 +32,7 @@ impl Keeper {
         Self {
             authenticator: Authenticator::with_token(client),
             connection: Connection::default(),
-            sinks: Vec::new(),
+            sinks: Sinks::new(Vec::new()),
             pause_min: WAIT_MIN,
             pause_max: Duration::from_secs(60),
             exits_on_error: false,
@@ -64,9 +62,7 @@ impl Keeper {
         let auth = match self.authenticator.log_in().await? {
             LoggedIn::Token(auth) => auth,
             LoggedIn::Wrapped(info) => {
-                for sink in &self.sinks {
-                    write(sink, info.to_string().as_bytes())?;
-                }
+                self.sinks.write(Issued::Wrapped(info)).await?;
                 tracing::info!("logged in, wrapped token written to sinks");
                 return Ok(None);
             }
@@ -75,32 +71,14 @@ impl Keeper {
             .authenticator
             .client()
             .with_token(auth.client_token.clone());
-        for sink in &self.sinks {
-            match sink.wrap_ttl {
-                None => write(sink, auth.client_token.expose().as_bytes())?,
-                Some(ttl) => write(sink, self.wrapped(&auth, ttl).await?.to_string().as_bytes())?,
-            }
-        }
+        self.sinks.write(Issued::Token(client.clone())).await?;
         tracing::info!(seconds = auth.lease_duration, "logged in");
-        self.login.replace(&client);
+        // The login may have a namespace of its own.
+        self.login.replace(&match &self.connection.namespace {
+            Some(namespace) => client.with_namespace(namespace),
+            None => client.clone(),
+        });
         Ok(Some((client, auth)))
-    }
-
-    async fn wrapped(&self, auth: &Auth, ttl: Duration) -> Result<Json, Error> {
-        let client = self.connection.client(Some(ttl))?;
-        let client = client.with_token(auth.client_token.clone());
-        let body = json!({ "token": auth.client_token.expose() });
-        let request = holdfast_client::Request::post("sys/wrapping/wrap", body);
-        let response = client
-            .call(request)
-            .await
-            .map_err(Error::call("wrap the token"))?;
-        let info = response
-            .body
-            .and_then(|mut body| body.get_mut("wrap_info").map(Json::take));
-        info.ok_or_else(|| {
-            Error::invalid("cannot wrap the token: the response has no wrapping token")
-        })
     }
 
     /// Keeps the agent logged in. Returns only if it shall exit after a failed login.
@@ -174,16 +152,4 @@ impl Keeper {
             sleep(WAIT_MIN).await;
         }
     }
-}
-
-fn write(sink: &Sink, content: &[u8]) -> Result<(), Error> {
-    let file = Written {
-        path: &sink.path,
-        mode: sink.mode,
-        owner: Owner::default(),
-        creates_directories: false,
-        keeps_backup: false,
-    };
-    let failed = Error::io(format!("write the token to {}", sink.path.display()));
-    file.replace(content).map(drop).map_err(failed)
 }

@@ -1,7 +1,9 @@
 //! Logs in, with credentials that are read from files at each login.
 
 pub(crate) mod aws;
+mod envelope;
 mod keeper;
+mod sinks;
 
 use crate::config::{AutoAuth, Method};
 use crate::connection::Connection;
@@ -14,6 +16,7 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 pub(crate) use keeper::Keeper;
+pub(crate) use sinks::Sinks;
 
 /// Maximum size of an auto-auth credential file in bytes.
 const BYTES_MAX: u64 = 64 * 1024;
@@ -37,8 +40,9 @@ pub(crate) struct Authenticator {
 
 impl Authenticator {
     pub(crate) fn new(auth: AutoAuth, connection: &Connection) -> Result<Self, Error> {
-        let client = connection.client(auth.wrap_ttl)?;
         let mut connection = connection.clone();
+        connection.namespace = Some(auth.namespace);
+        let client = connection.client(auth.wrap_ttl)?;
         if let Method::Certificate {
             authority,
             certificate,

@@ -172,6 +172,7 @@ async fn serve_until_end<F: Future<Output = ()> + Send + 'static>(
             command: &command,
             removed: &REMOVED,
             files: None,
+            output: [None; 2],
             masks_stdout: false,
             masks_stderr: false,
             on_change: OnChange::Nothing,

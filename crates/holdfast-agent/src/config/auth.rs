@@ -3,6 +3,7 @@
 use super::ConfigError;
 use super::block::{Block, Labelled};
 use crate::device::Device;
+use crate::file::Owner;
 use holdfast_client::Token;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -66,7 +67,17 @@ pub(crate) struct Sink {
     pub(crate) path: PathBuf,
     /// `None` keeps the mode of the file.
     pub(crate) mode: Option<u32>,
+    pub(crate) owner: Owner,
     pub(crate) wrap_ttl: Option<Duration>,
+    pub(crate) encryption: Option<Encryption>,
+}
+
+/// How the token in a sink is encrypted.
+pub(crate) struct Encryption {
+    /// The file in which the application provides its public key.
+    pub(crate) key_file: PathBuf,
+    pub(crate) derives_key: bool,
+    pub(crate) aad: String,
 }
 
 /// An auth method and where its credentials are.
@@ -129,11 +140,9 @@ pub(super) fn read(root: &mut Block) -> Result<Option<AutoAuth>, ConfigError> {
         return Err(block.invalid("exactly one method is needed"));
     };
     let kind = match label {
-        Some(label) => label,
+        Some(label) => method.name("type")?.unwrap_or(label.to_ascii_lowercase()),
         None => method.required("type")?,
     };
-    // A label can be repeated as a setting.
-    method.text("type")?;
     let mount = method.text("mount_path")?.filter(|path| !path.is_empty());
     let config = method.block("config")?;
     let device = match kind.as_str() {
@@ -154,12 +163,15 @@ pub(super) fn read(root: &mut Block) -> Result<Option<AutoAuth>, ConfigError> {
         },
         mount: mount.trim_matches('/').to_owned(),
         namespace: method.text("namespace")?.unwrap_or_default(),
-        wrap_ttl: method.time("wrap_ttl")?,
+        wrap_ttl: method.time("wrap_ttl")?.filter(|time| !time.is_zero()),
         pause_min: method
             .time("min_backoff")?
             .filter(|time| !time.is_zero())
             .unwrap_or(PAUSE_MIN),
-        pause_max: method.time("max_backoff")?.unwrap_or(PAUSE_MAX),
+        pause_max: method
+            .time("max_backoff")?
+            .filter(|time| !time.is_zero())
+            .unwrap_or(PAUSE_MAX),
         exits_on_error: method.flag("exit_on_err")?.unwrap_or(false),
         sinks: Vec::new(),
         device,
@@ -211,7 +223,10 @@ fn credentials(method: &Block, kind: &str, config: Option<Block>) -> Result<Meth
             removes: false,
         },
         "cert" => {
-            config.without_effect(&["reload"], "the files are read at each login");
+            config.without_effect(
+                &["reload", "reload_period"],
+                "the files are read at each login",
+            );
             Method::Certificate {
                 name: config.text("name")?,
                 authority: config.file("ca_cert")?,
@@ -240,6 +255,8 @@ fn credentials(method: &Block, kind: &str, config: Option<Block>) -> Result<Meth
             ));
         }
     };
+    // Vault's injector for Kubernetes sets them for every method.
+    config.without_effect(&["role", "token_path"], "this method does not use it");
     config.end()?;
     Ok(found)
 }
@@ -251,7 +268,7 @@ fn jwt(config: &mut Block) -> Result<Method, ConfigError> {
         "a link is removed, not its target",
     );
     Ok(Method::Jwt {
-        role: config.required("role")?,
+        role: config.text("role")?.unwrap_or_default(),
         path: config.required("path")?.into(),
         removes: config.flag("remove_jwt_after_reading")?.unwrap_or(true),
     })
@@ -277,7 +294,7 @@ fn aws(config: &mut Block) -> Result<Method, ConfigError> {
         _ => return Err(config.invalid("access_key and secret_key belong together")),
     };
     Ok(Method::Aws {
-        role: config.required("role")?,
+        role: config.text("role")?.unwrap_or_default(),
         region: config
             .text("region")?
             .unwrap_or_else(|| "us-east-1".to_owned()),
@@ -289,25 +306,45 @@ fn aws(config: &mut Block) -> Result<Method, ConfigError> {
 fn sink(labelled: Labelled) -> Result<Sink, ConfigError> {
     let mut block = labelled.block;
     let kind = block.text("type")?.or(labelled.label);
-    if kind.as_deref() != Some("file") {
+    if !kind.is_some_and(|kind| kind.eq_ignore_ascii_case("file")) {
         return Err(block.invalid("the type of a sink must be file"));
     }
-    block.refuse(
-        &["dh_type", "dh_path", "derive_key", "aad", "aad_env_var"],
-        "encrypted tokens are not supported: use wrap_ttl",
-    )?;
     let mut config = block
         .block("config")?
         .ok_or_else(|| block.invalid("config is missing"))?;
+    let (user, group) = (config.text("owner")?, config.text("group")?);
+    let owner = Owner::parse(&user.unwrap_or_default(), &group.unwrap_or_default());
     let sink = Sink {
+        owner: owner.map_err(|error| config.invalid(&error))?,
+        encryption: encryption(&mut block)?,
         path: config.required("path")?.into(),
         mode: match config.mode("mode")? {
             Some(0) => None,
             other => Some(other.unwrap_or(SINK_MODE)),
         },
-        wrap_ttl: block.time("wrap_ttl")?,
+        wrap_ttl: block.time("wrap_ttl")?.filter(|time| !time.is_zero()),
     };
     config.end()?;
     block.end()?;
     Ok(sink)
+}
+
+fn encryption(sink: &mut Block) -> Result<Option<Encryption>, ConfigError> {
+    let derives_key = sink.flag("derive_key")?.unwrap_or(false);
+    let mut aad = sink.text("aad")?.unwrap_or_default();
+    if let Some(variable) = sink.name("aad_env_var")? {
+        aad = std::env::var(&variable).unwrap_or_default();
+        if aad.is_empty() {
+            sink.warn(&format!("the variable {variable} of aad_env_var is empty"));
+        }
+    }
+    match (sink.name("dh_type")?.as_deref(), sink.file("dh_path")?) {
+        (None, None) if !derives_key && aad.is_empty() => Ok(None),
+        (Some("curve25519"), Some(key_file)) => Ok(Some(Encryption {
+            key_file,
+            derives_key,
+            aad,
+        })),
+        _ => Err(sink.invalid("encryption needs dh_type = \"curve25519\" and dh_path")),
+    }
 }

@@ -7,8 +7,28 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Settings that are accepted but have no effect.
-pub(super) type Warnings = Rc<RefCell<Vec<String>>>;
+/// What the blocks of a configuration share.
+#[derive(Default)]
+pub(super) struct Report {
+    /// Settings that are accepted but have no effect.
+    pub(super) warnings: RefCell<Vec<String>>,
+    /// The names of the files, each with the number of lines before it. Lines count through all.
+    pub(super) files: Vec<(String, usize)>,
+}
+
+impl Report {
+    pub(super) fn place(&self, line: usize) -> String {
+        match self.files.iter().rfind(|(_, before)| *before < line) {
+            Some((name, before)) => format!("{name}: line {}", line - before),
+            None => format!("line {line}"),
+        }
+    }
+
+    pub(super) fn warn(&self, line: usize, text: &str) {
+        let text = format!("{}: {text}", self.place(line));
+        self.warnings.borrow_mut().push(text);
+    }
+}
 
 /// A block of the configuration.
 pub(super) struct Block {
@@ -16,7 +36,7 @@ pub(super) struct Block {
     name: String,
     line: usize,
     members: Vec<Member>,
-    warnings: Warnings,
+    report: Rc<Report>,
 }
 
 /// A block with the label behind its name, as in `sink "file" {}`.
@@ -28,19 +48,19 @@ pub(super) struct Labelled {
 type Read<T> = Result<Option<T>, ConfigError>;
 
 impl Block {
-    pub(super) fn root(members: Vec<Member>, warnings: Warnings) -> Self {
+    pub(super) fn root(members: Vec<Member>, report: Rc<Report>) -> Self {
         Self {
             name: String::new(),
             line: 1,
             members,
-            warnings,
+            report,
         }
     }
 
     /// An error about a setting of this block.
     pub(super) fn wrong(&self, line: usize, setting: &str, what: &str) -> ConfigError {
         let name = self.path(setting);
-        ConfigError(format!("line {line}: {name}: {what}"))
+        ConfigError(format!("{}: {name}: {what}", self.report.place(line)))
     }
 
     /// An error about the whole block.
@@ -50,7 +70,7 @@ impl Block {
         } else {
             &self.name
         };
-        ConfigError(format!("line {}: {place}: {what}", self.line))
+        ConfigError(format!("{}: {place}: {what}", self.report.place(self.line)))
     }
 
     fn path(&self, setting: &str) -> String {
@@ -62,10 +82,12 @@ impl Block {
     }
 
     fn take_all(&mut self, setting: &str) -> Vec<Member> {
-        let (taken, left) = std::mem::take(&mut self.members)
+        let (mut taken, left): (Vec<Member>, _) = std::mem::take(&mut self.members)
             .into_iter()
             .partition(|member| member.key == setting);
         self.members = left;
+        // Generators of JSON write `null` for what is not set.
+        taken.retain(|member| member.value != Node::Null);
         taken
     }
 
@@ -114,16 +136,38 @@ impl Block {
     }
 
     pub(super) fn file(&mut self, setting: &str) -> Read<PathBuf> {
-        let text = self.text(setting)?.filter(|text| !text.is_empty());
-        Ok(text.map(PathBuf::from))
+        Ok(self.name(setting)?.map(PathBuf::from))
+    }
+
+    /// A text, unless it is empty.
+    pub(super) fn name(&mut self, setting: &str) -> Read<String> {
+        Ok(self.text(setting)?.filter(|text| !text.is_empty()))
+    }
+
+    /// A list, or a text with commas.
+    pub(super) fn names(&mut self, setting: &str) -> Result<Vec<String>, ConfigError> {
+        let name = |node: &Node| match node {
+            Node::Text(text) => Some(text.clone()),
+            _ => None,
+        };
+        let names = self.value(setting, "a list of strings", |node| match node {
+            Node::List(items) => items.iter().map(name).collect(),
+            _ => Some(
+                name(node)?
+                    .split(',')
+                    .map(|one| one.trim().to_owned())
+                    .collect(),
+            ),
+        });
+        Ok(names?.unwrap_or_default())
     }
 
     pub(super) fn flag(&mut self, setting: &str) -> Read<bool> {
         self.value(setting, "true or false", |node| match node {
             Node::Boolean(value) => Some(*value),
             Node::Text(text) | Node::Number(text) => match text.to_ascii_lowercase().as_str() {
-                "true" | "1" => Some(true),
-                "false" | "0" => Some(false),
+                "true" | "t" | "1" => Some(true),
+                "false" | "f" | "0" => Some(false),
                 _ => None,
             },
             _ => None,
@@ -204,7 +248,7 @@ impl Block {
                     name: self.path(setting),
                     line,
                     members,
-                    warnings: Rc::clone(&self.warnings),
+                    report: Rc::clone(&self.report),
                 });
             }
         }
@@ -258,29 +302,21 @@ impl Block {
     pub(super) fn without_effect(&mut self, settings: &[&str], why: &str) {
         for setting in settings {
             for member in self.take_all(setting) {
-                let text = format!(
-                    "line {}: {} has no effect: {why}",
-                    member.line,
-                    self.path(setting)
-                );
-                self.warnings.borrow_mut().push(text);
+                let text = format!("{} has no effect: {why}", self.path(setting));
+                self.report.warn(member.line, &text);
             }
         }
     }
 
     pub(super) fn warn(&self, text: &str) {
-        let text = format!("line {}: {}: {text}", self.line, self.name);
-        self.warnings.borrow_mut().push(text);
+        self.report
+            .warn(self.line, &format!("{}: {text}", self.name));
     }
 
-    /// Refuses settings that change what a user relies on.
-    pub(super) fn refuse(&mut self, settings: &[&str], what: &str) -> Result<(), ConfigError> {
-        for setting in settings {
-            if let Some(member) = self.take_all(setting).first() {
-                return Err(self.wrong(member.line, setting, what));
-            }
-        }
-        Ok(())
+    /// Whether a setting is a single value, and not a block or list.
+    pub(super) fn is_scalar(&self, setting: &str) -> bool {
+        let mut members = self.members.iter().filter(|member| member.key == setting);
+        members.any(|member| matches!(member.value, Node::Text(_) | Node::Number(_)))
     }
 
     /// Reports settings that are left.
@@ -293,7 +329,7 @@ impl Block {
 }
 
 /// `90`, `90s`, `1h30m`, `500ms` or `7d`.
-pub(super) fn duration(text: &str) -> Option<Duration> {
+pub(crate) fn duration(text: &str) -> Option<Duration> {
     let mut rest = text.trim();
     if let Ok(seconds) = rest.parse::<u32>() {
         return Some(Duration::from_secs(seconds.into()));
@@ -307,6 +343,8 @@ pub(super) fn duration(text: &str) -> Option<Duration> {
             .unwrap_or(unit.len());
         let (unit, after) = unit.split_at(end);
         let seconds = match unit {
+            "ns" => 1e-9,
+            "us" | "µs" => 1e-6,
             "ms" => 0.001,
             "s" => 1.0,
             "m" => 60.0,
@@ -318,7 +356,8 @@ pub(super) fn duration(text: &str) -> Option<Duration> {
         total = total.checked_add(part)?;
         rest = after;
     }
-    Some(total).filter(|_| !text.trim().is_empty())
+    // Longer times would overflow when they are added to the clock.
+    Some(total).filter(|total| !text.trim().is_empty() && total.as_secs() <= u32::MAX.into())
 }
 
 #[cfg(test)]

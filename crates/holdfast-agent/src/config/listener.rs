@@ -36,6 +36,9 @@ pub(crate) enum Address {
 pub(crate) struct TlsFiles {
     pub(crate) certificate: PathBuf,
     pub(crate) key: PathBuf,
+    /// Clients need a certificate of these CAs.
+    pub(crate) client_authority: Option<PathBuf>,
+    pub(crate) allows_tls12: bool,
 }
 
 /// What the proxy keeps.
@@ -50,17 +53,23 @@ pub(super) fn read(root: &mut Block) -> Result<Vec<Listener>, ConfigError> {
     for labelled in root.labelled("listener")? {
         let mut block = labelled.block;
         let kind = block.text("type")?.or(labelled.label).unwrap_or_default();
+        match block.name("role")?.as_deref() {
+            None | Some("default") => {}
+            Some("metrics_only") => {
+                block.warn("the agent has no metrics, so it does not open this listener");
+                continue;
+            }
+            Some(_) => return Err(block.invalid("role is default or metrics_only")),
+        }
+        block.without_effect(&["telemetry"], "the agent has no metrics");
         let address = match kind.as_str() {
             "tcp" => tcp(&mut block)?,
             "unix" => {
                 let path = block.required("address")?;
-                unix(&mut block, path)?
+                unix(&mut block, path.trim_start_matches("unix://").to_owned())?
             }
             _ => return Err(block.invalid("the type of a listener must be tcp or unix")),
         };
-        if block.text("role")?.is_some_and(|role| role != "default") {
-            return Err(block.invalid("role must be default: the agent has no metrics"));
-        }
         let mut can_quit = false;
         if let Some(mut api) = block.block("agent_api")? {
             can_quit = api.flag("enable_quit")?.unwrap_or(false);
@@ -80,16 +89,44 @@ fn tcp(block: &mut Block) -> Result<Address, ConfigError> {
     let address = block
         .text("address")?
         .unwrap_or_else(|| "127.0.0.1:8200".to_owned());
-    let address = address
+    // Go reads a port without a host as all addresses.
+    let host = if address.starts_with(':') {
+        "0.0.0.0"
+    } else {
+        ""
+    };
+    let address = format!("{host}{address}")
         .to_socket_addrs()
         .ok()
         .and_then(|mut all| all.next());
     let address = address.ok_or_else(|| block.invalid("address is not HOST:PORT"))?;
     let is_plain = block.flag("tls_disable")?.unwrap_or(false);
     let files = (block.file("tls_cert_file")?, block.file("tls_key_file")?);
+    let allows_tls12 = match block.name("tls_min_version")?.as_deref() {
+        None | Some("tls10" | "tls11" | "tls12") => true,
+        Some("tls13") => false,
+        Some(_) => return Err(block.invalid("tls_min_version is tls12 or tls13")),
+    };
+    let client_authority = block.file("tls_client_ca_file")?;
+    let client_authority = match block.flag("tls_require_and_verify_client_cert")? {
+        Some(true) if client_authority.is_none() => {
+            return Err(
+                block.invalid("tls_require_and_verify_client_cert needs tls_client_ca_file")
+            );
+        }
+        Some(true) => client_authority,
+        _ => None,
+    };
+    let unasked = "clients are asked for a certificate only if one is required";
+    block.without_effect(&["tls_disable_client_certs"], unasked);
     let tls = match files {
         _ if is_plain => None,
-        (Some(certificate), Some(key)) => Some(TlsFiles { certificate, key }),
+        (Some(certificate), Some(key)) => Some(TlsFiles {
+            certificate,
+            key,
+            client_authority,
+            allows_tls12,
+        }),
         _ => {
             return Err(
                 block.invalid("tls_cert_file and tls_key_file are needed, or tls_disable = true")

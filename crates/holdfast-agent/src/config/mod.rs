@@ -3,27 +3,30 @@
 mod auth;
 mod block;
 mod envoy;
+mod files;
 mod listener;
 mod template;
 
 use crate::error::Error;
+use crate::log::{LogSettings, log_level};
 use crate::template::Source;
-use block::Block;
+use block::{Block, Report};
+use holdfast_hcl::Member;
 use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
-pub(crate) use auth::{AutoAuth, AwsKeys, Method, Sink};
+pub(crate) use auth::{AutoAuth, AwsKeys, Encryption, Method, Sink};
+pub(crate) use block::duration;
 pub(crate) use envoy::{Certificate, Envoy};
 pub(crate) use listener::{Address, Cache, Listener, TlsFiles};
-pub(crate) use template::{EnvTemplate, Exec, FileTemplate, TemplateText};
+pub(crate) use template::{EnvTemplate, Exec, FileTemplate, TemplateText, Wait};
 
-/// Maximum size of the agent's configuration file in bytes.
-const BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// How often secrets without a lease are read again.
 const INTERVAL: Duration = Duration::from_mins(5);
-/// Attempts to render a template before the agent exits, if it shall.
+/// Further attempts to render a template before the agent exits, if it shall.
 const RETRIES: u32 = 12;
 
 /// An error in a configuration, with its line. Contains no values.
@@ -39,6 +42,8 @@ pub struct Config {
     pub(crate) env_templates: Vec<EnvTemplate>,
     pub(crate) exec: Option<Exec>,
     pub(crate) interval: Duration,
+    /// The part of its lifetime after which a secret that cannot be renewed is replaced.
+    pub(crate) threshold: Option<f64>,
     /// Attempts to render a template; `None` for no limit.
     pub(crate) retries: Option<u32>,
     pub(crate) listeners: Vec<Listener>,
@@ -47,10 +52,8 @@ pub struct Config {
     pub(crate) envoy: Option<Envoy>,
     pub(crate) exits_after_auth: bool,
     pub(crate) pid_file: Option<PathBuf>,
-    /// `trace`, `debug`, `info`, `warn` or `error`.
-    pub log_level: Option<String>,
-    /// Whether log lines are JSON.
-    pub logs_json: bool,
+    /// What is logged, and where.
+    pub log: LogSettings,
     /// Settings that have no effect, and why.
     pub warnings: Vec<String>,
 }
@@ -63,6 +66,10 @@ pub(crate) struct Server {
     pub(crate) certificate: Option<PathBuf>,
     pub(crate) key: Option<PathBuf>,
     pub(crate) skip_verify: Option<bool>,
+    pub(crate) namespace: Option<String>,
+    /// The name in the certificate of the cluster.
+    pub(crate) name: Option<String>,
+    retries: Option<u32>,
 }
 
 /// When the proxy adds the agent's token to a request.
@@ -76,19 +83,14 @@ pub(crate) enum TokenUse {
 }
 
 impl Config {
-    /// Reads a file.
+    /// Reads files, and the files in directories.
     ///
     /// # Errors
-    /// When it cannot be read or is not valid.
-    pub fn load(path: &Path) -> Result<Self, Error> {
-        let shown = path.display();
-        let failed = Error::io(format!("read {shown}"));
-        let size = std::fs::metadata(path).map_err(&failed)?.len();
-        if size > BYTES_MAX {
-            return Err(Error::invalid(format!("{shown} is larger than 4 MiB")));
-        }
-        let text = holdfast_text::read(path).map_err(failed)?;
-        Self::parse(&text).map_err(|error| Error::invalid(format!("{shown}: {error}")))
+    /// When one cannot be read, or the configuration is not valid.
+    pub fn load(paths: &[PathBuf]) -> Result<Self, Error> {
+        let mut report = Report::default();
+        let members = files::read(paths, &mut report)?;
+        Self::of(members, report).map_err(|error| Error::invalid(error.0))
     }
 
     /// Parses a text.
@@ -98,38 +100,35 @@ impl Config {
     pub fn parse(text: &str) -> Result<Self, ConfigError> {
         let members = holdfast_hcl::read_config(text);
         let members = members.map_err(|error| ConfigError(error.to_string()))?;
-        let warnings = block::Warnings::default();
-        let mut root = Block::root(members, std::rc::Rc::clone(&warnings));
-        let (interval, retries) = template_config(&mut root)?;
+        Self::of(members, Report::default())
+    }
+
+    fn of(members: Vec<Member>, report: Report) -> Result<Self, ConfigError> {
+        let report = Rc::new(report);
+        let mut root = Block::root(members, Rc::clone(&report));
         let cache = listener::cache(&mut root)?;
         let token_use = token_use(&mut root, cache.as_ref())?;
-        let config = Self {
+        let mut config = Self {
             server: server(&mut root)?,
             auto_auth: auth::read(&mut root)?,
             templates: template::files(&mut root)?,
             env_templates: template::variables(&mut root)?,
             exec: template::exec(&mut root)?,
-            interval,
-            retries,
+            interval: INTERVAL,
+            threshold: None,
+            retries: None,
             listeners: listener::read(&mut root)?,
             cache: cache.map(|(cache, _)| cache),
             token_use,
             envoy: envoy::read(&mut root)?,
             exits_after_auth: root.flag("exit_after_auth")?.unwrap_or(false),
             pid_file: root.file("pid_file")?,
-            log_level: log_level(&mut root)?,
-            logs_json: root.text("log_format")?.as_deref() == Some("json"),
+            log: log(&mut root)?,
             warnings: Vec::new(),
         };
-        root.without_effect(
-            &[
-                "log_file",
-                "log_rotate_duration",
-                "log_rotate_bytes",
-                "log_rotate_max_files",
-            ],
-            "the agent logs to standard error",
-        );
+        if let Some(block) = root.block("template_config")? {
+            config.read_template_config(block)?;
+        }
         let connections = ["disable_idle_connections", "disable_keep_alives"];
         root.without_effect(&connections, "idle connections are closed after a minute");
         root.without_effect(&["telemetry"], "the agent has no metrics");
@@ -138,12 +137,30 @@ impl Config {
         if config.token_use != TokenUse::Never && config.listeners.iter().any(is_tcp) {
             let text = "use_auto_auth_token: whoever can connect to a tcp listener can use the agent's token; \
                         access to a unix listener can be limited with socket_mode";
-            warnings.borrow_mut().push(text.to_owned());
+            report.warnings.borrow_mut().push(text.to_owned());
         }
         config.check(&root)?;
         root.end()?;
-        let warnings = warnings.borrow().clone();
-        Ok(Self { warnings, ..config })
+        config.warnings = report.warnings.take();
+        Ok(config)
+    }
+
+    fn read_template_config(&mut self, mut block: Block) -> Result<(), ConfigError> {
+        let interval = block.time("static_secret_render_interval")?;
+        self.interval = interval.filter(|time| !time.is_zero()).unwrap_or(INTERVAL);
+        if block.flag("exit_on_retry_failure")? == Some(true) {
+            self.retries = Some(self.server.retries.unwrap_or(RETRIES));
+        }
+        if let Some(text) = block.text("lease_renewal_threshold")? {
+            let threshold = text
+                .parse()
+                .ok()
+                .filter(|part: &f64| *part > 0.0 && *part <= 1.0);
+            let wrong = || block.invalid("lease_renewal_threshold is above 0 and at most 1");
+            self.threshold = Some(threshold.ok_or_else(wrong)?);
+        }
+        block.without_effect(&["max_connections_per_host"], "secrets are read one by one");
+        block.end()
     }
 
     /// Reads the files of all templates, and checks the syntax of all templates.
@@ -225,46 +242,24 @@ fn server(root: &mut Block) -> Result<Server, ConfigError> {
         .map(str::trim)
         .filter(|address| !address.is_empty());
     let authority = vault.file("ca_cert")?;
-    let server = Server {
+    let mut server = Server {
         addresses: addresses.map(str::to_owned).collect(),
         authority: authority.or(vault.file("ca_path")?),
         certificate: vault.file("client_cert")?,
         key: vault.file("client_key")?,
         skip_verify: vault.flag("tls_skip_verify")?,
+        namespace: vault.name("namespace")?,
+        name: vault.name("tls_server_name")?,
+        retries: None,
     };
-    vault.refuse(
-        &["tls_server_name"],
-        "is not supported: use the name in the certificate as the address",
-    )?;
-    vault.refuse(
-        &["namespace"],
-        "set it in auto_auth.method, or with --namespace",
-    )?;
     if let Some(mut retry) = vault.block("retry")? {
-        retry.without_effect(
-            &["num_retries"],
-            "reads are tried on each node, and templates until they succeed",
-        );
+        // 0 stands for the default, and -1 for none.
+        let count = retry.number("num_retries")?.filter(|count| *count != 0);
+        server.retries = count.map(|count| u32::try_from(count.max(0)).unwrap_or(u32::MAX));
         retry.end()?;
     }
     vault.end()?;
     Ok(server)
-}
-
-fn template_config(root: &mut Block) -> Result<(Duration, Option<u32>), ConfigError> {
-    let Some(mut block) = root.block("template_config")? else {
-        return Ok((INTERVAL, None));
-    };
-    let interval = block
-        .time("static_secret_render_interval")?
-        .filter(|time| !time.is_zero());
-    let exits = block.flag("exit_on_retry_failure")?.unwrap_or(false);
-    block.without_effect(
-        &["max_connections_per_host", "lease_renewal_threshold"],
-        "it is not needed",
-    );
-    block.end()?;
-    Ok((interval.unwrap_or(INTERVAL), exits.then_some(RETRIES)))
 }
 
 fn token_use(
@@ -284,20 +279,19 @@ fn token_use(
     Ok(token_use.or(of_cache).unwrap_or(TokenUse::Never))
 }
 
-fn log_level(root: &mut Block) -> Result<Option<String>, ConfigError> {
-    let Some(level) = root.text("log_level")? else {
-        return Ok(None);
-    };
-    let level = level.to_ascii_lowercase();
-    let level = if level == "err" {
-        "error".to_owned()
-    } else {
-        level
-    };
-    if ["trace", "debug", "info", "warn", "error"].contains(&level.as_str()) {
-        return Ok(Some(level));
-    }
-    Err(root.invalid("log_level is trace, debug, info, warn or error"))
+fn log(root: &mut Block) -> Result<LogSettings, ConfigError> {
+    let level = root.name("log_level")?;
+    let level = level.as_deref().map(log_level).transpose();
+    let level = level.map_err(|why| root.invalid(&format!("log_level {why}")))?;
+    let format = root.text("log_format")?.unwrap_or_default();
+    Ok(LogSettings {
+        level,
+        is_json: format.eq_ignore_ascii_case("json"),
+        file: root.file("log_file")?,
+        rotate_time: root.time("log_rotate_duration")?,
+        rotate_bytes: root.number("log_rotate_bytes")?,
+        kept_files: root.number("log_rotate_max_files")?,
+    })
 }
 
 /// A program and its arguments.

@@ -1,6 +1,6 @@
 //! Templates, and the process that gets secrets as variables.
 
-use super::block::Block;
+use super::block::{Block, duration};
 use super::{Command, ConfigError, Source};
 use crate::file::Owner;
 use crate::signals;
@@ -21,6 +21,14 @@ pub(crate) struct FileTemplate {
     /// Runs when the file has changed.
     pub(crate) command: Option<Command>,
     pub(crate) command_time: Duration,
+    pub(crate) wait: Wait,
+}
+
+/// After a change, a template waits until nothing has changed for `min`, but at most for `max`.
+#[derive(Clone, Copy)]
+pub(crate) struct Wait {
+    pub(crate) min: Duration,
+    pub(crate) max: Duration,
 }
 
 /// A template whose result is a variable of the child process.
@@ -40,6 +48,8 @@ pub(crate) struct Exec {
     pub(crate) command: Command,
     pub(crate) restarts: bool,
     pub(crate) stop_signal: Signal,
+    /// Files for its standard output and standard error.
+    pub(crate) output: [Option<PathBuf>; 2],
 }
 
 pub(super) fn files(root: &mut Block) -> Result<Vec<FileTemplate>, ConfigError> {
@@ -49,7 +59,6 @@ pub(super) fn files(root: &mut Block) -> Result<Vec<FileTemplate>, ConfigError> 
 fn file(mut block: Block) -> Result<FileTemplate, ConfigError> {
     let destination = PathBuf::from(block.required("destination")?);
     let mut source = text(&mut block, &destination.display().to_string())?;
-    source.source.sandbox = block.file("sandbox_path")?;
     source.source.destination = Some(destination.clone());
     let user = block
         .text("user")?
@@ -65,6 +74,10 @@ fn file(mut block: Block) -> Result<FileTemplate, ConfigError> {
     if let Some(mut exec) = block.block("exec")? {
         command = exec.command("command")?.or(command);
         command_time = exec.time("timeout")?.or(command_time);
+        exec.without_effect(
+            &["kill_signal", "kill_timeout", "reload_signal", "splay"],
+            "the command starts at once, and gets SIGTERM after its timeout",
+        );
         exec.end()?;
     }
     let mode = block.mode("perms")?.filter(|mode| *mode != 0);
@@ -73,7 +86,6 @@ fn file(mut block: Block) -> Result<FileTemplate, ConfigError> {
             "without perms, only the owner can read a new file; Vault Agent lets everybody read it",
         );
     }
-    block.without_effect(&["wait"], "files are written at once");
     let template = FileTemplate {
         source,
         destination,
@@ -82,16 +94,44 @@ fn file(mut block: Block) -> Result<FileTemplate, ConfigError> {
         creates_directories: block.flag("create_dest_dirs")?.unwrap_or(true),
         keeps_backup: block.flag("backup")?.unwrap_or(false),
         command,
-        command_time: command_time.unwrap_or(COMMAND_TIME),
+        // As in Vault Agent, a command with a timeout of 0 may take any time.
+        command_time: match command_time {
+            Some(Duration::ZERO) => Duration::MAX,
+            time => time.unwrap_or(COMMAND_TIME),
+        },
+        wait: wait(&mut block)?,
     };
     block.end()?;
     Ok(template)
+}
+
+/// A block with `min` and `max`, or `"MIN:MAX"`.
+fn wait(template: &mut Block) -> Result<Wait, ConfigError> {
+    let (mut min, mut max) = (None, None);
+    if template.is_scalar("wait") {
+        let text = template.required("wait")?;
+        let times: Option<Vec<Duration>> = text.splitn(2, ':').map(duration).collect();
+        let times = times.ok_or_else(|| template.invalid("wait is a time, or two as in 2s:10s"))?;
+        (min, max) = (times.first().copied(), times.get(1).copied());
+    } else if let Some(mut block) = template.block("wait")? {
+        let is_enabled = block.flag("enabled")? != Some(false);
+        min = block.time("min")?.filter(|_| is_enabled);
+        max = block.time("max")?;
+        block.end()?;
+    }
+    let min = min.unwrap_or_default();
+    let max = max.unwrap_or(min * 4);
+    if max < min {
+        return Err(template.invalid("the max of wait is less than its min"));
+    }
+    Ok(Wait { min, max })
 }
 
 /// The settings that all templates have.
 fn text(block: &mut Block, name: &str) -> Result<TemplateText, ConfigError> {
     let file = block.file("source")?;
     let contents = block.text("contents")?;
+    let contents = contents.filter(|text| !text.is_empty() || file.is_none());
     if file.is_some() == contents.is_some() {
         return Err(block.invalid("either source or contents is needed"));
     }
@@ -104,10 +144,8 @@ fn text(block: &mut Block, name: &str) -> Result<TemplateText, ConfigError> {
             .filter(|text| !text.is_empty())
             .unwrap_or_else(|| default.to_owned())
     };
-    block.refuse(
-        &["function_denylist", "function_blacklist"],
-        "is not supported",
-    )?;
+    let mut denied = block.names("function_denylist")?;
+    denied.extend(block.names("function_blacklist")?);
     block.without_effect(&["error_fatal"], "a template that fails is rendered again");
     Ok(TemplateText {
         source: Source {
@@ -115,8 +153,9 @@ fn text(block: &mut Block, name: &str) -> Result<TemplateText, ConfigError> {
             text: contents.unwrap_or_default(),
             delimiters: Some((or(left, "{{"), or(right, "}}"))),
             fails_on_missing_key: block.flag("error_on_missing_key")?.unwrap_or(false),
-            sandbox: None,
-            destination: None,
+            denied,
+            sandbox: block.file("sandbox_path")?,
+            ..Source::default()
         },
         file,
     })
@@ -160,6 +199,10 @@ pub(super) fn exec(root: &mut Block) -> Result<Option<Exec>, ConfigError> {
     let exec = Exec {
         command,
         restarts,
+        output: [
+            block.file("child_process_stdout")?,
+            block.file("child_process_stderr")?,
+        ],
         stop_signal: stop_signal
             .ok_or_else(|| block.invalid("restart_stop_signal is not a signal"))?,
     };

@@ -59,7 +59,7 @@ fn typical_configuration_is_read() {
     );
     assert_eq!(
         (config.token_use, config.retries),
-        (TokenUse::Missing, Some(12))
+        (TokenUse::Missing, Some(5))
     );
     assert_eq!(config.interval, Duration::from_mins(10));
     assert_eq!(config.listeners.len(), 2);
@@ -73,12 +73,72 @@ fn typical_configuration_is_read() {
         (Some(0o640), Duration::from_secs(5))
     );
     assert_eq!(two.command.as_ref().unwrap()[0], "sh");
-    assert!(
-        config
-            .warnings
-            .iter()
-            .any(|warning| warning.contains("num_retries"))
+}
+
+#[test]
+fn configuration_of_vaults_injector_is_read() {
+    let json = r#"{
+      "auto_auth": {
+        "method": { "type": "kubernetes", "mount_path": "auth/kubernetes", "namespace": "", "config": { "role": "app", "token_path": "/t" } },
+        "sink": [{ "type": "file", "config": { "path": "/home/vault/.vault-token" } }] },
+      "exit_after_auth": false, "pid_file": "/home/vault/.pid", "telemetry": null,
+      "vault": { "address": "https://vault:8200", "ca_cert": "/ca", "tls_server_name": "vault.test", "namespace": "team" },
+      "template": [{ "destination": "/vault/secrets/a", "contents": "x", "left_delimiter": "{{", "right_delimiter": "}}", "error_on_missing_key": true }],
+      "template_config": { "exit_on_retry_failure": true, "max_connections_per_host": 10, "lease_renewal_threshold": 0.75 },
+      "listener": [{ "type": "tcp", "address": "127.0.0.1:8200", "tls_disable": true, "agent_api": { "enable_quit": true } }],
+      "cache": { "use_auto_auth_token": "true", "persist": { "type": "kubernetes", "path": "/vault/agent-cache" } },
+      "disable_idle_connections": ["auto-auth"]
+    }"#;
+    let config = parse(json).unwrap();
+    let server = &config.server;
+    assert_eq!(server.name.as_deref(), Some("vault.test"));
+    assert_eq!(server.namespace.as_deref(), Some("team"));
+    assert_eq!((config.retries, config.threshold), (Some(12), Some(0.75)));
+}
+
+#[test]
+fn sinks_and_waits_are_read() {
+    let config = parse(
+        r#"auto_auth {
+          method "token_file" { config { token_file_path = "t" } }
+          sink "file" { dh_type = "curve25519" dh_path = "k" derive_key = true aad = "a" config { path = "p" owner = 7 group = 8 } }
+        }
+        template { contents = "a" destination = "a" wait { min = "2s" } function_denylist = ["env", "sprig_*"] }
+        template { contents = "a" destination = "b" wait = "1s:3s" }"#,
     );
+    let config = config.unwrap();
+    let waits = config
+        .templates
+        .iter()
+        .map(|one| (one.wait.min.as_secs(), one.wait.max.as_secs()));
+    assert_eq!(waits.collect::<Vec<_>>(), [(2, 8), (1, 3)]);
+    assert_eq!(config.templates[0].source.source.denied, ["env", "sprig_*"]);
+    let sink = &config.auto_auth.unwrap().sinks[0];
+    assert_eq!((sink.owner.user, sink.owner.group), (Some(7), Some(8)));
+    assert!(sink.encryption.as_ref().unwrap().derives_key);
+}
+
+#[test]
+fn files_are_joined_and_errors_name_their_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
+    write(
+        "a.hcl",
+        "exit_after_auth = true\npid_file = \"a\"\ntemplate { contents = \"a\" destination = \"a\" }",
+    );
+    write(
+        "b.json",
+        r#"{ "exit_after_auth": false, "pid_file": "b", "template": { "contents": "b", "destination": "b" } }"#,
+    );
+    write("notes.txt", "not a configuration");
+    let paths = [dir.path().to_owned(), dir.path().join("more")];
+    let config = Config::load(&paths[..1]).unwrap();
+    assert!(config.exits_after_auth && config.templates.len() == 2);
+    assert_eq!(config.pid_file, Some("b".into()));
+    assert!(config.warnings[0].contains("a.hcl: line 2: pid_file is replaced by"));
+    write("more", "vault {\n adress = 1\n}");
+    let error = Config::load(&paths).err().unwrap().to_string();
+    assert!(error.contains("more: line 2: vault.adress"), "{error}");
 }
 
 #[test]
@@ -143,7 +203,7 @@ fn unknown_and_unsupported_settings_are_reported() {
             format!(
                 "{auth} sink \"file\" {{ dh_type = \"curve25519\" config {{ path = \"a\" }} }} }}"
             ),
-            "encrypted tokens",
+            "and dh_path",
         ),
         (
             "auto_auth { method \"gcp\" { config { role = \"a\" } } }".to_owned(),

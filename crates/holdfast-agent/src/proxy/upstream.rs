@@ -64,7 +64,10 @@ impl Upstream {
     pub(super) fn new(connection: &Connection) -> Result<Self, Error> {
         // Reports invalid addresses.
         connection.client(None)?;
+        let named = connection.named()?;
         let addresses = connection.addresses.iter();
+        let addresses =
+            addresses.map(|address| named.as_ref().map_or(&**address, |one| one.address()));
         Ok(Self {
             http: connection.http(false)?,
             http1: connection.http(true)?,

@@ -4,19 +4,25 @@
 //! Two templates that read the same path get the same answer, so a lease is created only once. A value stays in use
 //! until a newer one was read, also while the cluster cannot be reached.
 
+mod files;
 mod mounts;
 
 use crate::login::Login;
 use crate::pause;
-use holdfast_client::{CallError, Change, Client, Request, Watch};
+use crate::template::pki::Bundle;
+use files::Files;
+use holdfast_client::{CallError, Change, Client, Request, Token, Watch};
 use mounts::{Mounts, common_path, is_below};
 use parking_lot::Mutex as Cell;
 use serde_json::{Map, Value as Json, json};
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
+
+pub(crate) use mounts::clean_path;
 
 /// Initial backoff (before jitter) after the agent fails to refresh a secret.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -41,16 +47,26 @@ const RULES: &str = r#""subscribe" on the secrets, and path "sys/events/subscrib
 pub(crate) enum Query {
     /// Reads a path. Those in KV version 2 can be written without `data/`.
     Read(String),
+    /// Reads a path with these query parameters.
+    Get(String, Vec<(String, String)>),
     /// Lists the names below a path.
     List(String),
     /// Writes fields to a path, such as those that issue certificates.
     Write(String, Vec<(String, String)>),
+    /// Issues a certificate for `pkiCert`, which is kept for most of its lifetime.
+    Certificate {
+        path: String,
+        fields: Vec<(String, String)>,
+        /// The only template that gets it; `None` if templates share it.
+        file: Option<PathBuf>,
+    },
 }
 
 impl Query {
     fn path(&self) -> &str {
         match self {
-            Self::Read(path) | Self::List(path) | Self::Write(path, _) => path,
+            Self::Read(path) | Self::Get(path, _) | Self::List(path) => path,
+            Self::Write(path, _) | Self::Certificate { path, .. } => path,
         }
     }
 }
@@ -81,6 +97,8 @@ struct Entry {
 #[derive(Clone)]
 pub(crate) struct Lease {
     id: String,
+    /// The secret is this token, which renews itself.
+    token: Option<Token>,
     renewable: bool,
     /// The first duration. When renewals give less than half of it, the lease is near its end.
     first: Duration,
@@ -103,7 +121,10 @@ pub(crate) struct Sources {
     login: Login,
     /// How often secrets without a lease are read again; `None` if their changes do not matter.
     interval: Option<Duration>,
+    /// The part of its lifetime after which a secret that cannot be renewed is replaced.
+    threshold: Option<f64>,
     entries: Mutex<BTreeMap<Query, Entry>>,
+    files: Files,
     mounts: Mounts,
     added: Notify,
     changes: watch::Sender<u64>,
@@ -111,14 +132,35 @@ pub(crate) struct Sources {
 
 impl Sources {
     pub(crate) fn new(login: Login, interval: Option<Duration>) -> Arc<Self> {
+        Self::with_threshold(login, interval, None)
+    }
+
+    pub(crate) fn with_threshold(
+        login: Login,
+        interval: Option<Duration>,
+        threshold: Option<f64>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             login,
             interval,
+            threshold,
+            files: Files::default(),
             entries: Mutex::default(),
             mounts: Mounts::default(),
             added: Notify::new(),
             changes: watch::Sender::new(0),
         })
+    }
+
+    pub(crate) const fn threshold(&self) -> Option<f64> {
+        self.threshold
+    }
+
+    /// Reports the changes of a file from now on.
+    pub(crate) fn watch_file(&self, path: &Path) {
+        if self.files.add(path) {
+            self.added.notify_one();
+        }
     }
 
     /// Reports changes of values.
@@ -204,6 +246,7 @@ impl Sources {
             tokio::select! {
                 () = sleep_until(next) => self.refresh_due().await,
                 () = self.added.notified() => {}
+                () = self.files.changed() => self.changes.send_modify(|count| *count += 1),
                 change = self.changed(watch.as_mut(), &mut is_told) => self.on_change(change).await,
                 () = login.replaced() => {
                     watch = None;
@@ -234,12 +277,14 @@ impl Sources {
         }
     }
 
-    /// The leases of the former token end with it.
+    /// The leases of the former token end with it, and what it read may depend on it.
     async fn on_new_token(&self) {
         let mut entries = self.entries.lock().await;
-        for entry in entries.values_mut() {
+        for (query, entry) in entries.iter_mut() {
             if let Some(lease) = entry.lease.take() {
                 lease.ends_in(Duration::ZERO);
+                entry.due = Instant::now();
+            } else if matches!(query, Query::Get(..)) {
                 entry.due = Instant::now();
             }
         }
@@ -269,8 +314,8 @@ impl Sources {
     /// The KV secret or folder that a query reads, as `kv get` spells it.
     fn secret(&self, query: &Query) -> Option<String> {
         match query {
-            Query::Read(path) | Query::List(path) => self.mounts.kv_path(path),
-            Query::Write(..) => None,
+            Query::Write(..) | Query::Certificate { .. } => None,
+            _ => self.mounts.kv_path(query.path()),
         }
     }
 
@@ -343,28 +388,38 @@ impl Sources {
     }
 
     async fn request(&self, client: &Client, query: &Query) -> Result<Json, Failed> {
-        let (path, version) = match query.path().split_once("?version=") {
-            Some((path, version)) => (path, Some(version)),
-            None => (query.path(), None),
+        let (path, version) = match (query, query.path().split_once("?version=")) {
+            (Query::Read(_), Some((path, version))) => (path, Some(version)),
+            _ => (query.path(), None),
         };
         let path = path.trim_matches('/');
+        let object = |fields: &[(String, String)]| Json::from_iter(fields.iter().cloned());
         let request = match query {
             Query::Read(_) => {
-                let route = self.mounts.route(client, path, "data").await?;
-                let mut request = Request::get(&route);
-                if let Some(version) = version {
-                    request = request.query("version", version);
-                }
-                request
+                let request = Request::get(&self.mounts.route(client, path, "data").await?);
+                version.into_iter().fold(request, |request, version| {
+                    request.query("version", version)
+                })
+            }
+            Query::Get(_, parameters) => {
+                let request = Request::get(&self.mounts.route(client, path, "data").await?);
+                parameters
+                    .iter()
+                    .fold(request, |request, (name, value)| request.query(name, value))
             }
             Query::List(_) => Request::list(&self.mounts.route(client, path, "metadata").await?),
             Query::Write(_, fields) => {
-                let fields = fields
-                    .iter()
-                    .map(|(key, value)| (key.clone(), Json::from(value.as_str())));
-                Request::post(path, Json::Object(fields.collect()))
+                let route = self.mounts.route(client, path, "data").await?;
+                match self.mounts.has_versions(path) {
+                    true => Request::post(&route, json!({ "data": object(fields) })),
+                    false => Request::post(&route, object(fields)),
+                }
             }
+            Query::Certificate { fields, .. } => Request::post(path, object(fields)),
         };
+        // The default of Vault's client for this route, which needs a TTL.
+        let wrapping = (path == "sys/wrapping/wrap").then(|| client.with_wrap_ttl("5m"));
+        let client = wrapping.as_ref().unwrap_or(client);
         match client.call(request).await {
             Ok(response) => Ok(response.body.unwrap_or_default()),
             Err(error) if error.status() == Some(404) => match query {
@@ -378,15 +433,22 @@ impl Sources {
     fn entry(&self, query: &Query, body: Json) -> Entry {
         let lease = lease_of(&body);
         let interval = self.interval.unwrap_or(IDLE);
-        let wait = match &lease {
-            Some(lease) => lease.first / 2,
-            None => life_of(&body).map_or(interval, |life| life.min(interval)),
+        let part = |life: Duration| life.mul_f64(self.threshold.unwrap_or(0.5));
+        let issued = match query {
+            Query::Certificate { .. } => {
+                Bundle::of_response(&body).and_then(|bundle| bundle.time_left(self.threshold))
+            }
+            // A secret that was read may contain a certificate too.
+            Query::Write(..) if lease.is_none() => issued_life(&body).map(part),
+            _ => None,
         };
-        // A secret that was read may contain a certificate too.
-        let is_issued = lease.is_none() && matches!(query, Query::Write(..));
         // If the clock of this machine is wrong, each new certificate seems to have expired.
-        let certificate = certificate_life(&body).filter(|life| is_issued && !life.is_zero());
-        let wait = certificate.unwrap_or(wait);
+        let wait = match (issued.filter(|wait| !wait.is_zero()), &lease) {
+            (Some(wait), _) => wait,
+            (None, Some(lease)) if lease.renewable => lease.first / 2,
+            (None, Some(lease)) => part(lease.first),
+            (None, None) => life_of(&body).map_or(interval, |life| life.min(interval)),
+        };
         Entry {
             body: Arc::new(body),
             lease,
@@ -456,10 +518,18 @@ async fn renew(client: &Client, lease: Option<&Lease>) -> Result<Option<Duration
     let Some(lease) = lease.filter(|lease| lease.renewable) else {
         return Ok(None);
     };
-    let body = json!({ "lease_id": lease.id, "increment": lease.first.as_secs() });
-    match client.write("sys/leases/renew", body).await {
-        Ok(renewed) => {
-            let time = Duration::from_secs(renewed.map_or(0, |secret| secret.lease_duration));
+    let renewed = if let Some(token) = &lease.token {
+        let client = client.with_token(token.clone());
+        let renewed = client.token_auth().renew_self().await;
+        renewed.map(|auth| auth.lease_duration)
+    } else {
+        let body = json!({ "lease_id": lease.id, "increment": lease.first.as_secs() });
+        let renewed = client.write("sys/leases/renew", body).await;
+        renewed.map(|secret| secret.map_or(0, |secret| secret.lease_duration))
+    };
+    match renewed {
+        Ok(seconds) => {
+            let time = Duration::from_secs(seconds);
             lease.ends_in(time);
             Ok(Some(time).filter(|time| *time * 2 >= lease.first))
         }
@@ -472,43 +542,54 @@ async fn renew(client: &Client, lease: Option<&Lease>) -> Result<Option<Duration
 }
 
 fn lease_of(body: &Json) -> Option<Lease> {
-    let id = body["lease_id"].as_str().filter(|id| !id.is_empty())?;
-    let first = Duration::from_secs(body["lease_duration"].as_u64()?);
+    let token = body["auth"]["client_token"].as_str().map(Token::new);
+    let (id, granted) = match token {
+        Some(_) => ("", &body["auth"]),
+        None => (body["lease_id"].as_str().filter(|id| !id.is_empty())?, body),
+    };
+    let first = match Duration::from_secs(granted["lease_duration"].as_u64()?) {
+        Duration::ZERO if token.is_some() => return None,
+        first => first,
+    };
     Some(Lease {
         id: id.to_owned(),
-        renewable: body["renewable"].as_bool().unwrap_or(false),
+        token,
+        renewable: granted["renewable"].as_bool().unwrap_or(false),
         first,
         ends: Arc::new(Cell::new(Instant::now() + first)),
     })
 }
 
-/// Time until a password of a static role is changed.
+/// Time until the password of a static role is changed, or that the `ttl` of a KV secret advises.
 fn life_of(body: &Json) -> Option<Duration> {
     let data = &body["data"];
     let is_rotated = data["rotation_period"].is_u64() || data["rotation_schedule"].is_string();
-    let time = data["ttl"].as_u64().filter(|_| is_rotated)?;
-    Some(Duration::from_secs(time).saturating_add(AGE_MIN))
+    let rotation = data["ttl"].as_u64().filter(|_| is_rotated);
+    let rotation = rotation.map(|time| Duration::from_secs(time).saturating_add(AGE_MIN));
+    let advised = body["lease_duration"].as_u64().filter(|time| *time > 0);
+    rotation.or(advised.map(Duration::from_secs))
 }
 
-/// Half of the time that a certificate is still valid, if the answer issued one.
-fn certificate_life(body: &Json) -> Option<Duration> {
+/// The time for which a certificate or secret ID that the response issued is still valid.
+fn issued_life(body: &Json) -> Option<Duration> {
     let data = &body["data"];
-    let end = data["expiration"]
-        .as_u64()
-        .filter(|_| data["certificate"].is_string())?;
-    let now = SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .ok()?;
-    Some(Duration::from_secs(end).saturating_sub(now) / 2)
+    if data["secret_id"].is_string() {
+        return data["secret_id_ttl"].as_u64().map(Duration::from_secs);
+    }
+    let end = data["expiration"].as_u64();
+    let end = end.filter(|_| data["certificate"].is_string())?;
+    let now = SystemTime::UNIX_EPOCH.elapsed().ok()?;
+    Some(Duration::from_secs(end).saturating_sub(now))
 }
 
 /// What a template can see change: not the time that is left, nor the request's id.
 fn content(body: &Json) -> Json {
     let mut data = body["data"].clone();
-    if let Some(data) = data.as_object_mut().filter(|data| data.contains_key("ttl")) {
+    if let Some(data) = data.as_object_mut() {
         data.remove("ttl");
     }
-    data
+    let tokens = [&body["auth"]["client_token"], &body["wrap_info"]["token"]];
+    json!([data, body["lease_id"], tokens])
 }
 
 /// The fields of a secret: its current version, if it has versions.
@@ -531,6 +612,14 @@ mod tests {
         let one = json!({ "data": { "data": { "a": 1 } } });
         assert!(fields(&one).unwrap().contains_key("data"));
         assert!(fields(&json!({ "data": null })).is_none());
+    }
+
+    #[test]
+    fn created_token_is_a_lease_and_its_replacement_a_change() {
+        let created = |token| json!({ "auth": { "client_token": token, "lease_duration": 60, "renewable": true } });
+        let lease = lease_of(&created("one")).unwrap();
+        assert!(lease.renewable && lease.token.is_some() && lease.first.as_secs() == 60);
+        assert_ne!(content(&created("one")), content(&created("two")));
     }
 
     #[test]

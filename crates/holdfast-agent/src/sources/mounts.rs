@@ -22,7 +22,12 @@ impl Mounts {
                 Ok(mount) => {
                     let is_kv = ["kv", "generic"].contains(&mount.kind.as_str());
                     let version = if is_kv { mount.kv_version() } else { 0 };
-                    let found = (mount.path.trim_matches('/').to_owned(), version);
+                    // The path may start with a namespace or `auth/`, which the mount lacks.
+                    let name = format!("/{}/", mount.path.trim_matches('/'));
+                    let Some(at) = format!("/{path}/").find(&name) else {
+                        return Ok(path.to_owned());
+                    };
+                    let found = (path[..at + name.len() - 2].to_owned(), version);
                     self.0.lock().insert(found.0.clone(), found.1);
                     found
                 }
@@ -37,8 +42,12 @@ impl Mounts {
             .strip_prefix(mount.as_str())
             .unwrap_or_default()
             .trim_matches('/');
-        let has_kind = |kind: &str| inner == kind || inner.starts_with(&format!("{kind}/"));
-        if version < 2 || has_kind(kind) || has_kind("metadata") {
+        let has_kind = match (kind, inner.split_once('/')) {
+            ("metadata", _) => is_below(inner, kind),
+            (_, Some((first, _))) => ["data", "metadata", "subkeys"].contains(&first),
+            (_, None) => false,
+        };
+        if version < 2 || has_kind {
             return Ok(path.to_owned());
         }
         Ok(format!("{mount}/{kind}/{inner}")
@@ -60,10 +69,35 @@ impl Mounts {
         Some(format!("{mount}/{inner}").trim_matches('/').to_owned())
     }
 
+    /// Whether a path that was routed is in a mount of KV version 2.
+    pub(super) fn has_versions(&self, path: &str) -> bool {
+        self.find(path).is_some_and(|(_, version)| version >= 2)
+    }
+
     fn find(&self, path: &str) -> Option<(String, u64)> {
         let mounts = self.0.lock();
         let found = mounts.iter().rfind(|(mount, _)| is_below(path, mount));
         found.map(|(mount, version)| (mount.clone(), *version))
+    }
+}
+
+/// The shortest equivalent path, as Go's `path.Clean` gives it. Vault's client applies it to each.
+pub(crate) fn clean_path(path: &str) -> String {
+    let is_absolute = path.starts_with('/');
+    let mut kept = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." if is_absolute || kept.last().is_some_and(|last| *last != "..") => {
+                kept.pop();
+            }
+            part => kept.push(part),
+        }
+    }
+    match kept.join("/") {
+        path if is_absolute => format!("/{path}"),
+        path if path.is_empty() => ".".to_owned(),
+        path => path,
     }
 }
 

@@ -144,6 +144,7 @@ impl SshAgent {
             command,
             removed: &TOKENS,
             files: None,
+            output: [None; 2],
             masks_stdout: false,
             masks_stderr: false,
             on_change: OnChange::Nothing,

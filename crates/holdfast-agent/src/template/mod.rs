@@ -1,20 +1,37 @@
 //! Templates in Consul Template's syntax: Go's text/template with functions that read secrets.
+//!
+//! A template gives the bytes that Vault Agent gives, or fails. `corpus/` has recorded examples.
 
-mod formats;
-mod functions;
-mod layout;
-mod pki;
-mod value;
+mod arithmetic;
+mod consul;
+mod host;
+mod json;
+mod library;
+mod maps;
+mod patterns;
+pub(crate) mod pki;
+mod secrets;
+mod sprig;
+mod text;
+mod toml;
 mod yaml;
 
 use crate::error::Error;
 use crate::sources::Sources;
-use gotmpl::parse::{Node, Parser};
-use gotmpl::{MissingKey, TemplateError};
+use holdfast_template::{Budget, Limits, Settings, Syntax, Template, Value};
+use host::Host;
+use library::Library;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use zeroize::Zeroizing;
+
+/// Maximum total size of the values that an agent template computes in bytes.
+const COMPUTED_BYTES_MAX: usize = 1024 * 1024 * 1024;
+/// Maximum number of actions, operands and iterations in one rendering of an agent template.
+const STEPS_MAX: usize = 100_000_000;
+/// Maximum nesting depth of blocks, parentheses and template calls in an agent template.
+const DEPTH_MAX: usize = 100;
 
 /// A template's text and how to read it.
 #[derive(Clone, Default)]
@@ -25,62 +42,76 @@ pub(crate) struct Source {
     /// Delimiters of actions; `{{` and `}}` by default.
     pub(crate) delimiters: Option<(String, String)>,
     pub(crate) fails_on_missing_key: bool,
+    /// Names of functions that fail. A `*` stands for any characters.
+    pub(crate) denied: Vec<String>,
     /// The only directory that the function `file` can read.
     pub(crate) sandbox: Option<PathBuf>,
     /// The file that is written. A certificate in it is used again.
     pub(crate) destination: Option<PathBuf>,
+    /// Another template asks for the same certificate, so both must get the same key.
+    pub(crate) shares_certificate: bool,
 }
 
 /// Why a template was not rendered. Contains no values.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct RenderError(pub(crate) String);
+#[error("{text}")]
+pub(crate) struct RenderError {
+    text: String,
+    /// A secret or file could not be read or written. Otherwise the template itself failed.
+    pub(crate) is_temporary: bool,
+}
+
+impl RenderError {
+    pub(crate) fn new(text: impl ToString, is_temporary: bool) -> Self {
+        Self {
+            text: text.to_string(),
+            is_temporary,
+        }
+    }
+}
 
 impl Source {
-    /// Reports syntax errors.
+    /// Reports syntax errors, and functions that are unknown or not supported.
     pub(crate) fn check(&self) -> Result<(), Error> {
-        let parsed = self.template().parse(&self.text);
-        let failed = |error| {
-            Error::invalid(format!(
-                "template {}: {}",
-                self.name,
-                without_values(&error)
-            ))
-        };
-        parsed.map_err(failed)?;
-        if self.is_balanced() {
-            return Ok(());
+        let parsed = Template::parse(&self.text, self.syntax(), &Library(None));
+        let failed = |error| Error::invalid(format!("template {}: {error}", self.name));
+        parsed.map(drop).map_err(failed)
+    }
+
+    fn syntax(&self) -> Syntax<'_> {
+        let mut syntax = Syntax::default();
+        if let Some((left, right)) = &self.delimiters {
+            (syntax.left, syntax.right) = (left, right);
         }
-        Err(Error::invalid(format!(
-            "template {}: an `end` is missing, or an `end` or `else` belongs to no `if`, `with` or `range`",
-            self.name
-        )))
+        syntax
     }
 
-    /// Unlike Go, the library accepts a missing `end`, and drops all that follows a stray one. In
-    /// both cases, a text after the template is not its last top-level node.
-    fn is_balanced(&self) -> bool {
-        const LAST: &str = "\0last\0";
-        let text = format!("{}{LAST}", self.text);
-        let delimiters = self.delimiters.as_ref();
-        let (left, right) = delimiters.map_or(("{{", "}}"), |(left, right)| {
-            (left.as_str(), right.as_str())
-        });
-        let parsed = Parser::new(&text, left, right).and_then(Parser::parse);
-        parsed.is_ok_and(|(list, _)| matches!(list.nodes.last(), Some(Node::Text(last)) if last.text.ends_with(LAST)))
+    /// The text of each action.
+    fn actions(&self) -> impl Iterator<Item = &str> {
+        let Syntax { left, right, .. } = self.syntax();
+        let actions = self.text.split(left).skip(1);
+        actions.filter_map(move |rest| Some(rest.split_once(right)?.0.trim_matches(['-', ' '])))
     }
 
-    fn template(&self) -> gotmpl::Template {
-        let template = gotmpl::Template::new("");
-        let template = match &self.delimiters {
-            Some((left, right)) => template.delims(left, right),
-            None => template,
-        };
-        template.missing_key(if self.fails_on_missing_key {
-            MissingKey::Error
-        } else {
-            MissingKey::Invalid
+    /// The arguments of each `pkiCert`, as they are written.
+    pub(crate) fn certificates(&self) -> impl Iterator<Item = &str> {
+        let calls = self.actions();
+        calls.filter_map(|action| {
+            action
+                .split_once("pkiCert")?
+                .1
+                .split(')')
+                .next()
+                .map(str::trim)
         })
+    }
+
+    /// Whether a certificate is of no use without this field. Vault Agent would write an empty file.
+    fn needs(&self, field: &str) -> bool {
+        let is_test = |action: &str| action.starts_with("if ") || action.starts_with("with ");
+        let mut tests = self.actions().filter(|action| is_test(action));
+        let is_guarded = tests.any(|test| test.contains(field) || test.contains(".Key"));
+        self.shares_certificate || !is_guarded && self.actions().any(|one| one.contains(field))
     }
 
     /// Renders the template. Waits for secrets that were not read yet.
@@ -88,49 +119,29 @@ impl Source {
         &self,
         sources: &Arc<Sources>,
     ) -> Result<Zeroizing<Vec<u8>>, RenderError> {
-        let source = self.clone();
-        let reader = functions::Reader {
-            sources: Arc::clone(sources),
-            runtime: Handle::current(),
-            sandbox: self.sandbox.clone(),
-            destination: self.destination.clone(),
-        };
+        let (source, sources, runtime) = (self.clone(), Arc::clone(sources), Handle::current());
         // Functions of templates are synchronous.
-        let rendered = tokio::task::spawn_blocking(move || -> Result<_, RenderError> {
-            let template = source.template().funcs(functions::all(&Arc::new(reader)));
-            let text = template
-                .parse(&source.text)
-                .and_then(|template| template.execute_to_string(&gotmpl::Value::Nil));
-            let text = text.map_err(|error| RenderError(without_values(&error)))?;
-            Ok(Zeroizing::new(value::bytes(&text)))
+        let rendered = tokio::task::spawn_blocking(move || {
+            let host = Host::new(source, sources, runtime);
+            let source = &host.source;
+            let settings = Settings {
+                functions: &Library(Some(&host)),
+                budget: &Budget::new(Limits {
+                    bytes: COMPUTED_BYTES_MAX,
+                    too_large: "the template computes more than 1 GiB, including intermediate values",
+                    steps: STEPS_MAX,
+                    depth: DEPTH_MAX,
+                }),
+                fails_on_missing_key: source.fails_on_missing_key,
+                insert: &|bytes| bytes,
+            };
+            let bytes = Template::parse(&source.text, source.syntax(), settings.functions)
+                .and_then(|template| template.render(&Value::Missing, &settings))
+                .map_err(|error| RenderError::new(error, host.has_failed.get()))?;
+            let bytes = Zeroizing::new(bytes);
+            host.write_files().map(|()| bytes)
         });
-        rendered
-            .await
-            .unwrap_or_else(|_| Err(RenderError("the template engine failed".to_owned())))
+        let crashed = |_| Err(RenderError::new("the template engine failed", false));
+        rendered.await.unwrap_or_else(crashed)
     }
 }
-
-/// The text of an error, without the values that the library adds to some.
-fn without_values(error: &TemplateError) -> String {
-    match error {
-        TemplateError::FuncPanic { name, .. } => format!("the function {name} failed"),
-        TemplateError::Exec(text) if text.starts_with("can't use ") => {
-            "a range over a number can have only one variable".to_owned()
-        }
-        TemplateError::Exec(text) => {
-            let ends = [
-                ("printf: first arg", ", got "),
-                ("len: cannot take length", " of "),
-            ];
-            let end = ends.iter().find(|(start, _)| text.starts_with(start));
-            let end = end.and_then(|(_, end)| text.find(end));
-            text.get(..end.unwrap_or(text.len()))
-                .unwrap_or_default()
-                .to_owned()
-        }
-        other => other.to_string(),
-    }
-}
-
-#[cfg(test)]
-mod tests;

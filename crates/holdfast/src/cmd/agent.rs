@@ -4,11 +4,12 @@ use crate::cli::Global;
 use crate::failure::Failure;
 use crate::output::Output;
 use clap::Args;
-use holdfast_agent::{Config, Connection};
+use holdfast_agent::{Config, Connection, LogSettings, log_duration, log_level};
 use holdfast_client::Token;
 use serde_json::json;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 /// Run the agent: auto-auth, templates and a local API proxy.
 ///
@@ -16,15 +17,30 @@ use std::process::ExitCode;
 /// flags and environment variables override the `vault` block.
 #[derive(Args)]
 pub(crate) struct Agent {
-    /// Configuration file, in HCL or JSON.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    /// Configuration file in HCL or JSON, or a directory of them. Can be repeated.
+    #[arg(long, value_name = "PATH", required = true)]
+    config: Vec<PathBuf>,
     /// Exit after the first login, once all templates are rendered.
     #[arg(long)]
     exit_after_auth: bool,
     /// Log level: error, warn, info, debug or trace.
-    #[arg(long, value_name = "LEVEL")]
-    log_level: Option<String>,
+    #[arg(long, value_name = "LEVEL", value_parser = log_level)]
+    log_level: Option<&'static str>,
+    /// Log format: standard or json.
+    #[arg(long, value_name = "FORMAT", value_parser = ["standard", "json"], hide_possible_values = true)]
+    log_format: Option<String>,
+    /// Write the log to this file too.
+    #[arg(long, value_name = "FILE")]
+    log_file: Option<PathBuf>,
+    /// Start a new log file after this time, by default 24h.
+    #[arg(long, value_name = "DURATION", value_parser = log_duration)]
+    log_rotate_duration: Option<Duration>,
+    /// Start a new log file at this size.
+    #[arg(long, value_name = "BYTES")]
+    log_rotate_bytes: Option<i64>,
+    /// Keep this many older log files: 0 for all, and -1 for none.
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
+    log_rotate_max_files: Option<i64>,
     /// Validate the configuration and the syntax of its templates, then exit.
     #[arg(long)]
     check: bool,
@@ -50,9 +66,9 @@ impl Agent {
             }
             return Ok(ExitCode::SUCCESS);
         }
-        let level = self.log_level.or_else(|| config.log_level.clone());
-        let logs_json = config.logs_json || global.wants_json();
-        holdfast_agent::start_logging(level.as_deref().unwrap_or("info"), logs_json);
+        let mut log = self.log(&config.log)?;
+        log.is_json |= global.wants_json();
+        log.start()?;
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
@@ -63,6 +79,31 @@ impl Agent {
         runtime.shutdown_background();
         Ok(ExitCode::from(code?))
     }
+
+    /// Flags override environment variables, which override the configuration.
+    fn log(self, configured: &LogSettings) -> Result<LogSettings, Failure> {
+        let level = variable("LOG_LEVEL")
+            .map(|name| log_level(&name))
+            .transpose();
+        let level = level.map_err(|why| Failure::local(format!("VAULT_LOG_LEVEL {why}")))?;
+        let format = self.log_format.or_else(|| variable("LOG_FORMAT"));
+        let file = self
+            .log_file
+            .or_else(|| variable("LOG_FILE").map(PathBuf::from));
+        Ok(LogSettings {
+            level: self.log_level.or(level).or(configured.level),
+            is_json: format.map_or(configured.is_json, |name| name.eq_ignore_ascii_case("json")),
+            file: file.or_else(|| configured.file.clone()),
+            rotate_time: self.log_rotate_duration.or(configured.rotate_time),
+            rotate_bytes: self.log_rotate_bytes.or(configured.rotate_bytes),
+            kept_files: self.log_rotate_max_files.or(configured.kept_files),
+        })
+    }
+}
+
+/// `HOLDFAST_NAME`, or else `VAULT_NAME`.
+fn variable(name: &str) -> Option<String> {
+    crate::session::variable(&|name| std::env::var(name).ok(), name)
 }
 
 /// What flags and environment variables say about the cluster.
@@ -76,6 +117,7 @@ fn connection(global: Global) -> Connection {
         key: global.client_key,
         certificate: global.client_cert,
         skip_verify: global.skip_verify,
+        server_name: variable("TLS_SERVER_NAME"),
         token: global.token.map(Token::new),
     }
 }
