@@ -145,3 +145,6 @@ impl Source {
         rendered.await.unwrap_or_else(crashed)
     }
 }
+
+#[cfg(test)]
+mod tests;
