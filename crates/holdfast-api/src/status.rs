@@ -38,6 +38,7 @@ pub(crate) const fn of(refusal: &Refusal) -> Codes {
         | Refusal::DeniedWith(_)
         | Refusal::WrongCode { .. } => codes(403, Code::PermissionDenied),
         Refusal::NotFound | Refusal::NoRoute(_) | Refusal::Gone(_) => codes(404, Code::NotFound),
+        Refusal::Misdirected(_) => codes(404, Code::NotFound),
         Refusal::Unsupported => codes(405, Code::Unimplemented),
         Refusal::Behind => Codes {
             http: 412,
@@ -76,7 +77,7 @@ const fn of_txn(why: &TxnError) -> Codes {
 /// Text of a refusal; `None` for a plain 404. Internal errors have one fixed text.
 pub(crate) fn message(refusal: &Refusal) -> Option<String> {
     match refusal {
-        Refusal::NotFound | Refusal::Gone(_) => None,
+        Refusal::NotFound | Refusal::Gone(_) | Refusal::Misdirected(_) => None,
         _ if of(refusal).http == 500 => Some("internal error".to_owned()),
         other => Some(other.to_string()),
     }

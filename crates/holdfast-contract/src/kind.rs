@@ -8,7 +8,7 @@ use crate::events::Events;
 use crate::lease::Lease;
 use crate::login::{Issuer, Login, TokenSettings};
 use crate::refusal::Refusal;
-use crate::route::Route;
+use crate::route::{Operation, Route};
 use holdfast_barrier::{Name, Txn, TxnError};
 use std::time::Duration;
 
@@ -58,6 +58,8 @@ pub struct Kind {
     pub stored: Option<&'static StoredSecrets>,
     /// Describes changes in its mounts to subscribers.
     pub events: Option<&'static Events>,
+    /// The warning for a path that has no route, in place of an error text.
+    pub path_hint: Option<&'static str>,
 }
 
 impl Kind {
@@ -86,6 +88,7 @@ impl Kind {
             rotations: None,
             stored: None,
             events: None,
+            path_hint: None,
         }
     }
 
@@ -165,6 +168,26 @@ impl Kind {
     pub const fn stored(mut self, secrets: &'static StoredSecrets) -> Self {
         self.stored = Some(secrets);
         self
+    }
+
+    /// Sets the warning for a path that has no route.
+    #[must_use]
+    pub const fn path_hint(mut self, hint: &'static str) -> Self {
+        self.path_hint = Some(hint);
+        self
+    }
+
+    /// Puts an error of [`crate::route_call`] into the words that Vault's clients match.
+    #[must_use]
+    pub fn explain(&self, operation: Operation, refusal: Refusal) -> Refusal {
+        match (refusal, self.path_hint) {
+            (Refusal::NotFound, Some(hint)) => Refusal::Misdirected(hint),
+            (Refusal::Unsupported, Some(hint)) if operation == Operation::List => {
+                Refusal::Misdirected(hint)
+            }
+            (Refusal::NotFound, None) => Refusal::NoRoute("unsupported path".to_owned()),
+            (other, _) => other,
+        }
     }
 
     /// Adds events.

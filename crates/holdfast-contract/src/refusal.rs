@@ -42,6 +42,9 @@ pub enum Refusal {
     /// 404: no mount or route has the path.
     #[error("{0}")]
     NoRoute(String),
+    /// 404 with a warning that tells where to look instead. See [`crate::Kind::path_hint`].
+    #[error("not found")]
+    Misdirected(&'static str),
     /// Like [`Refusal::Denied`], with advice that is the same for all callers.
     #[error("permission denied: {0}")]
     DeniedWith(&'static str),
@@ -104,6 +107,7 @@ impl Refusal {
                 | Self::WrongCode { .. }
                 | Self::NotFound
                 | Self::Gone(_)
+                | Self::Misdirected(_)
                 | Self::Unsupported
         )
     }

@@ -119,6 +119,10 @@ fn refused(refusal: &Refusal, answer: &Answer) -> Rendered {
         })
     } else if matches!(refusal, Refusal::InvalidToken) {
         bytes(&json!({ "errors": [INVALID_TOKEN] }))
+    } else if let Refusal::Misdirected(hint) = refusal {
+        let mut body = json!(Envelope::of(&Reply::none().warn(*hint), answer, false));
+        body["errors"] = json!([]);
+        bytes(&body)
     } else {
         let errors: Vec<String> = status::message(refusal).into_iter().collect();
         bytes(&json!({ "errors": errors }))

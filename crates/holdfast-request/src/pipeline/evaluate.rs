@@ -153,11 +153,10 @@ impl Evaluation<'_, '_> {
             .ok_or(Refusal::Internal("unknown mount kind"))?;
         let matched = match route_call(kind.routes, self.seen.request.operation, &rest) {
             Ok(matched) => matched,
-            Err(Refusal::NotFound) => {
-                let refusal = Refusal::NoRoute("unsupported path".to_owned());
+            Err(refusal) => {
+                let refusal = kind.explain(self.seen.request.operation, refusal);
                 return Err(self.unrouted(refusal)?.into());
             }
-            Err(refusal) => return Err(self.unrouted(refusal)?.into()),
         };
         self.seen.route = Some(matched.route);
         self.seen.effect = matched.method.effect;
@@ -380,6 +379,7 @@ fn reveals_namespace(refusal: &Refusal, route: Option<&Route>) -> bool {
         }
         Refusal::NotFound
         | Refusal::NoRoute(_)
+        | Refusal::Misdirected(_)
         | Refusal::DeniedWith(_)
         | Refusal::Gone(_)
         | Refusal::Unsupported

@@ -301,8 +301,9 @@ pub(crate) fn expect_denied(result: Result<Reply, Refusal>) {
 #[track_caller]
 pub(crate) fn expect_not_found(result: Result<Reply, Refusal>) {
     let refusal = expect_refusal(result);
-    assert!(
-        matches!(refusal, Refusal::NotFound | Refusal::NoRoute(_)),
-        "{refusal}"
+    let is_404 = matches!(
+        refusal,
+        Refusal::NotFound | Refusal::NoRoute(_) | Refusal::Misdirected(_)
     );
+    assert!(is_404, "{refusal}");
 }
