@@ -73,9 +73,12 @@ impl Response {
 }
 
 impl ServerRefusal {
-    /// Whether the answer has neither data nor messages.
+    /// Whether the answer has no data, and says no more than that nothing is at the path.
     pub(crate) fn is_bare(&self) -> bool {
-        self.errors.is_empty() && self.data().is_none()
+        let is_unrouted = |text: &String| {
+            text.contains("no handler for route") || text.contains("unsupported path")
+        };
+        self.errors.iter().all(is_unrouted) && self.data().is_none()
     }
 }
 
