@@ -10,6 +10,8 @@ pub struct Field {
     pub name: &'static str,
     /// Older names that requests may use instead. Handlers and policies see only [`Field::name`].
     pub older: &'static [&'static str],
+    /// A word that requests may use in place of the number 0.
+    pub zero: Option<&'static str>,
     /// The type.
     pub kind: FieldKind,
     /// The part of the request that contains the field.
@@ -48,6 +50,7 @@ impl Field {
         Self {
             name,
             older: &[],
+            zero: None,
             kind,
             place: Place::Input,
             required: false,
@@ -105,6 +108,13 @@ impl Field {
     #[must_use]
     pub const fn formerly(mut self, names: &'static [&'static str]) -> Self {
         self.older = names;
+        self
+    }
+
+    /// Also accepts a word in place of the number 0.
+    #[must_use]
+    pub const fn zero_is(mut self, word: &'static str) -> Self {
+        self.zero = Some(word);
         self
     }
 
