@@ -253,6 +253,11 @@ impl<'a> Fields<'a> {
 }
 
 fn template_prefix(table: &str, kind: &str, version: Option<&Json>) -> String {
+    let kind = match kind {
+        "generic" => "kv",
+        "openldap" => "ldap",
+        kind => kind,
+    };
     match version.and_then(Json::as_str) {
         _ if table == "sys/auth" => format!("/auth/{kind}"),
         Some(version) => format!("/{{{kind}_v{version}_mount_path}}"),
