@@ -72,7 +72,7 @@ async fn listed(client: Client<'_>) -> Result<Vec<Engine>, Failure> {
     };
     let mut engines: Vec<Engine> = mounts
         .map(engine)
-        .filter(|engine| engine.kind != "identity")
+        .filter(|engine| !matches!(&*engine.kind, "identity" | "system"))
         .collect();
     // The private store of the token is rarely what somebody looks for.
     engines.sort_by_key(|engine| engine.kind == "cubbyhole");
