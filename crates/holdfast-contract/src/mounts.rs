@@ -34,11 +34,13 @@ const BUILTIN: [MountId; 4] = [SYSTEM, TOKEN, CUBBYHOLE, IDENTITY];
 /// Maximum number of segments in a mount path.
 const MOUNT_SEGMENTS_MAX: usize = 16;
 const _: () = assert!(MOUNT_SEGMENTS_MAX < PATH_SEGMENTS_MAX);
-/// Maximum number of mounts per namespace. All are listed in one transaction.
-const MOUNTS_MAX: usize = 2_000;
+/// Maximum number of mounts per namespace.
+const MOUNTS_MAX: usize = 20_000;
+/// Number of mounts up to which a commit verifies each entry of a listing.
+const VERIFIED_MOUNTS: usize = 2_000;
 const _: () = assert!(
-    MOUNTS_MAX * 2 <= TXN_ASSERTS_MAX,
-    "all mounts fit a transaction"
+    VERIFIED_MOUNTS * 2 <= TXN_ASSERTS_MAX,
+    "the verified mounts fit a transaction"
 );
 
 /// A mount.
@@ -86,14 +88,22 @@ pub struct MountEntry {
     pub type_alias: String,
     /// Settings that are only read back, such as `seal_wrap`.
     pub inert: InertFields,
+    /// When a KV mount was upgraded from version 1, milliseconds since the Unix epoch; 0 = never.
+    pub upgraded_ms: u64,
 }
 
 impl Stored for MountEntry {
-    const VERSION: u8 = 3;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["type_alias", "inert"],
-    }];
+    const VERSION: u8 = 4;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["type_alias", "inert"],
+        },
+        Appended {
+            format: 4,
+            members: &["upgraded_ms"],
+        },
+    ];
 
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
         decode_extended(version, bytes)
@@ -103,7 +113,7 @@ impl Stored for MountEntry {
 /// Decodes version 1, which ends before [`MountEntry::token_type`], and later ones, which may end before
 /// [`MountEntry::allowed_managed_keys`]. The default values of all later fields are encoded as zeros.
 fn decode_extended<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Option<T> {
-    matches!(version, 1..=3)
+    matches!(version, 1..=4)
         .then(|| postcard::from_bytes(&[bytes, &[0; 32]].concat()).ok())
         .flatten()
 }
@@ -213,6 +223,7 @@ impl MountEntry {
             allowed_managed_keys: Vec::new(),
             type_alias: String::new(),
             inert: InertFields::default(),
+            upgraded_ms: 0,
         }
     }
 
@@ -344,13 +355,21 @@ pub fn has_own(txn: &mut Txn, namespace: NamespaceId) -> Result<bool, TxnError> 
     Ok(found.iter().any(|id| !builtin.contains(id)))
 }
 
-/// All mounts, sorted by path.
+/// All mounts, sorted by path. If there are thousands, the commit verifies only that none was added,
+/// moved or removed.
 ///
 /// # Errors
 /// As [`find`].
 pub fn all(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<Arc<MountEntry>>, TxnError> {
+    let paths = txn.walk(&table(namespace), usize::MAX)?;
+    if paths.len() > VERIFIED_MOUNTS {
+        txn.contains(&generation_name(namespace))?;
+        let mut entries = some(txn, namespace, usize::MAX)?;
+        entries.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+        return Ok(entries.into_iter().map(Arc::new).collect());
+    }
     let mut entries = Vec::new();
-    for path in txn.walk(&table(namespace), usize::MAX)? {
+    for path in paths {
         entries.extend(at(txn, namespace, &path)?);
     }
     Ok(entries)
@@ -428,7 +447,9 @@ fn check_free(
         return Err(Refusal::field("path", "has too many segments for a mount"));
     }
     if let Some((taken, _)) = find(txn, namespace, &canon)? {
-        let text = format!("path is already in use at {}", taken.path);
+        // Vault names an auth method as `sys/auth` lists it.
+        let at = taken.path.strip_prefix("auth/").unwrap_or(&taken.path);
+        let text = format!("path is already in use at {at}");
         return Err(Refusal::Invalid(text));
     }
     // Mounts are found before namespaces, so this one would receive the namespace's requests.
@@ -487,8 +508,12 @@ pub fn forget(txn: &mut Txn, namespace: NamespaceId, id: MountId) -> Result<(), 
     txn.delete(&place_name(namespace, id))
 }
 
+fn generation_name(namespace: NamespaceId) -> Name {
+    Name::new(namespace, Class::Mount).with("generation")
+}
+
 fn change_generation(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
-    let name = Name::new(namespace, Class::Mount).with("generation");
+    let name = generation_name(namespace);
     let count = txn.load::<Generation>(&name)?;
     let count = count.map_or(0, |generation| generation.0);
     txn.store(&name, &Generation(count + 1))
@@ -521,7 +546,7 @@ mod tests {
         let again = postcard::to_allocvec(&entry).unwrap();
         assert_eq!(MountEntry::decode(2, &again).as_ref(), Some(&entry));
         // Version 2 may end before allowed_managed_keys.
-        let shorter = &again[..again.len() - 3];
+        let shorter = &again[..again.len() - 4];
         assert_eq!(MountEntry::decode(2, shorter).as_ref(), Some(&entry));
     }
 }

@@ -55,12 +55,16 @@ static ROUTES: &[Route] = &[Route::new(
 .payload()
 .exists(exists)];
 
-fn name(ctx: &Context<'_>, path: &str) -> Name {
-    ctx.root().with("object").with_all(segments(path))
+/// The segment below the mount's name that contains the objects.
+pub(crate) const OBJECTS: &str = "object";
+
+/// The name of an object or directory. `root` is the name of the mount.
+pub(crate) fn name(root: Name, path: &str) -> Name {
+    root.with(OBJECTS).with_all(segments(path))
 }
 
 fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
-    let paths = ctx.txn.walk(&name(ctx, ""), LIST_KEYS_MAX)?;
+    let paths = ctx.txn.walk(&name(ctx.root(), ""), LIST_KEYS_MAX)?;
     let secret = |read_path| StoredSecret {
         read_path,
         read_ms: None,
@@ -70,7 +74,7 @@ fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
 
 /// This version does not record when a secret was written.
 fn written_ms(ctx: &mut Context<'_>, path: &str) -> Result<Option<u64>, Refusal> {
-    let name = name(ctx, path);
+    let name = name(ctx.root(), path);
     Ok((!ctx.txn.contains(&name)?).then_some(0))
 }
 
@@ -92,12 +96,12 @@ fn describe(_: &Txn, changed: &[ChangedRecord]) -> Vec<MountEvent> {
 }
 
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = name(ctx, writable(call)?);
+    let name = name(ctx.root(), writable(call)?);
     Ok(ctx.txn.contains(&name)?)
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = name(ctx, readable(call)?);
+    let name = name(ctx.root(), readable(call)?);
     let object = object::read(ctx.txn, &name)?.ok_or(Refusal::NotFound)?;
     let duration_s = shown_lease_s(&object).unwrap_or(ctx.mount.default_ttl_s());
     let lease = LeaseReply {
@@ -124,22 +128,22 @@ fn shown_lease_s(object: &Object) -> Option<u64> {
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = name(ctx, writable(call)?);
+    let name = name(ctx.root(), writable(call)?);
     object::replace(ctx.txn, &name, call)
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = name(ctx, writable(call)?);
+    let name = name(ctx.root(), writable(call)?);
     ctx.txn.delete(&name)?;
     Ok(Reply::none())
 }
 
 fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = name(ctx, call.param("path"));
+    let name = name(ctx.root(), call.param("path"));
     listing::list(ctx, call, &name)
 }
 
 fn scan(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = name(ctx, call.param("path"));
+    let name = name(ctx.root(), call.param("path"));
     listing::scan(ctx, call, &name, "")
 }

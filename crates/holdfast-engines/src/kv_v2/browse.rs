@@ -1,7 +1,7 @@
 //! Lists secrets, optionally with their metadata.
 
 use super::record::SecretRecord;
-use super::{metadata, names};
+use super::{inherited, metadata, names};
 use crate::support::listing;
 use holdfast_barrier::Name;
 use holdfast_contract::{
@@ -30,8 +30,12 @@ pub(super) static STORED: StoredSecrets = StoredSecrets {
     inventory: Some(inventory),
 };
 
+fn walk(ctx: &mut Context<'_>, name: &Name) -> Result<Vec<String>, Refusal> {
+    Ok(ctx.txn.walk(name, LIST_KEYS_MAX)?)
+}
+
 fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
-    let paths = ctx.txn.walk(&names::record(ctx, ""), LIST_KEYS_MAX)?;
+    let paths = inherited::keys(ctx, "", walk)?;
     let reads = ctx.root().with(names::LAST_READ);
     let reads = ctx
         .txn
@@ -53,15 +57,37 @@ fn written_ms(ctx: &mut Context<'_>, read_path: &str) -> Result<Option<u64>, Ref
 /// The custom metadata that names the class of a secret.
 const CLASS: &str = "class";
 
+/// The next secrets with the segments of their paths, the inherited ones last. The last byte of the
+/// cursor tells whether it has reached those.
+fn next_secrets(
+    ctx: &mut Context<'_>,
+    cursor: &mut Vec<u8>,
+    limit: usize,
+) -> Result<Vec<(Vec<String>, SecretRecord)>, Refusal> {
+    if cursor.pop() != Some(1) {
+        let all = names::record(ctx, "");
+        let found = ctx.txn.read_paths_below(&all, cursor, limit)?;
+        if !found.is_empty() {
+            cursor.push(0);
+            return Ok(found);
+        }
+        cursor.clear();
+    }
+    let found = match inherited::name(ctx, "") {
+        Some(all) => ctx.txn.next_below(&all, cursor, limit)?,
+        None => Vec::new(),
+    };
+    cursor.push(1);
+    let with_record = |segments| (segments, inherited::record(ctx));
+    Ok(found.into_iter().map(with_record).collect())
+}
+
 fn inventory(
     ctx: &mut Context<'_>,
     cursor: &mut Vec<u8>,
     limit: usize,
 ) -> Result<Option<Vec<SecretAge>>, Refusal> {
-    let all = names::record(ctx, "");
-    let found = ctx
-        .txn
-        .read_paths_below::<SecretRecord>(&all, cursor, limit)?;
+    let found = next_secrets(ctx, cursor, limit)?;
     if found.is_empty() {
         return Ok(None);
     }
@@ -87,36 +113,44 @@ fn inventory(
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = names::record(ctx, call.param("path"));
     if !excludes_deleted(call) {
-        return listing::list(ctx, call, &name);
+        return Reply::keys(children(ctx, call)?);
     }
-    let keys = listing::all_children(ctx, &name)?;
-    listed(ctx, call, &name, keys)
+    let keys = inherited::keys(ctx, call.param("path"), listing::all_children)?;
+    without_deleted(ctx, call, keys)
 }
 
 pub(super) fn scan(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = names::record(ctx, call.param("path"));
     if !excludes_deleted(call) {
-        return listing::scan(ctx, call, &name, "metadata/");
+        return Reply::keys(descendants(ctx, call)?);
     }
-    let mut keys = ctx.txn.walk(&name, LIST_KEYS_MAX)?;
+    let mut keys = inherited::keys(ctx, call.param("path"), walk)?;
     listing::retain_visible(ctx, call, "metadata/", &mut keys);
-    listed(ctx, call, &name, keys)
+    without_deleted(ctx, call, keys)
+}
+
+fn children(ctx: &mut Context<'_>, call: &Call) -> Result<Vec<String>, Refusal> {
+    inherited::page(ctx, call, |ctx, name| listing::children(ctx, call, name))
+}
+
+fn descendants(ctx: &mut Context<'_>, call: &Call) -> Result<Vec<String>, Refusal> {
+    inherited::page(ctx, call, |ctx, name| {
+        listing::descendants(ctx, call, name, "metadata/")
+    })
 }
 
 fn excludes_deleted(call: &Call) -> bool {
     call.fields.boolean("exclude_deleted") == Some(true)
 }
 
-/// Leaves out deleted secrets before paging, so that a short page still means that the list has ended.
-fn listed(
+/// Filters before paging, so that a short page still means that the list has ended.
+fn without_deleted(
     ctx: &mut Context<'_>,
     call: &Call,
-    name: &Name,
     mut keys: Vec<String>,
 ) -> Result<Reply, Refusal> {
-    let deleted = deleted_below(ctx, name)?;
+    let name = names::record(ctx, call.param("path"));
+    let deleted = deleted_below(ctx, &name)?;
     keys.retain(|key| !deleted.contains(key));
     Reply::keys(listing::page(call, keys))
 }
@@ -147,15 +181,13 @@ fn deleted_below(ctx: &mut Context<'_>, name: &Name) -> Result<BTreeSet<String>,
 }
 
 pub(super) fn list_detailed(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = names::record(ctx, call.param("path"));
-    let mut keys = listing::children(ctx, call, &name)?;
+    let mut keys = children(ctx, call)?;
     listing::retain_visible(ctx, call, "metadata/", &mut keys);
     detailed(ctx, call, keys)
 }
 
 pub(super) fn scan_detailed(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = names::record(ctx, call.param("path"));
-    let keys = listing::descendants(ctx, call, &name, "metadata/")?;
+    let keys = descendants(ctx, call)?;
     detailed(ctx, call, keys)
 }
 

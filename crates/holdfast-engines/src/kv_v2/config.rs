@@ -1,6 +1,6 @@
 //! Settings of a KV v2 mount.
 
-use super::record::{Deletion, MAX_VERSIONS_DEFAULT, MAX_VERSIONS_MAX, SecretRecord};
+use super::record::{Deletion, MAX_VERSIONS_DEFAULT, SecretRecord};
 use super::response;
 use crate::support::input;
 use crate::support::storage::Singleton;
@@ -95,13 +95,8 @@ pub(super) fn requested_max_versions(call: &Call) -> Result<Option<u32>, Refusal
     let Some(requested) = call.fields.integer("max_versions") else {
         return Ok(None);
     };
-    let valid = u32::try_from(requested)
-        .ok()
-        .filter(|requested| *requested <= MAX_VERSIONS_MAX);
-    let text = format!("must be 0 to {MAX_VERSIONS_MAX}");
-    valid
-        .map(Some)
-        .ok_or_else(|| Refusal::field("max_versions", &text))
+    let valid = u32::try_from(requested).map(Some);
+    valid.map_err(|_| Refusal::field("max_versions", &format!("must be 0 to {}", u32::MAX)))
 }
 
 /// Converts a duration to nanoseconds. The parser limits durations to 100 years, so the number does not overflow.
@@ -110,7 +105,8 @@ pub(super) fn nanos(duration: Duration) -> u64 {
 }
 
 fn requested_delete_after(call: &Call) -> Result<Option<DeleteAfter>, Refusal> {
-    let Some(text) = call.fields.text("delete_version_after") else {
+    let given = call.fields.text("delete_version_after");
+    let Some(text) = given.map(|text| if text.is_empty() { "0" } else { text }) else {
         return Ok(None);
     };
     let (negative, size) = text

@@ -52,8 +52,13 @@ pub(super) fn merge(secret: &mut SecretRecord, call: &Call) -> Result<(), Refusa
 }
 
 fn text(value: &Json) -> Result<String, Refusal> {
-    let text = value.as_str().map(str::to_owned);
-    text.ok_or_else(|| refuse("values must be strings"))
+    match value {
+        Json::String(text) => Ok(text.clone()),
+        Json::Number(number) => Ok(number.to_string()),
+        // As Vault converts them.
+        Json::Bool(flag) => Ok(u8::from(*flag).to_string()),
+        _ => Err(refuse("values must be strings, numbers or booleans")),
+    }
 }
 
 fn check(pairs: &[(String, String)]) -> Result<(), Refusal> {

@@ -1,8 +1,9 @@
 //! Reads, writes and deletes versions.
 
+use super::authors::{Action, Author};
 use super::config::MountConfig;
-use super::record::{Deletion, SecretRecord, VersionRecord, WrittenBy};
-use super::{check_and_set, merge_patch, names, response, rotation};
+use super::record::{Deletion, SecretRecord, VERSIONS_MAX, VersionRecord, WrittenBy};
+use super::{check_and_set, inherited, merge_patch, names, response, rotation};
 use crate::support::object;
 use crate::support::place::{readable, writable};
 use crate::sync;
@@ -23,8 +24,7 @@ impl RequestedVersion {
     /// [`Refusal::NotFound`] when it does not exist.
     pub(super) fn find(ctx: &mut Context<'_>, call: &Call) -> Result<Self, Refusal> {
         let secret = names::load(ctx, readable(call)?)?.ok_or(Refusal::NotFound)?;
-        let requested = u64::try_from(call.fields.integer("version").unwrap_or(0))
-            .map_err(|_| Refusal::field("version", "must not be negative"))?;
+        let requested = u64::try_from(call.fields.integer("version").unwrap_or(0)).unwrap_or(0);
         let number = if requested == 0 {
             secret.current
         } else {
@@ -74,7 +74,8 @@ impl RequestedVersion {
 
 /// Reads the value of a version that is not destroyed.
 fn stored(ctx: &mut Context<'_>, path: &str, number: u64) -> Result<Object, Refusal> {
-    let name = names::value(ctx, path, number);
+    let name = inherited::find(ctx, path)?;
+    let name = name.unwrap_or_else(|| names::value(ctx, path, number));
     let value = object::read(ctx.txn, &name)?;
     value.ok_or(Refusal::Internal("version of a secret has no value"))
 }
@@ -94,7 +95,11 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let value = requested.value(ctx, call)?;
     let mut reply = requested.answer("data", value)?;
     let path = readable(call)?;
-    reply.reads.push(read_of(ctx, path));
+    let mut read = read_of(ctx, path);
+    if let Some(name) = inherited::find(ctx, path)? {
+        read.secret = name;
+    }
+    reply.reads.push(read);
     reply.reads.extend(rotation::last_read(ctx, path)?);
     Ok(reply)
 }
@@ -103,13 +108,13 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let path = writable(call)?;
     let data = given(call)?;
     let config = MountConfig::load(ctx)?;
-    let mut secret = match names::load(ctx, path)? {
-        Some(secret) => (*secret).clone(),
-        None => SecretRecord::new(ctx.stamp_ms()),
+    let (mut secret, action) = match names::load(ctx, path)? {
+        Some(secret) => ((*secret).clone(), Action::Update),
+        None => (SecretRecord::new(ctx.stamp_ms()), Action::Create),
     };
     check_and_set::check(call, &config, &secret)?;
     secret.written_by = WrittenBy::DataWrite;
-    add_version(ctx, path, &config, secret, data)
+    add_version(ctx, path, &config, secret, data, action)
 }
 
 pub(super) fn patch(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -141,7 +146,7 @@ pub(super) fn merge(
     merge_patch::apply(&mut data, patch);
     let mut secret = secret.clone();
     secret.written_by = WrittenBy::DataPatch;
-    add_version(ctx, path, config, secret, &data)
+    add_version(ctx, path, config, secret, &data, Action::Patch)
 }
 
 /// Deletes the latest version. It can be restored.
@@ -160,6 +165,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     };
     latest.deletion = Deletion::Done(stamp_ms);
     secret.written_by = WrittenBy::DataDelete;
+    secret.note_deleter(secret.current, Author::of(ctx, Action::Delete)?);
     names::store(ctx, path, &secret)?;
     deleted(ctx, call, path)
 }
@@ -197,10 +203,16 @@ fn add_version(
     config: &MountConfig,
     mut secret: SecretRecord,
     data: &Object,
+    action: Action,
 ) -> Result<Reply, Refusal> {
     let created_ms = ctx.stamp_ms();
     let deletion = config.deletion(&secret, created_ms);
     let dropped = secret.add(created_ms, deletion, config.keep(&secret));
+    if secret.count() > VERSIONS_MAX {
+        let text = format!("a secret can keep at most {VERSIONS_MAX} versions; lower max_versions");
+        return Err(Refusal::Invalid(text));
+    }
+    secret.note_creator(Author::of(ctx, action)?);
     let name = names::value(ctx, path, secret.current);
     object::write(ctx.txn, &name, data)?;
     for number in dropped {

@@ -2,6 +2,7 @@
 
 use super::record::{SecretRecord, WrittenBy};
 use super::response;
+use crate::kv_v1;
 use holdfast_barrier::{ChangedRecord, RecordChange, Txn};
 use holdfast_contract::{Events, MountEvent, Object};
 
@@ -13,11 +14,7 @@ pub(super) static EVENTS: Events = Events {
 
 /// Writes of data return the metadata of the new version.
 fn response_to(txn: &Txn, changed: &[ChangedRecord]) -> Option<Object> {
-    let is_secret = |record: &&ChangedRecord| {
-        let first = below_mount(record).first();
-        first.is_some_and(|first| first == "meta")
-    };
-    let record = changed.iter().find(is_secret)?;
+    let record = changed.iter().find(|record| is_secret(record))?;
     let secret = txn.changed_value::<SecretRecord>(record)?;
     let adds_version = matches!(
         secret.written_by,
@@ -39,9 +36,19 @@ fn describe(txn: &Txn, changed: &[ChangedRecord]) -> Vec<MountEvent> {
         (first, path) if first == "meta" && !path.is_empty() => {
             Some(of_secret(txn, changed, record, &path.join("/")))
         }
+        // An inherited secret that is deleted has no record of its own.
+        (first, path) if first == kv_v1::OBJECTS && !changed.iter().any(is_secret) => {
+            let is_deleted = record.change == RecordChange::Deleted;
+            is_deleted.then(|| of_secret(txn, changed, record, &path.join("/")))
+        }
         _ => None,
     };
     changed.iter().filter_map(described).collect()
+}
+
+fn is_secret(record: &ChangedRecord) -> bool {
+    let first = below_mount(record).first();
+    first.is_some_and(|first| first == "meta")
 }
 
 /// The part of a record's name that follows the mount's id.

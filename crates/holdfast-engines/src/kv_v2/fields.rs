@@ -7,8 +7,9 @@ pub(super) const PATH: Field = in_path("path", "Path of the secret.");
 
 pub(super) const VERSION: Field = number(
     "version",
-    "The version to read; the latest if missing or zero.",
-);
+    "The version to read; the latest if missing, empty, zero or negative.",
+)
+.zero_is("");
 
 pub(super) const OPTIONS: Field = public(
     "options",
@@ -28,7 +29,8 @@ pub(super) const VERSIONS: Field =
 pub(super) const MAX_VERSIONS: Field = number(
     "max_versions",
     "Number of versions to keep of each secret. The greater one of the mount's and the secret's setting applies; 10 if both are zero.",
-);
+)
+.zero_is("");
 
 pub(super) const CAS_REQUIRED: Field = flag(
     "cas_required",
@@ -74,5 +76,5 @@ pub(super) const EXCLUDE_DELETED: Field = flag(
 
 pub(super) const DEPTH: Field = number(
     "depth",
-    "Maximum depth to show; unlimited if missing or zero.",
+    "Maximum depth to show; unlimited if missing, zero or negative.",
 );

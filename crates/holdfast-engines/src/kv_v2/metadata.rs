@@ -1,8 +1,8 @@
 //! Reads and changes a secret's metadata, and deletes a secret with all versions.
 
 use super::config::{MountConfig, nanos, requested_max_versions};
-use super::record::{SecretRecord, WrittenBy};
-use super::{check_and_set, custom_metadata, data, names, response, rotation};
+use super::record::{REMOVED_AT_ONCE_MAX, SecretRecord, WrittenBy};
+use super::{check_and_set, custom_metadata, data, inherited, names, response, rotation};
 use crate::support::place::{readable, writable};
 use holdfast_contract::{Call, Context, LastRead, Operation, Refusal, Reply};
 use holdfast_types::parse_duration;
@@ -134,14 +134,33 @@ fn finish(
     Ok(reply)
 }
 
-/// Permanently deletes a secret with all versions.
+/// Permanently deletes a secret with all versions. If they do not fit into one transaction, the
+/// oldest ones are destroyed first.
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let path = writable(call)?;
     let Some(secret) = names::load(ctx, path)? else {
         return Ok(Reply::none());
     };
-    for (number, _) in secret.versions().filter(|(_, version)| !version.destroyed) {
-        let name = names::value(ctx, path, number);
+    let kept = secret.versions().filter(|(_, version)| !version.destroyed);
+    let mut numbers: Vec<u64> = kept.map(|(number, _)| number).collect();
+    let has_more = numbers.len() > REMOVED_AT_ONCE_MAX;
+    numbers.truncate(REMOVED_AT_ONCE_MAX);
+    for number in &numbers {
+        let name = names::value(ctx, path, *number);
+        ctx.txn.delete(&name)?;
+    }
+    if has_more {
+        let mut secret = (*secret).clone();
+        for number in numbers {
+            if let Some(version) = secret.version_mut(number) {
+                version.destroyed = true;
+            }
+        }
+        secret.written_by = WrittenBy::Destroy;
+        names::store(ctx, path, &secret)?;
+        return Ok(Reply::again());
+    }
+    if let Some(name) = inherited::find(ctx, path)? {
         ctx.txn.delete(&name)?;
     }
     for name in [names::record(ctx, path), names::last_read(ctx, path)] {

@@ -7,12 +7,14 @@
 //! data/<whole path>/<version> JSON text      the value of a version
 //! read/<whole path>           LastRead       when the secret was last read
 //! rotation/<whole path>       KvRotation     how a value of the secret is changed regularly
+//! object/<segment>/…          JSON text      a secret from before an upgrade, see `inherited`
 //! ```
 //! Invariants, checked by the model test:
 //! - the value of a version exists if and only if the secret's record contains the version and it is not destroyed;
 //! - every change of a value also writes the secret's record, so that concurrent changes conflict;
 //! - version numbers increase until the secret's metadata is deleted.
 
+mod authors;
 mod browse;
 mod check_and_set;
 mod config;
@@ -20,6 +22,7 @@ mod custom_metadata;
 mod data;
 mod events;
 mod fields;
+mod inherited;
 mod merge_patch;
 mod metadata;
 mod names;
@@ -49,6 +52,9 @@ pub(crate) static KV_V2: Kind = Kind::new(
     &[ROUTES],
 )
 .version("2")
+.path_hint(
+    "Invalid path for a versioned K/V secrets engine. Read and write secrets below data/, and list them below metadata/. The `kv` commands add these segments.",
+)
 .stored(&browse::STORED)
 .jobs(&[Job {
     name: ROTATE,

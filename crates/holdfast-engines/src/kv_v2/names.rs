@@ -1,6 +1,8 @@
 //! Names of KV v2's records, and access to the records of secrets.
 
+use super::inherited;
 use super::record::SecretRecord;
+use crate::kv_v1;
 use crate::support::place::{segments, writable};
 use holdfast_barrier::{Name, Txn, TxnError};
 use holdfast_contract::{Call, Context, Refusal};
@@ -13,8 +15,11 @@ pub(super) fn record(ctx: &Context<'_>, path: &str) -> Name {
 
 /// Number of the latest version of a secret; 0 if it cannot be read. `root` is the name of the mount.
 pub(crate) fn readable_version(txn: &mut Txn, root: Name, path: &str) -> Result<u64, TxnError> {
-    let name = root.with("meta").with_all(segments(path));
+    let name = root.clone().with("meta").with_all(segments(path));
     let secret = txn.load::<SecretRecord>(&name)?;
+    if secret.is_none() && txn.contains(&kv_v1::name(root, path))? {
+        return Ok(1);
+    }
     let now_ms = txn.now_ms();
     let readable = secret.filter(|secret| {
         let latest = secret.version(secret.current);
@@ -42,7 +47,10 @@ pub(super) fn load(
     path: &str,
 ) -> Result<Option<Arc<SecretRecord>>, Refusal> {
     let name = record(ctx, path);
-    Ok(ctx.txn.load(&name)?)
+    match ctx.txn.load(&name)? {
+        None if inherited::find(ctx, path)?.is_some() => Ok(Some(Arc::new(inherited::record(ctx)))),
+        secret => Ok(secret),
+    }
 }
 
 pub(super) fn store(
@@ -50,12 +58,14 @@ pub(super) fn store(
     path: &str,
     secret: &SecretRecord,
 ) -> Result<(), Refusal> {
+    inherited::adopt(ctx, path, secret)?;
     let name = record(ctx, path);
     Ok(ctx.txn.store(&name, secret)?)
 }
 
 /// Whether a write is an update, for the policy check.
 pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = record(ctx, writable(call)?);
-    Ok(ctx.txn.contains(&name)?)
+    let path = writable(call)?;
+    let name = record(ctx, path);
+    Ok(ctx.txn.contains(&name)? || inherited::find(ctx, path)?.is_some())
 }

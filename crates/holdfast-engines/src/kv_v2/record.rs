@@ -1,17 +1,21 @@
 //! The metadata record of a secret, and the management of its versions.
 
-use holdfast_barrier::Stored;
+use super::authors::{Author, Authors};
+use holdfast_barrier::{Appended, Stored};
 use serde::{Deserialize, Serialize};
 
 /// Number of versions to keep if neither the mount nor the secret has a setting.
 pub(super) const MAX_VERSIONS_DEFAULT: u32 = 10;
-/// Maximum number of versions that a KV v2 secret keeps. One record lists all of them, and one
-/// transaction can delete all of them.
-pub(super) const MAX_VERSIONS_MAX: u32 = 1_024;
+/// Maximum number of versions that a KV v2 secret keeps, even if `max_versions` is higher. A write
+/// beyond it is refused, because one record lists all versions.
+pub(super) const VERSIONS_MAX: usize = 50_000;
+/// Maximum number of old versions that one write to a KV v2 secret removes after `max_versions` was
+/// lowered. The following writes remove the others.
+pub(super) const REMOVED_AT_ONCE_MAX: usize = 1_024;
 
 const _: () = assert!(
-    (MAX_VERSIONS_MAX as usize) < holdfast_types::limits::TXN_WRITES_MAX / 2,
-    "deleting a secret must fit into a transaction"
+    REMOVED_AT_ONCE_MAX < holdfast_types::limits::TXN_WRITES_MAX / 2,
+    "removing versions must fit into a transaction"
 );
 
 /// The metadata of a secret.
@@ -37,12 +41,17 @@ pub(super) struct SecretRecord {
     pub(super) metadata_cas_required: bool,
     /// What wrote the record. Subscribers learn it from here.
     pub(super) written_by: WrittenBy,
+    pub(super) authors: Option<Authors>,
 }
 
 impl Stored for SecretRecord {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["authors"],
+    }];
 
-    /// A record of this version may end before [`SecretRecord::written_by`], which was appended
+    /// A record of version 1 may end before [`SecretRecord::written_by`], which was appended
     /// without a new version. The added zero decodes as [`WrittenBy::Unknown`].
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
         (version == Self::VERSION)
@@ -126,7 +135,37 @@ impl SecretRecord {
             metadata_version: 0,
             metadata_cas_required: false,
             written_by: WrittenBy::Unknown,
+            authors: None,
         }
+    }
+
+    /// The metadata of a secret that was written before its mount was upgraded.
+    pub(super) fn inherited(upgraded_ms: u64) -> Self {
+        let mut secret = Self::new(upgraded_ms);
+        secret.add(upgraded_ms, Deletion::Never, 1);
+        secret.note_creator(Some(Author::upgrade()));
+        secret
+    }
+
+    /// Records the author of the version that was just added.
+    pub(super) fn note_creator(&mut self, author: Option<Author>) {
+        let (number, first) = (self.current, self.first());
+        if author.is_some() || self.authors.is_some() {
+            let authors = self.authors.get_or_insert_default();
+            authors.create(number, author, first);
+        }
+    }
+
+    /// Records who deleted or restored a version.
+    pub(super) fn note_deleter(&mut self, number: u64, author: Option<Author>) {
+        if author.is_some() || self.authors.is_some() {
+            self.authors.get_or_insert_default().delete(number, author);
+        }
+    }
+
+    /// The number of versions in the list.
+    pub(super) const fn count(&self) -> usize {
+        self.versions.len()
     }
 
     /// Number of the first version in the list.
@@ -164,7 +203,7 @@ impl SecretRecord {
             return Vec::new();
         }
         let first = self.first();
-        self.oldest = self.current - keep + 1;
+        self.oldest = (self.current - keep + 1).min(first + REMOVED_AT_ONCE_MAX as u64);
         let drop = usize::try_from(self.oldest.saturating_sub(first)).unwrap_or(usize::MAX);
         let dropped = self.versions.drain(..drop.min(self.versions.len()));
         (first..)
@@ -205,9 +244,34 @@ mod tests {
         let mut secret = SecretRecord::new(7);
         secret.written_by = WrittenBy::Destroy;
         let bytes = postcard::to_allocvec(&secret).unwrap();
-        let read = |bytes| SecretRecord::decode(1, bytes).unwrap().written_by;
+        let read = |bytes| SecretRecord::decode(2, bytes).unwrap().written_by;
         assert_eq!(read(&bytes), WrittenBy::Destroy);
-        assert_eq!(read(&bytes[..bytes.len() - 1]), WrittenBy::Unknown);
+        // The barrier adds the zero for `authors`.
+        let oldest = [&bytes[..bytes.len() - 2], &[0]].concat();
+        assert_eq!(read(&oldest), WrittenBy::Unknown);
+    }
+
+    #[test]
+    fn lowered_limit_is_reached_in_steps() {
+        let mut secret = SecretRecord::new(0);
+        for _ in 0..1_500 {
+            secret.add(0, Deletion::Never, 5_000);
+        }
+        assert_eq!(secret.add(0, Deletion::Never, 2).len(), 1_024);
+        assert_eq!((secret.oldest, secret.count()), (1_025, 477));
+        assert_eq!(secret.add(0, Deletion::Never, 2).len(), 476);
+        assert_eq!(numbers(&secret), [1_501, 1_502]);
+    }
+
+    #[test]
+    fn most_versions_fit_into_a_record() {
+        let now_ms = 4_000_000_000_000;
+        let mut secret = SecretRecord::new(now_ms);
+        for _ in 0..VERSIONS_MAX {
+            secret.add(now_ms, Deletion::Done(now_ms), u32::MAX);
+        }
+        let bytes = postcard::to_allocvec(&secret).unwrap().len();
+        assert!(bytes < holdfast_types::limits::RECORD_PLAINTEXT_BYTES_MAX * 3 / 4);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Converts records to JSON for responses.
 
+use super::authors::Author;
 use super::record::{Deletion, SecretRecord, VersionRecord};
 use crate::support::object;
 use holdfast_contract::Object;
@@ -20,6 +21,7 @@ pub(super) fn version(secret: &SecretRecord, number: u64, version: &VersionRecor
 
 /// The metadata of a secret with all versions.
 pub(super) fn metadata(secret: &SecretRecord) -> Json {
+    let authors = secret.authors.as_ref();
     let versions: Object = secret
         .versions()
         .map(|(number, version)| {
@@ -27,6 +29,8 @@ pub(super) fn metadata(secret: &SecretRecord) -> Json {
                 "created_time": rfc3339_sortable(version.created_ms),
                 "deletion_time": deletion_time(version.deletion),
                 "destroyed": version.destroyed,
+                "created_by": authors.and_then(|all| all.creator(number)).map(Author::shown),
+                "deleted_by": authors.and_then(|all| all.deleter(number)).map(Author::shown),
             });
             (number.to_string(), shown)
         })
@@ -38,6 +42,7 @@ pub(super) fn metadata(secret: &SecretRecord) -> Json {
         "current_version": secret.current,
         "custom_metadata": custom_metadata(secret),
         "delete_version_after": duration(secret.delete_after_ns),
+        "last_updated_by": authors.and_then(|all| all.last.as_ref()).map(Author::shown),
         "max_versions": secret.max_versions,
         "metadata_cas_required": secret.metadata_cas_required,
         "oldest_version": secret.oldest,

@@ -5,12 +5,9 @@ use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use serde_json::Value as Json;
 
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let depth = match call.fields.integer("depth") {
-        None | Some(0) => usize::MAX,
-        Some(depth) => {
-            usize::try_from(depth).map_err(|_| Refusal::field("depth", "must not be negative"))?
-        }
-    };
+    let depth = call.fields.integer("depth").filter(|depth| *depth > 0);
+    let depth = depth.and_then(|depth| usize::try_from(depth).ok());
+    let depth = depth.unwrap_or(usize::MAX);
     let requested = RequestedVersion::find(ctx, call)?;
     let value = requested.value(ctx, call)?;
     requested.answer("subkeys", value.map(|value| keys(value, depth)))

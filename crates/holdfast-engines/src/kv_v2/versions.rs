@@ -1,5 +1,6 @@
 //! Deletes, restores and destroys versions by number. Numbers of versions that do not exist are ignored.
 
+use super::authors::{Action, Author};
 use super::record::{Deletion, SecretRecord, WrittenBy};
 use super::{data, names};
 use crate::support::place::writable;
@@ -8,24 +9,28 @@ use std::collections::BTreeSet;
 
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (now_ms, stamp_ms) = (ctx.now_ms(), ctx.stamp_ms());
+    let author = Author::of(ctx, Action::Update)?;
     change(ctx, call, WrittenBy::Delete, |secret, number| {
         let version = secret
             .version_mut(number)
             .filter(|version| version.is_readable(now_ms));
         let Some(version) = version else { return false };
         version.deletion = Deletion::Done(stamp_ms);
+        secret.note_deleter(number, author.clone());
         true
     })?;
     ended(ctx, call)
 }
 
 pub(super) fn undelete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let author = Author::of(ctx, Action::Undelete)?;
     change(ctx, call, WrittenBy::Undelete, |secret, number| {
         let version = secret.version_mut(number);
         let version =
             version.filter(|version| !version.destroyed && version.deletion != Deletion::Never);
         let Some(version) = version else { return false };
         version.deletion = Deletion::Never;
+        secret.note_deleter(number, author.clone());
         true
     })?;
     Ok(Reply::none())
@@ -86,7 +91,6 @@ fn requested(call: &Call) -> Result<BTreeSet<u64>, Refusal> {
     if requested.is_empty() {
         return Err(Refusal::Invalid("No version number provided".to_owned()));
     }
-    let numbers = requested.iter().map(|number| u64::try_from(*number).ok());
-    let numbers: Option<BTreeSet<u64>> = numbers.collect();
-    numbers.ok_or_else(|| Refusal::field("versions", "must not be negative"))
+    let numbers = requested.iter().map(|number| u64::try_from(*number));
+    Ok(numbers.flatten().collect())
 }

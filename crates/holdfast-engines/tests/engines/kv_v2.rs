@@ -299,7 +299,7 @@ fn versions_are_deleted_and_destroyed_by_number() {
             (400, "No version number provided")
         );
         assert_eq!(kv.call(Write, &path, json!({"versions": []})).status, 400);
-        assert_eq!(kv.call(Write, &path, json!({"versions": [-1]})).status, 400);
+        assert_eq!(kv.call(Write, &path, json!({"versions": [-1]})).status, 204);
         assert_eq!(
             kv.call(Write, &format!("{route}/absent"), json!({"versions": [1]}))
                 .status,
@@ -432,7 +432,7 @@ fn subkeys_return_keys_without_values() {
         Json::Null
     );
     assert_eq!(kv.read("subkeys/a").data["subkeys"], json!({"v": null}));
-    assert_eq!(kv.read("subkeys/a?depth=-1").status, 400);
+    assert_eq!(kv.read("subkeys/a?depth=-1").status, 200);
     assert_eq!(kv.read("subkeys/absent").status, 404);
     kv.call(Delete, "data/a", Json::Null);
     let gone = kv.read("subkeys/a");

@@ -45,7 +45,7 @@ fn mount_settings_can_be_read_and_written() {
     assert_eq!(kv.read("config").data["delete_version_after"], "-1s");
     for (body, field) in [
         (json!({"max_versions": -1}), "max_versions"),
-        (json!({"max_versions": 100_000}), "max_versions"),
+        (json!({"max_versions": 1_u64 << 32}), "max_versions"),
         (
             json!({"delete_version_after": "canary"}),
             "delete_version_after",
@@ -71,6 +71,8 @@ fn metadata_shows_versions_and_settings() {
     kv.call(Delete, "data/a", Json::Null);
     kv.call(Write, "destroy/a", json!({"versions": [1]}));
     let later = "2018-03-22T02:24:07.945000000Z";
+    let client = "PAb5plclr2BSYfY2ZyyWINQJcx2JpFHXRV/pxK4WeCk=";
+    let by = |operation| json!({"actor": "", "operation": operation, "client_id": client});
     let shown = json!({
         "cas_required": false,
         "created_time": START,
@@ -78,13 +80,16 @@ fn metadata_shows_versions_and_settings() {
         "current_version": 2,
         "custom_metadata": null,
         "delete_version_after": "0s",
+        "last_updated_by": by("delete"),
         "max_versions": 0,
         "metadata_cas_required": false,
         "oldest_version": 0,
         "updated_time": later,
         "versions": {
-            "1": {"created_time": START, "deletion_time": "", "destroyed": true},
-            "2": {"created_time": later, "deletion_time": later, "destroyed": false},
+            "1": {"created_time": START, "deletion_time": "", "destroyed": true,
+                "created_by": by("create"), "deleted_by": null},
+            "2": {"created_time": later, "deletion_time": later, "destroyed": false,
+                "created_by": by("update"), "deleted_by": by("delete")},
         },
     });
     assert_eq!(kv.read("metadata/a").data, shown);
