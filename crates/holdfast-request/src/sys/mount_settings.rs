@@ -2,7 +2,7 @@
 
 use holdfast_contract::{
     Call, Field, FieldKind, Fields, LockoutSettings, MountEntry, MountTokenType, Refusal, Route,
-    decode, join,
+    decode, join, mounts,
 };
 use serde_json::{Map, Value as Json, json};
 
@@ -11,12 +11,12 @@ const OPTIONS_MAX: usize = 64;
 /// Maximum total length of a mount's options in bytes, keys and values together.
 const OPTIONS_BYTES_MAX: usize = 16 * 1024;
 /// Maximum length of a mount's description in bytes.
-const DESCRIPTION_BYTES_MAX: usize = 4 * 1024;
+const DESCRIPTION_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of names per list in a mount's settings, such as `audit_non_hmac_request_keys`.
-const NAMES_MAX: usize = 64;
+const NAMES_MAX: usize = 1024;
 /// Maximum size in bytes of a list of names in a mount's settings, and of a setting that is stored
 /// but has no effect.
-const NAMES_BYTES_MAX: usize = 4 * 1024;
+const NAMES_BYTES_MAX: usize = 32 * 1024;
 
 const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
     Field::new(name, kind, help).public()
@@ -32,17 +32,24 @@ const MANAGED_KEYS: &str = "allowed_managed_keys";
 pub(super) const SETTINGS: [Field; OWN.len() + INERT.len()] = join(OWN, INERT);
 
 /// The settings that have members of their own in [`MountEntry`].
-const OWN: [Field; 11] = [
+const OWN: [Field; 12] = [
+    field(
+        "plugin_name",
+        FieldKind::Text,
+        "The type of a new mount, if `type` is `plugin` or empty.",
+    ),
     field(
         "default_lease_ttl",
         FieldKind::Duration,
-        "Default TTL of leases and tokens of the mount; 0 for the system's default.",
-    ),
+        "Default TTL of leases and tokens of the mount; 0 or `system` for the system's default.",
+    )
+    .zero_is("system"),
     field(
         "max_lease_ttl",
         FieldKind::Duration,
-        "Maximum TTL of leases and tokens of the mount; 0 for the system's maximum.",
-    ),
+        "Maximum TTL of leases and tokens of the mount; 0 or `system` for the system's maximum.",
+    )
+    .zero_is("system"),
     field("description", FieldKind::Text, "Description of the mount."),
     field(
         "listing_visibility",
@@ -215,7 +222,7 @@ pub(super) fn apply(entry: &mut MountEntry, call: &Call) -> Result<Vec<String>, 
     entry.default_lease_s = seconds("default_lease_ttl").unwrap_or(entry.default_lease_s);
     entry.max_lease_s = seconds("max_lease_ttl").unwrap_or(entry.max_lease_s);
     if entry.max_lease_s != 0 && entry.default_lease_s > entry.max_lease_s {
-        let text = "is longer than max_lease_ttl";
+        let text = "is longer than max_lease_ttl: given default lease TTL greater than given max lease TTL";
         return Err(Refusal::field("default_lease_ttl", text));
     }
     if let Some(description) = fields.text("description") {
@@ -227,7 +234,7 @@ pub(super) fn apply(entry: &mut MountEntry, call: &Call) -> Result<Vec<String>, 
     }
     if let Some(visibility) = fields.text("listing_visibility") {
         if !matches!(visibility, "" | "hidden" | "unauth") {
-            let text = "must be hidden or unauth";
+            let text = "must be hidden or unauth: invalid listing_visibility";
             return Err(Refusal::field("listing_visibility", text));
         }
         visibility.clone_into(&mut entry.listing_visibility);
@@ -239,7 +246,9 @@ pub(super) fn apply(entry: &mut MountEntry, call: &Call) -> Result<Vec<String>, 
                 let text = format!("has more than {NAMES_MAX} names or {NAMES_BYTES_MAX} bytes");
                 return Err(Refusal::field(name, &text));
             }
-            *target = names.to_vec();
+            // Vault's CLI clears a list by sending one empty name.
+            let names = names.iter().filter(|name| !name.is_empty());
+            *target = names.cloned().collect();
         }
     }
     for field in &INERT {
@@ -271,9 +280,11 @@ const fn lists(entry: &mut MountEntry) -> [(&'static str, &mut Vec<String>); 5] 
 
 fn apply_to_auth(entry: &mut MountEntry, fields: &Fields) -> Result<(), Refusal> {
     let token_type = fields.text("token_type").filter(|text| !text.is_empty());
+    let lockout = fields.json("user_lockout_config").and_then(Json::as_object);
+    let sets_lockout = lockout.is_some_and(|members| !members.is_empty());
     for (name, given) in [
         ("token_type", token_type.is_some()),
-        ("user_lockout_config", fields.has("user_lockout_config")),
+        ("user_lockout_config", sets_lockout),
     ] {
         if given && !entry.is_auth() {
             return Err(Refusal::field(name, "is only for auth methods"));
@@ -307,6 +318,12 @@ fn apply_lockout(lockout: &mut LockoutSettings, given: &Fields) -> Result<(), Re
 pub(super) fn show_flags(entry: &MountEntry, mount: &mut Json) {
     entry.inert.show(&FLAGS, mount);
     entry.inert.show(&[PLUGIN_VERSION], mount);
+    // As Vault shows its built-in mounts.
+    match entry.id {
+        mounts::SYSTEM => mount["seal_wrap"] = true.into(),
+        mounts::CUBBYHOLE => mount["local"] = true.into(),
+        _ => {}
+    }
 }
 
 /// Adds the settings other than times to live and options to a response.
@@ -324,6 +341,14 @@ pub(super) fn show(entry: &MountEntry, settings: &mut Json) {
     }
     if entry.is_auth() {
         settings["token_type"] = Json::from(entry.token_type.as_str());
+    }
+    match entry.id {
+        mounts::SYSTEM => settings[REQUEST_HEADERS] = json!(["Accept"]),
+        mounts::IDENTITY => {
+            settings[REQUEST_HEADERS] = json!(["Authorization"]);
+            settings[RESPONSE_HEADERS] = json!(["Location"]);
+        }
+        _ => {}
     }
     for (name, names) in lists(&mut entry.clone()) {
         if !names.is_empty() {

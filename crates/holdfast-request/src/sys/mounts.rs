@@ -5,8 +5,8 @@ use crate::background::jobs;
 use crate::background::removal;
 use crate::features::leases::routes::REVOKED_AT_ONCE;
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, FollowUp, Guard, Method, MountEntry, Object, Refusal,
-    Reply, Route, join, mounts,
+    Call, Class, Context, Field, FieldKind, FollowUp, Guard, Method, MountEntry, Object, Operation,
+    Refusal, Reply, Route, join, mounts,
 };
 use holdfast_lease::leases;
 use serde_json::{Value as Json, json};
@@ -16,9 +16,7 @@ const ENABLE: [Field; 4] = [
     Field::new("path", FieldKind::Text, "Path of the mount.")
         .in_path()
         .public(),
-    Field::new("type", FieldKind::Text, "Type, such as `kv` or `userpass`.")
-        .formerly(&["plugin_name"])
-        .public(),
+    Field::new("type", FieldKind::Text, "Type, such as `kv` or `userpass`.").public(),
     Field::new(
         "config",
         FieldKind::Object,
@@ -28,7 +26,7 @@ const ENABLE: [Field; 4] = [
     Field::new(
         "options",
         FieldKind::TextMap,
-        "Options of the mount, such as `version`. In `tune`, an empty value removes an option.",
+        "Options of the mount, such as `version`. In `tune`, an empty value removes an option, and `version=2` upgrades a KV mount.",
     )
     .public(),
 ];
@@ -51,7 +49,7 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "mounts/{path*}",
-        "Enables, reads and disables a secrets engine. With `/tune` at the end, reads and tunes its settings.",
+        "Enables, reads and disables a secrets engine. With `/tune` at the end, reads and tunes its settings. Below `auth/`, also reads and tunes auth methods, without `sudo`.",
         &FIELDS,
         &[
             Method::read(read),
@@ -74,6 +72,11 @@ pub(crate) static ROUTES: &[Route] = &[
 
 /// The older name of KV version 1.
 const GENERIC: &str = "generic";
+/// The older name of the LDAP secrets engine.
+pub(super) const OPENLDAP: &str = "openldap";
+/// The version of all engines and methods, which are part of the program.
+pub(super) const PLUGIN_VERSION: &str =
+    concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.holdfast");
 
 /// Paths at which secrets engines cannot be mounted.
 const RESERVED: [&str; 5] = ["sys", "auth", "identity", "cubbyhole", "audit"];
@@ -98,7 +101,7 @@ pub(crate) fn shown(entry: &MountEntry) -> Json {
         "accessor": entry.accessor,
         "uuid": entry.id.to_string(),
         "options": options,
-        "running_plugin_version": concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.holdfast"),
+        "running_plugin_version": PLUGIN_VERSION,
         "running_sha256": "",
         "deprecation_status": "supported",
         "config": config,
@@ -107,9 +110,12 @@ pub(crate) fn shown(entry: &MountEntry) -> Json {
     mount
 }
 
-/// Like [`shown`], for clients that choose routes by type and version: both are those of the mount's kind.
+/// Like [`shown`], with what is in effect: the type and version of the mount's kind, by which
+/// clients choose routes, and the system's TTLs in place of 0.
 pub(super) fn shown_with_kind(entry: &MountEntry) -> Json {
     let mut mount = shown(entry);
+    mount["config"]["default_lease_ttl"] = entry.default_ttl_s().into();
+    mount["config"]["max_lease_ttl"] = entry.max_ttl_s().into();
     mount["type"] = entry.kind.as_str().into();
     if !entry.version.is_empty() {
         mount["options"]["version"] = entry.version.as_str().into();
@@ -145,13 +151,14 @@ fn target(ctx: &Context<'_>, call: &Call) -> Result<(String, bool), Refusal> {
     if is_auth(call) {
         return Ok((format!("auth/{path}"), tune));
     }
-    // Clients also change the settings of auth methods at `sys/mounts/auth/…/tune`. Everything else about them requires
-    // rights on `sys/auth`.
+    // Clients also read and tune auth methods here. Enabling and disabling them requires rights on
+    // `sys/auth`.
     if path == "auth" || path.starts_with("auth/") {
-        if !tune {
-            return Err(Refusal::field("path", "is an auth method; use sys/auth"));
+        if !tune && call.operation != Operation::Read {
+            let text = format!("cannot mount \"{path}/\": it is an auth method; use sys/auth");
+            return Err(Refusal::field("path", &text));
         }
-        if (ctx.denies)(&format!("sys/{path}/tune")) {
+        if (ctx.denies)(&format!("sys/{}", call.param("path"))) {
             return Err(Refusal::Denied);
         }
     }
@@ -163,14 +170,23 @@ fn is_auth(call: &Call) -> bool {
     call.path.segments().next() == Some("auth")
 }
 
-fn existing(ctx: &mut Context<'_>, path: &str) -> Result<Arc<MountEntry>, Refusal> {
-    let entry = mounts::at(ctx.txn, ctx.namespace, path)?;
-    entry.ok_or_else(|| Refusal::Invalid("no matching mount at this path".to_owned()))
+/// The error has Vault's words too: Terraform takes them to mean that it must create the mount.
+fn existing(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<MountEntry>, Refusal> {
+    let (path, tune) = target(ctx, call)?;
+    mounts::at(ctx.txn, ctx.namespace, &path)?.ok_or_else(|| {
+        let text = match (tune, call.operation) {
+            (true, Operation::Read) => format!("cannot fetch sysview for path \"{path}/\""),
+            (true, _) => format!("tune of path \"{path}/\" failed: no mount entry found"),
+            _ if is_auth(call) => format!("No auth engine at {}/", call.param("path")),
+            _ => format!("No secret engine mount at {path}/"),
+        };
+        Refusal::Invalid(format!("{text}: no matching mount at this path"))
+    })
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let (path, tune) = target(ctx, call)?;
-    let entry = existing(ctx, &path)?;
+    let (_, tune) = target(ctx, call)?;
+    let entry = existing(ctx, call)?;
     if !tune {
         return Ok(Reply::doubled(shown(&entry)));
     }
@@ -203,7 +219,7 @@ fn options(entry: &MountEntry) -> Json {
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (path, tune) = target(ctx, call)?;
     if tune {
-        tune_mount(ctx, call, &path)
+        tune_mount(ctx, call)
     } else {
         enable(ctx, call, &path)
     }
@@ -217,9 +233,27 @@ pub(super) fn check_path(field: &str, path: &str) -> Result<(), Refusal> {
         None => path.is_empty() || RESERVED.contains(&first),
     };
     if reserved {
-        return Err(Refusal::field(field, "is empty or reserved"));
+        let text = format!("is empty or reserved: cannot mount \"{path}/\"");
+        return Err(Refusal::field(field, &text));
     }
     Ok(())
+}
+
+/// The type of a new mount. Older clients send `plugin`, or no type, and the name in `plugin_name`.
+fn written_type(call: &Call) -> Result<&str, Refusal> {
+    let config = call.fields.json("config");
+    let in_config = config.and_then(|config| config.get("plugin_name")?.as_str());
+    let names = [
+        call.fields.text("type"),
+        call.fields.text("plugin_name"),
+        in_config,
+    ];
+    let mut names = names.into_iter().flatten();
+    let name = names.find(|name| !matches!(*name, "" | "plugin"));
+    name.ok_or_else(|| {
+        let text = "is required: backend type must be specified as a string";
+        Refusal::field("type", text)
+    })
 }
 
 fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refusal> {
@@ -229,14 +263,14 @@ fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refus
         Class::Secret
     };
     check_path("path", path)?;
-    let written = call.fields.text("type").filter(|kind| !kind.is_empty());
-    let written = written.ok_or_else(|| Refusal::field("type", "is required"))?;
+    let written = written_type(call)?;
     let mut options = call.fields.text_map("options").unwrap_or_default().to_vec();
     check_options(&options)?;
     let (kind, implied) = match written {
         "kv-v1" => ("kv", Some("1")),
         "kv-v2" => ("kv", Some("2")),
         GENERIC => ("kv", None),
+        OPENLDAP if class == Class::Secret => ("ldap", None),
         kind => (kind, None),
     };
     if let Some(version) = implied {
@@ -251,14 +285,21 @@ fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refus
             Class::Auth => "is not a known auth method",
             _ => "is not a known secrets engine, or has no such version",
         };
-        Refusal::field("type", text)
+        Refusal::field("type", &format!("{text}: plugin not found in the catalog"))
     })?;
     let mut entry = MountEntry::new(ctx.txn, path, kind);
     entry.options = options;
-    if written == GENERIC && kind.version == "1" {
+    if written == GENERIC && kind.version == "1" || written == OPENLDAP {
         written.clone_into(&mut entry.type_alias);
     }
     let warnings = mount_settings::apply(&mut entry, call)?;
+    if entry.default_lease_s > entry.max_ttl_s() {
+        let text = format!(
+            "given default lease TTL greater than system max lease TTL of {}; set max_lease_ttl too",
+            mounts::SYSTEM_TTL_S
+        );
+        return Err(Refusal::field("config.default_lease_ttl", &text));
+    }
     mounts::add(ctx.txn, ctx.namespace, &entry)?;
     jobs::add(ctx.txn, ctx.namespace, entry.id, kind)?;
     if kind.format > 0 && ctx.txn.format()? < kind.format {
@@ -273,18 +314,41 @@ fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refus
     })
 }
 
-fn tune_mount(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refusal> {
-    let mut entry = (*existing(ctx, path)?).clone();
+/// Changes the version of a mount, which is possible only from KV 1 to KV 2. No data is copied:
+/// version 2 reads the records of version 1. Returns a warning if the version changed.
+fn change_version(
+    ctx: &mut Context<'_>,
+    entry: &mut MountEntry,
+    version: &str,
+) -> Result<Option<String>, Refusal> {
+    let refuse = |text| Err(Refusal::field("options.version", text));
+    match (entry.version.as_str(), version) {
+        // Version 1 is the default, so its option can be removed.
+        ("1", "") => return Ok(None),
+        (old, new) if old == new => return Ok(None),
+        ("1", "2") => {}
+        ("2", "" | "1") => return refuse("cannot downgrade mount from version 2"),
+        _ => return refuse("invalid version provided; only KV can change, from 1 to 2"),
+    }
+    version.clone_into(&mut entry.version);
+    entry.upgraded_ms = ctx.stamp_ms().max(1);
+    let kind = entry.kind(ctx.kinds);
+    let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
+    jobs::add(ctx.txn, ctx.namespace, entry.id, kind)?;
+    Ok(Some(format!(
+        "Upgraded the mount from version 1 to version 2. Policies must now name {0}data/ and {0}metadata/.",
+        entry.path
+    )))
+}
+
+fn tune_mount(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let mut entry = (*existing(ctx, call)?).clone();
     let requested = call.fields.text_map("options").unwrap_or_default();
     check_options(requested)?;
+    let mut warnings = Vec::new();
     for (key, value) in requested {
-        // Version 1 is the default, so its option can be removed.
-        let is_same = *value == entry.version || value.is_empty() && entry.version == "1";
-        if key == "version" && !is_same {
-            return Err(Refusal::field(
-                "options.version",
-                "cannot be changed after mounting",
-            ));
+        if key == "version" {
+            warnings.extend(change_version(ctx, &mut entry, value)?);
         }
         entry.options.retain(|(known, _)| known != key);
         if !value.is_empty() {
@@ -297,7 +361,7 @@ fn tune_mount(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, R
     if kind == GENERIC && entry.kind == "kv" && entry.version == "1" {
         GENERIC.clone_into(&mut entry.type_alias);
     }
-    let mut warnings = mount_settings::apply(&mut entry, call)?;
+    warnings.extend(mount_settings::apply(&mut entry, call)?);
     if !["", &entry.kind, &entry.type_alias].contains(&kind) {
         warnings.push("type was ignored: the type of a mount cannot change".to_owned());
     }
@@ -310,7 +374,7 @@ fn tune_mount(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, R
 
 fn disable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (path, tune) = target(ctx, call)?;
-    if tune {
+    if tune || call.param("path").is_empty() {
         return Err(Refusal::Unsupported);
     }
     // Succeeds if the mount does not exist, so that clients can repeat the call.
@@ -318,9 +382,12 @@ fn disable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Ok(Reply::none());
     };
     if entry.is_builtin() {
-        return Err(Refusal::Invalid(
-            "built-in mounts cannot be disabled".to_owned(),
-        ));
+        let text = match entry.is_auth() {
+            true => "token credential backend cannot be disabled".to_owned(),
+            false => format!("cannot unmount \"{}\"", entry.path),
+        };
+        let text = format!("{text}: built-in mounts cannot be disabled");
+        return Err(Refusal::Invalid(text));
     }
     // Most mounts have few leases: their secrets are removed before the answer. The leader removes the others.
     let ended = leases::first_below(ctx.txn, ctx.namespace, entry.id, "", REVOKED_AT_ONCE)?;

@@ -47,7 +47,10 @@ fn path(call: &Call, name: &str) -> Result<String, Refusal> {
 fn remount(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (from, to) = (path(call, "from")?, path(call, "to")?);
     let entry = mounts::at(ctx.txn, ctx.namespace, &from)?;
-    let entry = entry.ok_or_else(|| Refusal::field("from", "is not the path of a mount"))?;
+    let entry = entry.ok_or_else(|| {
+        let text = format!("is not the path of a mount: no matching mount at \"{from}/\"");
+        Refusal::field("from", &text)
+    })?;
     if entry.is_builtin() {
         return Err(Refusal::field("from", "is a built-in mount"));
     }
@@ -56,6 +59,10 @@ fn remount(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::field("to", text));
     }
     check_path("to", &to)?;
+    if mounts::at(ctx.txn, ctx.namespace, &to)?.is_some() {
+        let text = format!("path is already in use: path already in use at \"{to}/\"");
+        return Err(Refusal::field("to", &text));
+    }
     mounts::relocate(ctx.txn, ctx.namespace, &entry, &to)?;
     quotas::follow_mount(ctx.txn, ctx.namespace, &entry, Some(&to))?;
     let reply = Reply::doubled(json!({ "migration_id": entry.id.to_string() }));

@@ -31,6 +31,11 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::AnyToken),
 ];
 
+/// Vault's CLI prints this when a `kv` command fails before it has reached the mount.
+const HIDDEN: Refusal = Refusal::DeniedWith(
+    "preflight capability check returned 403; check that the mount exists, and that the token's policies grant access to it",
+);
+
 /// The caller's rights; none without a token.
 fn acl(ctx: &mut Context<'_>) -> Result<Acl, Refusal> {
     let Some(caller) = ctx.caller else {
@@ -44,7 +49,7 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let (mut secret, mut auth) = (Object::new(), Object::new());
     for entry in mounts::all(ctx.txn, ctx.namespace)? {
         let visible = entry.listing_visibility == "unauth" || acl.grants_below(&entry.path);
-        if entry.id == mounts::SYSTEM || !visible {
+        if !visible {
             continue;
         }
         match entry.path.strip_prefix("auth/") {
@@ -67,13 +72,14 @@ fn one(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     // The response does not reveal whether the mount exists.
     let own = namespaces::at(ctx.txn, ctx.namespace_path)?.ok_or(Refusal::Denied)?;
     let found = namespaces::find_mount(ctx.txn, own, &path)?;
-    let (namespace, entry, _) = found.map_err(|_| Refusal::Denied)?;
+    let (namespace, entry, _) = found.map_err(|_| HIDDEN)?;
     let below = namespace.below(ctx.namespace_path).unwrap_or_default();
     let shown_path = format!("{below}{}", entry.path);
     if entry.listing_visibility != "unauth" && !acl.grants_below(&shown_path) {
-        return Err(Refusal::Denied);
+        return Err(HIDDEN);
     }
     let mut data = shown_with_kind(&entry);
-    data["path"] = Json::from(shown_path);
+    // As in the list, an auth method's path is relative to `auth/`.
+    data["path"] = Json::from(shown_path.strip_prefix("auth/").unwrap_or(&shown_path));
     Ok(Reply::json(data))
 }
