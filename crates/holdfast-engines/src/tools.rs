@@ -99,6 +99,12 @@ fn random(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             "must be platform or a number of bytes",
         ));
     }
+    if !matches!(
+        call.fields.text("drbg"),
+        None | Some("" | "auto" | "hmacdrbg")
+    ) {
+        return Err(Refusal::field("drbg", "must be auto or hmacdrbg"));
+    }
     let given = call.fields.integer("bytes");
     let count = match (first, in_path) {
         (Some(count), _) => Some(count),
@@ -114,8 +120,8 @@ fn random(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn hash(_: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let input = call.fields.text("input").and_then(base64);
-    let input = input.ok_or_else(|| Refusal::field("input", "is required in base 64"))?;
+    let input = base64(call.fields.text("input").unwrap_or_default());
+    let input = input.ok_or_else(|| Refusal::field("input", "must be base 64"))?;
     let sum = encode(call, "hex", &hash_of(call)?.digest(&input))?;
     Ok(Reply::json(json!({ "sum": sum })))
 }

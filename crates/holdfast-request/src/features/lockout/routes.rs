@@ -85,8 +85,10 @@ fn unlock(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mount = all
         .iter()
         .find(|mount| has_lockouts(mount) && mount.accessor == accessor);
-    let mount =
-        mount.ok_or_else(|| Refusal::field("mount_accessor", "belongs to no auth method"))?;
+    // As in Vault: nobody is locked out of a mount that does not exist.
+    let Some(mount) = mount else {
+        return Ok(Reply::none());
+    };
     lockout::unlock(
         ctx.txn,
         ctx.namespace,

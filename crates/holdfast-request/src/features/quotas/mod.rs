@@ -40,7 +40,8 @@ use zeroize::Zeroizing;
 /// Maximum age of the quotas that a node applies, for each thousand namespaces with quotas.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Paths without a limit.
-const UNLIMITED: [&str; 9] = [
+const UNLIMITED: [&str; 10] = [
+    "sys/generate-root",
     "sys/health",
     "sys/seal-status",
     "sys/unseal",
@@ -67,14 +68,22 @@ pub(crate) struct Quotas {
     pub(crate) group_by: BTreeMap<Arc<str>, Grouping>,
     /// More paths like [`Quotas::exempt`], from a field of their own.
     pub(crate) absolute_exempt: Vec<String>,
+    /// Whether an empty [`Quotas::exempt`] is read back as such, and not as Vault's default.
+    pub(crate) exempt_written: bool,
 }
 
 impl Stored for Quotas {
-    const VERSION: u8 = 3;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["group_by", "absolute_exempt"],
-    }];
+    const VERSION: u8 = 4;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["group_by", "absolute_exempt"],
+        },
+        Appended {
+            format: 4,
+            members: &["exempt_written"],
+        },
+    ];
 
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
         match version {

@@ -20,6 +20,19 @@ const NAMESPACE_QUOTAS_MAX: usize = 100;
 /// Maximum length of a quota's name in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
+/// What Vault shows as exempt until the list is written. Those that exist here never have a limit.
+const VAULT_EXEMPT: [&str; 7] = [
+    "sys/generate-recovery-token/attempt",
+    "sys/generate-recovery-token/update",
+    "sys/generate-root/attempt",
+    "sys/generate-root/update",
+    "sys/health",
+    "sys/seal-status",
+    "sys/unseal",
+];
+/// The cluster's format from which all nodes know [`Quotas::exempt_written`].
+const EXEMPT_WRITTEN_FORMAT: u32 = 4;
+
 const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
     Field::new(name, kind, help).public()
 }
@@ -120,7 +133,7 @@ const CONFIG: [Field; 4] = [
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "quotas/config",
-        "Configures the settings that apply to all quotas.",
+        "Configures the settings that apply to all quotas. A write replaces all of them.",
         &CONFIG,
         &[Method::read(read_config), Method::write(write_config)],
     ),
@@ -229,7 +242,10 @@ fn target(ctx: &mut Context<'_>, given: &str) -> Result<Target, Refusal> {
         None if within.trim_end_matches('/') == canon.as_str() && !path.ends_with('*') => {
             within.to_owned()
         }
-        None => return Err(Refusal::field("path", "is not in any mount or namespace")),
+        None => {
+            let text = format!("is not in any mount or namespace: invalid mount path \"{path}\"");
+            return Err(Refusal::field("path", &text));
+        }
     };
     let path = match (path.ends_with('*'), rest.is_empty()) {
         (true, _) => path.to_owned(),
@@ -260,9 +276,15 @@ fn inheritable(call: &Call, target: &Target, before: Option<bool>) -> Result<boo
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let quotas = load(ctx)?;
+    let is_initial = |paths: &[String]| paths.is_empty() && !quotas.exempt_written;
+    let exempt = match is_initial(&quotas.exempt) {
+        true => json!(VAULT_EXEMPT),
+        false => json!(quotas.exempt),
+    };
+    let absolute = Some(&quotas.absolute_exempt).filter(|paths| !is_initial(paths));
     Ok(Reply::json(json!({
-        "rate_limit_exempt_paths": quotas.exempt,
-        "absolute_rate_limit_exempt_paths": quotas.absolute_exempt,
+        "rate_limit_exempt_paths": exempt,
+        "absolute_rate_limit_exempt_paths": absolute,
         "enable_rate_limit_response_headers": quotas.headers,
         "enable_rate_limit_audit_logging": quotas.audit,
     })))
@@ -278,9 +300,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             &mut quotas.absolute_exempt,
         ),
     ] {
-        let Some(paths) = call.fields.texts(name) else {
-            continue;
-        };
+        let paths = call.fields.texts(name).unwrap_or_default();
         if paths.iter().any(|path| path.trim_matches('/').is_empty()) {
             let text = "must not contain an empty path, which would turn all limits off";
             return Err(Refusal::field(name, text));
@@ -288,9 +308,10 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let path = |path: &String| path.trim_start_matches('/').to_owned();
         *exempt = paths.iter().map(path).collect();
     }
-    let flag = |name: &str, known: bool| call.fields.boolean(name).unwrap_or(known);
-    quotas.headers = flag("enable_rate_limit_response_headers", quotas.headers);
-    quotas.audit = flag("enable_rate_limit_audit_logging", quotas.audit);
+    quotas.exempt_written = ctx.txn.format()? >= EXEMPT_WRITTEN_FORMAT;
+    let flag = |name: &str| call.fields.boolean(name) == Some(true);
+    quotas.headers = flag("enable_rate_limit_response_headers");
+    quotas.audit = flag("enable_rate_limit_audit_logging");
     store(ctx, &quotas)
 }
 
@@ -329,13 +350,20 @@ fn write_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut quotas = load(ctx)?;
     let name = name(call)?;
     let known = quotas.rates.iter().position(|quota| *quota.name == *name);
+    let known = known.map(|at| quotas.rates.remove(at));
+    // As in Vault, a write replaces the quota. Without `path` that would apply it to the whole
+    // namespace, so such a write changes only the fields that it has.
+    let replaces = call.fields.has("path");
+    if replaces {
+        quotas.group_by.remove(name);
+    }
     let mut quota = match known {
-        Some(at) => quotas.rates.remove(at),
-        None => RateQuota {
+        Some(known) if !replaces => known,
+        known => RateQuota {
             name: name.into(),
             path: String::new(),
             role: String::new(),
-            rate: 0.0,
+            rate: known.map_or(0.0, |known| known.rate),
             interval_s: 1,
             block_s: 0,
             inheritable: false,
@@ -344,7 +372,8 @@ fn write_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     quota.rate = rate(call, "rate")?.unwrap_or(quota.rate);
     if quota.rate <= 0.0 {
-        return Err(Refusal::field("rate", "must be a positive number"));
+        let text = "must be a positive number: 'rate' is invalid";
+        return Err(Refusal::field("rate", text));
     }
     if let Some(interval) = call.fields.duration("interval") {
         quota.interval_s = interval.as_secs().max(1);
@@ -396,7 +425,7 @@ fn grouping(call: &Call, mut grouping: Grouping) -> Result<Grouping, Refusal> {
     }
     grouping.secondary_rate = rate(call, "secondary_rate")?.unwrap_or(grouping.secondary_rate);
     if grouping.secondary_rate > 0.0 && !grouping.by_entity {
-        let text = "requires group_by entity_then_ip or entity_then_none";
+        let text = "secondary_rate can only be set if group_by is set to 'entity_then_ip' or 'entity_then_none'";
         return Err(Refusal::field("secondary_rate", text));
     }
     Ok(grouping)
