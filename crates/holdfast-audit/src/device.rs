@@ -2,9 +2,10 @@
 //! once.
 
 use crate::chain::{Checkpoint, Link, Signer};
+use crate::directories::Directories;
 use crate::log::Log;
 use crate::send;
-use crate::settings::{Entry, Target};
+use crate::settings::{Endpoint, Entry, Target};
 use crate::spool::Spool;
 use crate::stream::Stream;
 use aws_lc_rs::signature::Ed25519KeyPair;
@@ -78,7 +79,12 @@ pub(crate) struct Place {
 
 impl Device {
     /// Starts a device. `last` is its last checkpoint in the cluster.
-    pub(crate) fn start(entry: &Entry, place: Place, last: Option<Link>) -> Result<Self> {
+    pub(crate) fn start(
+        entry: &Entry,
+        allowed: &Directories,
+        place: Place,
+        last: Option<Link>,
+    ) -> Result<Self> {
         let invalid = |_| Error::new(ErrorKind::InvalidInput, "invalid options");
         let directory = place.directory.clone();
         if entry.has_misleading_file() {
@@ -87,14 +93,30 @@ impl Device {
                 "audit device of an earlier release writes to a file; enable it again to use the stream"
             );
         }
+        if allowed.admit(entry).is_err() {
+            tracing::error!(
+                device = entry.path,
+                "audit.allowed_directories lacks the path of an audit device; its records stay in audit.directory"
+            );
+        }
         let (sink, spool) = match entry.target().map_err(invalid)? {
-            Target::File(name) => (Sink::File(Log::new(directory.join(name))), None),
+            Target::File(name) => {
+                let mut log = Log::new(directory.join(allowed.place(entry, &name)));
+                log.mode = entry.mode().map_err(invalid)?;
+                (Sink::File(log), None)
+            }
             Target::Stream(to) => {
                 let position = directory.join(format!(".position-{}", entry.accessor));
                 (Sink::Stream(Stream::new(to, position)), None)
             }
             Target::Discard => (Sink::Discard, None),
-            Target::Network { to, spool_bytes } => {
+            Target::Network {
+                mut to,
+                spool_bytes,
+            } => {
+                if let Endpoint::Unix(name) = &mut to.endpoint {
+                    *name = allowed.place(entry, name);
+                }
                 let path = directory.join(format!(".spool-{}", entry.accessor));
                 let spool = Arc::new(Spool::new(path.clone(), spool_bytes));
                 send::start(Arc::clone(&spool), to, directory)?;

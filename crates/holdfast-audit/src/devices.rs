@@ -2,13 +2,15 @@
 
 use crate::chain::{Checkpoint, Link};
 use crate::device::{Device, DeviceState, Place};
+use crate::directories::Directories;
 use crate::search::AT_ONCE_MAX;
-use crate::settings::{DEVICES_MAX, Entry, Settings};
+use crate::settings::{DEVICES_MAX, Entry, Settings, Target};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use holdfast_contract::Refusal;
 use holdfast_types::NodeId;
 use parking_lot::{Mutex, RwLock};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
@@ -31,7 +33,7 @@ pub struct Unrecorded;
 
 /// The devices that run on this node.
 pub struct Devices {
-    directory: Option<PathBuf>,
+    directories: Directories,
     running: RwLock<Running>,
     checkpoints: mpsc::Sender<Checkpoint>,
     receiver: Mutex<Option<mpsc::Receiver<Checkpoint>>>,
@@ -53,7 +55,10 @@ impl Devices {
     pub fn new(directory: Option<PathBuf>) -> Self {
         let (checkpoints, receiver) = mpsc::channel(CHECKPOINTS_MAX);
         Self {
-            directory,
+            directories: Directories {
+                own: directory,
+                more: Vec::new(),
+            },
             running: RwLock::default(),
             checkpoints,
             receiver: Mutex::new(Some(receiver)),
@@ -61,9 +66,25 @@ impl Devices {
         }
     }
 
-    /// The directory of the files.
-    pub(crate) fn directory(&self) -> Option<&Path> {
-        self.directory.as_deref()
+    /// Sets the other directories in which absolute paths are allowed.
+    pub fn allow(&mut self, directories: Vec<PathBuf>) {
+        self.directories.more = directories;
+    }
+
+    /// Checks that this node allows the path of a new device.
+    ///
+    /// # Errors
+    /// When it does not. The text names the setting.
+    pub fn admit(&self, entry: &Entry) -> Result<(), Refusal> {
+        self.directories.admit(entry)
+    }
+
+    /// The path of a device's file on this node.
+    pub(crate) fn file(&self, entry: &Entry) -> Option<PathBuf> {
+        let (Some(own), Ok(Target::File(given))) = (&self.directories.own, entry.target()) else {
+            return None;
+        };
+        Some(own.join(self.directories.place(entry, &given)))
     }
 
     /// Limits searches.
@@ -99,7 +120,7 @@ impl Devices {
             (running.generation > 0 || !running.devices.is_empty())
                 .then(|| Arc::clone(&running.devices))
         };
-        let Some(directory) = self.directory.clone() else {
+        let Some(directory) = self.directories.own.clone() else {
             return Arc::default();
         };
         if let Some(devices) = started() {
@@ -125,7 +146,8 @@ impl Devices {
     fn remember(&self, settings: &Settings) {
         let entries = settings.devices.iter();
         let entries: Vec<&Entry> = entries.filter(|entry| entry.kind == "file").collect();
-        let (Some(directory), Ok(text)) = (self.directory.clone(), serde_json::to_vec(&entries))
+        let (Some(directory), Ok(text)) =
+            (self.directories.own.clone(), serde_json::to_vec(&entries))
         else {
             return;
         };
@@ -194,10 +216,10 @@ impl Devices {
     }
 
     fn start(&self, entry: &Entry, node: NodeId, known: &[Checkpoint]) -> std::io::Result<Device> {
-        let directory = self
-            .directory
-            .clone()
-            .ok_or_else(|| std::io::Error::other("this node has no directory for audit devices"))?;
+        let directory =
+            self.directories.own.clone().ok_or_else(|| {
+                std::io::Error::other("this node has no directory for audit devices")
+            })?;
         let place = Place {
             directory,
             node,
@@ -208,7 +230,7 @@ impl Devices {
             seq: known.seq,
             hash: known.hash.clone(),
         });
-        Device::start(entry, place, last)
+        Device::start(entry, &self.directories, place, last)
     }
 
     /// Checks that a new device accepts records on this node, before it is enabled.

@@ -13,6 +13,7 @@ mod chain;
 mod checkpoints;
 mod device;
 mod devices;
+mod directories;
 mod hasher;
 mod lines;
 mod log;

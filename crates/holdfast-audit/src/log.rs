@@ -1,9 +1,9 @@
 //! A file to which one thread appends lines.
 
 use crate::chain::Link;
-use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
+use std::fs::{DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io::{Error, ErrorKind, Read, Result, Seek, SeekFrom, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,8 @@ const LOCK_TIME: Duration = Duration::from_secs(1);
 /// A file of lines.
 pub(crate) struct Log {
     pub(crate) path: PathBuf,
+    /// The permissions that the file gets when it is opened.
+    pub(crate) mode: Option<u32>,
     open: Option<Open>,
 }
 
@@ -28,7 +30,11 @@ struct Open {
 
 impl Log {
     pub(crate) const fn new(path: PathBuf) -> Self {
-        Self { path, open: None }
+        Self {
+            path,
+            mode: None,
+            open: None,
+        }
     }
 
     /// Opens the file if that is necessary: at first, after an error, and when it was deleted, renamed or emptied. Then
@@ -63,6 +69,12 @@ impl Log {
             return Err(Error::new(ErrorKind::InvalidInput, text));
         }
         lock(&file)?;
+        if let Some(mode) = self.mode.filter(|mode| *mode != meta.mode() & 0o777)
+            && let Err(error) = file.set_permissions(Permissions::from_mode(mode))
+        {
+            // Another user may own the file. The records matter more.
+            tracing::warn!(%error, "cannot set the mode of an audit file");
+        }
         let (last, length) = last_line(&mut file)?;
         if length < meta.len() {
             // A crash while it was written. It was not acknowledged.

@@ -355,15 +355,15 @@ fn shown(value: &Json, plain: bool, hasher: &Hasher) -> Json {
     }
 }
 
-/// The headers that operators chose to record.
+/// The audited headers.
 fn headers(subject: &Subject<'_>, hasher: &Hasher) -> Map<String, Json> {
     let mut shown = Map::new();
-    for (name, hash) in subject.headers {
-        let values = subject.client.headers.get_all(name.as_str()).iter();
+    for (name, hash) in crate::settings::audited(subject.headers) {
+        let values = subject.client.headers.get_all(name).iter();
         let values: Vec<String> = values
             .map(|value| {
                 let value = String::from_utf8_lossy(value.as_bytes());
-                if *hash {
+                if hash {
                     hasher.text(&value)
                 } else {
                     value.into_owned()
@@ -371,7 +371,7 @@ fn headers(subject: &Subject<'_>, hasher: &Hasher) -> Map<String, Json> {
             })
             .collect();
         if !values.is_empty() {
-            shown.insert(name.clone(), Json::from(values));
+            shown.insert(name.to_owned(), Json::from(values));
         }
     }
     shown

@@ -2,10 +2,11 @@
 
 use crate::checkpoints;
 use crate::hasher::Hasher;
-use crate::settings::{DEVICES_MAX, Entry, HEADERS_MAX, IS_STREAM, Settings};
+use crate::settings::{DEVICES_MAX, Entry, HEADERS_MAX, IS_STREAM, Settings, audited};
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, InertFields, Method, Object, Refusal, Reply, Route,
+    normal_name,
 };
 use holdfast_types::rfc3339;
 use holdfast_types::{Class, NamespaceId};
@@ -101,9 +102,19 @@ pub static ROUTES: &[Route] = &[
         &[Method::read(list_headers)],
     )
     .guard(Guard::Sudo),
+    // The name keeps its case here, because Terraform looks for it in the response as it sent it.
     Route::new(
         "config/auditing/request-headers/{header}",
-        "Reads, enables and disables auditing of a request header.",
+        "Shows whether a request header is audited.",
+        &[Field::new("header", FieldKind::Text, "Name of the header.")
+            .public()
+            .in_path()],
+        &[Method::read(show_header)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "config/auditing/request-headers/{header}",
+        "Enables and disables auditing of a request header.",
         &[
             Field::new("header", FieldKind::Name, "Name of the header.")
                 .public()
@@ -116,7 +127,6 @@ pub static ROUTES: &[Route] = &[
             .public(),
         ],
         &[
-            Method::read(show_header),
             Method::write(add_header),
             Method::delete(remove_header),
         ],
@@ -196,7 +206,10 @@ fn enable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::Invalid(text));
     }
     if settings.devices.iter().any(|device| device.path == path) {
-        return Err(Refusal::field("path", "is already in use"));
+        return Err(Refusal::field(
+            "path",
+            "is already in use: path already in use",
+        ));
     }
     let required = options.iter().find(|(name, _)| name == "required");
     let required = match required.map(|(_, value)| value.as_str()) {
@@ -223,6 +236,7 @@ fn enable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         .map_err(|why| Refusal::field("options", &format!("`ca_cert`: {why}")))?;
     entry.resolve_stream(ctx.txn)?;
     let target = entry.target()?;
+    entry.check_format(ctx.txn)?;
     let same = |device: &Entry| device.target().is_ok_and(|known| known == target);
     if settings.devices.iter().any(same) {
         return Err(Refusal::field(
@@ -256,7 +270,8 @@ fn hash(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = settings(ctx)?;
     let path = path(call)?;
     let device = settings.devices.iter().find(|device| device.path == path);
-    let device = device.ok_or_else(|| Refusal::field("path", "is not an audit device"))?;
+    let device = device
+        .ok_or_else(|| Refusal::field("path", "is not an audit device: unknown audit backend"))?;
     let hasher = Hasher::new(ctx.txn.audit_key(), &device.accessor);
     let input = call.fields.text("input").unwrap_or_default();
     Ok(Reply::doubled(json!({ "hash": hasher.text(input) })))
@@ -279,26 +294,30 @@ fn list_checkpoints(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::json(json!({ "checkpoints": shown })))
 }
 
-fn shown_headers<'a>(headers: impl Iterator<Item = &'a (String, bool)>) -> Object {
+fn shown_headers<'a>(headers: impl Iterator<Item = (&'a str, bool)>) -> Object {
     headers
-        .map(|(name, hash)| (name.clone(), json!({ "hmac": hash })))
+        .map(|(name, hash)| (name.to_owned(), json!({ "hmac": hash })))
         .collect()
 }
 
 fn list_headers(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let settings = settings(ctx)?;
-    let headers = shown_headers(settings.headers.iter());
+    let headers = shown_headers(audited(&settings.headers));
     Ok(Reply::doubled(json!({ "headers": headers })))
 }
 
 fn show_header(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = settings(ctx)?;
-    let is_wanted = |(name, _): &&(String, bool)| *name == call.param("header");
-    let found = shown_headers(settings.headers.iter().filter(is_wanted));
-    if found.is_empty() {
-        return Err(Refusal::Invalid("this header is not recorded".to_owned()));
+    let (given, name) = (call.param("header"), normal_name(call.param("header")));
+    if (ctx.denies)(&format!("sys/config/auditing/request-headers/{name}")) {
+        return Err(Refusal::Denied);
     }
-    Ok(Reply::doubled(Json::Object(found)))
+    let Some((_, hash)) = audited(&settings.headers).find(|(known, _)| *known == name) else {
+        let text = "Could not find header in config: this header is not recorded";
+        return Err(Refusal::Invalid(text.to_owned()));
+    };
+    let shown = [(given, hash), (&name, hash)].into_iter();
+    Ok(Reply::doubled(Json::Object(shown_headers(shown))))
 }
 
 fn add_header(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -6,7 +6,7 @@
 use crate::device::now_ms;
 use crate::devices::Devices;
 use crate::lines::{Lines, parse_time, rotated};
-use crate::settings::{Entry, Target};
+use crate::settings::Entry;
 use holdfast_types::rfc3339;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -116,10 +116,8 @@ impl Devices {
     ) -> Result<Found, SearchError> {
         let permit = self.searches().try_acquire_owned();
         let permit = permit.map_err(|_| SearchError::Busy)?;
-        let path = match (self.directory(), device.target()) {
-            (Some(directory), Ok(Target::File(name))) => directory.join(name),
-            _ => return Err(SearchError::Io("no file device".to_owned())),
-        };
+        let path = self.file(device);
+        let path = path.ok_or_else(|| SearchError::Io("no file device".to_owned()))?;
         let (done, found) = oneshot::channel();
         let run = move || {
             let found = match path.exists() || has_records {

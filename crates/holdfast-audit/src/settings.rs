@@ -5,6 +5,7 @@ use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
+use std::path::Path;
 use std::sync::Arc;
 
 /// Maximum number of audit devices per cluster. Every record is written to each.
@@ -21,6 +22,10 @@ const SPOOL_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 pub(crate) const IS_STREAM: &str = "is_stream";
 /// The cluster's format from which all nodes know that option.
 const STREAMS_FORMAT: u32 = 3;
+/// The cluster's format from which all nodes accept absolute paths, `mode` and [`INERT`].
+const PATHS_FORMAT: u32 = 4;
+/// Maximum length in bytes of the absolute `file_path` of an audit device.
+const FILE_PATH_BYTES_MAX: usize = 1024;
 
 /// All settings, in one record: every request reads them.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -54,6 +59,14 @@ pub struct Entry {
     pub accessor: String,
     /// Whether it counts for the rule that a required device must accept each record.
     pub required: bool,
+}
+
+/// The audited headers: those that are configured, and those that Vault always records.
+pub(crate) fn audited(configured: &[(String, bool)]) -> impl Iterator<Item = (&str, bool)> {
+    let always = ["correlation-id", "user-agent", "x-correlation-id"].into_iter();
+    let always = always.filter(|name| configured.iter().all(|(known, _)| known != name));
+    let configured = configured.iter().map(|(name, hash)| (name.as_str(), *hash));
+    configured.chain(always.map(|name| (name, false)))
 }
 
 fn name() -> Name {
@@ -132,6 +145,41 @@ impl Entry {
         Ok(())
     }
 
+    /// The absolute path of its file or socket, if it has one.
+    pub(crate) fn absolute_path(&self) -> Option<&Path> {
+        let given = match (self.kind.as_str(), self.option("socket_type")) {
+            ("file", _) if !self.is_set(IS_STREAM) => self.file_path(),
+            ("socket" | "syslog", Some("unix")) => self.option("address")?,
+            _ => return None,
+        };
+        Some(Path::new(given)).filter(|path| path.is_absolute())
+    }
+
+    /// The permissions of its file; `None` to leave them as they are, which is 0600 for a new file.
+    pub(crate) fn mode(&self) -> Result<Option<u32>, Refusal> {
+        let Some(text) = self.option("mode").filter(|text| !text.is_empty()) else {
+            return Ok(None);
+        };
+        match u32::from_str_radix(text, 8) {
+            Ok(0) => Ok(None),
+            Ok(mode) if mode & !0o064 == 0o600 => Ok(Some(mode)),
+            _ => Err(wrong(
+                "`mode` must be 0000, or from 0600 to 0664 without execute permission and without write permission for others",
+            )),
+        }
+    }
+
+    /// Refuses a new device that nodes of the previous release could not start.
+    pub(crate) fn check_format(&self, txn: &Txn) -> Result<(), Refusal> {
+        let is_new = self.absolute_path().is_some()
+            || !matches!(self.option("mode"), None | Some("" | "0600" | "600"))
+            || INERT.iter().any(|name| self.option(name).is_some());
+        if is_new && txn.format()? < PATHS_FORMAT {
+            return Err(TxnError::NeedsUpgrade("options").into());
+        }
+        Ok(())
+    }
+
     /// Where it writes.
     pub(crate) fn target(&self) -> Result<Target, Refusal> {
         Target::parse(self)
@@ -141,7 +189,7 @@ impl Entry {
 /// Where a device writes.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// A file in the node's audit directory.
+    /// A file: its name in the node's audit directory, or an absolute path.
     File(String),
     /// A standard stream of the node.
     Stream(Standard),
@@ -166,7 +214,7 @@ pub(crate) struct Remote {
 pub(crate) enum Endpoint {
     /// The node's own syslog daemon.
     DevLog,
-    /// A socket in the node's audit directory.
+    /// A socket, named like a [`Target::File`].
     Unix(String),
     /// Host and port.
     Tcp(String),
@@ -183,6 +231,9 @@ const COMMON: &[&str] = &[
     "log_raw",
     "elide_list_responses",
 ];
+/// Options of Vault that are accepted with a value that changes nothing. A new device is always
+/// tested, so `skip_test` can have any.
+const INERT: [&str; 5] = ["skip_test", "prefix", "filter", "exclude", "fallback"];
 const NETWORK: &[&str] = &["address", "socket_type", "ca_cert", "spool_bytes"];
 const UNKNOWN_OPTION: &str = "contains an option that this type does not have";
 
@@ -209,8 +260,16 @@ impl Target {
                 return Err(Refusal::field("type", text));
             }
         };
-        for (name, _) in &entry.options {
+        for (name, value) in &entry.options {
             let name = name.as_str();
+            if INERT.contains(&name) {
+                if name == "skip_test"
+                    || matches!((name, &**value), (_, "") | ("fallback", "false"))
+                {
+                    continue;
+                }
+                return Err(wrong(&format!("`{name}` is not supported; leave it out")));
+            }
             let of_network = entry.kind != "file" && NETWORK.contains(&name);
             if !COMMON.contains(&name) && !own.contains(&name) && !of_network {
                 return Err(wrong(UNKNOWN_OPTION));
@@ -225,9 +284,7 @@ impl Target {
             return Err(wrong("accessors are always hashed"));
         }
         if entry.kind == "file" {
-            if !matches!(option("mode"), "" | "0600" | "600") {
-                return Err(wrong("`mode` must be 0600"));
-            }
+            entry.mode()?;
             return match Self::stream(entry.file_path()) {
                 Some(stream) if entry.is_set(IS_STREAM) => Ok(stream),
                 _ => file_name(entry.file_path()).map(Self::File),
@@ -250,17 +307,25 @@ fn wrong(what: &str) -> Refusal {
     Refusal::field("options", what)
 }
 
-/// Checks the name of a file or socket. It can only be directly below the node's audit directory, because a caller who
-/// could choose another place could overwrite programs or configurations.
+/// Checks the name or absolute path of a file or socket. Each node checks the directory of a path,
+/// see [`crate::directories`].
 fn file_name(given: &str) -> Result<String, Refusal> {
+    let is_plain =
+        |part: &str| !matches!(part, "" | "." | "..") && !part.contains(char::is_control);
+    let name = match given.strip_prefix('/') {
+        Some(path) if path.len() < FILE_PATH_BYTES_MAX && path.split('/').all(is_plain) => {
+            path.rsplit('/').next().unwrap_or_default()
+        }
+        _ => given,
+    };
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    if given.is_empty()
-        || given.len() > 100
-        || given.starts_with(['.', '-'])
-        || !given.bytes().all(allowed)
+    if name.is_empty()
+        || name.len() > 100
+        || name.starts_with(['.', '-'])
+        || !name.bytes().all(allowed)
     {
         return Err(wrong(
-            "`file_path` must be stdout, stderr, discard, or the name of a file, such as audit.log, in the directory `audit.directory` of each node's configuration",
+            "`file_path` must be stdout, stderr, discard, the name of a file, such as audit.log, in the directory `audit.directory` of each node's configuration, or its absolute path in one of `audit.allowed_directories`",
         ));
     }
     Ok(given.to_owned())
@@ -353,7 +418,12 @@ mod tests {
             "",
             ".",
             "..",
-            "/etc/passwd",
+            "/",
+            "/var/log/../a",
+            "/var/log/./a",
+            "/var//a",
+            "/var/log/",
+            "/var/log/.devices",
             "../a",
             "a/b",
             "a/../../b",
