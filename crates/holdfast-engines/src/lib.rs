@@ -25,6 +25,7 @@ mod tools;
 mod totp;
 mod transit;
 
+pub use database::database_plugins;
 pub use managed::MANAGED_KEYS;
 pub use tools::SYS_TOOLS;
 

@@ -18,6 +18,8 @@ mod settings;
 mod static_role;
 mod upstream;
 
+pub use settings::database_plugins;
+
 use crate::rotation;
 use crate::rotation::static_role::{credentials, rotate};
 use crate::support::fields::{ROLE, in_path};

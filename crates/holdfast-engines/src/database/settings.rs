@@ -42,6 +42,11 @@ const AS_WRITTEN: [&str; 12] = [
     "username_template",
 ];
 
+/// The values of `plugin_name`.
+pub fn database_plugins() -> impl Iterator<Item = &'static str> {
+    PLUGINS.iter().map(|(name, _)| *name)
+}
+
 /// A connection. Has no `Debug`, because it contains passwords.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Connection {
