@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use holdfast_barrier::{CommitError, Freshness};
 use holdfast_contract::{Incoming, Operation, Refusal};
 use holdfast_machine::Unavailable;
-use holdfast_request::{Answer, Core, Load};
+use holdfast_request::{Answer, Core, Cors, Load};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +31,11 @@ pub trait Pipeline: Send + Sync + 'static {
     /// Where the listener counts what it is doing, for the metrics.
     fn load(&self) -> Load {
         Load::default()
+    }
+
+    /// The settings for cross-origin requests; `None` if they are disabled.
+    fn cors(&self) -> Option<Arc<Cors>> {
+        None
     }
 }
 
@@ -54,6 +59,10 @@ impl Pipeline for Core {
 
     fn load(&self) -> Load {
         self.load().clone()
+    }
+
+    fn cors(&self) -> Option<Arc<Cors>> {
+        self.cors()
     }
 }
 

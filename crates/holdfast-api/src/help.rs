@@ -1,10 +1,12 @@
-//! HELP and `?help=1`: the part of the OpenAPI document that describes a path.
+//! HELP and `?help=1`: a text about a path or a mount, and its part of the OpenAPI document.
 
 use crate::dispatch::{Dispatch, Origin};
 use holdfast_contract::{Incoming, Operation, Refusal, Reply};
 use holdfast_request::Answer;
 use holdfast_types::CanonPath;
 use serde_json::{Map, Value as Json, json};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 /// Answers a request for help. It needs a token, like the OpenAPI document.
 pub(crate) async fn answer(dispatch: &Dispatch, incoming: Incoming, origin: &Origin) -> Answer {
@@ -33,30 +35,30 @@ pub(crate) async fn answer(dispatch: &Dispatch, incoming: Incoming, origin: &Ori
     else {
         return description;
     };
-    let mut template_path = format!("/{path}");
-    if !path.starts_with("sys") && !path.starts_with("auth") {
-        // For paths below a mount, the document has the engine's type instead of the mount's path.
+    let (mut prefix, mut rest) = ("/sys".to_owned(), path.strip_prefix("sys"));
+    if path != "sys" && !path.starts_with("sys/") {
+        // The document has the mount's type instead of its path.
         let Some(request) = read(&format!("sys/internal/ui/mounts/{path}")) else {
             return refused(&incoming, Refusal::NotFound);
         };
         let mount = dispatch.answer(request, origin).await;
-        let Ok(Reply {
-            data: Some(mount), ..
-        }) = &mount.result
-        else {
-            return mount;
+        let found = mount.result.as_ref().ok();
+        let found = found.and_then(|reply| below_mount(reply.data.as_ref()?, &path));
+        (prefix, rest) = match found {
+            Some((prefix, rest)) => (prefix, Some(rest)),
+            // Auth methods are also described at the names of their types.
+            None if path.starts_with("auth/") => (String::new(), Some(&*path)),
+            None if mount.result.is_err() => return mount,
+            None => return refused(&incoming, Refusal::NotFound),
         };
-        let Some(found) = below_mount(mount, &path) else {
-            return refused(&incoming, Refusal::NotFound);
-        };
-        template_path = found;
     }
-    match fragment(document, &template_path) {
+    let rest = rest.unwrap_or_default().trim_matches('/');
+    match fragment(document, &prefix, rest) {
         Some(help) => Answer {
             result: Ok(Reply::bare(help)),
             ..description
         },
-        None => refused(&incoming, Refusal::NotFound),
+        None => refused(&incoming, Refusal::NoRoute("unsupported path".to_owned())),
     }
 }
 
@@ -71,31 +73,82 @@ fn refused(incoming: &Incoming, refusal: Refusal) -> Answer {
     }
 }
 
-/// The path as in the OpenAPI document: `secret/data/a` becomes `/{kv_v2_mount_path}/data/a`.
-fn below_mount(mount: &Map<String, Json>, path: &str) -> Option<String> {
+/// The mount as in the OpenAPI document, and the rest of the path: `secret/data/a` becomes
+/// `/{kv_v2_mount_path}` and `/data/a`.
+fn below_mount<'a>(mount: &Map<String, Json>, path: &'a str) -> Option<(String, &'a str)> {
     let at = mount.get("path")?.as_str()?.trim_end_matches('/');
     let kind = mount.get("type")?.as_str()?;
-    let rest = path.strip_prefix(at)?.trim_start_matches('/');
-    let version = mount
-        .get("options")
-        .and_then(|options| options.get("version"))
-        .and_then(Json::as_str);
-    Some(match version {
-        Some(version) => format!("/{{{kind}_v{version}_mount_path}}/{rest}"),
-        None => format!("/{kind}/{rest}"),
-    })
+    let is_auth = mount.get("accessor")?.as_str()?.starts_with("auth_");
+    let within = path.strip_prefix("auth/").filter(|_| is_auth);
+    let rest = within.unwrap_or(path).strip_prefix(at)?;
+    let prefix = match mount.get("options")?.get("version").and_then(Json::as_str) {
+        _ if is_auth => format!("/auth/{kind}"),
+        Some(version) => format!("/{{{kind}_v{version}_mount_path}}"),
+        None => format!("/{kind}"),
+    };
+    Some((prefix, rest))
 }
 
-fn fragment(document: &Map<String, Json>, path: &str) -> Option<Json> {
-    let paths = document.get("paths")?.as_object()?;
-    let (template, shown) = paths.iter().find(|(template, _)| matches(template, path))?;
-    let mut only = Map::new();
-    only.insert(template.clone(), shown.clone());
+/// The help for a path in a mount, or for the whole mount if `rest` is empty.
+fn fragment(document: &Map<String, Json>, prefix: &str, rest: &str) -> Option<Json> {
+    let start = format!("{prefix}/");
+    let all = document.get("paths")?.as_object()?.iter();
+    let all = all.filter_map(|(template, item)| Some((template.strip_prefix(&start)?, item)));
+    let (help, items): (String, Vec<_>) = if rest.is_empty() {
+        let items: Vec<_> = all.collect();
+        let lines = items.iter().map(|(template, item)| entry(template, item));
+        (format!("## PATHS\n{}", lines.collect::<String>()), items)
+    } else {
+        let fitting = all.filter(|(template, _)| matches(template, rest));
+        // The most specific template. A final slash only marks a list.
+        let (template, item) = fitting.min_by_key(|(template, _)| {
+            let parts = template.trim_end_matches('/').split('/');
+            let literals = parts.clone().filter(|part| !part.starts_with('{'));
+            Reverse((literals.count(), parts.count(), !template.ends_with('/')))
+        })?;
+        let help = format!(
+            "Request:        {rest}\nMatching Route: {template}\n\n{}\n\n## PARAMETERS\n{}",
+            text(&item["description"]),
+            parameters(item),
+        );
+        (help, vec![(template, item)])
+    };
+    let whole = |(template, item): (&str, &Json)| (format!("{start}{template}"), item.clone());
+    let paths: Map<String, Json> = items.into_iter().map(whole).collect();
     Some(json!({
-        "help": shown.get("description"),
+        "help": help,
         "see_also": null,
-        "openapi": { "openapi": document.get("openapi"), "info": document.get("info"), "paths": only },
+        "openapi": { "openapi": document.get("openapi"), "info": document.get("info"), "paths": paths },
     }))
+}
+
+fn text(value: &Json) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn entry(title: &str, described: &Json) -> String {
+    format!(
+        "\n    {title}\n        {}\n",
+        text(&described["description"])
+    )
+}
+
+/// The parameters in the path, the query and the body, sorted.
+fn parameters(item: &Json) -> String {
+    let mut found = BTreeMap::new();
+    let lists = [&item["parameters"], &item["get"]["parameters"]];
+    for named in lists.into_iter().filter_map(Json::as_array).flatten() {
+        found.insert(text(&named["name"]), (&named["schema"], named));
+    }
+    let body = &item["post"]["requestBody"]["content"]["application/json"]["schema"];
+    for (name, schema) in body["properties"].as_object().into_iter().flatten() {
+        found.insert(name, (schema, schema));
+    }
+    let shown = found.into_iter().map(|(name, (schema, described))| {
+        let kind = schema["format"].as_str().or(schema["type"].as_str());
+        entry(&format!("{name} ({})", kind.unwrap_or("any")), described)
+    });
+    shown.collect()
 }
 
 /// Whether a path matches a template. The last parameter matches the rest of the path.
@@ -141,23 +194,44 @@ mod tests {
     }
 
     #[test]
-    fn fragment_describes_one_path() {
-        let document = json!({ "openapi": "3.0.2", "paths": { "/sys/health": { "description": "Health." }, "/sys/x": {} } });
-        let found = fragment(document.as_object().unwrap(), "/sys/health").unwrap();
-        assert_eq!(found["help"], "Health.");
+    fn help_describes_the_most_specific_path_or_the_mount() {
+        let name =
+            json!({ "name": "name", "description": "Name.", "schema": { "type": "string" } });
+        let document = json!({ "paths": {
+            "/t/keys/{name}": { "description": "Key." },
+            "/t/keys/{name}/config": { "description": "Config.", "parameters": [name] },
+            "/tt/x": {},
+        } });
+        let help = |rest| fragment(document.as_object().unwrap(), "/t", rest);
+        let found = help("keys/a/config").unwrap();
+        let end = "Config.\n\n## PARAMETERS\n\n    name (string)\n        Name.\n";
+        assert!(text(&found["help"]).ends_with(end), "{found}");
         assert_eq!(found["openapi"]["paths"].as_object().unwrap().len(), 1);
-        assert!(fragment(document.as_object().unwrap(), "/sys/y").is_none());
+        let found = help("").unwrap();
+        assert!(text(&found["help"]).contains("    keys/{name}\n        Key.\n"));
+        assert_eq!(found["openapi"]["paths"].as_object().unwrap().len(), 2);
+        assert!(help("y").is_none());
     }
 
     #[test]
-    fn path_below_a_mount_uses_the_engine_type() {
-        let mount = json!({ "path": "team/kv/", "type": "kv", "options": { "version": "2" } });
-        let spelled = below_mount(mount.as_object().unwrap(), "team/kv/data/a").unwrap();
-        assert_eq!(spelled, "/{kv_v2_mount_path}/data/a");
-        let plain = json!({ "path": "cubbyhole/", "type": "cubbyhole", "options": null });
-        assert_eq!(
-            below_mount(plain.as_object().unwrap(), "cubbyhole/a").unwrap(),
-            "/cubbyhole/a"
-        );
+    fn path_below_a_mount_uses_the_type() {
+        for (at, kind, accessor, version, path, prefix) in [
+            (
+                "t/kv/",
+                "kv",
+                "kv_1",
+                Some("2"),
+                "t/kv/a",
+                "/{kv_v2_mount_path}",
+            ),
+            ("ca/", "pki", "pki_1", None, "ca/a", "/pki"),
+            ("us/", "jwt", "auth_jwt_1", None, "auth/us/a", "/auth/jwt"),
+        ] {
+            let mount = json!({
+                "path": at, "type": kind, "accessor": accessor, "options": { "version": version },
+            });
+            let found = below_mount(mount.as_object().unwrap(), path);
+            assert_eq!(found, Some((prefix.to_owned(), "/a")));
+        }
     }
 }

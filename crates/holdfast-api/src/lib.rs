@@ -21,6 +21,7 @@
 
 mod body;
 mod connection;
+mod cors;
 mod dispatch;
 mod events;
 mod grpc;

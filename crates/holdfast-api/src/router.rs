@@ -5,11 +5,11 @@ use crate::dispatch::{Dispatch, Origin, Pipeline};
 use crate::grpc::GrpcFront;
 use crate::http_front::HttpFront;
 use crate::limits::Limits;
-use crate::{render, ui};
+use crate::{cors, render, ui};
 use axum::body::Body;
 use holdfast_contract::Refusal;
 use holdfast_sanitize::check_host;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, ORIGIN};
 use http::{Request, Response};
 use std::sync::Arc;
 
@@ -17,11 +17,12 @@ use std::sync::Arc;
 pub(crate) struct Router {
     grpc: GrpcFront,
     http: HttpFront,
+    pipeline: Arc<dyn Pipeline>,
 }
 
 impl Router {
     pub(crate) fn new(pipeline: Arc<dyn Pipeline>, limits: &Limits) -> Self {
-        let dispatch = Arc::new(Dispatch::new(pipeline, limits));
+        let dispatch = Arc::new(Dispatch::new(Arc::clone(&pipeline), limits));
         let bodies = Arc::new(BodyBudget::new(limits));
         Self {
             grpc: GrpcFront::new(&dispatch, Arc::clone(&bodies), limits.request_time),
@@ -30,6 +31,7 @@ impl Router {
                 bodies,
                 request_time: limits.request_time,
             },
+            pipeline,
         }
     }
 
@@ -43,6 +45,11 @@ impl Router {
             self.grpc.answer(request, origin).await
         } else if ui::is_page(request.uri().path()) {
             ui::answer(&self.http, request, origin).await
+        } else if let Some(page) = headers.get(ORIGIN).cloned()
+            && let Some(settings) = self.pipeline.cors()
+        {
+            let serve = |request| self.http.answer(request, origin);
+            Box::pin(cors::answer(&settings, page, request, serve)).await
         } else {
             self.http.answer(request, origin).await
         }

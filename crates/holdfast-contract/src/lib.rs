@@ -55,8 +55,8 @@ pub use reply::{
     SecretRead, WrapReply,
 };
 pub use route::{
-    Body, CeremonyAction, Effect, Existence, Guard, Handler, Matched, MembersAction, Method,
-    NodeAction, Operation, Route, Run,
+    Body, CeremonyAction, DiagnoseAction, Effect, Existence, Guard, Handler, Matched,
+    MembersAction, Method, NodeAction, Operation, Route, Run,
 };
 pub use routing::{WRITTEN_NAME, route_call};
 pub use settings::{Compatibility, NamespaceLimits, NodeSettings};

@@ -302,6 +302,8 @@ pub enum NodeAction {
     Recover,
     /// Metrics for Prometheus.
     Metrics,
+    /// Inspect the node's process.
+    Diagnose(DiagnoseAction),
     /// Search the audit files of all nodes.
     SearchAudit,
     /// The OpenAPI document.
@@ -319,6 +321,25 @@ pub enum NodeAction {
     LoadedSnapshots,
     /// Forget a loaded snapshot.
     UnloadSnapshot,
+}
+
+/// An operation for troubleshooting, on the node that received the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiagnoseAction {
+    /// Show the machine.
+    Host,
+    /// Show the configuration without its secrets.
+    Configuration,
+    /// Show the requests that are being processed.
+    InFlight,
+    /// Show the log levels.
+    Levels,
+    /// Change them.
+    SetLevel,
+    /// Change them back to the configured one.
+    ResetLevel,
+    /// Send the log as it is written.
+    Monitor,
 }
 
 /// An operation on the members of the cluster.

@@ -323,6 +323,7 @@ fn configuration(node: &NewNode) -> Config {
         log: LogSection::default(),
         audit: AuditSection {
             directory: Some("audit".into()),
+            allowed_directories: Vec::new(),
         },
         snapshots: SnapshotSection {
             directory: Some("backups".into()),

@@ -323,6 +323,8 @@ async fn start_node(
         namespaces: config.namespaces,
     };
     let outbound = config.outbound.clone();
+    let audit_directories = config.audit.allowed_directories.clone();
+    let process = crate::process::OwnProcess(config.clone());
     let unseal_from_peers = config.cluster.unseal_from_peers;
     let (consensus, transport, expires_at) =
         raft_threads.run(start_consensus(config, port)).await?;
@@ -332,6 +334,8 @@ async fn start_node(
         barrier.use_seals(seals);
         let core = Core::new(barrier, info).with_modules(modules);
         core.with_settings(settings, outbound)
+            .with_audit_directories(audit_directories)
+            .with_process(process)
             .with_traces(follow_client)
     };
     let mut node = Assembly::above(consensus, &host, environment, core);

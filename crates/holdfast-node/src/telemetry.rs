@@ -3,16 +3,57 @@
 //! The messages of a request contain its id, as the audit records do.
 
 use crate::config::{Config, Level, LogFormat, LogSection};
-use crate::traces;
-use std::sync::OnceLock;
-use tracing::level_filters::LevelFilter;
-use tracing_subscriber::filter::{Directive, EnvFilter};
+use crate::{monitor, traces};
+use std::sync::{Mutex, OnceLock, PoisonError};
+use tracing_subscriber::filter::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
 /// Replaces the filter of the process's log.
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
+static LEVELS: Mutex<Levels> = Mutex::new(Levels::all(tracing::Level::INFO));
+
+/// The names in `sys/loggers`, and how the targets of their messages begin. The longest match
+/// applies, so `core` has the remaining crates.
+const LOGGERS: [(&str, &str); 9] = [
+    ("api", "holdfast_api"),
+    ("audit", "holdfast_audit"),
+    ("barrier", "holdfast_barrier"),
+    ("connectors", "holdfast_connectors"),
+    ("consensus", "holdfast_consensus"),
+    ("core", "holdfast"),
+    ("request", "holdfast_request"),
+    ("storage", "holdfast_store"),
+    ("transport", "holdfast_transport"),
+];
+
+/// The levels of a log.
+pub(crate) struct Levels {
+    configured: tracing::Level,
+    /// In the order of [`LOGGERS`].
+    loggers: [tracing::Level; LOGGERS.len()],
+}
+
+impl Levels {
+    pub(crate) const fn all(level: tracing::Level) -> Self {
+        Self {
+            configured: level,
+            loggers: [level; LOGGERS.len()],
+        }
+    }
+
+    pub(crate) fn filter(&self) -> EnvFilter {
+        let own = LOGGERS.iter().zip(self.loggers);
+        let own: String = own
+            .map(|((_, target), level)| format!(",{target}={level}"))
+            .collect();
+        // Libraries log only errors and warnings, because their other messages may contain secrets.
+        EnvFilter::new(format!(
+            "warn,openraft=error,quinn=error,rustls=error,h2=error,hyper=error{own}"
+        ))
+    }
+}
 
 /// Starts only logging, for programs that are not a node. Does nothing if a subscriber is already set.
 pub fn start_logging(section: &LogSection) {
@@ -21,38 +62,53 @@ pub fn start_logging(section: &LogSection) {
         .try_init();
 }
 
-/// Changes the level of the running log.
+/// Changes the configured level of the running log, and resets all loggers to it.
 pub(crate) fn set_log_level(level: Level) {
-    if let Some(Err(error)) = FILTER.get().map(|handle| handle.reload(filter(level))) {
+    change(|levels| *levels = Levels::all(severity(level)));
+}
+
+/// Sets the level of a logger, or of all. Without a level, the configured one applies again.
+pub(crate) fn set_logger(logger: Option<&str>, level: Option<tracing::Level>) {
+    change(|levels| {
+        for ((name, _), own) in LOGGERS.iter().zip(&mut levels.loggers) {
+            if logger.is_none_or(|logger| logger == *name) {
+                *own = level.unwrap_or(levels.configured);
+            }
+        }
+    });
+}
+
+/// The loggers with their levels.
+pub(crate) fn loggers() -> Vec<(&'static str, tracing::Level)> {
+    let levels = LEVELS.lock().unwrap_or_else(PoisonError::into_inner);
+    let names = LOGGERS.iter().map(|(name, _)| *name);
+    names.zip(levels.loggers).collect()
+}
+
+fn change(edit: impl FnOnce(&mut Levels)) {
+    let mut levels = LEVELS.lock().unwrap_or_else(PoisonError::into_inner);
+    edit(&mut levels);
+    if let Some(Err(error)) = FILTER.get().map(|handle| handle.reload(levels.filter())) {
         tracing::error!(%error, "log level not changed");
     }
 }
 
-fn filter(level: Level) -> EnvFilter {
-    let level = match level {
-        Level::Error => LevelFilter::ERROR,
-        Level::Warn => LevelFilter::WARN,
-        Level::Info => LevelFilter::INFO,
-        Level::Debug => LevelFilter::DEBUG,
-        Level::Trace => LevelFilter::TRACE,
-    };
-    // Libraries log only errors and warnings, because their other messages may contain secrets.
-    EnvFilter::new(format!(
-        "warn,openraft=error,quinn=error,rustls=error,h2=error,hyper=error,holdfast={level}"
-    ))
-    .add_directive(directive("holdfast_node", level))
-    .add_directive(directive("holdfast_api", level))
-    .add_directive(directive("holdfast_request", level))
-    .add_directive(directive("holdfast_barrier", level))
-    .add_directive(directive("holdfast_consensus", level))
-    .add_directive(directive("holdfast_store", level))
-    .add_directive(directive("holdfast_transport", level))
+const fn severity(level: Level) -> tracing::Level {
+    match level {
+        Level::Error => tracing::Level::ERROR,
+        Level::Warn => tracing::Level::WARN,
+        Level::Info => tracing::Level::INFO,
+        Level::Debug => tracing::Level::DEBUG,
+        Level::Trace => tracing::Level::TRACE,
+    }
 }
 
 /// The layer that writes log messages.
 fn lines(section: &LogSection) -> Box<dyn Layer<Registry> + Send + Sync> {
-    let (filter, handle) = reload::Layer::new(filter(section.level));
-    let _already_set = FILTER.set(handle);
+    let (filter, handle) = reload::Layer::new(Levels::all(severity(section.level)).filter());
+    if FILTER.set(handle).is_ok() {
+        set_log_level(section.level);
+    }
     let lines = fmt::layer().with_writer(std::io::stderr);
     match section.format {
         LogFormat::Text => lines
@@ -73,7 +129,7 @@ pub fn start_telemetry(config: &Config) {
         Err(error) => (None, Some(error)),
     };
     let subscriber = tracing_subscriber::registry()
-        .with(lines(&config.log))
+        .with(lines(&config.log).and_then(monitor::layer()).boxed())
         .with(traces);
     let _already_set = subscriber.try_init();
     if let Some(error) = failure {
@@ -81,8 +137,27 @@ pub fn start_telemetry(config: &Config) {
     }
 }
 
-fn directive(target: &str, level: LevelFilter) -> Directive {
-    format!("{target}={level}")
-        .parse()
-        .expect("a crate name and a level form a valid directive")
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn level_of_one_logger_is_set_and_reset() {
+        let section = LogSection::default();
+        let _log = tracing::subscriber::set_default(Registry::default().with(lines(&section)));
+        let enabled = || {
+            (
+                tracing::enabled!(target: "holdfast_api::tls", tracing::Level::DEBUG),
+                tracing::enabled!(target: "holdfast_engines", tracing::Level::DEBUG),
+                tracing::enabled!(target: "hyper", tracing::Level::DEBUG),
+            )
+        };
+        set_logger(Some("api"), Some(tracing::Level::DEBUG));
+        assert_eq!(enabled(), (true, false, false));
+        set_logger(None, Some(tracing::Level::TRACE));
+        assert_eq!(enabled(), (true, true, false));
+        set_logger(None, None);
+        assert_eq!(enabled(), (false, false, false));
+        assert_eq!(loggers()[0], ("api", tracing::Level::INFO));
+    }
 }

@@ -6,7 +6,7 @@ use crate::node_dir::{certificate_file, erase, members_text};
 use crate::start::load_identity;
 use holdfast_api::LiveTls;
 use holdfast_consensus::Consensus;
-use holdfast_machine::Replica as _;
+use holdfast_machine::{Replica as _, Role};
 use holdfast_request::{Authority, Certificates, Core};
 use holdfast_transport::{
     Identity, NodeKey, PeerState, QuicTransport, Transport as _, certificate_expires_at,
@@ -58,6 +58,7 @@ impl Upkeep {
             let mut results = vec![
                 self.restore_members().await,
                 self.move_authority_key().await,
+                self.record_version().await,
                 self.renew(),
             ];
             let now = self.stamps();
@@ -203,6 +204,15 @@ impl Upkeep {
             trusted.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
         let restored = self.core.restore_members(&trusted).await;
         restored.map_err(|error| format!("cannot restore what is known of the members: {error}"))
+    }
+
+    /// On an unsealed leader, adds its version to `sys/version-history`.
+    async fn record_version(&self) -> Result<(), String> {
+        if self.core.barrier().is_sealed() || self.consensus.raft_status().role != Role::Leader {
+            return Ok(());
+        }
+        let recorded = self.core.record_version().await;
+        recorded.map_err(|error| format!("cannot record the version: {error}"))
     }
 
     /// Moves the authority's key from its file into the cluster's encrypted state.

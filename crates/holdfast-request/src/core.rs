@@ -12,7 +12,10 @@ use crate::features::audit_search;
 use crate::features::events::Feed;
 use crate::features::quotas::Limiter;
 use crate::seal::keyring;
-use crate::sys;
+use crate::sys::cors::Cors;
+use crate::sys::diagnostics::Process;
+use crate::sys::{self, versions};
+use crate::telemetry::in_flight::InFlight;
 use crate::telemetry::inventory::Inventory;
 use crate::telemetry::probe::Probes;
 use futures::future::BoxFuture;
@@ -22,6 +25,7 @@ use holdfast_connectors::outbound::Rules;
 use holdfast_contract::{KeyModules, Kind, Kinds, NodeSettings, Refusal};
 use holdfast_machine::PeerHandler;
 use holdfast_types::NodeId;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,11 +35,13 @@ pub struct Core {
     pub(crate) accesses: Accesses,
     pub(crate) devices: Devices,
     pub(crate) feed: Arc<Feed>,
+    pub(crate) in_flight: InFlight,
     pub(crate) inventory: Inventory,
     pub(crate) limiter: Limiter,
     pub(crate) observed: Observed,
     pub(crate) own_state: OwnState,
     pub(crate) probes: Probes,
+    pub(crate) process: Option<Box<dyn Process>>,
     pub(crate) read_times: ReadTimes,
     pub(crate) snapshots: Snapshots,
     /// Makes a span the child of the one that a `traceparent` header names.
@@ -64,11 +70,13 @@ impl Core {
             accesses: Accesses::default(),
             devices: Devices::new(info.audit_directory.clone()),
             feed: Feed::new(Arc::clone(&barrier), &kinds),
+            in_flight: InFlight::default(),
             inventory: Inventory::default(),
             limiter: Limiter::default(),
             observed: Observed::default(),
             own_state: OwnState::default(),
             probes: Probes::default(),
+            process: None,
             read_times: ReadTimes::default(),
             snapshots: Snapshots::new(info.snapshot_directory.clone()),
             set_trace_parent: |_, _| {},
@@ -88,6 +96,20 @@ impl Core {
     pub fn with_settings(mut self, settings: NodeSettings, outbound: Rules) -> Self {
         self.base.settings = settings;
         self.base.outbound = Arc::new(outbound);
+        self
+    }
+
+    /// Lets audit devices have absolute paths in these directories.
+    #[must_use]
+    pub fn with_audit_directories(mut self, directories: Vec<PathBuf>) -> Self {
+        self.devices.allow(directories);
+        self
+    }
+
+    /// Lets operators inspect the node's process.
+    #[must_use]
+    pub fn with_process(mut self, process: impl Process + 'static) -> Self {
+        self.process = Some(Box::new(process));
         self
     }
 
@@ -114,6 +136,17 @@ impl Core {
     #[must_use]
     pub const fn load(&self) -> &Load {
         &self.base.metrics.load
+    }
+
+    /// The CORS settings in the local state; `None` if CORS is disabled or the node is sealed.
+    #[must_use]
+    pub fn cors(&self) -> Option<Arc<Cors>> {
+        Cors::load(&mut self.base.begin_local().ok()?).ok()?
+    }
+
+    /// Adds this node's version to `sys/version-history`, unless it is there.
+    pub async fn record_version(&self) -> Result<(), Refusal> {
+        versions::record(&self.base).await
     }
 
     /// Reports when this node's certificates expire.

@@ -34,5 +34,7 @@ pub use cluster::members::{Authority, CERTIFICATE_LIFETIME, certificate_names};
 pub use cluster::own_state::Certificates;
 pub use core::Core;
 pub use features::quotas::RateState;
-pub use holdfast_contract::{Compatibility, NamespaceLimits, NodeSettings};
+pub use holdfast_contract::{Compatibility, NamespaceLimits, NodeSettings, Parts};
 pub use pipeline::Answer;
+pub use sys::cors::Cors;
+pub use sys::diagnostics::Process;

@@ -224,3 +224,40 @@ async fn secret_is_written_read_and_deleted() {
         "{headers:?}"
     );
 }
+
+#[tokio::test]
+async fn only_allowed_origins_are_served_once_cors_is_enabled() {
+    let served = node().await;
+    let (client, token) = (client(), unsealed(&served).await);
+    let ask = |method: &str, path: &str, page: &str| {
+        let request = client.request(verb(method), served.url(path));
+        let request = request.header("access-control-request-method", "PUT");
+        request
+            .header("x-vault-token", &token)
+            .header("origin", page)
+    };
+    let (good, bad) = ("https://a.example", "https://b.example");
+    assert_eq!(send(ask("OPTIONS", "/v1/sys/mounts", good)).await.0, 405);
+    let settings = json!({ "allowed_origins": good, "allowed_headers": "X-A" }).to_string();
+    let (status, headers, _) = send(ask("PUT", "/v1/sys/config/cors", bad).body(settings)).await;
+    assert_eq!(status, 204);
+    assert!(!headers.contains_key("access-control-allow-origin"));
+
+    let (status, headers, _) = send(ask("OPTIONS", "/v1/sys/mounts", good)).await;
+    let allowed = headers["access-control-allow-headers"].to_str().unwrap();
+    assert!(status == 200 && allowed.contains("X-Vault-Token,X-A"));
+    let (status, headers, body) = send(ask("GET", "/v1/secret/a", good)).await;
+    assert_eq!(status, 404);
+    assert_eq!(headers["access-control-allow-origin"], good);
+    let hint = body["warnings"][0].as_str().unwrap();
+    assert!(hint.starts_with("Invalid path for a versioned K/V secrets engine"));
+    for method in ["OPTIONS", "DELETE"] {
+        let (status, headers, _) = send(ask(method, "/v1/sys/config/cors", bad)).await;
+        assert!(status == 403 && !headers.contains_key("access-control-allow-origin"));
+    }
+    assert_eq!(
+        send(ask("DELETE", "/v1/sys/config/cors", good)).await.0,
+        204
+    );
+    assert_eq!(send(ask("GET", "/v1/secret/?help=1", bad)).await.0, 200);
+}

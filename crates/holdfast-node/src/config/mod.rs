@@ -3,6 +3,7 @@
 //! The doc comments of the sections and keys become `docs/reference/configuration.md`.
 
 mod check;
+mod vault;
 
 use crate::join::JOINING_FILE;
 use holdfast_connectors::outbound::Rules;
@@ -230,6 +231,11 @@ pub struct LogSection {
 pub struct AuditSection {
     /// Directory for the files of all audit devices. Defaults to `audit` in `node.data_dir`.
     pub directory: Option<PathBuf>,
+    /// More directories, such as `/var/log/vault`, in which an audit device can have an absolute
+    /// `file_path`. Subdirectories are not included. Keep only logs in them, and use the same
+    /// setting on all nodes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allowed_directories: Vec<PathBuf>,
 }
 
 /// Snapshots are scheduled through the API, but only the operator chooses their directory.
@@ -323,15 +329,6 @@ pub enum ConfigError {
     },
 }
 
-const FOR_VAULT: &str = "this is a configuration of Vault or OpenBao, in HCL or JSON; Holdfast's is in TOML. \
-    Most nodes need none: start with `holdfast server --data-dir DIR`, and see `holdfast server --help`";
-
-fn is_for_vault(text: &str) -> bool {
-    let blocks = ["storage", "backend", "ha_storage", "listener", "seal"];
-    let members = holdfast_hcl::read_config(text).unwrap_or_default();
-    members.iter().any(|member| blocks.contains(&&*member.key))
-}
-
 impl Config {
     /// Reads and validates a file. Resolves relative paths.
     ///
@@ -344,11 +341,7 @@ impl Config {
         })?;
         let mut config = Self::parse(&text).map_err(|message| ConfigError::Syntax {
             path: path.to_owned(),
-            message: if is_for_vault(&text) {
-                FOR_VAULT.to_owned()
-            } else {
-                message
-            },
+            message: vault::advice(&text).unwrap_or(message),
         })?;
         // The parent of a plain file name is empty and stands for the current directory.
         let folder = path
@@ -392,6 +385,7 @@ impl Config {
             paths.extend([&mut files.cert_file, &mut files.key_file]);
         }
         paths.extend(&mut self.audit.directory);
+        paths.extend(&mut self.audit.allowed_directories);
         paths.extend(&mut self.cluster.members_file);
         paths.extend(&mut self.peer.ca_key_file);
         paths.extend(&mut self.snapshots.directory);

@@ -10,11 +10,12 @@ use crate::cluster::{members, snapshots, status};
 use crate::core::Core;
 use crate::features::audit_search;
 use crate::seal::{self, automatic, ceremonies, init, recipients, recovery};
-use crate::sys::{self, openapi};
+use crate::sys::{self, diagnostics, openapi};
 use crate::telemetry::{self, Sources};
 use holdfast_barrier::snapshot::Restorer;
 use holdfast_contract::{
-    Client, Effect, Fields, Guard, Matched, NodeAction, Refusal, Reply, Run, route_call,
+    Client, DiagnoseAction, Effect, Fields, Guard, Matched, NodeAction, Refusal, Reply, Run,
+    route_call,
 };
 
 /// The route of an action.
@@ -40,7 +41,9 @@ impl NodeRoute {
         self.matched.method.effect == Effect::Read
             && !matches!(
                 self.action,
-                NodeAction::SaveSnapshot | NodeAction::SearchAudit
+                NodeAction::SaveSnapshot
+                    | NodeAction::SearchAudit
+                    | NodeAction::Diagnose(DiagnoseAction::InFlight | DiagnoseAction::Monitor)
             )
     }
 }
@@ -125,6 +128,10 @@ impl Core {
             }
             NodeAction::SearchAudit => {
                 audit_search::search_audit(base, &self.devices, fields).await
+            }
+            NodeAction::Diagnose(action) => {
+                let (process, now_ms) = (self.process.as_deref(), barrier.environment().wall_ms());
+                diagnostics::act(process, &self.in_flight, now_ms, action, fields).await
             }
             NodeAction::OpenApi => Ok(Reply::bare(openapi::document(&base.kinds, fields))),
             NodeAction::Metrics => {

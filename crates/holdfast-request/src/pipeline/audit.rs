@@ -181,6 +181,7 @@ impl Core {
             if seen.audit.devices.contains(entry) {
                 continue;
             }
+            self.devices.admit(entry)?;
             let hasher = Hasher::new(txn.audit_key(), &entry.accessor);
             let line = self.record(trail, seen, &hasher, entry);
             let line = line.request_line(None, self.barrier().environment().wall_ms());

@@ -142,8 +142,11 @@ impl Core {
             index: None,
             rate: None,
         };
+        let now_ms = self.barrier().environment().wall_ms();
+        let listed = self.in_flight.add(&request_id, &request, now_ms);
         let result = self.run(&request, &mut state).await;
         let result = self.audit_response(state.trail, result).await;
+        drop(listed);
         self.base.metrics.observe(&Counted {
             operation: request.operation,
             kind: state.kind,

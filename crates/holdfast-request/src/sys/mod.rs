@@ -1,12 +1,16 @@
 //! The routes below `sys/`.
 
+pub(crate) mod cors;
+pub(crate) mod diagnostics;
 mod mount_settings;
 mod mounts;
 mod namespaces;
 mod node;
 pub(crate) mod openapi;
+mod plugins;
 mod remount;
 mod rotations;
+pub(crate) mod versions;
 mod visible;
 
 use crate::background;
@@ -22,6 +26,7 @@ use holdfast_types::CanonPath;
 /// Routes of actions of the node itself.
 pub(crate) static NODE_ROUTES: &[&[Route]] = &[
     node::ROUTES,
+    diagnostics::ROUTES,
     automatic::routes::ROUTES,
     ceremonies::routes::ROUTES,
     members::routes::NODE_ROUTES,
@@ -35,6 +40,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
     "Administration of the cluster: mounts, policies, leases, lockouts, seal.",
     &[
         node::ROUTES,
+        diagnostics::ROUTES,
         automatic::routes::ROUTES,
         members::routes::NODE_ROUTES,
         members::routes::ROUTES,
@@ -43,6 +49,9 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         ceremonies::routes::ROUTES,
         mounts::ROUTES,
         visible::ROUTES,
+        cors::ROUTES,
+        plugins::ROUTES,
+        versions::ROUTES,
         leases::routes::ROUTES,
         approvals::routes::ROUTES,
         events::routes::ROUTES,

@@ -5,6 +5,7 @@ use holdfast_contract::{
     Support,
 };
 use serde_json::{Map, Value as Json, json};
+use std::collections::BTreeSet;
 
 /// The OpenAPI document.
 pub(crate) fn document(kinds: &Kinds, fields: &Fields) -> Json {
@@ -25,9 +26,7 @@ pub(crate) fn document(kinds: &Kinds, fields: &Fields) -> Json {
                 "secrets",
             ),
         };
-        for table in kind.routes {
-            add(&mut paths, &mount, tag, table);
-        }
+        add(&mut paths, &mount, tag, kind.routes);
     }
     json!({
         "openapi": "3.0.2",
@@ -41,28 +40,47 @@ pub(crate) fn document(kinds: &Kinds, fields: &Fields) -> Json {
     })
 }
 
-fn add(paths: &mut Map<String, Json>, mount: &str, tag: &str, routes: &'static [Route]) {
-    for route in routes {
-        let path = format!("{mount}/{}", route.pattern.replace("*}", "}"));
-        let shown = describe(&path, tag, route);
-        // Merge routes with the same path.
-        match paths.get_mut(&path).and_then(Json::as_object_mut) {
-            Some(known) => {
-                for (key, value) in shown {
-                    known.entry(key).or_insert(value);
+fn add(paths: &mut Map<String, Json>, mount: &str, tag: &str, tables: &'static [&[Route]]) {
+    let routes = || tables.iter().copied().flatten();
+    let path = |route: &Route| format!("{mount}/{}", route.pattern.replace("*}", "}"));
+    let has_read = |route: &&Route| {
+        let mut methods = route.methods.iter();
+        methods.any(|method| method.operation == Operation::Read)
+    };
+    let readable: BTreeSet<String> = routes().filter(has_read).map(path).collect();
+    for route in routes() {
+        for method in route.methods {
+            let mut path = path(route);
+            let verb = match method.operation {
+                Operation::Read => "get",
+                Operation::List | Operation::Scan => {
+                    // A path has one `get`. Vault describes the list at the path with a slash.
+                    if readable.contains(&path) {
+                        path.push('/');
+                    }
+                    "get"
                 }
-            }
-            None => {
-                paths.insert(path, Json::Object(shown));
+                Operation::Write => "post",
+                Operation::Patch => "patch",
+                Operation::Delete => "delete",
+            };
+            let described = describe(&path, route);
+            // Routes can share a path. The first one decides, as in routing.
+            let item = paths.entry(path).or_insert_with(|| json!({}));
+            let operation = (verb.to_owned(), operation(route, tag, method.operation));
+            for (key, value) in described.into_iter().chain([operation]) {
+                if item.get(&key).is_none() {
+                    item[key] = value;
+                }
             }
         }
     }
 }
 
-fn describe(path: &str, tag: &str, route: &'static Route) -> Map<String, Json> {
+fn describe(path: &str, route: &'static Route) -> Map<String, Json> {
     let mut shown = Map::new();
     shown.insert("description".to_owned(), Json::from(route.summary));
-    let mut parameters: Vec<Json> = path
+    let parameters: Vec<Json> = path
         .split('/')
         .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
         .map(|name| {
@@ -80,20 +98,7 @@ fn describe(path: &str, tag: &str, route: &'static Route) -> Map<String, Json> {
     if matches!(route.guard, Guard::Sudo | Guard::KeyHolder) {
         shown.insert("x-vault-sudo".to_owned(), Json::Bool(true));
     }
-    shown.insert(
-        "parameters".to_owned(),
-        Json::Array(std::mem::take(&mut parameters)),
-    );
-    for method in route.methods {
-        let verb = match method.operation {
-            Operation::Read | Operation::List | Operation::Scan => "get",
-            Operation::Write => "post",
-            Operation::Patch => "patch",
-            Operation::Delete => "delete",
-        };
-        let operation = operation(route, tag, method.operation);
-        shown.entry(verb).or_insert(operation);
-    }
+    shown.insert("parameters".to_owned(), Json::Array(parameters));
     shown
 }
 

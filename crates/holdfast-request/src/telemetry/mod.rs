@@ -5,6 +5,8 @@
 //! region of this node, and some classes of secrets. They never contain a path, a token, or another
 //! name that a user has chosen.
 
+pub(crate) mod host;
+pub(crate) mod in_flight;
 pub(crate) mod inventory;
 pub(crate) mod probe;
 mod process;

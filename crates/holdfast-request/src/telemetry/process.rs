@@ -61,7 +61,7 @@ pub(super) fn measure() -> Registry {
     sheet.0
 }
 
-fn seconds(ticks: u64) -> f64 {
+pub(super) fn seconds(ticks: u64) -> f64 {
     ticks as f64 / TICKS_PER_SECOND
 }
 

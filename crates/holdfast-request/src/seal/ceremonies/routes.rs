@@ -105,6 +105,18 @@ pub(crate) static ROUTES: &[Route] = &[
     START_ROOT,
     CANCEL_ROOT,
     UPDATE_ROOT,
+    Route {
+        pattern: "generate-root",
+        ..SHOW_ROOT
+    },
+    Route {
+        pattern: "generate-root",
+        ..START_ROOT
+    },
+    Route {
+        pattern: "generate-root",
+        ..CANCEL_ROOT
+    },
     // Where OpenBao's clients look for the same.
     Route {
         pattern: "generate-root-token/attempt",

@@ -1,0 +1,178 @@
+//! Routes for troubleshooting one node: its log, configuration, machine and current requests.
+
+use crate::telemetry::host;
+use crate::telemetry::in_flight::InFlight;
+use holdfast_contract::{
+    DiagnoseAction, Field, FieldKind, Fields, Method, NodeAction, Object, Operation, Parts,
+    Refusal, Reply, Route,
+};
+use serde_json::Value as Json;
+use std::path::PathBuf;
+use tracing::Level;
+
+/// The parts of a node that belong to its process: the configuration and the log.
+pub trait Process: Send + Sync {
+    /// The configuration without its secrets, under Vault's keys.
+    fn configuration(&self) -> Object;
+
+    /// The directory of the node's data.
+    fn data_directory(&self) -> PathBuf;
+
+    /// The loggers with their levels.
+    fn levels(&self) -> Vec<(&'static str, Level)>;
+
+    /// Sets the level of a logger, or of all. Without a level, the configured one applies again.
+    fn set_level(&self, logger: Option<&str>, level: Option<Level>);
+
+    /// The lines of the log from now on, for a limited time. `None` if it has too many readers.
+    fn monitor(&self, level: Level, is_json: bool) -> Option<Parts>;
+}
+
+const fn action(operation: Operation, action: DiagnoseAction) -> Method {
+    Method::node(operation, NodeAction::Diagnose(action))
+}
+
+const LEVEL: Field = Field::new(
+    "level",
+    FieldKind::Name,
+    "`trace`, `debug`, `info`, `warn` or `error`.",
+)
+.public();
+const LOGGER: Field = Field::new("name", FieldKind::Text, "Name of the logger.")
+    .in_path()
+    .public();
+const LOGGERS: &[Method] = &[
+    action(Operation::Read, DiagnoseAction::Levels),
+    action(Operation::Write, DiagnoseAction::SetLevel),
+    action(Operation::Delete, DiagnoseAction::ResetLevel),
+];
+
+pub(crate) static ROUTES: &[Route] = &[
+    Route::new(
+        "host-info",
+        "Shows the processors, memory, data disk and operating system of this node.",
+        &[],
+        &[action(Operation::Read, DiagnoseAction::Host)],
+    ),
+    Route::new(
+        "config/state/sanitized",
+        "Shows the configuration of this node without its secrets.",
+        &[],
+        &[action(Operation::Read, DiagnoseAction::Configuration)],
+    ),
+    Route::new(
+        "in-flight-req",
+        "Lists the requests that this node is processing, with the first three segments of their paths.",
+        &[],
+        &[action(Operation::Read, DiagnoseAction::InFlight)],
+    ),
+    Route::new(
+        "loggers",
+        "Shows, sets and resets all log levels of this node. A restart or SIGHUP resets them too.",
+        &[LEVEL],
+        LOGGERS,
+    ),
+    Route::new(
+        "loggers/{name}",
+        "Shows, sets and resets the level of one logger of this node.",
+        &[LOGGER, LEVEL],
+        LOGGERS,
+    ),
+    Route::new(
+        "monitor",
+        "Streams the log of this node. The stream ends after 90 seconds, and clients connect again.",
+        &[
+            Field::new(
+                "log_level",
+                FieldKind::Name,
+                "Lowest severity to send; `info` by default.",
+            )
+            .public(),
+            Field::new(
+                "log_format",
+                FieldKind::Name,
+                "`standard` (default) or `json`.",
+            )
+            .public(),
+        ],
+        &[action(Operation::Read, DiagnoseAction::Monitor)],
+    ),
+];
+
+/// Runs an action. The caller has checked the route's guard.
+pub(crate) async fn act(
+    process: Option<&dyn Process>,
+    in_flight: &InFlight,
+    now_ms: u64,
+    action: DiagnoseAction,
+    fields: &Fields,
+) -> Result<Reply, Refusal> {
+    // Nodes in tests and in the simulator share a process.
+    let process = process.ok_or(Refusal::Unsupported);
+    let logger = fields.text("name");
+    match action {
+        DiagnoseAction::InFlight => Ok(Reply::bare(in_flight.shown())),
+        DiagnoseAction::Host => {
+            let directory = process?.data_directory();
+            let shown = tokio::task::spawn_blocking(move || host::shown(&directory, now_ms)).await;
+            Ok(Reply::json(shown.map_err(|_| Refusal::Internal("host"))?))
+        }
+        DiagnoseAction::Configuration => Ok(Reply::data(process?.configuration())),
+        DiagnoseAction::Levels => Ok(Reply::data(levels(process?, logger))),
+        DiagnoseAction::SetLevel => {
+            let level = level(fields, "level")?;
+            let level = level.ok_or_else(|| Refusal::field("level", "level is required"))?;
+            set_level(process?, logger, Some(level))
+        }
+        DiagnoseAction::ResetLevel => set_level(process?, logger, None),
+        DiagnoseAction::Monitor => monitor(process?, fields),
+    }
+}
+
+fn level(fields: &Fields, name: &str) -> Result<Option<Level>, Refusal> {
+    Ok(Some(match fields.text(name).unwrap_or_default() {
+        "" => return Ok(None),
+        "trace" => Level::TRACE,
+        "debug" => Level::DEBUG,
+        "info" | "notice" => Level::INFO,
+        "warn" | "warning" => Level::WARN,
+        "error" | "err" => Level::ERROR,
+        _ => {
+            let text = "unknown log level; must be trace, debug, info, warn or error";
+            return Err(Refusal::field(name, text));
+        }
+    }))
+}
+
+fn levels(process: &dyn Process, logger: Option<&str>) -> Object {
+    let all = process.levels().into_iter();
+    all.filter(|(name, _)| logger.is_none_or(|wanted| wanted == *name))
+        .map(|(name, level)| (name.to_owned(), Json::from(level.as_str().to_lowercase())))
+        .collect()
+}
+
+fn set_level(
+    process: &dyn Process,
+    logger: Option<&str>,
+    level: Option<Level>,
+) -> Result<Reply, Refusal> {
+    if levels(process, logger).is_empty() {
+        let text = "logger not found; sys/loggers lists them";
+        return Err(Refusal::field("name", text));
+    }
+    process.set_level(logger, level);
+    Ok(Reply::none())
+}
+
+fn monitor(process: &dyn Process, fields: &Fields) -> Result<Reply, Refusal> {
+    let level = level(fields, "log_level")?.unwrap_or(Level::INFO);
+    let is_json = match fields.text("log_format").unwrap_or_default() {
+        "" | "standard" => false,
+        "json" => true,
+        _ => return Err(Refusal::field("log_format", "must be standard or json")),
+    };
+    let lines = process.monitor(level, is_json).ok_or_else(|| {
+        Refusal::Unavailable("too many clients monitor the log of this node".to_owned())
+    })?;
+    Ok(Reply::parts("text/plain; charset=utf-8", lines))
+}

@@ -1,0 +1,96 @@
+//! What tools ask to learn which server they talk to: its versions and its optional features.
+
+use crate::base::Base;
+use crate::cluster::status::api_version;
+use holdfast_barrier::{Name, Stored};
+use holdfast_contract::{Call, Context, Guard, Method, Object, Refusal, Reply, Route};
+use holdfast_types::{Class, NamespaceId, rfc3339};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+/// Maximum number of versions in `sys/version-history`. Older ones are forgotten.
+const VERSIONS_MAX: usize = 1_000;
+/// The cluster's format from which the history is stored.
+const FORMAT: u32 = 4;
+
+pub(crate) static ROUTES: &[Route] = &[
+    Route::new(
+        "version-history",
+        "Lists the versions that the cluster's leaders have run, oldest first.",
+        &[],
+        &[Method::list(list)],
+    ),
+    Route::new(
+        "replication/status",
+        "Shows that there is no replication between clusters.",
+        &[],
+        &[Method::read(|ctx, _| {
+            ctx.require_root_namespace()?;
+            Ok(Reply::json(json!({ "mode": "disabled" })))
+        })],
+    )
+    .guard(Guard::Open)
+    .ignores_namespace(),
+    Route::new(
+        "internal/ui/feature-flags",
+        "Shows that the web UI has no feature flags.",
+        &[],
+        &[Method::read(|ctx, _| {
+            ctx.require_root_namespace()?;
+            Ok(Reply::bare(json!({ "feature_flags": null })))
+        })],
+    )
+    .guard(Guard::Open)
+    .ignores_namespace(),
+];
+
+/// Versions of Holdfast, and when a leader first ran each, in milliseconds since the Unix epoch.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct VersionHistory(Vec<(String, u64)>);
+
+impl Stored for VersionHistory {
+    const VERSION: u8 = 1;
+}
+
+fn name() -> Name {
+    Name::new(NamespaceId::ROOT, Class::Config).with("versions")
+}
+
+/// Adds this node's version to the history, unless it is there.
+pub(crate) async fn record(base: &Base) -> Result<(), Refusal> {
+    let version = &base.info.version;
+    let step = base.commit_step(|txn| {
+        let known = txn.load::<VersionHistory>(&name())?.unwrap_or_default();
+        if txn.format()? < FORMAT || known.0.iter().any(|(known, _)| known == version) {
+            return Ok(false);
+        }
+        let mut history = VersionHistory::clone(&known);
+        history.0.push((version.clone(), txn.stamp_ms()));
+        let excess = history.0.len().saturating_sub(VERSIONS_MAX);
+        history.0.drain(..excess);
+        txn.store(&name(), &history)?;
+        Ok(true)
+    });
+    step.await.map(drop)
+}
+
+fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let history = ctx.txn.load::<VersionHistory>(&name())?;
+    // Until the leader has recorded its version, the running one is all that is known.
+    let versions = history.map_or_else(
+        || vec![(env!("CARGO_PKG_VERSION").to_owned(), ctx.stamp_ms())],
+        |history| history.0.clone(),
+    );
+    let (mut keys, mut info) = (Vec::<String>::new(), Object::new());
+    for (version, installed_ms) in versions {
+        let shown = json!({
+            "timestamp_installed": rfc3339(installed_ms),
+            "previous_version": keys.last(),
+            "build_date": "",
+        });
+        info.insert(api_version(&version), shown);
+        keys.push(api_version(&version));
+    }
+    Ok(Reply::keys(keys)?.with("key_info", info))
+}
