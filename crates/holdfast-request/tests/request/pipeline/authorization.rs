@@ -69,12 +69,14 @@ const OPEN: &[&str] = &[
     "/sys/cluster/authority",
     "/sys/cluster/join",
     "/sys/decode-token",
+    "/sys/generate-root",
     "/sys/generate-root-token/attempt",
     "/sys/generate-root-token/update",
     "/sys/generate-root/attempt",
     "/sys/generate-root/update",
     "/sys/health",
     "/sys/init",
+    "/sys/internal/ui/feature-flags",
     "/sys/internal/ui/mounts",
     "/sys/leader",
     "/sys/mfa/validate",
@@ -82,6 +84,7 @@ const OPEN: &[&str] = &[
     "/sys/rekey/init",
     "/sys/rekey/update",
     "/sys/rekey/verify",
+    "/sys/replication/status",
     "/sys/seal-status",
     "/sys/share-set",
     "/sys/unseal",
@@ -286,7 +289,7 @@ async fn tokens_see_only_mounts_with_rights() {
     let seen = cluster.node.data(&token, "sys/internal/ui/mounts").await;
     let mut names: Vec<&String> = seen["secret"].as_object().unwrap().keys().collect();
     names.sort_unstable();
-    assert_eq!(names, ["cubbyhole/", "identity/", "kv/"]);
+    assert_eq!(names, ["cubbyhole/", "identity/", "kv/", "sys/"]);
     let one = cluster
         .node
         .data(&token, "sys/internal/ui/mounts/kv/team/a")
@@ -294,7 +297,8 @@ async fn tokens_see_only_mounts_with_rights() {
     assert_eq!(one["path"], Json::from("kv/"));
     for path in ["hidden/a", "nothing/a"] {
         let path = format!("sys/internal/ui/mounts/{path}");
-        expect_denied(cluster.node.read(&token, &path).await);
+        let text = expect_refusal(cluster.node.read(&token, &path).await).to_string();
+        assert!(text.starts_with("permission denied: preflight capability check"));
     }
 }
 
@@ -394,7 +398,8 @@ async fn auth_methods_need_rights_on_sys_auth() {
             path \"sys/auth/*\" { capabilities = [\"deny\"] }",
         )
         .await;
-    for operation in [Read, Write, Delete] {
+    expect_denied(node.read(&token, "sys/mounts/auth/people").await);
+    for operation in [Write, Delete] {
         for path in ["sys/mounts/auth/people", "sys/mounts/auth"] {
             let body = json!({ "type": "userpass" });
             let refusal = expect_refusal(node.call(&token, operation, path, body).await);

@@ -147,7 +147,7 @@ async fn mount_settings_are_validated_and_returned() {
         json!({ "default_lease_ttl": "3h" }),
         json!({ "default_lease_ttl": "canary" }),
         json!({ "listing_visibility": "canary" }),
-        json!({ "options": { "version": "2" } }),
+        json!({ "options": { "version": "3" } }),
         json!({ "options": (0..1000).map(|at| (at.to_string(), Json::from("x"))).collect::<serde_json::Map<_, _>>() }),
     ] {
         let refusal = expect_refusal(tune(body).await);
