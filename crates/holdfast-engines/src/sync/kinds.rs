@@ -3,6 +3,7 @@
 use super::NAME;
 use super::connect::{self, Settings};
 use super::names::{Case, Names};
+use super::refused::{self, CLOUD, NETWORK};
 use crate::support::fields::{flag, joined, list, secret, text};
 use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::{Field, Refusal};
@@ -134,10 +135,13 @@ const KUBERNETES: [Field; 4] = [
     CA_CERT,
 ];
 
-pub(super) static AWS_FIELDS: &[Field] = joined![AWS, OPTIONS, [NAME]];
-pub(super) static AZURE_FIELDS: &[Field] = joined![AZURE, OPTIONS, [NAME]];
-pub(super) static GOOGLE_FIELDS: &[Field] = joined![GOOGLE, OPTIONS, [NAME]];
-pub(super) static GITHUB_FIELDS: &[Field] = joined![GITHUB, OPTIONS, [NAME]];
+pub(super) static AWS_FIELDS: &[Field] =
+    joined![AWS, OPTIONS, [NAME], NETWORK, CLOUD, refused::AWS];
+pub(super) static AZURE_FIELDS: &[Field] = joined![AZURE, OPTIONS, [NAME], NETWORK, CLOUD];
+pub(super) static GOOGLE_FIELDS: &[Field] =
+    joined![GOOGLE, OPTIONS, [NAME], NETWORK, CLOUD, refused::GOOGLE];
+pub(super) static GITHUB_FIELDS: &[Field] =
+    joined![GITHUB, OPTIONS, [NAME], NETWORK, refused::GITHUB];
 pub(super) static GITLAB_FIELDS: &[Field] = joined![GITLAB, OPTIONS, [NAME]];
 pub(super) static KUBERNETES_FIELDS: &[Field] = joined![KUBERNETES, OPTIONS, [NAME]];
 

@@ -24,6 +24,7 @@ mod copy;
 mod destination;
 mod kinds;
 mod names;
+mod refused;
 mod source;
 
 pub use association::ROUTES as ASSOCIATIONS;

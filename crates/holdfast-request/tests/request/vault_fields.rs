@@ -83,6 +83,18 @@ async fn inert_and_refused_fields_have_a_reason_and_a_default_of_their_kind() {
 }
 
 #[tokio::test]
+async fn sync_destination_refuses_restrictions_that_it_would_not_enforce() {
+    let cluster = TestCluster::open().await;
+    let body = json!({ "region": "eu-west-1", "allowed_ports": [443] });
+    let answer = cluster
+        .node
+        .write(&cluster.root, "sys/sync/destinations/aws-sm/a", body)
+        .await;
+    let refusal = crate::fixture::expect_refusal(answer).to_string();
+    assert!(refusal.contains("allowed_ports"), "{refusal}");
+}
+
+#[tokio::test]
 async fn openapi_document_shows_the_support_of_fields() {
     let cluster = TestCluster::open().await;
     let path = "sys/internal/specs/openapi?generic_mount_paths=true";
