@@ -15,7 +15,7 @@ pub(crate) const CLUSTER_ACTION_TIME: Duration = Duration::from_secs(10);
 
 /// The version of the implemented Vault API. Clients parse it as a semantic version, and take `+ent` for Vault
 /// Enterprise.
-const API_VERSION: &str = "1.19.0";
+const API_VERSION: &str = "2.0.1";
 
 pub(crate) fn health(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
     let seal = base.barrier.seal_status().map_err(|why| base.fault(&why))?;

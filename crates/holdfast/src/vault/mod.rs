@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 /// The version of Vault that `sys/health` reports.
-const API_VERSION: &str = "1.19.0";
+const API_VERSION: &str = "2.0.1";
 
 /// The name by which the program was called: `vault`, `bao`, or else `holdfast`.
 pub(crate) fn program() -> &'static str {
