@@ -24,8 +24,10 @@ impl Side {
             let (path, body) = (self.expand(&step.path), self.expand(&step.body));
             let body = (!body.is_empty()).then(|| serde_json::from_str(&body).expect(&body));
             let response = self.root.send(&step.method, &path, body).await;
-            let (is_setup, text) = (step.route.is_empty(), &response.text);
-            assert!(!is_setup || response.status.is_success(), "{path}: {text}");
+            // The first setup has nothing to delete.
+            let may_fail = !step.route.is_empty() || step.method == "DELETE";
+            let text = &response.text;
+            assert!(may_fail || response.status.is_success(), "{path}: {text}");
             for (name, pointer) in &step.keep {
                 let value = response.body.pointer(pointer).and_then(Value::as_str);
                 self.variables

@@ -1,125 +1,17 @@
 //! Tests of LDAP with OpenLDAP's server.
 
-use crate::database_servers::certificates;
+use crate::database_servers::Directory;
 use crate::fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
 use holdfast_contract::{Refusal, Reply};
 use serde_json::{Value as Json, json};
-use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-use tempfile::TempDir;
 
-const SLAPD: &str = "/usr/sbin/slapd";
-
-const ENTRIES: &str = "\
-dn: dc=example\nobjectClass: domain\ndc: example\n
-dn: cn=search,dc=example\nobjectClass: person\ncn: search\nsn: s\nuserPassword: canary-search\n
-dn: cn=manager,dc=example\nobjectClass: person\ncn: manager\nsn: m\nuserPassword: canary-manager\n
-dn: ou=people,dc=example\nobjectClass: organizationalUnit\nou: people\n
-dn: ou=groups,dc=example\nobjectClass: organizationalUnit\nou: groups\n
-dn: uid=alice,ou=people,dc=example\nobjectClass: inetOrgPerson\nobjectClass: tokens\nuid: alice\ncn: Alice\nsn: A\nuserPassword: correct\ntokenGroups:: AQUAAAD/\n
-dn: uid=lee\\2C bo,ou=people,dc=example\nobjectClass: inetOrgPerson\nuid: lee, bo\ncn: Bo\nsn: L\nuserPassword: correct\n
-dn: cn=ann@corp,ou=people,dc=example\nobjectClass: person\nobjectClass: tokens\ncn: ann@corp\nsn: A\nuserPassword: correct\nsAMAccountName: cn=ann\n
-dn: cn=Ops,ou=groups,dc=example\nobjectClass: groupOfNames\ncn: Ops\nmember: uid=alice,ou=people,dc=example\n
-dn: cn=Nested,ou=groups,dc=example\nobjectClass: groupOfNames\nobjectClass: tokens\ncn: Nested\nmember: cn=Ops,ou=groups,dc=example\nobjectSid:: AQUAAAD/\n
-dn: cn=Other,ou=groups,dc=example\nobjectClass: groupOfNames\ncn: Other\nmember: cn=search,dc=example\n";
-
-/// A directory. It ends with this value.
-pub(crate) struct Directory {
-    process: Child,
-    pub(crate) url: String,
-    pub(crate) ca: String,
-    _files: TempDir,
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _already_gone = self.process.kill();
-        let _status = self.process.wait();
-    }
-}
-
-impl Directory {
-    /// `None` if OpenLDAP is not installed. The test is then skipped, but not in CI.
-    pub(crate) fn start() -> Option<Self> {
-        if !holdfast_skip::are_installed(&[SLAPD]) {
-            return None;
-        }
-        let files = tempfile::tempdir().unwrap();
-        let dir = files.path().display().to_string();
-        let ca = certificates(files.path());
-        let configuration = format!(
-            "include /etc/ldap/schema/core.schema\n\
-             include /etc/ldap/schema/cosine.schema\n\
-             include /etc/ldap/schema/inetorgperson.schema\n\
-             attributetype ( 1.3.6.1.4.1.99999.1 NAME 'tokenGroups' EQUALITY octetStringMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.40 )\n\
-             attributetype ( 1.3.6.1.4.1.99999.2 NAME 'objectSid' EQUALITY octetStringMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.40 )\n\
-             attributetype ( 1.3.6.1.4.1.99999.4 NAME 'sAMAccountName' SUP name )\n\
-             objectclass ( 1.3.6.1.4.1.99999.3 NAME 'tokens' SUP top AUXILIARY MAY ( tokenGroups $ objectSid $ sAMAccountName ) )\n\
-             modulepath /usr/lib/ldap\nmoduleload back_mdb\n\
-             pidfile {dir}/pid\n\
-             TLSCACertificateFile {dir}/ca.pem\n\
-             TLSCertificateFile {dir}/server.pem\n\
-             TLSCertificateKeyFile {dir}/server.key\n\
-             database mdb\n\
-             suffix dc=example\n\
-             directory {dir}\n\
-             access to attrs=userPassword by dn.exact=cn=manager,dc=example write by anonymous auth by * none\n\
-             access to * by dn.exact=cn=manager,dc=example write by dn.exact=cn=search,dc=example read by self read by * none\n"
-        );
-        std::fs::write(files.path().join("slapd.conf"), configuration).unwrap();
-        std::fs::write(files.path().join("entries"), ENTRIES).unwrap();
-        let added = Command::new(SLAPD)
-            .args([
-                "-T",
-                "add",
-                "-f",
-                &format!("{dir}/slapd.conf"),
-                "-l",
-                &format!("{dir}/entries"),
-            ])
-            .output()
-            .unwrap();
-        assert!(
-            added.status.success(),
-            "{}",
-            String::from_utf8_lossy(&added.stderr)
-        );
-        let port = TcpListener::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap()
-            .port();
-        let url = format!("ldap://localhost:{port}");
-        let process = Command::new(SLAPD)
-            .args(["-f", &format!("{dir}/slapd.conf"), "-h", &url, "-d", "0"])
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let started = Instant::now();
-        while TcpStream::connect(("localhost", port)).is_err() {
-            assert!(
-                started.elapsed() < Duration::from_secs(20),
-                "slapd does not answer"
-            );
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        Some(Self {
-            process,
-            url,
-            ca,
-            _files: files,
-        })
-    }
-
-    /// Settings with an account for searches, over TLS.
-    fn settings(&self) -> Json {
-        json!({
-            "url": format!("ldap://localhost:1,{}", self.url), "starttls": true, "certificate": self.ca,
-            "binddn": "cn=search,dc=example", "bindpass": "canary-search",
-            "userdn": "ou=people,dc=example", "userattr": "uid", "groupdn": "ou=groups,dc=example",
-        })
-    }
+/// Settings with an account for searches, over TLS.
+fn searching(directory: &Directory) -> Json {
+    json!({
+        "url": format!("ldap://localhost:1,{}", directory.url), "starttls": true, "certificate": directory.ca,
+        "binddn": "cn=search,dc=example", "bindpass": "canary-search",
+        "userdn": "ou=people,dc=example", "userattr": "uid", "groupdn": "ou=groups,dc=example",
+    })
 }
 
 async fn open(settings: Json) -> TestCluster {
@@ -146,7 +38,7 @@ async fn login_returns_policies_of_directorys_groups() {
     let Some(directory) = Directory::start() else {
         return;
     };
-    let cluster = open(directory.settings()).await;
+    let cluster = open(searching(&directory)).await;
     let root = &cluster.root;
     let own = json!({ "policies": "own", "groups": "extra" });
     cluster.node.post(root, "auth/ldap/users/alice", own).await;
@@ -200,7 +92,7 @@ async fn all_wrong_credentials_get_the_same_answer() {
     let Some(directory) = Directory::start() else {
         return;
     };
-    let account = directory.settings();
+    let account = searching(&directory);
     let mut direct = account.clone();
     direct["binddn"] = json!("");
     for settings in [account, direct] {
@@ -237,7 +129,7 @@ async fn renewal_requires_user_and_same_policies() {
     let Some(directory) = Directory::start() else {
         return;
     };
-    let cluster = open(directory.settings()).await;
+    let cluster = open(searching(&directory)).await;
     let token = expect_ok(login(&cluster, "alice", "correct").await)
         .auth
         .unwrap()
@@ -282,7 +174,7 @@ async fn untrusted_directory_gets_no_password() {
     let Some(directory) = Directory::start() else {
         return;
     };
-    let mut settings = directory.settings();
+    let mut settings = searching(&directory);
     settings["certificate"] = json!(certificates(tempfile::tempdir().unwrap().path()));
     let cluster = open(settings).await;
     let refusal = expect_refusal(login(&cluster, "alice", "correct").await);
@@ -327,7 +219,7 @@ async fn case_sensitive_names_match_only_their_own_spelling() {
     let Some(directory) = Directory::start() else {
         return;
     };
-    let mut settings = directory.settings();
+    let mut settings = searching(&directory);
     settings["case_sensitive_names"] = json!(true);
     let cluster = open(settings).await;
     for (path, policy) in [("groups/Ops", "exact"), ("users/Alice", "own")] {
@@ -368,7 +260,7 @@ async fn rotate_root_replaces_the_password_or_keeps_one_that_works() {
         return;
     };
     let (config, rotate) = ("auth/ldap/config", "auth/ldap/config/rotate-root");
-    let cluster = open(directory.settings()).await;
+    let cluster = open(searching(&directory)).await;
     // This account may not change its password.
     assert_eq!(cluster.post(rotate, json!({})).await.status, Some(502));
     expect_ok(login(&cluster, "alice", "correct").await);

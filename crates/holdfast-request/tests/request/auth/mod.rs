@@ -11,7 +11,7 @@ mod identity_parity;
 mod identity_tokens;
 mod jwt;
 mod kubernetes;
-pub(crate) mod ldap;
+mod ldap;
 mod mfa;
 mod read_back;
 mod tokens;

@@ -1,6 +1,6 @@
 //! Tests of the secrets engine for LDAP with OpenLDAP's server.
 
-use crate::auth::ldap::Directory;
+use crate::database_servers::Directory;
 use crate::features::leases::{MINUTE_MS, hours_pass};
 use crate::fixture::{Delete, List, Read, TestCluster, Write, expect_ok, expect_refusal};
 use crate::sys::snapshots::Saved;
