@@ -9,14 +9,13 @@ use super::signing::SigningKey;
 use super::x509::{Signed, der, encoded, not_after_s, own_key_id};
 use crate::support::storage::Singleton;
 use der::{Decode, Encode};
-use holdfast_barrier::Stored;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{Context, Refusal};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use x509_cert::Certificate;
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints, KeyUsage};
-use x509_cert::name::Name;
 
 /// Maximum number of issuers, and of keys, per PKI mount. All of them fit in one record.
 const ISSUERS_MAX: usize = 64;
@@ -33,7 +32,12 @@ const _: () = assert!(
 pub(super) const ISSUE: &str = "issuing-certificates";
 pub(super) const SIGN_CRL: &str = "crl-signing";
 pub(super) const SIGN_OCSP: &str = "ocsp-signing";
-const READ: &str = "read-only";
+pub(super) const READ: &str = "read-only";
+/// The `leaf_not_after_behavior` that also applies to intermediate CAs and ACME.
+pub(super) const ALWAYS_ERR: &str = "always_enforce_err";
+/// Vault's texts, which clients match.
+pub(super) const UNKNOWN_ISSUER: &str = "unable to find PKI issuer for reference";
+pub(super) const NO_DEFAULT_ISSUER: &str = "no default issuer currently configured";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Authority {
@@ -44,10 +48,16 @@ pub(super) struct Authority {
     pub(super) default_key: String,
     /// New issuers become the default.
     pub(super) follow_latest: bool,
+    /// Ids of the issuers with `disable_name_constraint_checks`. [`IssuerSettings`] cannot grow.
+    pub(super) unconstrained: Vec<String>,
 }
 
 impl Stored for Authority {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["unconstrained"],
+    }];
 }
 
 const AUTHORITY: Singleton<Authority> = Singleton::new("authority");
@@ -71,7 +81,7 @@ pub(super) struct Issuer {
     pub(super) key: String,
     /// The certificate in DER.
     pub(super) certificate: Vec<u8>,
-    /// Ids of the issuers up to the root, beginning with this one.
+    /// Ids of the issuers up to the roots, with cross-signed ones, beginning with this one.
     pub(super) chain: Vec<String>,
     /// Milliseconds since the Unix epoch; 0 if it was not revoked.
     pub(super) revoked_ms: u64,
@@ -121,8 +131,10 @@ impl IssuerSettings {
     }
 
     pub(super) fn check(&self) -> Result<(), Refusal> {
-        if !["err", "truncate", "permit"].contains(&self.leaf_not_after_behavior.as_str()) {
-            let text = "must be err, truncate or permit";
+        if !["err", ALWAYS_ERR, "truncate", "permit"]
+            .contains(&self.leaf_not_after_behavior.as_str())
+        {
+            let text = "must be err, truncate or permit, or always_enforce_err";
             return Err(Refusal::field("leaf_not_after_behavior", text));
         }
         let known = [READ, ISSUE, SIGN_CRL, SIGN_OCSP];
@@ -157,7 +169,8 @@ impl Issuer {
     }
 
     pub(super) fn may(&self, usage: &str) -> bool {
-        self.settings.usage.iter().any(|known| known == usage)
+        let is_revoked = self.revoked_ms > 0 && usage == ISSUE;
+        !is_revoked && self.settings.usage.iter().any(|known| known == usage)
     }
 }
 
@@ -259,6 +272,10 @@ impl Authority {
             self.default_key.clone_from(&id);
         }
         self.connect()?;
+        let completed = self.issuers.iter().find(|issuer| issuer.key == id);
+        if let Some(issuer) = completed.filter(|_| self.default_issuer.is_empty()) {
+            self.default_issuer.clone_from(&issuer.id);
+        }
         Ok((id, true))
     }
 
@@ -280,7 +297,7 @@ impl Authority {
     pub(super) fn choose_default(&mut self, added: &[String]) {
         let with_key = |id: &&String| self.issuer(id).is_some_and(|issuer| !issuer.key.is_empty());
         let mut usable = added.iter().filter(with_key);
-        let first = usable.next().or_else(|| added.first()).cloned();
+        let first = usable.next().cloned();
         let single = usable.next().is_none();
         if let Some(id) = first
             && (self.default_issuer.is_empty() || self.follow_latest && single)
@@ -299,17 +316,20 @@ impl Authority {
             .iter()
             .map(|issuer| issuer.id.clone())
             .collect();
-        for at in 0..parsed.len() {
-            let public = der(parsed[at].tbs_certificate().subject_public_key_info())?;
+        self.unconstrained.retain(|id| ids.contains(id));
+        let parents: Vec<Vec<usize>> = (0..parsed.len())
+            .map(|at| parents(&parsed, &self.issuers, at))
+            .collect();
+        for (at, certificate) in parsed.iter().enumerate() {
+            let public = der(certificate.tbs_certificate().subject_public_key_info())?;
             let key = self.keys.iter().find(|key| key.public == public);
             let key = key.map(|key| key.id.clone()).unwrap_or_default();
             let manual = &self.issuers[at].settings.manual_chain;
             let chain = if manual.is_empty() {
-                let mut chain = vec![at];
-                while let Some(parent) = parent(&parsed, &self.issuers, &chain) {
-                    chain.push(parent);
-                }
-                chain.into_iter().map(|at| ids[at].clone()).collect()
+                ancestry(&parents, at)
+                    .into_iter()
+                    .map(|at| ids[at].clone())
+                    .collect()
             } else {
                 manual.clone()
             };
@@ -332,23 +352,49 @@ fn check_name(field: &str, name: &str, taken: bool) -> Result<(), Refusal> {
         let text = "must have at most 128 letters, digits, `_`, `-` and `.`, and not be `default`";
         Err(Refusal::field(field, text))
     } else if taken {
-        Err(Refusal::field(field, "is already used"))
+        let what = format!(
+            "is already used ({} already in use)",
+            field.replace('_', " ")
+        );
+        Err(Refusal::field(field, &what))
     } else {
         Ok(())
     }
 }
 
-/// The issuer of the last certificate in a chain, unless that is a root or the issuer is not here.
-fn parent(parsed: &[Certificate], issuers: &[Issuer], chain: &[usize]) -> Option<usize> {
-    let last = *chain.last()?;
-    let signed = Signed::parse(&issuers[last].certificate)?;
-    let child = &parsed[last];
-    if is_issued_by(child, &signed, child) {
-        return None;
+/// The issuers with the name and key that signed a certificate. A reissued or cross-signed CA has
+/// several.
+fn parents(parsed: &[Certificate], issuers: &[Issuer], child: usize) -> Vec<usize> {
+    let signed = Signed::parse(&issuers[child].certificate);
+    let found = signed.and_then(|signed| {
+        parsed
+            .iter()
+            .find(|other| is_issued_by(&parsed[child], &signed, other))
+    });
+    let Some(parent) = found.map(Certificate::tbs_certificate) else {
+        return Vec::new();
+    };
+    let is_same = |at: &usize| {
+        let other = parsed[*at].tbs_certificate();
+        other.subject() == parent.subject()
+            && other.subject_public_key_info() == parent.subject_public_key_info()
+    };
+    (0..parsed.len()).filter(is_same).collect()
+}
+
+/// An issuer and all above it, nearest first.
+fn ancestry(parents: &[Vec<usize>], first: usize) -> Vec<usize> {
+    let mut chain = vec![first];
+    let mut next = 0;
+    while let Some(&child) = chain.get(next) {
+        for parent in &parents[child] {
+            if !chain.contains(parent) {
+                chain.push(*parent);
+            }
+        }
+        next += 1;
     }
-    (0..parsed.len())
-        .filter(|at| !chain.contains(at))
-        .find(|at| is_issued_by(child, &signed, &parsed[*at]))
+    chain
 }
 
 /// Whether a certificate has this issuer's name and signature.
@@ -414,10 +460,19 @@ impl Ca {
         usage: &str,
     ) -> Result<Self, Refusal> {
         let authority = load(ctx)?;
-        let unknown =
-            || Refusal::Invalid("the issuer does not exist; create or import one".to_owned());
+        let unknown = || {
+            let is_default = matches!(reference, "" | "default");
+            let cause = if is_default {
+                NO_DEFAULT_ISSUER
+            } else {
+                UNKNOWN_ISSUER
+            };
+            Refusal::Invalid(format!(
+                "the issuer does not exist; create or import one ({cause})"
+            ))
+        };
         let issuer = authority.issuer(reference).ok_or_else(unknown)?.clone();
-        if !issuer.may(usage) || issuer.revoked_ms > 0 && usage == ISSUE {
+        if !issuer.may(usage) {
             let text = format!("the issuer may not be used for {usage}");
             return Err(Refusal::Invalid(text));
         }
@@ -430,10 +485,6 @@ impl Ca {
             issuer,
             key,
         })
-    }
-
-    pub(super) fn subject(&self) -> &Name {
-        self.certificate.tbs_certificate().subject()
     }
 
     pub(super) fn not_after_s(&self) -> u64 {

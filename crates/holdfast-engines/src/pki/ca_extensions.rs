@@ -31,7 +31,7 @@ pub(super) fn ca_extensions(
         path_len_constraint: path_length(fields, above)?,
     };
     let mut usages = key_usages(fields, warnings)?;
-    let mut constraints = Vec::from_iter(name_constraints(fields)?);
+    let mut constraints = Vec::from_iter(name_constraints(fields, warnings)?);
     if let Some(csr) = csr {
         usages |= csr.key_usage()?.unwrap_or_default();
         for requested in &csr.extensions {
@@ -69,8 +69,12 @@ fn path_length(fields: &Fields, above: Option<u8>) -> Result<Option<u8>, Refusal
         .integer("max_path_length")
         .filter(|length| *length != -1);
     let given = given.map(u8::try_from).transpose().map_err(|_| wrong())?;
+    let last = || {
+        let what = "the signing certificate has a max path length of zero, and cannot issue further CA certificates";
+        Refusal::field("max_path_length", what)
+    };
     let limit = above
-        .map(|above| above.checked_sub(1).ok_or_else(wrong))
+        .map(|above| above.checked_sub(1).ok_or_else(last))
         .transpose()?;
     match (given, limit) {
         (Some(given), Some(limit)) if given > limit => Err(wrong()),
@@ -82,9 +86,6 @@ fn key_usages(fields: &Fields, warnings: &mut Vec<String>) -> Result<FlagSet<Key
     let required = KeyUsages::KeyCertSign | KeyUsages::CRLSign;
     let possible = required | KeyUsages::DigitalSignature;
     let wanted = any_key_usages(texts(fields, "key_usage")?)?;
-    if wanted.is_empty() {
-        return Ok(possible);
-    }
     if !possible.contains(wanted) {
         let text = "key_usage: a CA gets only CertSign, CRLSign and DigitalSignature; the others were left out";
         warnings.push(text.to_owned());

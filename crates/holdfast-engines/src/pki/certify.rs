@@ -1,15 +1,18 @@
 //! Signs certificates for issuers, stores them and shows them in responses.
 
-use super::authority::Ca;
+use super::authority::{ALWAYS_ERR, Ca};
 use super::config::{self, address_extensions};
+use super::constraints;
 use super::csr::require_leaf;
 use super::keys::{Format, Output, kind_of};
 use super::names::Names;
+use super::policies::policies_extension;
 use super::request_ms;
 use super::role::Role;
-use super::subject::{key_usages, oids, role_usages};
+use super::subject::{key_usages, role_usages};
 use super::x509::{
-    LAST_S, RsaOptions, Signer, Template, encoded, extension, key_id, own_key_id, serial_text,
+    LAST_S, RsaOptions, Signer, Template, authority_key_id, encoded, extension, hex_text, key_id,
+    own_key_id, raw_name, raw_subject, serial_text,
 };
 use crate::support::storage::Collection;
 use der::Decode;
@@ -23,11 +26,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use x509_cert::SubjectPublicKeyInfo;
 use x509_cert::ext::Extension;
-use x509_cert::ext::pkix::certpolicy::PolicyInformation;
-use x509_cert::ext::pkix::{
-    AuthorityKeyIdentifier, BasicConstraints, CertificatePolicies, ExtendedKeyUsage, KeyUsage,
-    SubjectKeyIdentifier,
-};
+use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectKeyIdentifier};
 use x509_cert::name::Name;
 use x509_cert::serial_number::SerialNumber;
 
@@ -85,6 +84,13 @@ impl Validity {
         fields: &Fields,
         role: &Role,
     ) -> Result<Self, Refusal> {
+        let has_end = fields
+            .text("not_after")
+            .is_some_and(|text| !text.is_empty());
+        if fields.seconds("ttl").unwrap_or(0) > 0 && (has_end || !role.not_after.is_empty()) {
+            let text = "Either ttl or not_after should be provided. Both should not be provided in the same request; the role's not_after counts too";
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
         let now_s = request_ms(ctx) / 1000;
         let mount_max_s = ctx.mount.max_ttl_s();
         let max_s = if role.max_ttl == 0 {
@@ -102,14 +108,18 @@ impl Validity {
         let mut warning = None;
         let not_after_s = if let Some(text) = fixed {
             let end_s = moment("not_after", text)?;
-            if end_s > now_s + max_s {
-                let text = format!("is later than the maximum of {max_s} seconds from now");
-                return Err(Refusal::field("not_after", &text));
-            }
-            if role.not_after.is_empty() {
-                end_s
+            let role_end_s = match role.not_after.as_str() {
+                "" => LAST_S,
+                text => moment("not_after", text)?,
+            };
+            // Vault lets `not_after` bypass the maximum. Here it is shortened like `ttl`.
+            if end_s.min(role_end_s) > now_s + max_s && end_s != role_end_s {
+                warning = Some(format!(
+                    "not_after was shortened to the maximum of {max_s} seconds from now"
+                ));
+                now_s + max_s
             } else {
-                end_s.min(moment("not_after", &role.not_after)?)
+                end_s.min(role_end_s)
             }
         } else if !role.not_after.is_empty() {
             moment("not_after", &role.not_after)?
@@ -141,17 +151,20 @@ impl Validity {
             "permit" => {}
             "truncate" => self.not_after_s = ca.not_after_s(),
             _ => {
-                let text = "the certificate would be valid for longer than its issuer; request a shorter ttl";
+                let text = "the certificate would be valid for longer than its issuer; request a shorter ttl (cannot satisfy request, as TTL would result in notAfter that is beyond the expiration of the CA certificate)";
                 return Err(Refusal::Invalid(text.to_owned()));
             }
         }
         Ok(())
     }
 
-    /// Ends the validity of an intermediate CA with that of its issuer, at the latest.
+    /// Ends the validity with that of the issuer at the latest, unless the issuer demands an error.
     pub(super) fn truncate(&mut self, ca: &Ca) -> Result<(), Refusal> {
         if self.not_after_s <= ca.not_after_s() {
             return Ok(());
+        }
+        if ca.issuer.settings.leaf_not_after_behavior == ALWAYS_ERR {
+            return self.within(ca);
         }
         if ca.not_after_s() <= self.not_before_s {
             return Err(Refusal::Invalid(
@@ -180,15 +193,7 @@ pub(super) fn role_extensions(role: &Role, names: &Names) -> Result<Vec<Extensio
     if let Some(names) = names.extension()? {
         extensions.push(extension(false, &names)?);
     }
-    let policies = oids("policy_identifiers", &role.policy_identifiers)?;
-    if !policies.is_empty() {
-        let policy = |policy_identifier| PolicyInformation {
-            policy_identifier,
-            policy_qualifiers: None,
-        };
-        let policies = CertificatePolicies(policies.into_iter().map(policy).collect());
-        extensions.push(extension(false, &policies)?);
-    }
+    extensions.extend(policies_extension(&role.policy_identifiers)?);
     Ok(extensions)
 }
 
@@ -214,7 +219,7 @@ pub(super) fn certify(
     };
     let template = Template {
         serial: new_serial(ctx)?,
-        subject: content.subject,
+        subject: raw_name(&content.subject)?,
         public_key: content.public_key,
         not_before_s: validity.not_before_s,
         not_after_s: validity.not_after_s,
@@ -242,12 +247,11 @@ pub(super) fn sign_template(
     if !template.extensions.iter().any(known) {
         template.extensions.push(extension(false, &subject_id)?);
     }
-    let issuer_id = AuthorityKeyIdentifier {
-        key_identifier: Some(octets(own_key_id(&ca.certificate))?),
-        ..AuthorityKeyIdentifier::default()
-    };
-    template.extensions.push(extension(false, &issuer_id)?);
-    if template.subject.is_empty() {
+    template
+        .extensions
+        .push(authority_key_id(own_key_id(&ca.certificate))?);
+    constraints::check(ctx, ca, &template.extensions)?;
+    if template.subject.value().is_empty() {
         // RFC 5280, section 4.2.1.6: the names are then critical.
         let names = x509_cert::ext::pkix::ID_CE_SUBJECT_ALT_NAME;
         for extension in &mut template.extensions {
@@ -256,10 +260,11 @@ pub(super) fn sign_template(
     }
     template
         .extensions
-        .extend(address_extensions(&config, &ca.issuer)?);
+        .extend(address_extensions(&config, Some(&ca.issuer))?);
     let serial = serial_text(template.serial.as_bytes());
     let not_after_s = template.not_after_s;
-    let der = Signer::new(&ca.key, rsa)?.certify(ctx, template, ca.subject())?;
+    let issuer = raw_subject(&ca.issuer.certificate)?;
+    let der = Signer::new(&ca.key, rsa)?.certify(ctx, template, &issuer)?;
     Ok(Issued {
         der,
         serial,
@@ -304,22 +309,16 @@ pub(super) fn shown(
         .authority
         .chain(&ca.issuer)
         .map(|issuer| issuer.certificate.as_slice());
-    let chain: Vec<&[u8]> = chain
-        .filter(|der| !without_roots || !is_root(der))
-        .collect();
+    let mut chain: Vec<&[u8]> = chain.collect();
     let mut certificate = text(&issued.der);
     let private = key.map(|key| output.private(key)).transpose()?;
     if output.format == Format::Bundle {
         let mut parts: Vec<String> = private.iter().map(|text| text.to_string()).collect();
         parts.push(certificate);
-        parts.extend(
-            chain
-                .iter()
-                .filter(|der| !is_root(der))
-                .map(|der| text(der)),
-        );
+        parts.extend(chain.iter().map(|der| text(der)));
         certificate = parts.join("\n");
     }
+    chain.retain(|der| !without_roots || !is_root(der));
     let mut data = Object::new();
     let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
     put("certificate", certificate.into());
@@ -329,6 +328,10 @@ pub(super) fn shown(
         chain.iter().map(|der| text(der)).collect::<Vec<_>>().into(),
     );
     put("serial_number", issued.serial.as_str().into());
+    put(
+        "authority_key_id",
+        hex_text(&own_key_id(&ca.certificate)).into(),
+    );
     put("expiration", issued.not_after_s.into());
     if let (Some(private), Some(key)) = (private, key) {
         put("private_key", private.as_str().into());

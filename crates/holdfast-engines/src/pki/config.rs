@@ -61,7 +61,7 @@ const CRL_FIELDS: &[Field] = &[
     ),
     text(
         "delta_rebuild_interval",
-        "Time between delta CRLs; `15m` by default.",
+        "Time between delta CRLs; `15m` by default. Shorter times than a minute count as a minute.",
     ),
     number(
         "max_crl_entries",
@@ -199,14 +199,14 @@ impl Default for CrlConfig {
 impl CrlConfig {
     fn check(&self) -> Result<(), Refusal> {
         let durations = [
-            ("expiry", &self.expiry, 60),
+            ("expiry", &self.expiry, 10),
             ("ocsp_expiry", &self.ocsp_expiry, 0),
             (
                 "auto_rebuild_grace_period",
                 &self.auto_rebuild_grace_period,
                 0,
             ),
-            ("delta_rebuild_interval", &self.delta_rebuild_interval, 60),
+            ("delta_rebuild_interval", &self.delta_rebuild_interval, 0),
         ];
         for (name, text, least_s) in durations {
             let duration = parse_duration(text).ok();
@@ -223,6 +223,11 @@ impl CrlConfig {
             return Err(Refusal::field("enable_delta", "requires auto_rebuild"));
         }
         Ok(())
+    }
+
+    /// The time between delta lists. Vault also looks only once a minute.
+    pub(super) fn delta_interval_s(&self) -> u64 {
+        seconds(&self.delta_rebuild_interval).max(60)
     }
 
     /// How long before its end a list is replaced, in seconds.
@@ -261,13 +266,12 @@ fn write_cluster(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = (*load(ctx)?).clone();
     config.cluster = updated(&config.cluster, &call.fields)?;
     for (name, address) in [
-        ("path", &mut config.cluster.path),
-        ("aia_path", &mut config.cluster.aia_path),
+        ("path", &config.cluster.path),
+        ("aia_path", &config.cluster.aia_path),
     ] {
         if !address.is_empty() && !is_url(address) {
             return Err(Refusal::field(name, "must be a URL"));
         }
-        address.truncate(address.trim_end_matches('/').len());
     }
     CONFIG.store(ctx, &config)?;
     shown(&config.cluster)
@@ -310,7 +314,7 @@ fn is_url(text: &str) -> bool {
 const FILLED_BYTES_MAX: usize = 64 * 1024;
 
 impl Urls {
-    fn lists(&self) -> [(&'static str, &Vec<String>); 4] {
+    pub(super) fn lists(&self) -> [(&'static str, &Vec<String>); 4] {
         [
             ("issuing_certificates", &self.issuing_certificates),
             ("crl_distribution_points", &self.crl_distribution_points),
@@ -332,7 +336,7 @@ impl Urls {
         Ok(())
     }
 
-    fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.lists().iter().all(|(_, list)| list.is_empty())
     }
 
@@ -342,8 +346,11 @@ impl Urls {
         }
         let values = [
             ("{{issuer_id}}", issuer),
-            ("{{cluster_path}}", &cluster.path),
-            ("{{cluster_aia_path}}", &cluster.aia_path),
+            ("{{cluster_path}}", cluster.path.trim_end_matches('/')),
+            (
+                "{{cluster_aia_path}}",
+                cluster.aia_path.trim_end_matches('/'),
+            ),
         ];
         let mut left = FILLED_BYTES_MAX;
         for list in [
@@ -388,15 +395,25 @@ fn points(addresses: &[String]) -> Result<Vec<DistributionPoint>, Refusal> {
 }
 
 /// The extensions with addresses in a certificate from this issuer. An issuer's own addresses replace those of the mount.
+/// `None` stands for a root that is being generated, which has no id yet.
 pub(super) fn address_extensions(
     config: &Config,
-    issuer: &Issuer,
+    issuer: Option<&Issuer>,
 ) -> Result<Vec<Extension>, Refusal> {
-    let mut urls = issuer.settings.urls();
-    if urls.is_empty() {
-        urls = config.urls.clone();
+    let own = issuer
+        .map(|issuer| issuer.settings.urls())
+        .filter(|urls| !urls.is_empty());
+    let mut urls = own.unwrap_or_else(|| config.urls.clone());
+    let names_issuer = |list: &[String]| list.iter().any(|url| url.contains("{{issuer_id}}"));
+    if issuer.is_none()
+        && urls.enable_templating
+        && urls.lists().iter().any(|(_, list)| names_issuer(list))
+    {
+        let text =
+            "config/urls contains {{issuer_id}}, which a root does not have before it is signed";
+        return Err(Refusal::Invalid(text.to_owned()));
     }
-    urls.fill(&config.cluster, &issuer.id)?;
+    urls.fill(&config.cluster, issuer.map_or("", |issuer| &issuer.id))?;
     let mut extensions = Vec::new();
     let mut access = Vec::new();
     for (method, list) in [

@@ -7,15 +7,21 @@ use super::authority::{self, Authority, Issuer, SIGN_CRL, signer_id};
 use super::config::{self, CrlConfig, seconds};
 use super::request_ms;
 use super::signing::{SigningKey, module_failure};
-use super::x509::{RsaOptions, Signer, encoded, extension, own_key_id, serial_number, time};
-use der::asn1::{OctetString, Uint};
+use super::x509::{
+    RawName, Signer, authority_key_id, encoded, extension, own_key_id, raw_subject, serial_number,
+    time,
+};
+use der::Sequence;
+use der::asn1::Uint;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{Context, Refusal};
 use holdfast_types::limits::{RECORD_PLAINTEXT_BYTES_MAX, TXN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
-use x509_cert::Version;
-use x509_cert::crl::{RevokedCert, TbsCertList};
-use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BaseCrlNumber, CrlNumber};
+use x509_cert::crl::RevokedCert;
+use x509_cert::ext::Extensions;
+use x509_cert::ext::pkix::{BaseCrlNumber, CrlNumber};
+use x509_cert::time::Time;
+use x509_cert::{AlgorithmIdentifier, Version};
 use zeroize::Zeroizing;
 
 /// Maximum number of revoked certificates per CRL. A CRL is written in one transaction.
@@ -177,10 +183,8 @@ fn build(
 ) -> Result<Option<String>, Refusal> {
     let config = config::load(ctx)?;
     let now_ms = request_ms(ctx);
-    let name = kind.name(ctx, &publisher.signer);
     let complete = Kind::Complete.name(ctx, &publisher.signer);
     let base = ctx.txn.load::<Head>(&complete)?;
-    let old = ctx.txn.load::<Head>(&name)?;
     let since_ms = match (kind, &base) {
         (Kind::Delta, Some(base)) => base.built_ms.saturating_sub(DELTA_MARGIN_MS),
         (Kind::Delta, None) => return Ok(None),
@@ -208,21 +212,52 @@ fn build(
         return Ok(Some(text));
     }
     entries.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
-    // A delta list continues the numbers of both.
-    let last = [&base, &old]
-        .into_iter()
-        .flatten()
-        .map(|head| head.number)
-        .max();
+    let warning = write(ctx, kind, publisher, &entries)?;
+    if kind == Kind::Delta || warning.is_some() {
+        return Ok(warning);
+    }
+    // A verifier that follows a certificate's delta URL must find a list, also without `enable_delta`.
+    write(ctx, Kind::Delta, publisher, &[])
+}
+
+/// Signs and stores a list. Returns a warning if the issuer's hardware security module cannot sign.
+fn write(
+    ctx: &mut Context<'_>,
+    kind: Kind,
+    publisher: &Publisher<'_>,
+    entries: &[(String, Revoked)],
+) -> Result<Option<String>, Refusal> {
+    let now_ms = request_ms(ctx);
+    let name = kind.name(ctx, &publisher.signer);
+    let old = ctx.txn.load::<Head>(&name)?;
+    let mut number_of = |kind: Kind| -> Result<u64, Refusal> {
+        let name = kind.name(ctx, &publisher.signer);
+        Ok(ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.number))
+    };
+    // Both kinds share one sequence of numbers (RFC 5280, section 5.2.3).
+    let (complete, delta) = (number_of(Kind::Complete)?, number_of(Kind::Delta)?);
     let mut head = Head {
-        number: last.unwrap_or(0) + 1,
+        number: complete.max(delta) + 1,
         built_ms: now_ms,
-        next_ms: now_ms + seconds(&config.crl.expiry) * 1000,
+        next_ms: now_ms + seconds(&config::load(ctx)?.crl.expiry) * 1000,
         parts: 0,
     };
-    let base = (kind == Kind::Delta).then_some(base).flatten();
-    let base = base.map(|base| base.number);
-    let list = match sign(ctx, publisher.issuer, &head, base, &entries) {
+    let entry = |(serial, revoked): &(String, Revoked)| {
+        Ok(RevokedCert {
+            serial_number: serial_number(serial)?,
+            revocation_date: time(revoked.at_ms / 1000)?,
+            crl_entry_extensions: None,
+        })
+    };
+    let content = Content {
+        number: head.number,
+        base: (kind == Kind::Delta).then_some(complete),
+        this_update_s: head.built_ms / 1000,
+        next_update_s: head.next_ms / 1000,
+        entries: entries.iter().map(entry).collect::<Result<_, Refusal>>()?,
+        extensions: Vec::new(),
+    };
+    let list = match sign(ctx, publisher.issuer, content) {
         Ok(list) => list,
         Err(why) => {
             let why = module_failure(why)?;
@@ -249,63 +284,58 @@ fn build(
     Ok(None)
 }
 
-fn sign(
+/// What an issuer signs.
+pub(super) struct Content {
+    pub(super) number: u64,
+    /// For a delta list, the number of its complete list.
+    pub(super) base: Option<u64>,
+    pub(super) this_update_s: u64,
+    pub(super) next_update_s: u64,
+    pub(super) entries: Vec<RevokedCert>,
+    /// Those besides the issuer's key identifier and the numbers.
+    pub(super) extensions: Extensions,
+}
+
+#[derive(Sequence)]
+struct TbsCertList {
+    version: Version,
+    signature: AlgorithmIdentifier,
+    issuer: RawName,
+    this_update: Time,
+    next_update: Time,
+    entries: Option<Vec<RevokedCert>>,
+    #[asn1(context_specific = "0", tag_mode = "EXPLICIT")]
+    extensions: Extensions,
+}
+
+/// Signs a list with the issuer's `revocation_signature_algorithm`.
+pub(super) fn sign(
     ctx: &mut Context<'_>,
     issuer: &Issuer,
-    head: &Head,
-    base: Option<u64>,
-    entries: &[(String, Revoked)],
+    content: Content,
 ) -> Result<Vec<u8>, Refusal> {
     let key = SigningKey::load(ctx, &issuer.key)?;
     let key = key.ok_or(Refusal::Internal("the key of an issuer is missing"))?;
-    let signer = Signer::new(&key, rsa_options(issuer))?;
-    let certificate = issuer.parsed()?;
-    let issuer_id = AuthorityKeyIdentifier {
-        key_identifier: Some(encoded(OctetString::new(own_key_id(&certificate)))?),
-        ..AuthorityKeyIdentifier::default()
-    };
+    let signer = Signer::named(&key, &issuer.settings.revocation_signature_algorithm)?;
     let number = |number: u64| encoded(Uint::new(&number.to_be_bytes()));
     let mut extensions = vec![
-        extension(false, &issuer_id)?,
-        extension(false, &CrlNumber(number(head.number)?))?,
+        authority_key_id(own_key_id(&issuer.parsed()?))?,
+        extension(false, &CrlNumber(number(content.number)?))?,
     ];
-    if let Some(base) = base {
+    if let Some(base) = content.base {
         extensions.push(extension(true, &BaseCrlNumber(number(base)?))?);
     }
-    let entry = |(serial, revoked): &(String, Revoked)| {
-        Ok(RevokedCert {
-            serial_number: serial_number(serial)?,
-            revocation_date: time(revoked.at_ms / 1000)?,
-            crl_entry_extensions: None,
-        })
-    };
-    let entries: Result<Vec<RevokedCert>, Refusal> = entries.iter().map(entry).collect();
-    let entries = entries?;
+    extensions.extend(content.extensions);
     let list = TbsCertList {
         version: Version::V2,
         signature: signer.algorithm(),
-        issuer: certificate.tbs_certificate().subject().clone(),
-        this_update: time(head.built_ms / 1000)?,
-        next_update: Some(time(head.next_ms / 1000)?),
-        revoked_certificates: (!entries.is_empty()).then_some(entries),
-        crl_extensions: Some(extensions),
+        issuer: raw_subject(&issuer.certificate)?,
+        this_update: time(content.this_update_s)?,
+        next_update: time(content.next_update_s)?,
+        entries: Some(content.entries).filter(|entries| !entries.is_empty()),
+        extensions,
     };
     signer.sign(ctx, &list)
-}
-
-/// The setting uses the names of Go's signature algorithms, such as `SHA384-RSAPSS`.
-fn rsa_options(issuer: &Issuer) -> RsaOptions {
-    let name = issuer
-        .settings
-        .revocation_signature_algorithm
-        .to_ascii_lowercase();
-    let bits = [512, 384]
-        .into_iter()
-        .find(|bits| name.contains(&bits.to_string()));
-    RsaOptions {
-        bits: bits.unwrap_or(256),
-        pss: name.contains("pss"),
-    }
 }
 
 /// Replaces one list that ends soon, or a delta list that is due. Returns whether it did.
@@ -317,7 +347,7 @@ pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, R
         let end_ms = ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.next_ms);
         let name = Kind::Delta.name(ctx, &publisher.signer);
         let built_ms = ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.built_ms);
-        let delta_ms = built_ms + seconds(&crl.delta_rebuild_interval) * 1000;
+        let delta_ms = built_ms + crl.delta_interval_s() * 1000;
         let kind = if end_ms <= now_ms + crl.grace_s() * 1000 {
             Kind::Complete
         } else if crl.enable_delta && delta_ms <= now_ms {

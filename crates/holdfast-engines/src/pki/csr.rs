@@ -2,10 +2,10 @@
 
 use super::authority::is_ca;
 use super::subject::requested;
-use super::x509::{Signed, encoded};
+use super::x509::{RawName, Signed, encoded};
 use crate::support::input::pem_error;
 use der::Decode;
-use der::asn1::ObjectIdentifier;
+use der::asn1::{Any, ObjectIdentifier};
 use holdfast_contract::Refusal;
 use holdfast_keys::{PemBlock, PemKind, pem_blocks};
 use x509_cert::ext::Extension;
@@ -33,6 +33,7 @@ const OF_ISSUER: [&str; 9] = [
 /// A request whose signature is valid.
 pub(super) struct Csr {
     pub(super) subject: Name,
+    pub(super) raw_subject: RawName,
     pub(super) public_key: SubjectPublicKeyInfo,
     pub(super) extensions: Vec<Extension>,
 }
@@ -52,9 +53,12 @@ impl Csr {
 
     /// Reads a request. The signature proves that the client has the key.
     pub(super) fn from_der(der: &[u8]) -> Result<Self, Refusal> {
-        let csr = CertReq::from_der(der).map_err(|_| refuse("is not a valid PKCS #10 request"))?;
-        let signed = Signed::parse(der);
-        if !signed.is_some_and(|signed| signed.is_signed_by(&csr.info.public_key)) {
+        let malformed = || refuse("is not a valid PKCS #10 request");
+        let csr = CertReq::from_der(der).map_err(|_| malformed())?;
+        let signed = Signed::parse(der).ok_or_else(malformed)?;
+        let parts = signed.content.decode_as::<Vec<Any>>().ok();
+        let raw_subject = parts.and_then(|parts| parts.into_iter().nth(1));
+        if !signed.proves_possession_of(&csr.info.public_key) {
             return Err(refuse(
                 "its signature is not valid, or uses an old algorithm",
             ));
@@ -70,6 +74,7 @@ impl Csr {
         }
         Ok(Self {
             subject: csr.info.subject,
+            raw_subject: raw_subject.ok_or_else(malformed)?,
             public_key: csr.info.public_key,
             extensions,
         })
@@ -101,10 +106,9 @@ impl Csr {
         Ok(usage.map(|usage| usage.0 - of_ca))
     }
 
-    /// Whether the client asks for the certificate of a CA.
-    pub(super) fn wants_ca(&self) -> Result<bool, Refusal> {
-        let constraints: Option<BasicConstraints> = self.extension("2.5.29.19")?;
-        Ok(constraints.is_some_and(|constraints| constraints.ca))
+    /// The requested basic constraints, which say whether the client asks for a CA's certificate.
+    pub(super) fn basic_constraints(&self) -> Result<Option<BasicConstraints>, Refusal> {
+        self.extension("2.5.29.19")
     }
 
     fn extension<'a, T: Decode<'a, Error = der::Error>>(

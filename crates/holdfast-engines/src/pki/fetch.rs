@@ -1,11 +1,11 @@
 //! Certificates and revocation lists. They are public, so these routes need no token.
 
-use super::authority::{self, Authority, Issuer};
+use super::authority::{self, Authority, Issuer, NO_DEFAULT_ISSUER, UNKNOWN_ISSUER};
 use super::certify::CERTIFICATES;
 use super::crl::{self, Kind};
 use super::issue::ISSUER;
 use super::revoke::{issuer_of, revocation};
-use super::x509::{encoded, pem, serial_from};
+use super::x509::{encoded, hex_text, pem, serial_from};
 use crate::support::fields::in_path;
 use crate::support::listing::{AFTER, LIMIT, page};
 use data_encoding::BASE64;
@@ -14,8 +14,9 @@ use holdfast_contract::{
     Call, Context, Field, Guard, Handler, Method, Object, Refusal, Reply, Route,
 };
 use holdfast_types::rfc3339_sortable;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use x509_cert::Certificate;
+use x509_cert::ext::pkix::AuthorityKeyIdentifier;
 
 const SERIAL: Field = in_path(
     "serial",
@@ -112,7 +113,7 @@ pub(super) static ROUTES: &[Route] = &[
         "issuer/{issuer_ref}/pem",
         "An issuer's certificate in PEM.",
         &[ISSUER],
-        &read(ca_pem),
+        &read(issuer_pem),
     ),
     open(
         "issuer/{issuer_ref}/crl",
@@ -177,10 +178,6 @@ fn issuer<'a>(authority: &'a Authority, call: &Call) -> Result<Option<&'a Issuer
     Ok(found)
 }
 
-fn lines(texts: impl Iterator<Item = String>) -> String {
-    texts.map(|text| text + "\n").collect()
-}
-
 fn ca_der(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let authority = authority::load(ctx)?;
     Ok(match issuer(&authority, call)? {
@@ -192,8 +189,26 @@ fn ca_der(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn ca_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let authority = authority::load(ctx)?;
     Ok(match issuer(&authority, call)? {
-        Some(issuer) => Reply::text(PEM, pem("CERTIFICATE", &issuer.certificate) + "\n"),
+        Some(issuer) => Reply::text(PEM, pem("CERTIFICATE", &issuer.certificate)),
         None => Reply::none(),
+    })
+}
+
+/// Terraform notices a deleted root CA only by status 500 with Vault's text.
+fn issuer_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let authority = authority::load(ctx)?;
+    let reference = call.param("issuer_ref");
+    if let Some(issuer) = authority.issuer(reference) {
+        return Ok(Reply::text(PEM, issuer.pem()));
+    }
+    let error = if reference == "default" {
+        NO_DEFAULT_ISSUER
+    } else {
+        UNKNOWN_ISSUER
+    };
+    Ok(Reply {
+        status: Some(500),
+        ..Reply::bare(json!({ "errors": [error] }))
     })
 }
 
@@ -205,10 +220,11 @@ fn chain(authority: &Authority, issuer: &Issuer) -> Vec<String> {
         .collect()
 }
 
+/// Vault sends this PEM with the content type of DER.
 fn ca_chain(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let authority = authority::load(ctx)?;
     Ok(match issuer(&authority, call)? {
-        Some(issuer) => Reply::text(PEM, lines(chain(&authority, issuer).into_iter())),
+        Some(issuer) => Reply::text(DER, chain(&authority, issuer).join("\n")),
         None => Reply::none(),
     })
 }
@@ -217,8 +233,8 @@ fn issuer_json(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let authority = authority::load(ctx)?;
     let issuer = issuer(&authority, call)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(json!({
-        "certificate": pem("CERTIFICATE", &issuer.certificate),
-        "ca_chain": chain(&authority, issuer),
+        "certificate": issuer.pem(),
+        "ca_chain": authority.chain(issuer).map(Issuer::pem).collect::<Vec<_>>(),
         "revocation_time": issuer.revoked_ms / 1000,
         "issuer_id": issuer.id,
         "issuer_name": issuer.name,
@@ -233,27 +249,35 @@ fn list_of(ctx: &mut Context<'_>, call: &Call, kind: Kind) -> Result<Option<Vec<
     }
 }
 
-fn raw_list(list: Option<Vec<u8>>, as_pem: bool) -> Reply {
-    match list {
-        Some(list) if as_pem => {
-            Reply::text("application/x-pem-file", pem("X509 CRL", &list) + "\n")
-        }
-        Some(list) => Reply::binary("application/pkix-crl", BASE64.encode(&list)),
-        None => Reply::none(),
-    }
+fn der_list(list: Option<Vec<u8>>) -> Reply {
+    list.map_or_else(Reply::none, |list| {
+        Reply::binary("application/pkix-crl", BASE64.encode(&list))
+    })
+}
+
+/// As in Vault, only the routes below `issuer/` end with a line break.
+fn pem_list(list: Option<Vec<u8>>, call: &Call) -> Reply {
+    let end = if call.param("issuer_ref").is_empty() {
+        ""
+    } else {
+        "\n"
+    };
+    list.map_or_else(Reply::none, |list| {
+        Reply::text("application/x-pem-file", pem("X509 CRL", &list) + end)
+    })
 }
 
 fn json_list(list: Option<Vec<u8>>) -> Result<Reply, Refusal> {
     let list = list.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(json!({ "crl": pem("X509 CRL", &list) })))
+    Ok(Reply::json(json!({ "crl": pem("X509 CRL", &list) + "\n" })))
 }
 
 fn crl_der(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    Ok(raw_list(list_of(ctx, call, Kind::Complete)?, false))
+    Ok(der_list(list_of(ctx, call, Kind::Complete)?))
 }
 
 fn crl_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    Ok(raw_list(list_of(ctx, call, Kind::Complete)?, true))
+    Ok(pem_list(list_of(ctx, call, Kind::Complete)?, call))
 }
 
 fn crl_json(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -261,11 +285,11 @@ fn crl_json(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn delta_der(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    Ok(raw_list(list_of(ctx, call, Kind::Delta)?, false))
+    Ok(der_list(list_of(ctx, call, Kind::Delta)?))
 }
 
 fn delta_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    Ok(raw_list(list_of(ctx, call, Kind::Delta)?, true))
+    Ok(pem_list(list_of(ctx, call, Kind::Delta)?, call))
 }
 
 fn delta_json(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -273,10 +297,11 @@ fn delta_json(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// The stored certificate with the serial number in the path.
-fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Vec<u8>, Refusal> {
+fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Vec<u8>>, Refusal> {
     let serial = serial_from(call.param("serial")).ok_or(Refusal::NotFound)?;
-    let stored = CERTIFICATES.load(ctx, &serial)?;
-    Ok(stored.ok_or(Refusal::NotFound)?.der.clone())
+    Ok(CERTIFICATES
+        .load(ctx, &serial)?
+        .map(|stored| stored.der.clone()))
 }
 
 fn certificate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -289,16 +314,30 @@ fn certificate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "delta-crl" => list_of(ctx, call, Kind::Delta)?.map(|list| pem("X509 CRL", &list)),
         _ => return issued(ctx, call, &authority),
     };
+    let default = default.ok_or_else(|| Refusal::Invalid(NO_DEFAULT_ISSUER.to_owned()))?;
     let text = text.ok_or(Refusal::NotFound)?;
-    let mut data = json!({ "certificate": text, "revocation_time": 0 });
+    let mut data =
+        json!({ "certificate": text, "revocation_time": 0, "revocation_time_rfc3339": "" });
+    if matches!(call.param("serial"), "ca" | "ca_chain") {
+        add_authority_key_id(&mut data, &default.parsed()?);
+    }
     if call.param("serial") == "ca_chain" {
         data["ca_chain"] = text.into();
     }
     Ok(Reply::json(data))
 }
 
+fn add_authority_key_id(data: &mut Json, certificate: &Certificate) {
+    let found = certificate
+        .tbs_certificate()
+        .get_extension::<AuthorityKeyIdentifier>();
+    if let Some(id) = found.ok().flatten().and_then(|(_, id)| id.key_identifier) {
+        data["authority_key_id"] = hex_text(id.as_bytes()).into();
+    }
+}
+
 fn issued(ctx: &mut Context<'_>, call: &Call, authority: &Authority) -> Result<Reply, Refusal> {
-    let der = stored(ctx, call)?;
+    let der = stored(ctx, call)?.ok_or(Refusal::NotFound)?;
     let parsed = encoded(Certificate::from_der(&der))?;
     let issuer = issuer_of(authority, &der, &parsed)?;
     let mut revoked_ms = 0;
@@ -312,6 +351,7 @@ fn issued(ctx: &mut Context<'_>, call: &Call, authority: &Authority) -> Result<R
         "revocation_time_rfc3339": "",
         "issuer_id": issuer.map(|issuer| issuer.id.clone()).unwrap_or_default(),
     });
+    add_authority_key_id(&mut data, &parsed);
     if revoked_ms > 0 {
         data["revocation_time_rfc3339"] = rfc3339_sortable(revoked_ms).into();
     }
@@ -322,7 +362,8 @@ fn certificate_der(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     match call.param("serial") {
         "ca" => ca_der(ctx, call),
         "crl" => crl_der(ctx, call),
-        _ => Ok(Reply::binary(DER, BASE64.encode(&stored(ctx, call)?))),
+        _ => Ok(stored(ctx, call)?
+            .map_or_else(Reply::none, |der| Reply::binary(DER, BASE64.encode(&der)))),
     }
 }
 
@@ -331,10 +372,9 @@ fn certificate_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
         "ca" => ca_pem(ctx, call),
         "ca_chain" => ca_chain(ctx, call),
         "crl" => crl_pem(ctx, call),
-        _ => Ok(Reply::text(
-            PEM,
-            pem("CERTIFICATE", &stored(ctx, call)?) + "\n",
-        )),
+        _ => Ok(stored(ctx, call)?.map_or_else(Reply::none, |der| {
+            Reply::text(PEM, pem("CERTIFICATE", &der))
+        })),
     }
 }
 

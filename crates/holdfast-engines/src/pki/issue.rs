@@ -11,7 +11,7 @@ use super::keys::{
 };
 use super::names::{Names, Rules, alternative_names};
 use super::role::Role;
-use super::subject::{requested, subject};
+use super::subject::{reencoded, requested, subject};
 use super::x509::{extension, public_key};
 use crate::support::fields::{
     ROLE, all_inert, duration, flag, in_path, joined, list, number, refused, text,
@@ -28,6 +28,8 @@ use std::sync::Arc;
 use x509_cert::SubjectPublicKeyInfo;
 use x509_cert::ext::pkix::KeyUsage;
 use x509_cert::name::Name;
+
+const UNKNOWN_ROLE: &str = "unknown role: the role does not exist";
 
 pub(super) const ISSUER: Field = in_path("issuer_ref", "ID or name of the issuer, or `default`.");
 pub(super) const CSR: Field = text("csr", "A PKCS #10 CSR in PEM.").required();
@@ -178,7 +180,7 @@ pub(super) struct LeaseData {
 
 /// The role of a request and the issuer that it selects.
 fn role_and_ca(ctx: &mut Context<'_>, call: &Call) -> Result<(Arc<Role>, Ca), Refusal> {
-    let role = Role::ALL.require(ctx, call.param("name"), "the role does not exist")?;
+    let role = Role::ALL.require(ctx, call.param("name"), UNKNOWN_ROLE)?;
     let reference = match call.param("issuer_ref") {
         "" => &role.issuer_ref,
         chosen => chosen,
@@ -218,13 +220,15 @@ fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         extensions: role_extensions(&role, &names)?,
         public_key: csr.public_key,
     };
-    let reply = finish(ctx, call, &role, &ca, content, output, None)?;
-    let ignored = role.use_csr_sans && call.fields.has("alt_names");
-    Ok(if ignored {
-        reply.warn("alt_names was ignored, because the role takes names from the csr")
-    } else {
-        reply
-    })
+    let mut reply = finish(ctx, call, &role, &ca, content, output, None)?;
+    if role.use_csr_sans && !texts(&call.fields, "alt_names")?.is_empty() {
+        reply = reply.warn("alt_names was ignored, because the role takes names from the csr");
+    }
+    if names.has_unsupported {
+        reply = reply
+            .warn("SANs of the csr other than DNS, email, IP, URI and other names were left out");
+    }
+    Ok(reply)
 }
 
 /// Refuses keys that the role does not allow.
@@ -234,7 +238,8 @@ pub(super) fn check_key(role: &Role, key: &SubjectPublicKeyInfo) -> Result<(), R
     if kind == "rsa" && !(2048..=8192).contains(&bits) {
         return Err(refuse("its RSA key must have 2048 to 8192 bits"));
     }
-    if role.key_type != "any" && (kind != role.key_type || bits < role.key_bits) {
+    let is_short = kind != "ed25519" && bits < role.key_bits;
+    if role.key_type != "any" && (kind != role.key_type || is_short) {
         let text = format!(
             "its key must have the type {} and at least {} bits",
             role.key_type, role.key_bits
@@ -276,10 +281,20 @@ fn allowed_names(
         let add_it = !fields.boolean("exclude_cn_from_sans").unwrap_or(false);
         rules.common_name(&mut names, &common_name, add_it)?;
     } else if role.require_cn {
-        let text = "is required, unless the role sets require_cn to false";
+        let text = "the common_name field is required, unless the role sets require_cn to false";
         return Err(Refusal::field("common_name", text));
     }
     rules.check(&names)?;
+    let (serial, user_ids) = allowed_ids(fields, role, csr)?;
+    Ok((subject(role, &common_name, &serial, &user_ids)?, names))
+}
+
+/// The serial number and user ids for the subject, if the role allows them.
+fn allowed_ids(
+    fields: &Fields,
+    role: &Role,
+    csr: Option<&Csr>,
+) -> Result<(String, Vec<String>), Refusal> {
     let allowed = |rules: &[String], text: &String| rules.iter().any(|rule| matches(rule, text));
     let mut serial = fields.text("serial_number").unwrap_or_default().to_owned();
     let mut what = "is not allowed by this role";
@@ -290,17 +305,20 @@ fn allowed_names(
     if !serial.is_empty() && !allowed(&role.allowed_serial_numbers, &serial) {
         return Err(Refusal::field("serial_number", what));
     }
-    let user_ids = texts(fields, "user_ids")?;
+    let mut user_ids = texts(fields, "user_ids")?.to_vec();
+    if let Some(csr) = csr.filter(|_| user_ids.is_empty() && !role.has_legacy_subject()) {
+        user_ids = requested(&csr.subject)?.2;
+    }
     if !user_ids
         .iter()
         .all(|id| allowed(&role.allowed_user_ids, id))
     {
         return Err(Refusal::field(
             "user_ids",
-            "contains one that the role does not allow",
+            "contains one that the role does not allow: a user_id of the request or CSR is not allowed by this role",
         ));
     }
-    Ok((subject(role, &common_name, &serial, user_ids)?, names))
+    Ok((serial, user_ids))
 }
 
 /// The alternative names in the fields of a request.
@@ -321,32 +339,33 @@ pub(super) fn given_names(fields: &Fields, strict: bool) -> Result<Names, Refusa
     Ok(names)
 }
 
-fn sign_verbatim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let fields = &call.fields;
+/// The settings for `sign-verbatim`: those of the request, and some of the role in the path.
+fn verbatim_role(ctx: &mut Context<'_>, call: &Call) -> Result<Role, Refusal> {
     let mut role = Role::unrestricted();
     if !call.param("name").is_empty() {
-        let named = Role::ALL.require(ctx, call.param("name"), "the role does not exist")?;
+        let named = Role::ALL.require(ctx, call.param("name"), UNKNOWN_ROLE)?;
         role.ttl = named.ttl;
         role.max_ttl = named.max_ttl;
         role.generate_lease = named.generate_lease;
         role.no_store = named.no_store;
         role.not_before_duration = named.not_before_duration;
         role.issuer_ref.clone_from(&named.issuer_ref);
+        role.subject_order.clone_from(&named.subject_order);
         role.basic_constraints_valid_for_non_ca = named.basic_constraints_valid_for_non_ca;
     }
-    role = updated(
-        &role,
-        &only(
-            fields,
-            &[
-                "key_usage",
-                "ext_key_usage",
-                "ext_key_usage_oids",
-                "signature_bits",
-                "use_pss",
-            ],
-        ),
-    )?;
+    let given = [
+        "key_usage",
+        "ext_key_usage",
+        "ext_key_usage_oids",
+        "signature_bits",
+        "use_pss",
+    ];
+    updated(&role, &only(&call.fields, &given))
+}
+
+fn sign_verbatim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let fields = &call.fields;
+    let mut role = verbatim_role(ctx, call)?;
     let reference = match call.param("issuer_ref") {
         "" if call.param("name").is_empty() => fields.text("issuer_ref").unwrap_or_default(),
         "" => &role.issuer_ref,
@@ -355,7 +374,9 @@ fn sign_verbatim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let ca = Ca::load(ctx, reference, ISSUE)?;
     let csr = Csr::from_pem(fields.text("csr").unwrap_or_default())?;
     check_key(&role, &csr.public_key)?;
-    if csr.wants_ca()? {
+    let basic = csr.basic_constraints()?;
+    role.basic_constraints_valid_for_non_ca |= basic.is_some();
+    if basic.is_some_and(|basic| basic.ca) {
         let text = "asks for the certificate of a CA; use root/sign-intermediate";
         return Err(Refusal::field("csr", text));
     }
@@ -372,7 +393,11 @@ fn sign_verbatim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         extensions.push(usage);
     }
     let content = Content {
-        subject: csr.subject,
+        subject: if role.has_legacy_subject() {
+            csr.subject
+        } else {
+            reencoded(&csr.subject)?
+        },
         public_key: csr.public_key,
         extensions,
     };

@@ -1,16 +1,22 @@
 //! Manages issuers.
 
-use super::authority::{self, Authority, Issuer, IssuerSettings, signer_id};
+use super::authority::{
+    self, Authority, ISSUE, Issuer, IssuerSettings, READ, UNKNOWN_ISSUER, signer_id,
+};
 use super::config::URL_FIELDS;
+use super::constraints::DISABLE_CHECKS;
 use super::issue::ISSUER;
 use super::revoke::{self, issuer_of};
 use super::signing::SigningKey;
-use super::x509::pem;
-use super::{crl, keys, request_ms};
+use super::x509::{ALGORITHMS, pem};
+use super::{crl, keys, list_or_null, request_ms};
 use crate::support::fields::{flag, list, secret, text};
 use crate::support::input::{pem_error, updated};
-use holdfast_contract::{Call, Context, Field, Guard, Method, Object, Refusal, Reply, Route};
+use holdfast_contract::{
+    Call, Context, Field, Fields, Guard, Method, Object, Refusal, Reply, Route,
+};
 use holdfast_keys::{PemKind, pem_blocks};
+use holdfast_types::rfc3339;
 use serde_json::json;
 
 pub(super) const DEFAULT: Field = text("default", "ID or name.");
@@ -29,11 +35,11 @@ pub(super) static ROUTES: &[Route] = &[
             text("issuer_name", "Name of the issuer."),
             text(
                 "leaf_not_after_behavior",
-                "For certificates that would outlive the issuer: `err` (default), `truncate` or `permit`.",
+                "For certificates that would outlive the issuer: `err` (default), `truncate`, `permit`, or `always_enforce_err`, which also refuses intermediate CAs and ACME orders.",
             ),
             list(
                 "manual_chain",
-                "The issuers of the chain, beginning with this one.",
+                "The issuers of the chain, beginning with this one or `self`.",
             ),
             list(
                 "usage",
@@ -41,13 +47,14 @@ pub(super) static ROUTES: &[Route] = &[
             ),
             text(
                 "revocation_signature_algorithm",
-                "How an RSA key signs CRLs, such as `SHA384WithRSA` or `SHA256WithRSAPSS`.",
+                "Signature algorithm of CRLs, such as `SHA384WithRSA`, `SHA256WithRSAPSS` or `ECDSAWithSHA384`.",
             ),
             URL_FIELDS[0],
             URL_FIELDS[1],
             URL_FIELDS[2],
             URL_FIELDS[3],
             flag("enable_aia_url_templating", "The URLs contain templates."),
+            DISABLE_CHECKS,
         ],
         &[
             Method::read(read),
@@ -113,24 +120,43 @@ pub(super) static ROUTES: &[Route] = &[
     ),
 ];
 
+impl Issuer {
+    /// The certificate as the routes below `issuer/` return it, with a final line break.
+    pub(super) fn pem(&self) -> String {
+        pem("CERTIFICATE", &self.certificate) + "\n"
+    }
+}
+
 fn shown(authority: &Authority, issuer: &Issuer) -> Result<Reply, Refusal> {
     let settings = serde_json::to_value(&issuer.settings);
     let mut data = settings.map_err(|_| Refusal::Internal("settings have no JSON form"))?;
-    let chain: Vec<String> = authority
-        .chain(issuer)
-        .map(|issuer| pem("CERTIFICATE", &issuer.certificate))
-        .collect();
-    let mut usage = issuer.settings.usage.clone();
+    let allowed = issuer
+        .settings
+        .usage
+        .iter()
+        .map(String::as_str)
+        .filter(|usage| issuer.may(usage));
+    let mut usage: Vec<&str> = allowed.chain([READ]).collect();
     usage.sort_unstable();
+    usage.dedup();
     data["usage"] = usage.join(",").into();
-    data["certificate"] = pem("CERTIFICATE", &issuer.certificate).into();
-    data["ca_chain"] = chain.into();
+    data["certificate"] = issuer.pem().into();
+    data["ca_chain"] = authority.chain(issuer).map(Issuer::pem).collect();
+    data["manual_chain"] = list_or_null(&issuer.settings.manual_chain);
+    let urls = issuer.settings.urls();
+    if !urls.is_empty() {
+        for (name, list) in urls.lists() {
+            data[name] = list_or_null(list);
+        }
+    }
+    data[DISABLE_CHECKS.name] = authority.unconstrained.contains(&issuer.id).into();
     data["issuer_id"] = issuer.id.as_str().into();
     data["issuer_name"] = issuer.name.as_str().into();
     data["key_id"] = issuer.key.as_str().into();
     data["revoked"] = (issuer.revoked_ms > 0).into();
     if issuer.revoked_ms > 0 {
         data["revocation_time"] = (issuer.revoked_ms / 1000).into();
+        data["revocation_time_rfc3339"] = rfc3339(issuer.revoked_ms).into();
     }
     Ok(Reply::json(data))
 }
@@ -149,16 +175,55 @@ fn patch(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     change(ctx, call, true)
 }
 
-fn change(ctx: &mut Context<'_>, call: &Call, keep: bool) -> Result<Reply, Refusal> {
-    let mut authority = (*authority::load(ctx)?).clone();
-    let issuer = authority.issuer(call.param("issuer_ref"));
-    let issuer = issuer.ok_or(Refusal::NotFound)?.clone();
-    let base = if keep {
-        issuer.settings.clone()
-    } else {
-        IssuerSettings::default()
-    };
-    let mut settings = updated(&base, &call.fields)?;
+/// The usual spelling of a signature algorithm, which must suit the issuer's key.
+fn algorithm_for(issuer: &Issuer, given: &str) -> Result<String, Refusal> {
+    let given = given.to_ascii_lowercase().replace("pureed", "ed");
+    if given.is_empty() {
+        return Ok(given);
+    }
+    let certificate = issuer.parsed()?;
+    let key = keys::public_kind(certificate.tbs_certificate().subject_public_key_info());
+    let suitable: Vec<&str> = ALGORITHMS
+        .into_iter()
+        .filter(|(_, kind)| key.is_none_or(|(own, _)| own == *kind))
+        .map(|(name, _)| name)
+        .collect();
+    let found = suitable
+        .iter()
+        .find(|name| name.eq_ignore_ascii_case(&given));
+    found.map(|name| (*name).to_owned()).ok_or_else(|| {
+        let what = format!(
+            "must be one of {} for this issuer's key",
+            suitable.join(", ")
+        );
+        Refusal::field("revocation_signature_algorithm", &what)
+    })
+}
+
+/// The settings of an issuer after a request.
+fn changed_settings(
+    authority: &Authority,
+    issuer: &Issuer,
+    base: &IssuerSettings,
+    fields: &Fields,
+) -> Result<IssuerSettings, Refusal> {
+    let mut settings = updated(base, fields)?;
+    if let Some(given) = fields.text("revocation_signature_algorithm") {
+        settings.revocation_signature_algorithm = algorithm_for(issuer, given)?;
+    }
+    let usage = fields.texts("usage").unwrap_or_default();
+    if issuer.revoked_ms > 0 && usage.iter().any(|usage| usage == ISSUE) {
+        let what =
+            "this issuer was revoked, so it cannot issue certificates again; create a new one";
+        return Err(Refusal::field("usage", what));
+    }
+    if let Some(first) = settings
+        .manual_chain
+        .first_mut()
+        .filter(|first| *first == "self")
+    {
+        first.clone_from(&issuer.id);
+    }
     for reference in &mut settings.manual_chain {
         let what = "must contain only issuers of this mount";
         let found = authority
@@ -176,7 +241,26 @@ fn change(ctx: &mut Context<'_>, call: &Call, keep: bool) -> Result<Reply, Refus
             "must begin with this issuer",
         ));
     }
+    settings.enable_aia_url_templating &= !settings.urls().is_empty();
     settings.check()?;
+    Ok(settings)
+}
+
+fn change(ctx: &mut Context<'_>, call: &Call, keep: bool) -> Result<Reply, Refusal> {
+    let mut authority = (*authority::load(ctx)?).clone();
+    let issuer = authority.issuer(call.param("issuer_ref"));
+    let issuer = issuer.ok_or(Refusal::NotFound)?.clone();
+    let base = if keep {
+        issuer.settings.clone()
+    } else {
+        IssuerSettings::default()
+    };
+    let settings = changed_settings(&authority, &issuer, &base, &call.fields)?;
+    let kept = keep && authority.unconstrained.contains(&issuer.id);
+    authority.unconstrained.retain(|id| *id != issuer.id);
+    if call.fields.boolean(DISABLE_CHECKS.name).unwrap_or(kept) {
+        authority.unconstrained.push(issuer.id.clone());
+    }
     let name = match call.fields.text("issuer_name") {
         None if keep => issuer.name.clone(),
         name => name.unwrap_or_default().to_owned(),
@@ -202,7 +286,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         .issuer(call.param("issuer_ref"))
         .map(|issuer| issuer.id.clone())
     else {
-        return Ok(Reply::none());
+        return Ok(Reply::none().warn("the issuer does not exist"));
     };
     authority.issuers.retain(|issuer| issuer.id != id);
     for issuer in &mut authority.issuers {
@@ -218,6 +302,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         Reply::none().warn("the mount has no default issuer now; choose one with config/issuers")
     } else {
         Reply::none()
+            .warn("revoking this issuer's certificates needs another issuer with its name and key")
     })
 }
 
@@ -264,10 +349,13 @@ fn write_default(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "" if replaces => "next",
         given => given,
     };
+    if reference.is_empty() && !call.fields.has("default_follows_latest_issuer") {
+        return Err(Refusal::field("default", "is required"));
+    }
     if !reference.is_empty() {
         let found = authority.issuer(reference);
-        let what = "is not the id or name of an issuer";
-        let found = found.ok_or_else(|| Refusal::field("default", what))?;
+        let what = format!("is not the id or name of an issuer ({UNKNOWN_ISSUER})");
+        let found = found.ok_or_else(|| Refusal::field("default", &what))?;
         authority.default_issuer = found.id.clone();
     }
     if let Some(follow) = call.fields.boolean("default_follows_latest_issuer") {
@@ -287,7 +375,8 @@ fn delete_all(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         ..Authority::default()
     };
     authority::store(ctx, &empty)?;
-    Ok(Reply::none())
+    Ok(Reply::none()
+        .warn("all issuers and keys were deleted; issuer/:issuer_ref and key/:key_ref delete one"))
 }
 
 fn import(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -343,10 +432,10 @@ fn add(ctx: &mut Context<'_>, call: &Call, accepted: &[PemKind]) -> Result<Reply
         mapping.insert(id.clone(), key.into());
     }
     let mut reply = Reply::json(json!({
-        "imported_issuers": new_issuers,
-        "imported_keys": new_keys,
-        "existing_issuers": old_issuers,
-        "existing_keys": old_keys,
+        "imported_issuers": list_or_null(&new_issuers),
+        "imported_keys": list_or_null(&new_keys),
+        "existing_issuers": list_or_null(&old_issuers),
+        "existing_keys": list_or_null(&old_keys),
         "mapping": mapping,
     }));
     reply.warnings = crl::rebuild_all(ctx)?;

@@ -3,13 +3,14 @@
 use super::authority::{self, Authority};
 use super::issuers::{BUNDLE, DEFAULT};
 use super::signing::SigningKey;
-use super::x509::{pem, public_key};
+use super::x509::{encoded, hex_text, key_id, pem, public_key};
 use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
 use crate::support::fields::{in_path, number, text};
 use crate::support::input::pem_error;
 use crate::support::listing::{AFTER, LIMIT, page};
 pub(super) use crate::support::new_key::{generate, key_type};
 use data_encoding::BASE64;
+use der::Decode;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route,
 };
@@ -269,9 +270,13 @@ fn list_keys(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn shown_key(authority: &Authority, reference: &str) -> Result<Reply, Refusal> {
     let key = authority.key(reference).ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(
-        json!({ "key_id": key.id, "key_name": key.name, "key_type": key.kind }),
-    ))
+    let public = encoded(SubjectPublicKeyInfo::from_der(&key.public))?;
+    Ok(Reply::json(json!({
+        "key_id": key.id,
+        "key_name": key.name,
+        "key_type": key.kind,
+        "subject_key_id": hex_text(&key_id(&public)),
+    })))
 }
 
 fn read_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -317,12 +322,14 @@ fn delete_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::Invalid(text.to_owned()));
     }
     authority.keys.retain(|key| key.id != id);
+    let mut reply = Reply::none();
     if authority.default_key == id {
         authority.default_key.clear();
+        reply = reply.warn("the mount has no default key now; choose one with config/keys");
     }
     SigningKey::delete(ctx, &id)?;
     authority::store(ctx, &authority)?;
-    Ok(Reply::none())
+    Ok(reply)
 }
 
 fn generate_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -366,7 +373,7 @@ fn read_default_key(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn write_default_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut authority = (*authority::load(ctx)?).clone();
     let found = authority.key(call.fields.text("default").unwrap_or_default());
-    let what = "is not the id or name of a key";
+    let what = "is not the id or name of a key (unable to find PKI key for reference)";
     let id = found
         .ok_or_else(|| Refusal::field("default", what))?
         .id

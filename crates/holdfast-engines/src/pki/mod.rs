@@ -30,6 +30,7 @@ mod issuers;
 mod keys;
 mod names;
 mod ocsp;
+mod policies;
 mod revoke;
 mod role;
 mod root;
@@ -82,12 +83,17 @@ fn request_ms(ctx: &mut Context<'_>) -> u64 {
     *ctx.once("time", Txn::stamp_ms)
 }
 
+/// Vault's form of a list that it leaves unset: `null` if it is empty.
+fn list_or_null(list: &[String]) -> serde_json::Value {
+    (!list.is_empty()).then_some(list).into()
+}
+
 /// Replaces revocation lists before they end, and deletes what has expired.
 fn maintain(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     let config = config::load(ctx)?;
     if crl::maintain(ctx, &config.crl)? || tidy::maintain(ctx)? || acme::maintain(ctx)? {
         return Ok(Some(SOON));
     }
-    let delta = Duration::from_secs(config::seconds(&config.crl.delta_rebuild_interval));
+    let delta = Duration::from_secs(config.crl.delta_interval_s());
     Ok(config.crl.enable_delta.then(|| delta.min(INTERVAL)))
 }

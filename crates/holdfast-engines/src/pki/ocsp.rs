@@ -7,11 +7,11 @@ use super::config::{self, seconds};
 use super::request_ms;
 use super::revoke::revocation;
 use super::signing::{SigningKey, module_failure};
-use super::x509::{RsaOptions, Signer, der, encoded, key_id, serial_text};
+use super::x509::{RsaOptions, Signer, der, encoded, key_id, raw_subject, serial_text};
 use crate::support::fields::{in_path, text};
 use data_encoding::{BASE64, BASE64URL};
 use der::asn1::{Any, GeneralizedTime, ObjectIdentifier, OctetString};
-use der::{Decode, Encode, Tag, TagNumber};
+use der::{Decode, Tag, TagNumber};
 use holdfast_contract::{BINARY_BODY, Call, Context, Guard, Method, Refusal, Reply, Route};
 use holdfast_keys::ocsp::{
     BASIC, CertificateId, OcspRequest, ResponseBytes, ResponseData, SingleResponse,
@@ -158,7 +158,7 @@ fn find<'a>(authority: &'a Authority, id: &CertificateId) -> Result<Option<&'a I
         }
         let certificate = issuer.parsed()?;
         let tbs = certificate.tbs_certificate();
-        let name = encoded(tbs.subject().to_der())?;
+        let name = der(&raw_subject(&issuer.certificate)?)?;
         let key = tbs.subject_public_key_info().subject_public_key.raw_bytes();
         if id.is_issued_by(&name, key) {
             return Ok(Some(issuer));

@@ -111,7 +111,7 @@ fn named(ctx: &mut Context<'_>, call: &Call) -> Result<(Vec<u8>, Certificate), R
             let serial =
                 serial_from(serial).ok_or_else(|| Refusal::field("serial_number", what))?;
             let stored = CERTIFICATES.load(ctx, &serial)?;
-            let what = "no certificate with this number is stored; send the certificate itself";
+            let what = "no certificate with this number is stored; send the certificate itself (certificate with serial not found)";
             let stored = stored.ok_or_else(|| Refusal::field("serial_number", what))?;
             let certificate = encoded(Certificate::from_der(&stored.der))?;
             Ok((stored.der.clone(), certificate))

@@ -1,14 +1,16 @@
 //! Roles: which certificates may be requested.
 
-use super::keys::key_type;
-use super::subject::{extended_usages, key_usages, oids};
-use crate::support::fields::{ROLE, duration, flag, inert, list, number, shown, text};
+use super::keys::{key_type, kind_of, public_kind};
+use super::subject::{LEGACY, SUBJECT_ORDER, VAULT, extended_usages, key_usages, oids};
+use super::{authority, names, policies};
+use crate::support::fields::{ROLE, duration, flag, inert, list, number, public, shown, text};
 use crate::support::input::{self, updated};
 use crate::support::named::{self, Named};
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, Stored, TxnError};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, Operation, Refusal, Reply, Route, check_networks,
+    Call, Context, Field, FieldKind, Fields, Method, Object, Operation, Refusal, Reply, Route,
+    Value, check_networks,
 };
 use serde::{Deserialize, Serialize};
 
@@ -138,7 +140,11 @@ static FIELDS: &[Field] = &[
         "Do not store certificates. They are then not listed.",
     ),
     flag("require_cn", "Require a common name; true by default."),
-    list("policy_identifiers", "Certificate policy OIDs."),
+    public(
+        policies::FIELD,
+        FieldKind::StatementList,
+        "Certificate policies: OIDs, or a JSON array of objects with `oid` and the qualifiers `cps` and `notice`.",
+    ),
     flag(
         "basic_constraints_valid_for_non_ca",
         "Add basic constraints with `CA:FALSE`.",
@@ -156,6 +162,7 @@ static FIELDS: &[Field] = &[
         "serial_number_source",
         "Where the subject's serial number comes from: `json` for the field only, or `json-csr` (default) for the CSR if the field is empty.",
     ),
+    SUBJECT_ORDER,
     inert("backend", FieldKind::Text, "The path names the mount."),
 ];
 
@@ -210,14 +217,22 @@ pub(super) struct Role {
     pub(super) cn_validations: Vec<String>,
     /// [`JSON_CSR`], or empty for `json`.
     pub(super) serial_number_source: String,
+    /// [`VAULT`], or empty for [`LEGACY`].
+    pub(super) subject_order: String,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["serial_number_source"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["serial_number_source"],
+        },
+        Appended {
+            format: 4,
+            members: &["subject_order"],
+        },
+    ];
 }
 
 fn words(words: &[&str]) -> Vec<String> {
@@ -275,6 +290,7 @@ impl Default for Role {
             not_after: String::new(),
             cn_validations: words(&["email", "hostname"]),
             serial_number_source: String::new(),
+            subject_order: String::new(),
         }
     }
 }
@@ -294,6 +310,7 @@ impl Role {
             key_type: "any".to_owned(),
             require_cn: false,
             cn_validations: words(&["disabled"]),
+            subject_order: VAULT.to_owned(),
             ..Self::default()
         }
     }
@@ -302,7 +319,56 @@ impl Role {
         self.serial_number_source == JSON_CSR
     }
 
-    fn check(&mut self) -> Result<(), Refusal> {
+    pub(super) fn has_legacy_subject(&self) -> bool {
+        self.subject_order.is_empty()
+    }
+
+    /// Applies the field `subject_order`, if it is given.
+    pub(super) fn choose_subject_order(&mut self, fields: &Fields) -> Result<(), Refusal> {
+        match fields.text(SUBJECT_ORDER.name).unwrap_or_default() {
+            "" => {}
+            VAULT => VAULT.clone_into(&mut self.subject_order),
+            LEGACY => self.subject_order.clear(),
+            _ => {
+                return Err(Refusal::field(
+                    SUBJECT_ORDER.name,
+                    "must be vault or legacy",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces empty values with the defaults that Vault reads back.
+    fn fill_defaults(&mut self, ctx: &mut Context<'_>, fields: &Fields) -> Result<(), Refusal> {
+        if self.issuer_ref.is_empty() {
+            "default".clone_into(&mut self.issuer_ref);
+        }
+        if fields
+            .texts("cn_validations")
+            .is_some_and(<[String]>::is_empty)
+        {
+            self.cn_validations = Self::default().cn_validations;
+        }
+        for validation in &mut self.cn_validations {
+            validation.make_ascii_lowercase();
+        }
+        if self.signature_bits == 0 {
+            let authority = authority::load(ctx)?;
+            let issuer = authority
+                .issuer(&self.issuer_ref)
+                .map(authority::Issuer::parsed);
+            let kind = issuer
+                .transpose()?
+                .and_then(|issuer| public_kind(issuer.tbs_certificate().subject_public_key_info()));
+            if kind.is_none_or(|(kind, _)| kind == "rsa") {
+                self.signature_bits = 256;
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, format: u32) -> Result<(), Refusal> {
         match self.serial_number_source.as_str() {
             "json" => self.serial_number_source.clear(),
             "" | JSON_CSR => {}
@@ -313,9 +379,11 @@ impl Role {
                 ));
             }
         }
-        if self.key_type != "any" {
-            let (_, bits) = super::keys::kind_of(key_type(&self.key_type, self.key_bits)?);
-            self.key_bits = bits;
+        // Terraform sends 2048 for Ed25519 too and expects it back. Nodes before format 4 would
+        // require that size of a CSR's key.
+        let keeps_bits = self.key_type == "any" || self.key_type == "ed25519" && format >= 4;
+        if !keeps_bits {
+            self.key_bits = kind_of(key_type(&self.key_type, self.key_bits)?).1;
         }
         if ![0, 256, 384, 512].contains(&self.signature_bits) {
             return Err(Refusal::field("signature_bits", "must be 256, 384 or 512"));
@@ -336,7 +404,15 @@ impl Role {
         key_usages(&self.key_usage)?;
         extended_usages(&self.ext_key_usage)?;
         oids("ext_key_usage_oids", &self.ext_key_usage_oids)?;
-        oids("policy_identifiers", &self.policy_identifiers)?;
+        policies::policies_extension(&self.policy_identifiers)?;
+        if format < 4
+            && self
+                .policy_identifiers
+                .iter()
+                .any(|entry| policies::is_json(entry))
+        {
+            return Err(TxnError::NeedsUpgrade(policies::FIELD).into());
+        }
         Ok(())
     }
 }
@@ -350,7 +426,15 @@ impl Named for Role {
         } else {
             "json"
         };
-        Ok(shown(self)?.with("serial_number_source", source))
+        let order = if self.has_legacy_subject() {
+            LEGACY
+        } else {
+            VAULT
+        };
+        Ok(shown(self)?
+            .with("serial_number_source", source)
+            .with(SUBJECT_ORDER.name, order)
+            .with("allow_token_displayname", false))
     }
 
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -359,22 +443,60 @@ impl Named for Role {
 }
 
 fn patch(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let role = Role::ALL.load(ctx, call.param("name"))?;
-    replace(ctx, call, &*role.ok_or(Refusal::NotFound)?)
+    let missing = "the role does not exist (Unable to fetch role entry to patch)";
+    let role = Role::ALL.require(ctx, call.param("name"), missing)?;
+    replace(ctx, call, &role)
+}
+
+/// The fields of a request, with one policy per entry of `policy_identifiers`.
+fn with_policy_entries(fields: &Fields) -> Result<Fields, Refusal> {
+    let mut values = Vec::new();
+    for (name, value) in fields.iter() {
+        values.push(match (name, value) {
+            (policies::FIELD, Value::TextList(given)) => {
+                (name, Value::TextList(policies::entries(given)?))
+            }
+            _ => (name, value.clone()),
+        });
+    }
+    Ok(Fields::new(values, Object::new()))
 }
 
 fn replace(ctx: &mut Context<'_>, call: &Call, base: &Role) -> Result<Reply, Refusal> {
     input::check_length("name", call.param("name"), NAME_BYTES_MAX)?;
-    let mut role = updated(base, &call.fields)?;
+    let format = ctx.txn.format()?;
+    let mut role = updated(base, &with_policy_entries(&call.fields)?)?;
     let takes_default = match call.fields.text("serial_number_source") {
         None => call.operation != Operation::Patch,
         Some(source) => source.is_empty(),
     };
     // During a rolling upgrade, roles can still be written, with the behaviour that all nodes have.
-    if takes_default && ctx.txn.format()? >= 3 {
+    if takes_default && format >= 3 {
         JSON_CSR.clone_into(&mut role.serial_number_source);
     }
-    role.check()?;
+    // Terraform replaces a role at each change, and ACLs elsewhere contain its subjects as text.
+    role.subject_order = match Role::ALL.load(ctx, call.param("name"))? {
+        Some(existing) => existing.subject_order.clone(),
+        None if format >= 4 => VAULT.to_owned(),
+        None => String::new(),
+    };
+    role.choose_subject_order(&call.fields)?;
+    role.fill_defaults(ctx, &call.fields)?;
+    role.check(format)?;
+    let others = call.fields.texts("allowed_other_sans").unwrap_or_default();
+    if !others
+        .iter()
+        .all(|rule| rule == "*" || names::other(rule).is_some())
+    {
+        let what = "must contain entries of the form OID;UTF8:VALUE, or *";
+        return Err(Refusal::field("allowed_other_sans", what));
+    }
+    let drops_lease = role.no_store && std::mem::take(&mut role.generate_lease);
     Role::ALL.store(ctx, call.param("name"), &role)?;
-    role.show(call.param("name"))
+    let reply = role.show(call.param("name"))?;
+    Ok(if drops_lease {
+        reply.warn("generate_lease was set to false, because no_store is true")
+    } else {
+        reply
+    })
 }

@@ -3,6 +3,7 @@
 use super::authority::{self, Authority, Ca, ISSUE};
 use super::ca_extensions::ca_extensions;
 use super::certify::{self, Issued, Validity, new_serial, shown, sign_template};
+use super::config::{self, address_extensions};
 use super::constraints::{EXCLUDED, PERMITTED};
 use super::crl;
 use super::csr::{Csr, only_certificate};
@@ -10,12 +11,13 @@ use super::issue::{
     self, CSR, ISSUER, ISSUER_CHOICE, NAME_FIELDS, SIGNATURE_FIELDS, VALIDITY_FIELDS, given_names,
 };
 use super::keys::{self, FORMAT_FIELDS, Format, KEY_FIELDS, Output, PUBLIC_FORMAT_FIELDS};
-use super::names::Rules;
+use super::names::{Rules, host};
 use super::role::Role;
 use super::signing::SigningKey;
-use super::subject::{SUBJECT_FIELDS, any_key_usages, subject};
+use super::subject::{SUBJECT_FIELDS, SUBJECT_ORDER, any_key_usages, requested, subject};
 use super::x509::{
-    RsaOptions, Signer, Template, encoded, extension, key_id, not_after_s, serial_of,
+    RawName, RsaOptions, Signer, Template, authority_key_id, encoded, extension, key_id,
+    not_after_s, raw_name, raw_subject, serial_of,
 };
 use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
 use crate::support::fields::{
@@ -29,9 +31,7 @@ use holdfast_contract::{
 use serde_json::json;
 use x509_cert::attr::Attribute;
 use x509_cert::ext::Extension;
-use x509_cert::ext::pkix::{
-    AuthorityKeyIdentifier, BasicConstraints, KeyUsage, SubjectKeyIdentifier,
-};
+use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, SubjectKeyIdentifier};
 use x509_cert::name::Name;
 use x509_cert::request::{CertReqInfo, ExtensionReq, Version};
 
@@ -52,7 +52,7 @@ const CA_USAGE: [Field; 2] = [
     ),
     list(
         "key_usage",
-        "Key usages. `CertSign` and `CRLSign` are always set; `DigitalSignature` if it is listed or the list is empty.",
+        "Key usages. `CertSign` and `CRLSign` are always set; `DigitalSignature` if it is listed.",
     ),
 ];
 /// What only the signer of a CA's certificate decides.
@@ -208,8 +208,11 @@ fn ca_role(fields: &Fields) -> Result<Role, Refusal> {
         "postal_code",
         "signature_bits",
         "use_pss",
+        // The role's own end is not limited by the mount's maximum TTL, as in Vault.
+        "not_after",
     ];
     let mut role = updated(&Role::unrestricted(), &issue::only(fields, &known))?;
+    role.choose_subject_order(fields)?;
     // As in Vault, zero stands for the default.
     if let Some(backdated) = fields
         .duration("not_before_duration")
@@ -227,23 +230,65 @@ fn rsa_options(role: &Role) -> RsaOptions {
     }
 }
 
-/// The subject and the extension with alternative names.
-fn ca_names(
-    ctx: &Context<'_>,
+/// The subject of a CA. A CA that is reissued or cross-signed must keep its name, so the legacy
+/// order applies if only that gives the subject of the CSR, or of an issuer of the mount.
+fn ca_subject(
+    ctx: &mut Context<'_>,
     fields: &Fields,
     role: &Role,
+    common_name: &str,
+    csr: Option<&Csr>,
+) -> Result<Name, Refusal> {
+    let mut serial = fields.text("serial_number").unwrap_or_default().to_owned();
+    if let Some(csr) = csr.filter(|_| serial.is_empty()) {
+        serial = requested(&csr.subject)?.1;
+    }
+    let chosen = subject(role, common_name, &serial, &[])?;
+    if !fields
+        .text(SUBJECT_ORDER.name)
+        .unwrap_or_default()
+        .is_empty()
+    {
+        return Ok(chosen);
+    }
+    let legacy = Role {
+        subject_order: String::new(),
+        ..role.clone()
+    };
+    let legacy = subject(&legacy, common_name, &serial, &[])?;
+    let mut known = Vec::from_iter(csr.map(|csr| csr.subject.clone()));
+    for issuer in &authority::load(ctx)?.issuers {
+        known.push(issuer.parsed()?.tbs_certificate().subject().clone());
+    }
+    let existing = known
+        .into_iter()
+        .find(|name| *name == chosen || *name == legacy);
+    Ok(existing.unwrap_or(chosen))
+}
+
+/// The subject and the extension with alternative names. `csr` supplies a missing common name.
+fn ca_names(
+    ctx: &mut Context<'_>,
+    fields: &Fields,
+    role: &Role,
+    csr: Option<&Csr>,
 ) -> Result<(Name, Vec<Extension>), Refusal> {
-    let common_name = fields.text("common_name").unwrap_or_default().trim();
-    if common_name.is_empty() {
-        return Err(Refusal::field("common_name", "is required"));
+    let mut common_name = fields
+        .text("common_name")
+        .unwrap_or_default()
+        .trim()
+        .to_owned();
+    if let Some(csr) = csr.filter(|_| common_name.is_empty()) {
+        common_name = csr.common_name()?;
     }
     let mut names = given_names(fields, false)?;
-    let add_it = !fields.boolean("exclude_cn_from_sans").unwrap_or(false);
+    // A name such as `Issuing_CA` is not meant as a host name.
+    let is_label = host(&common_name, false).is_some() && host(&common_name, true).is_none();
+    let add_it = !is_label && !fields.boolean("exclude_cn_from_sans").unwrap_or(false);
     let rules = Rules::new(ctx, role);
-    rules.common_name(&mut names, common_name, add_it)?;
+    rules.common_name(&mut names, &common_name, add_it)?;
     rules.check(&names)?;
-    let serial = fields.text("serial_number").unwrap_or_default();
-    let subject = subject(role, common_name, serial, &[])?;
+    let subject = ca_subject(ctx, fields, role, &common_name, csr)?;
     let names = names.extension()?;
     let names = names.map(|names| extension(false, &names)).transpose()?;
     Ok((subject, names.into_iter().collect()))
@@ -260,7 +305,13 @@ fn choose_key(
     let kind = call.param("type");
     let (key, id) = match kind {
         "existing" | "" => {
-            let what = "is not the id or name of a key";
+            let has_type = fields.text("key_type").is_some_and(|kind| !kind.is_empty());
+            if has_type || fields.integer("key_bits").is_some_and(|bits| bits != 0) {
+                let text =
+                    "key_type and key_bits cannot be set for an existing key; leave them out";
+                return Err(Refusal::Invalid(text.to_owned()));
+            }
+            let what = "is not the id or name of a key (unable to find PKI key for reference)";
             let unknown = || Refusal::field("key_ref", what);
             let reference = fields.text("key_ref").unwrap_or_default();
             let id = authority.key(reference).ok_or_else(unknown)?.id.clone();
@@ -292,26 +343,46 @@ fn choose_key(
     Ok(key)
 }
 
+/// What the certificate of a root CA contains, besides its key.
+fn root_content(
+    ctx: &mut Context<'_>,
+    fields: &Fields,
+    role: &Role,
+    warnings: &mut Vec<String>,
+) -> Result<(RawName, Vec<Extension>, Validity), Refusal> {
+    let (subject, names) = ca_names(ctx, fields, role, None)?;
+    if subject.is_empty() {
+        warnings.push(
+            "the CA has no subject, which most TLS clients reject; set common_name".to_owned(),
+        );
+    }
+    let mut extensions = ca_extensions(fields, None, None, warnings)?;
+    extensions.extend(names);
+    match address_extensions(&*config::load(ctx)?, None) {
+        Ok(addresses) => extensions.extend(addresses),
+        Err(Refusal::Invalid(why)) => {
+            warnings.push(format!("the root has no AIA or CRL URLs: {why}"))
+        }
+        Err(other) => return Err(other),
+    }
+    let mut validity = Validity::choose(ctx, fields, role)?;
+    warnings.extend(validity.warning.take());
+    Ok((raw_name(&subject)?, extensions, validity))
+}
+
 fn generate_root(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
     let role = ca_role(fields)?;
     let output = Output::of(fields)?;
-    let (subject, names) = ca_names(ctx, fields, &role)?;
     let mut warnings = Vec::new();
-    let mut extensions = ca_extensions(fields, None, None, &mut warnings)?;
-    extensions.extend(names);
-    let validity = Validity::choose(ctx, fields, &role)?;
+    let (subject, mut extensions, validity) = root_content(ctx, fields, &role, &mut warnings)?;
     let mut authority = (*authority::load(ctx)?).clone();
     let mut data = Object::new();
     let key = choose_key(ctx, call, &mut authority, &mut data)?;
     let public_key = key.public()?;
     let id = encoded(OctetString::new(key_id(&public_key)))?;
-    extensions.push(extension(false, &SubjectKeyIdentifier(id.clone()))?);
-    let own_id = AuthorityKeyIdentifier {
-        key_identifier: Some(id),
-        ..AuthorityKeyIdentifier::default()
-    };
-    extensions.push(extension(false, &own_id)?);
+    extensions.push(extension(false, &SubjectKeyIdentifier(id))?);
+    extensions.push(authority_key_id(key_id(&public_key))?);
     let template = Template {
         serial: new_serial(ctx)?,
         subject: subject.clone(),
@@ -320,16 +391,22 @@ fn generate_root(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         not_after_s: validity.not_after_s,
         extensions,
     };
-    let der = Signer::new(&key, rsa_options(&role))?.certify(ctx, template, &subject)?;
+    let signer = Signer::new(&key, rsa_options(&role))?;
+    let der = signer.certify(ctx, template, &subject)?;
     let is_rotation = call.path.as_str().starts_with("root/rotate/");
     let name = match fields.text("issuer_name").unwrap_or_default() {
-        "" if is_rotation => "next",
+        "" if is_rotation && authority.issuer("next").is_none() => "next",
         name => name,
     };
     let (id, _) = authority.add_issuer(ctx, &der, name)?;
-    if !is_rotation {
-        authority.choose_default(std::slice::from_ref(&id));
+    for issuer in authority
+        .issuers
+        .iter_mut()
+        .filter(|issuer| issuer.id == id)
+    {
+        issuer.settings.revocation_signature_algorithm = signer.name();
     }
+    authority.choose_default(std::slice::from_ref(&id));
     authority::store(ctx, &authority)?;
     let certificate = output.public("CERTIFICATE", &der);
     let parts = data.get("private_key").and_then(|text| text.as_str());
@@ -346,9 +423,7 @@ fn generate_root(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     data.insert("issuer_name".to_owned(), name.into());
     let mut reply = Reply::data(data);
     reply.warnings = crl::rebuild_all(ctx)?;
-    reply
-        .warnings
-        .extend(warnings.into_iter().chain(validity.warning));
+    reply.warnings.extend(warnings);
     Ok(reply)
 }
 
@@ -368,7 +443,7 @@ fn generate_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Re
     let fields = &call.fields;
     let role = ca_role(fields)?;
     let output = Output::of(fields)?;
-    let (subject, mut extensions) = ca_names(ctx, fields, &role)?;
+    let (subject, mut extensions) = ca_names(ctx, fields, &role, None)?;
     if fields.boolean("add_basic_constraints").unwrap_or(false) {
         let constraints = BasicConstraints {
             ca: true,
@@ -419,9 +494,10 @@ fn sign_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     issue::check_key(&role, &csr.public_key)?;
     let use_csr = fields.boolean("use_csr_values").unwrap_or(false);
     let (subject, names) = if use_csr {
-        (csr.subject.clone(), csr.copied())
+        (csr.raw_subject.clone(), csr.copied())
     } else {
-        ca_names(ctx, fields, &role)?
+        let (subject, names) = ca_names(ctx, fields, &role, Some(&csr))?;
+        (raw_name(&subject)?, names)
     };
     let own = ca
         .certificate
@@ -447,7 +523,14 @@ fn sign_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     };
     let issued = sign_template(ctx, &ca, template, rsa_options(&role))?;
     certify::store(ctx, &issued)?;
-    let mut reply = Reply::data(shown(&ca, &issued, output, None, false)?);
+    let mut data = shown(&ca, &issued, output, None, false)?;
+    if let Some(chain) = data
+        .get_mut("ca_chain")
+        .and_then(|chain| chain.as_array_mut())
+    {
+        chain.insert(0, output.public("CERTIFICATE", &issued.der).into());
+    }
+    let mut reply = Reply::data(data);
     reply
         .warnings
         .extend(warnings.into_iter().chain(validity.warning));
@@ -461,7 +544,7 @@ fn sign_self_issued(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         ISSUE,
     )?;
     let text = call.fields.text("certificate").unwrap_or_default();
-    let (_, certificate) = only_certificate("certificate", text)?;
+    let (der, certificate) = only_certificate("certificate", text)?;
     let tbs = certificate.tbs_certificate();
     if tbs.subject() != tbs.issuer() || !authority::is_ca(&certificate) {
         let what = "must be the self-issued certificate of a CA";
@@ -483,7 +566,7 @@ fn sign_self_issued(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     extensions.retain(|extension| !replaced.contains(&extension.extn_id.to_string().as_str()));
     let template = Template {
         serial: tbs.serial_number().clone(),
-        subject: tbs.subject().clone(),
+        subject: raw_subject(&der)?,
         public_key: tbs.subject_public_key_info().clone(),
         not_before_s: tbs.validity().not_before.to_unix_duration().as_secs(),
         not_after_s: not_after_s(&certificate),

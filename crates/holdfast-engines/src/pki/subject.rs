@@ -5,14 +5,24 @@ use super::x509::{der, encoded};
 use crate::support::fields::{list, text};
 use der::asn1::{Any, ObjectIdentifier, PrintableStringRef};
 use der::flagset::FlagSet;
-use der::{Decode, Tag};
+use der::{Decode, Tag, Tagged};
 use holdfast_contract::{Field, Refusal};
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::ext::pkix::KeyUsages;
 use x509_cert::name::{Name, RdnSequence, RelativeDistinguishedName};
 
+/// The values of `subject_order`. A role stores [`LEGACY`] as an empty text.
+pub(super) const VAULT: &str = "vault";
+pub(super) const LEGACY: &str = "legacy";
+
+pub(super) const SUBJECT_ORDER: Field = text(
+    "subject_order",
+    "Order of the subject: `vault` (C, ST, L, street, postal code, O, OU, CN) or `legacy` (C, O, OU, L, ST, street, postal code, CN). By default, existing roles and CAs keep theirs, and new ones get `vault`.",
+);
+
 /// The parts of the subject of a CA's certificate.
-pub(super) const SUBJECT_FIELDS: [Field; 8] = [
+pub(super) const SUBJECT_FIELDS: [Field; 9] = [
+    SUBJECT_ORDER,
     list("ou", "Organizational units in the subject."),
     list("organization", "Organizations in the subject."),
     list("country", "Countries in the subject."),
@@ -30,6 +40,35 @@ const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 const SERIAL_NUMBER: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.5");
 const USER_ID: ObjectIdentifier = ObjectIdentifier::new_unwrap("0.9.2342.19200300.100.1.1");
 
+const fn oid(text: &str) -> ObjectIdentifier {
+    ObjectIdentifier::new_unwrap(text)
+}
+
+/// `domainComponent` and `emailAddress`, which RFC 5280 requires to be IA5Strings.
+const IA5_ATTRIBUTES: [ObjectIdentifier; 2] = [
+    oid("0.9.2342.19200300.100.1.25"),
+    oid("1.2.840.113549.1.9.1"),
+];
+
+/// An attribute with the string type that Vault chooses.
+fn attribute(oid: ObjectIdentifier, text: &str) -> Result<AttributeTypeAndValue, Refusal> {
+    let tag = if PrintableStringRef::new(text).is_ok() {
+        Tag::PrintableString
+    } else {
+        Tag::Utf8String
+    };
+    let value = encoded(Any::new(tag, text.as_bytes()))?;
+    Ok(AttributeTypeAndValue { oid, value })
+}
+
+fn name_of(rdns: Vec<Vec<AttributeTypeAndValue>>) -> Result<Name, Refusal> {
+    let mut names = RdnSequence::default();
+    for attributes in rdns.into_iter().filter(|rdn| !rdn.is_empty()) {
+        names.push(encoded(RelativeDistinguishedName::try_from(attributes))?);
+    }
+    encoded(Name::from_der(&der(&names)?))
+}
+
 /// Builds a subject. The parts that are the same for all certificates come from the role.
 pub(super) fn subject(
     role: &Role,
@@ -37,56 +76,102 @@ pub(super) fn subject(
     serial_number: &str,
     user_ids: &[String],
 ) -> Result<Name, Refusal> {
-    let one = |text: &str| -> Vec<String> {
-        if text.is_empty() {
-            Vec::new()
-        } else {
-            vec![text.to_owned()]
-        }
+    let is_legacy = role.has_legacy_subject();
+    let country = (oid("2.5.4.6"), role.country.as_slice());
+    let province = (oid("2.5.4.8"), role.province.as_slice());
+    let locality = (oid("2.5.4.7"), role.locality.as_slice());
+    let street = (oid("2.5.4.9"), role.street_address.as_slice());
+    let code = (oid("2.5.4.17"), role.postal_code.as_slice());
+    let organization = (oid("2.5.4.10"), role.organization.as_slice());
+    let unit = (oid("2.5.4.11"), role.ou.as_slice());
+    let mut parts = if is_legacy {
+        vec![
+            country,
+            organization,
+            unit,
+            locality,
+            province,
+            street,
+            code,
+        ]
+    } else {
+        vec![
+            country,
+            province,
+            locality,
+            street,
+            code,
+            organization,
+            unit,
+        ]
     };
-    let (common_name, serial_number) = (one(common_name), one(serial_number));
-    let user_ids = user_ids.to_vec();
-    let parts = [
-        ("2.5.4.6", &role.country),
-        ("2.5.4.10", &role.organization),
-        ("2.5.4.11", &role.ou),
-        ("2.5.4.7", &role.locality),
-        ("2.5.4.8", &role.province),
-        ("2.5.4.9", &role.street_address),
-        ("2.5.4.17", &role.postal_code),
-        ("2.5.4.3", &common_name),
-        ("2.5.4.5", &serial_number),
-        ("0.9.2342.19200300.100.1.1", &user_ids),
+    let single = [
+        (COMMON_NAME, [common_name.to_owned()]),
+        (SERIAL_NUMBER, [serial_number.to_owned()]),
     ];
-    let mut names = RdnSequence::default();
+    let given = single.iter().filter(|(_, [text])| !text.is_empty());
+    parts.extend(given.map(|(oid, text)| (*oid, text.as_slice())));
+    if is_legacy {
+        parts.push((USER_ID, user_ids));
+    } else {
+        parts.extend(user_ids.chunks(1).map(|id| (USER_ID, id)));
+    }
+    let mut rdns = Vec::new();
     for (oid, values) in parts {
-        let oid = ObjectIdentifier::new_unwrap(oid);
-        let mut attributes: Vec<AttributeTypeAndValue> = Vec::new();
-        for value in values {
-            let tag = if PrintableStringRef::new(value).is_ok() {
-                Tag::PrintableString
-            } else {
-                Tag::Utf8String
-            };
-            let value = encoded(Any::new(tag, value.as_bytes()))?;
-            let attribute = AttributeTypeAndValue { oid, value };
+        let mut attributes = Vec::new();
+        for value in values.iter().filter(|value| is_legacy || !value.is_empty()) {
+            let attribute = attribute(oid, value)?;
             if !attributes.contains(&attribute) {
                 attributes.push(attribute);
             }
         }
-        if !attributes.is_empty() {
-            names.push(encoded(RelativeDistinguishedName::try_from(attributes))?);
-        }
+        rdns.push(attributes);
     }
-    encoded(Name::from_der(&der(&names)?))
+    name_of(rdns)
+}
+
+/// The subject of a CSR as Vault's `sign-verbatim` writes it: one attribute per RDN, with the
+/// string types of [`subject`].
+pub(super) fn reencoded(name: &Name) -> Result<Name, Refusal> {
+    let rdn = |given: &AttributeTypeAndValue| match decoded(&given.value) {
+        Some(text) if !IA5_ATTRIBUTES.contains(&given.oid) => {
+            Ok(vec![attribute(given.oid, &text)?])
+        }
+        _ => Ok(vec![given.clone()]),
+    };
+    name_of(name.iter().map(rdn).collect::<Result<_, Refusal>>()?)
+}
+
+/// The text of an attribute, in any of the string types of a subject.
+fn decoded(value: &Any) -> Option<String> {
+    let bytes = value.value();
+    let utf8 = || std::str::from_utf8(bytes).ok().map(str::to_owned);
+    match value.tag() {
+        Tag::BmpString => {
+            let (pairs, rest) = bytes.as_chunks::<2>();
+            let units: Vec<u16> = pairs.iter().copied().map(u16::from_be_bytes).collect();
+            // Windows may add a terminator.
+            let units = units.strip_suffix(&[0]).unwrap_or(&units);
+            String::from_utf16(units).ok().filter(|_| rest.is_empty())
+        }
+        // In practice a T61String contains UTF-8 or Latin-1.
+        Tag::TeletexString => {
+            utf8().or_else(|| Some(bytes.iter().copied().map(char::from).collect()))
+        }
+        Tag::Utf8String
+        | Tag::PrintableString
+        | Tag::Ia5String
+        | Tag::NumericString
+        | Tag::VisibleString => utf8(),
+        _ => None,
+    }
 }
 
 fn values(name: &Name, oid: ObjectIdentifier) -> Result<Vec<String>, Refusal> {
     let what = "a part of its subject is not a text";
     let text = |attribute: &AttributeTypeAndValue| {
-        let text = std::str::from_utf8(attribute.value.value()).ok();
-        let text = text.filter(|text| !text.chars().any(char::is_control));
-        text.map(str::to_owned)
+        decoded(&attribute.value)
+            .filter(|text| !text.chars().any(char::is_control))
             .ok_or_else(|| Refusal::field("csr", what))
     };
     name.iter()
@@ -95,20 +180,13 @@ fn values(name: &Name, oid: ObjectIdentifier) -> Result<Vec<String>, Refusal> {
         .collect()
 }
 
-/// The common name, serial number and user ids in the subject of a client's request.
+/// The common name, serial number and user ids in the subject of a client's request. Of several
+/// common names or serial numbers, the last counts, as in Vault.
 pub(super) fn requested(name: &Name) -> Result<(String, String, Vec<String>), Refusal> {
-    let single = |oid| -> Result<String, Refusal> {
-        let mut found = values(name, oid)?;
-        if found.len() > 1 {
-            // Clients disagree on which one counts.
-            let what = "its subject has several common names or serial numbers";
-            return Err(Refusal::field("csr", what));
-        }
-        Ok(found.pop().unwrap_or_default())
-    };
+    let last = |oid| values(name, oid).map(|mut found| found.pop().unwrap_or_default());
     Ok((
-        single(COMMON_NAME)?,
-        single(SERIAL_NUMBER)?,
+        last(COMMON_NAME)?,
+        last(SERIAL_NUMBER)?,
         values(name, USER_ID)?,
     ))
 }

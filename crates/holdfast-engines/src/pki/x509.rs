@@ -6,13 +6,17 @@
 use super::signing::SigningKey;
 use der::asn1::{Any, BitString, ObjectIdentifier, OctetString, Uint};
 use der::oid::AssociatedOid;
-use der::{DateTime, Decode, Encode, Sequence};
+use der::{DateTime, Decode, Encode, Sequence, Tag, Tagged};
 use holdfast_contract::{Context, Refusal};
 use holdfast_keys::{Hash, KeyType, PrivateKey, PublicKey, RsaPadding, Scheme};
 use sha1::{Digest, Sha1};
 use std::str::FromStr;
 use std::time::Duration;
-use x509_cert::ext::pkix::{BasicConstraints, SubjectKeyIdentifier};
+use x509_cert::ext::pkix::{
+    AuthorityInfoAccessSyntax, AuthorityKeyIdentifier, BasicConstraints, CertificatePolicies,
+    CrlDistributionPoints, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectAltName,
+    SubjectKeyIdentifier,
+};
 use x509_cert::ext::{Extension, Extensions};
 use x509_cert::name::Name;
 use x509_cert::serial_number::SerialNumber;
@@ -22,6 +26,7 @@ use x509_cert::{AlgorithmIdentifier, Certificate, SubjectPublicKeyInfo};
 /// The last second that a certificate can name: the end of the year 9999.
 pub(crate) const LAST_S: u64 = 253_402_300_799;
 
+const RSA_SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.5");
 const RSA_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.11");
 const RSA_SHA384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.12");
 const RSA_SHA512: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.13");
@@ -34,6 +39,38 @@ const ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112");
 const SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.1");
 const SHA384: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.2");
 const SHA512: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.3");
+
+/// The order of extensions in Vault's certificates. Others follow.
+const EXTENSION_ORDER: [ObjectIdentifier; 10] = [
+    KeyUsage::OID,
+    ExtendedKeyUsage::OID,
+    BasicConstraints::OID,
+    SubjectKeyIdentifier::OID,
+    AuthorityKeyIdentifier::OID,
+    AuthorityInfoAccessSyntax::OID,
+    SubjectAltName::OID,
+    CertificatePolicies::OID,
+    NameConstraints::OID,
+    CrlDistributionPoints::OID,
+];
+
+/// The values of `revocation_signature_algorithm`, with the type of key that each needs.
+pub(super) const ALGORITHMS: [(&str, &str); 10] = [
+    ("SHA256WithRSA", "rsa"),
+    ("SHA384WithRSA", "rsa"),
+    ("SHA512WithRSA", "rsa"),
+    ("SHA256WithRSAPSS", "rsa"),
+    ("SHA384WithRSAPSS", "rsa"),
+    ("SHA512WithRSAPSS", "rsa"),
+    ("ECDSAWithSHA256", "ec"),
+    ("ECDSAWithSHA384", "ec"),
+    ("ECDSAWithSHA512", "ec"),
+    ("Ed25519", "ed25519"),
+];
+
+/// A distinguished name with its original bytes. Decoding a [`Name`] sorts the attributes of a
+/// multi-valued RDN, and verifiers compare names byte for byte.
+pub(super) type RawName = Any;
 
 /// The outer form of everything that is signed.
 #[derive(Sequence)]
@@ -49,9 +86,9 @@ struct TbsCertificate {
     version: u8,
     serial_number: SerialNumber,
     signature: AlgorithmIdentifier,
-    issuer: Name,
+    issuer: RawName,
     validity: Validity,
-    subject: Name,
+    subject: RawName,
     public_key: SubjectPublicKeyInfo,
     #[asn1(context_specific = "3", tag_mode = "EXPLICIT")]
     extensions: Extensions,
@@ -70,7 +107,7 @@ struct PssParameters {
 /// What an issuer certifies.
 pub(super) struct Template {
     pub(super) serial: SerialNumber,
-    pub(super) subject: Name,
+    pub(super) subject: RawName,
     pub(super) public_key: SubjectPublicKeyInfo,
     pub(super) not_before_s: u64,
     pub(super) not_after_s: u64,
@@ -106,6 +143,39 @@ impl<'a> Signer<'a> {
             scheme,
             algorithm,
         })
+    }
+
+    /// Signs with one of [`ALGORITHMS`], or with the key's default if the name is empty. Names that
+    /// were stored without a check, such as `SHA384-RSAPSS`, keep their meaning.
+    pub(super) fn named(key: &'a SigningKey, name: &str) -> Result<Self, Refusal> {
+        let name = name.to_ascii_lowercase();
+        let (bits, hash, ecdsa) = if name.contains("512") {
+            (512, Hash::Sha512, ECDSA_SHA512)
+        } else if name.contains("384") {
+            (384, Hash::Sha384, ECDSA_SHA384)
+        } else {
+            (256, Hash::Sha256, ECDSA_SHA256)
+        };
+        if name.starts_with("ecdsa") && key.key_type().curve_bytes().is_some() {
+            return Ok(Self {
+                key,
+                scheme: plain(hash),
+                algorithm: identifier(ecdsa, None),
+            });
+        }
+        let pss = name.contains("pss");
+        Self::new(key, RsaOptions { bits, pss })
+    }
+
+    /// The name of the algorithm in [`ALGORITHMS`].
+    pub(super) fn name(&self) -> String {
+        let bits = self.scheme.hash.length() * 8;
+        match self.algorithm.oid {
+            ED25519 => "Ed25519".to_owned(),
+            ECDSA_SHA256 | ECDSA_SHA384 | ECDSA_SHA512 => format!("ECDSAWithSHA{bits}"),
+            RSA_PSS => format!("SHA{bits}WithRSAPSS"),
+            _ => format!("SHA{bits}WithRSA"),
+        }
     }
 
     /// The algorithm, for structures that repeat it in the signed part.
@@ -149,9 +219,15 @@ impl<'a> Signer<'a> {
     pub(super) fn certify(
         &self,
         ctx: &mut Context<'_>,
-        template: Template,
-        issuer: &Name,
+        mut template: Template,
+        issuer: &RawName,
     ) -> Result<Vec<u8>, Refusal> {
+        template.extensions.sort_by_key(|extension| {
+            let place = EXTENSION_ORDER
+                .iter()
+                .position(|oid| *oid == extension.extn_id);
+            place.unwrap_or(EXTENSION_ORDER.len())
+        });
         let certificate = TbsCertificate {
             version: 2,
             serial_number: template.serial,
@@ -173,9 +249,20 @@ impl Signed {
 
     /// Whether the signature is valid. Algorithms with SHA-1 and MD5 are not accepted.
     pub(super) fn is_signed_by(&self, key: &SubjectPublicKeyInfo) -> bool {
+        self.verifies(key, scheme(&self.algorithm))
+    }
+
+    /// Whether the signature of a CSR is valid. It only proves possession of the key, for which
+    /// SHA-1, the default of Windows' `certreq`, suffices.
+    pub(super) fn proves_possession_of(&self, key: &SubjectPublicKeyInfo) -> bool {
+        let sha1 = (self.algorithm.oid == RSA_SHA1).then_some(plain(Hash::Sha1));
+        self.verifies(key, scheme(&self.algorithm).or(sha1))
+    }
+
+    fn verifies(&self, key: &SubjectPublicKeyInfo, scheme: Option<Scheme>) -> bool {
         let key = key.to_der().ok();
         let key = key.and_then(|der| PublicKey::from_spki_der(&der).ok());
-        let (Some(key), Some(scheme)) = (key, scheme(&self.algorithm)) else {
+        let (Some(key), Some(scheme)) = (key, scheme) else {
             return false;
         };
         let (Ok(content), Some(signature)) = (self.content.to_der(), self.signature.as_bytes())
@@ -258,6 +345,22 @@ pub(super) fn der(value: &impl Encode) -> Result<Vec<u8>, Refusal> {
     encoded(value.to_der())
 }
 
+pub(super) fn raw_name(name: &Name) -> Result<RawName, Refusal> {
+    encoded(Any::encode_from(name))
+}
+
+/// The subject of a certificate in DER.
+pub(super) fn raw_subject(certificate: &[u8]) -> Result<RawName, Refusal> {
+    let content = encoded(Signed::from_der(certificate))?.content;
+    let parts = encoded(content.decode_as::<Vec<Any>>())?;
+    // The signature algorithm, the issuer and the validity come first.
+    let subject = parts
+        .into_iter()
+        .filter(|part| part.tag() == Tag::Sequence)
+        .nth(3);
+    subject.ok_or(Refusal::Internal("a certificate has no subject"))
+}
+
 /// A moment, in seconds since the Unix epoch.
 pub(super) fn time(seconds: u64) -> Result<Time, Refusal> {
     let moment = DateTime::from_unix_duration(Duration::from_secs(seconds.min(LAST_S)));
@@ -281,15 +384,16 @@ pub(super) fn pem(label: &str, der: &[u8]) -> String {
     holdfast_keys::pem(label, der).trim_end().to_owned()
 }
 
+/// Bytes in the form `1f:02:…`.
+pub(super) fn hex_text(bytes: &[u8]) -> String {
+    let digits: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    digits.join(":")
+}
+
 /// A serial number in the form `1f:02:…`.
 pub(super) fn serial_text(serial: &[u8]) -> String {
-    let digits = serial.iter().skip_while(|byte| **byte == 0);
-    let digits: Vec<String> = digits.map(|byte| format!("{byte:02x}")).collect();
-    if digits.is_empty() {
-        "00".to_owned()
-    } else {
-        digits.join(":")
-    }
+    let first = serial.iter().position(|byte| *byte != 0);
+    first.map_or_else(|| "00".to_owned(), |first| hex_text(&serial[first..]))
 }
 
 /// Reads a serial number with colons, hyphens or nothing between its bytes. Returns its usual form.
@@ -334,6 +438,15 @@ pub(super) fn own_key_id(certificate: &Certificate) -> Vec<u8> {
     }
 }
 
+/// The extension that names the key of an issuer.
+pub(super) fn authority_key_id(id: Vec<u8>) -> Result<Extension, Refusal> {
+    let id = AuthorityKeyIdentifier {
+        key_identifier: Some(encoded(OctetString::new(id))?),
+        ..AuthorityKeyIdentifier::default()
+    };
+    extension(false, &id)
+}
+
 /// The public key of a private one.
 pub(super) fn public_key(key: &PrivateKey) -> Result<SubjectPublicKeyInfo, Refusal> {
     let public = key.public_key();
@@ -357,7 +470,7 @@ pub(crate) fn envelope(
         ca: true,
         path_len_constraint: None,
     };
-    let subject = encoded(Name::from_str("CN=unused"))?;
+    let subject = raw_name(&encoded(Name::from_str("CN=unused"))?)?;
     let template = Template {
         serial: encoded(SerialNumber::new(&serial))?,
         subject: subject.clone(),
@@ -374,6 +487,20 @@ pub(crate) fn envelope(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn subject_keeps_the_bytes_of_an_unsorted_rdn() {
+        let name = b"\x30\x16\x31\x14\x30\x08\x06\x03\x55\x04\x0b\x13\x01b\x30\x08\x06\x03\x55\x04\x0b\x13\x01a";
+        let before = b"\x30\x21\x02\x01\x01\x30\x00\x30\x00\x30\x00";
+        let certificate = Signed {
+            content: Any::from_der(&[before.as_slice(), name].concat()).unwrap(),
+            algorithm: identifier(ED25519, None),
+            signature: BitString::from_bytes(&[0]).unwrap(),
+        };
+        let subject = raw_subject(&certificate.to_der().unwrap()).unwrap();
+        assert_eq!(subject.to_der().unwrap(), name);
+        assert_ne!(Name::from_der(name).unwrap().to_der().unwrap(), name);
+    }
 
     #[test]
     fn serial_numbers_have_one_form() {

@@ -1,5 +1,6 @@
 //! Settings of ACME.
 
+use crate::pki::list_or_null;
 use crate::support::fields::{duration, flag, list, text, to_object};
 use crate::support::input::updated;
 use crate::support::storage::Singleton;
@@ -163,7 +164,16 @@ pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
 }
 
 fn shown(config: &Config) -> Result<Reply, Refusal> {
-    Ok(Reply::data(to_object(config)?).with("max_ttl", config.max_ttl_s()))
+    Ok(Reply::data(to_object(config)?)
+        .with("max_ttl", config.max_ttl_s())
+        .with(
+            "challenge_permitted_ip_ranges",
+            list_or_null(&config.challenge_permitted_ip_ranges),
+        )
+        .with(
+            "challenge_excluded_ip_ranges",
+            list_or_null(&config.challenge_excluded_ip_ranges),
+        ))
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {

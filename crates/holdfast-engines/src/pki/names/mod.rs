@@ -1,7 +1,7 @@
 //! Names in certificates, and the check whether a role allows them.
 //!
 //! Every name that a certificate contains passes through [`Names`], whether it comes from a field or from a client's
-//! request for a certificate. Names are normalised before they are compared. A form that some client could read
+//! request for a certificate. Names keep their case, and are normalised to be compared. A form that some client could read
 //! differently is refused: a host name that ends in a dot or in a number, a URI with a user name, a wildcard in an
 //! unusual place.
 
@@ -11,13 +11,14 @@ use der::{Decode, Tag};
 use holdfast_access::templates;
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{Context, Refusal, contains_networks};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use url::{Host, Url};
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::{GeneralName, OtherName};
 
 /// Maximum number of names in a certificate.
-const NAMES_MAX: usize = 256;
+const NAMES_MAX: usize = 4096;
 /// Maximum size of a URI SAN or other SAN in bytes.
 const NAME_BYTES_MAX: usize = 2048;
 /// Characters of identity values that could extend a domain or URI pattern.
@@ -32,6 +33,8 @@ pub(super) struct Names {
     pub(super) uris: Vec<String>,
     /// Object identifiers with text values.
     pub(super) others: Vec<(String, String)>,
+    /// A CSR had names of further types, which were left out.
+    pub(super) has_unsupported: bool,
 }
 
 fn add<T: PartialEq>(list: &mut Vec<T>, value: T) {
@@ -85,6 +88,15 @@ pub(super) fn email(text: &str) -> Option<String> {
     valid.then(|| format!("{user}@{domain}"))
 }
 
+/// The form of a valid name in a certificate: as written, unless it needs its ASCII form.
+pub(super) fn as_written(text: &str, normal: String) -> String {
+    if text.is_ascii() {
+        text.to_owned()
+    } else {
+        normal
+    }
+}
+
 /// Checks a URI. It must be in its normal form, so that all clients read the same host.
 fn uri(text: &str) -> Option<String> {
     let url = Url::parse(text).ok()?;
@@ -128,11 +140,11 @@ impl Names {
         if text.contains('@') {
             let what = "an email address is not valid";
             let found = email(text).ok_or_else(|| Refusal::field(field, what))?;
-            add(&mut self.emails, found);
+            add(&mut self.emails, as_written(text, found));
         } else {
             let what = "a host name is not valid; IP addresses belong into ip_sans";
             let found = host(text, strict).ok_or_else(|| Refusal::field(field, what))?;
-            add(&mut self.dns, found);
+            add(&mut self.dns, as_written(text, found));
         }
         Ok(())
     }
@@ -170,19 +182,13 @@ impl Names {
             match name {
                 GeneralName::DnsName(text) => {
                     let what = "a host name is not valid";
-                    let found = host(text.as_str(), strict);
-                    add(
-                        &mut self.dns,
-                        found.ok_or_else(|| Refusal::field("csr", what))?,
-                    );
+                    host(text.as_str(), strict).ok_or_else(|| Refusal::field("csr", what))?;
+                    add(&mut self.dns, text.as_str().to_owned());
                 }
                 GeneralName::Rfc822Name(text) => {
                     let what = "an email address is not valid";
-                    let found = email(text.as_str());
-                    add(
-                        &mut self.emails,
-                        found.ok_or_else(|| Refusal::field("csr", what))?,
-                    );
+                    email(text.as_str()).ok_or_else(|| Refusal::field("csr", what))?;
+                    add(&mut self.emails, text.as_str().to_owned());
                 }
                 GeneralName::UniformResourceIdentifier(text) => self.add_uri(text.as_str())?,
                 GeneralName::IpAddress(bytes) => {
@@ -199,10 +205,7 @@ impl Names {
                     let text = text.map_err(|_| Refusal::field("csr", what))?;
                     add(&mut self.others, (other.type_id.to_string(), text));
                 }
-                _ => {
-                    let what = "contains a type of name that is not supported";
-                    return Err(Refusal::field("csr", what));
-                }
+                _ => self.has_unsupported = true,
             }
         }
         Ok(())
@@ -213,21 +216,11 @@ impl Names {
         texts + self.ips.len() + self.others.len()
     }
 
-    /// The extension with the names; `None` without names.
+    /// The extension with the names, in Vault's order; `None` without names.
     pub(super) fn extension(&self) -> Result<Option<SubjectAltName>, Refusal> {
         let broken = |_| Refusal::Internal("a name has no DER form");
         let text = |text: &String| Ia5String::new(text).map_err(broken);
         let mut names = Vec::new();
-        for name in &self.dns {
-            names.push(GeneralName::DnsName(text(name)?));
-        }
-        for name in &self.emails {
-            names.push(GeneralName::Rfc822Name(text(name)?));
-        }
-        names.extend(self.ips.iter().map(|ip| GeneralName::from(*ip)));
-        for name in &self.uris {
-            names.push(GeneralName::UniformResourceIdentifier(text(name)?));
-        }
         for (oid, value) in &self.others {
             names.push(GeneralName::OtherName(OtherName {
                 type_id: ObjectIdentifier::new(oid)
@@ -235,11 +228,22 @@ impl Names {
                 value: Any::new(Tag::Utf8String, value.as_bytes()).map_err(broken)?,
             }));
         }
+        for name in BTreeSet::from_iter(&self.dns) {
+            names.push(GeneralName::DnsName(text(name)?));
+        }
+        for name in BTreeSet::from_iter(&self.emails) {
+            names.push(GeneralName::Rfc822Name(text(name)?));
+        }
+        names.extend(self.ips.iter().map(|ip| GeneralName::from(*ip)));
+        for name in &self.uris {
+            names.push(GeneralName::UniformResourceIdentifier(text(name)?));
+        }
         Ok((!names.is_empty()).then_some(SubjectAltName(names)))
     }
 }
 
-fn other(text: &str) -> Option<(String, String)> {
+/// Splits `OID;UTF8:VALUE`.
+pub(super) fn other(text: &str) -> Option<(String, String)> {
     let (oid, value) = text.trim().split_once(';')?;
     let (kind, value) = value.split_once(':')?;
     let known = kind.eq_ignore_ascii_case("utf8") || kind.eq_ignore_ascii_case("utf-8");
@@ -283,7 +287,9 @@ impl<'a> Rules<'a> {
     /// Checks all names.
     pub(super) fn check(&self, names: &Names) -> Result<(), Refusal> {
         let refuse = |what: &str| {
-            let text = format!("the role does not allow one of the requested {what}");
+            let text = format!(
+                "the role does not allow one of the requested {what} (subject alternate name not allowed by this role)"
+            );
             Err(Refusal::Invalid(text))
         };
         if names.count() > NAMES_MAX {
@@ -313,17 +319,18 @@ impl<'a> Rules<'a> {
         Ok(())
     }
 
-    /// Whether a normalised host name is allowed.
     fn allows_host(&self, name: &str) -> bool {
         let role = self.role;
+        let lower = name.to_lowercase();
+        let name = lower.as_str();
         let (first, parent) = name.split_once('.').unwrap_or((name, ""));
         let wildcard = first.contains('*');
         if wildcard && !role.allow_wildcard_certificates {
             return false;
         }
-        if role.allow_any_name
-            || role.allow_localhost && ["localhost", "localdomain"].contains(&name)
-        {
+        let top = name.rsplit('.').next().filter(|_| role.allow_subdomains);
+        let is_local = ["localhost", "localdomain"].contains(&top.unwrap_or(name));
+        if role.allow_any_name || role.allow_localhost && is_local {
             return true;
         }
         self.domains.iter().any(|domain| {
@@ -340,9 +347,16 @@ impl<'a> Rules<'a> {
     }
 
     fn allows_email(&self, address: &str) -> bool {
-        let whole = |domain: &String| domain.eq_ignore_ascii_case(address);
+        let (role, address) = (self.role, address.to_ascii_lowercase());
+        let whole = |rule: &String| {
+            role.allow_bare_domains && *rule == address
+                || role.allow_glob_domains
+                    && rule.contains('@')
+                    && rule.contains('*')
+                    && matches(rule, &address)
+        };
         let host = address.split_once('@').map_or("", |(_, host)| host);
-        self.allows_host(host) || self.role.allow_bare_domains && self.domains.iter().any(whole)
+        self.allows_host(host) || self.domains.iter().any(whole)
     }
 
     fn allows_ip(&self, ip: IpAddr) -> bool {
@@ -378,14 +392,22 @@ impl<'a> Rules<'a> {
             .is_err()
         {
             own = Names::default();
-            if !validations("disabled") && (role.enforce_hostnames || !role.allow_any_name) {
-                return refuse("must be a host name or email address");
+            // A device number is well-formed, but clients would read it as an address in a SAN.
+            let is_formed =
+                !role.enforce_hostnames || text.chars().all(|c| c.is_ascii_alphanumeric());
+            let is_listed =
+                validations("hostname") && !text.contains('*') && self.allows_host(text);
+            let is_allowed = is_formed && (role.allow_any_name || is_listed);
+            if !validations("disabled") && !is_allowed {
+                return refuse(
+                    "must be a host name or email address: common name not allowed by this role",
+                );
             }
         }
         if !validations("disabled") {
             let wrong_kind = !own.emails.is_empty() && !validations("email")
                 || !own.dns.is_empty() && !validations("hostname")
-                || !own.ips.is_empty() && !role.allow_any_name;
+                || !own.ips.is_empty() && !self.allows_host(text);
             if wrong_kind || self.check(&own).is_err() {
                 return refuse("is not allowed by this role");
             }

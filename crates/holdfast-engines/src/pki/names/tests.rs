@@ -135,7 +135,7 @@ fn common_name_follows_the_same_rules() {
             .common_name(&mut names, text, true)
             .map(|()| names)
     };
-    assert_eq!(add(&role, "A.example.com").unwrap().dns, ["a.example.com"]);
+    assert_eq!(add(&role, "A.example.com").unwrap().dns, ["A.example.com"]);
     for text in [
         "evil.org",
         "10.0.0.1",
@@ -151,4 +151,39 @@ fn common_name_follows_the_same_rules() {
     role.enforce_hostnames = false;
     assert!(add(&role, "My service").unwrap().dns.is_empty());
     assert_eq!(add(&role, "10.0.0.1").unwrap().ips.len(), 1);
+}
+
+#[test]
+fn role_lists_names_that_are_not_host_names() {
+    let mut role = Role {
+        allow_glob_domains: true,
+        allow_bare_domains: true,
+        enforce_hostnames: false,
+        ..role(&["system:node:*", "my name", "*@mail.org", "10.0.0.1", "4711"])
+    };
+    let accepts = |role: &Role, text: &str| {
+        rules(role)
+            .common_name(&mut Names::default(), text, true)
+            .is_ok()
+    };
+    for text in [
+        "system:node:a",
+        "My Name",
+        "ann@mail.org",
+        "10.0.0.1",
+        "4711",
+    ] {
+        assert!(accepts(&role, text), "{text}");
+    }
+    for text in [
+        "system:admin",
+        "system:node:*",
+        "ann@evil.org",
+        "10.0.0.2",
+        "4712",
+    ] {
+        assert!(!accepts(&role, text), "{text}");
+    }
+    role.enforce_hostnames = true;
+    assert!(!accepts(&role, "system:node:a") && accepts(&role, "4711"));
 }

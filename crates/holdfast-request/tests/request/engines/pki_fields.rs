@@ -6,23 +6,23 @@ use rcgen::{CertificateParams, CustomExtension, DnType, KeyPair};
 use serde_json::{Map, Value as Json, json};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
-type Data = Map<String, Json>;
+pub(super) type Data = Map<String, Json>;
 
-async fn post(cluster: &TestCluster, path: &str, body: Json) -> Data {
+pub(super) async fn post(cluster: &TestCluster, path: &str, body: Json) -> Data {
     let reply = cluster.node.post(&cluster.root, path, body).await;
     reply.data.unwrap_or_default()
 }
 
-async fn refusal(cluster: &TestCluster, path: &str, body: Json) -> String {
+pub(super) async fn refusal(cluster: &TestCluster, path: &str, body: Json) -> String {
     expect_refusal(cluster.node.call(&cluster.root, Write, path, body).await).to_string()
 }
 
-fn inspect<T>(data: &Data, look: impl FnOnce(&X509Certificate<'_>) -> T) -> T {
+pub(super) fn inspect<T>(data: &Data, look: impl FnOnce(&X509Certificate<'_>) -> T) -> T {
     let (_, pem) = x509_parser::pem::parse_x509_pem(text(data, "certificate").as_bytes()).unwrap();
     look(&pem.parse_x509().unwrap())
 }
 
-fn csr(change: impl FnOnce(&mut CertificateParams)) -> String {
+pub(super) fn csr(change: impl FnOnce(&mut CertificateParams)) -> String {
     let mut params = CertificateParams::new(["a.example.com".to_owned()]).unwrap();
     params
         .distinguished_name
@@ -67,6 +67,17 @@ async fn assert_constrained(cluster: &TestCluster, root: &str) {
         ),
     ] {
         let body = json!({ "common_name": "a.example.com", field: name });
+        let is_allowed = expected == "OK";
+        let checks = |disable: bool| json!({ "disable_name_constraint_checks": disable });
+        post(cluster, "sub/issuer/default", checks(false)).await;
+        if !is_allowed {
+            let why = refusal(cluster, "sub/issue/any", body.clone()).await;
+            assert!(
+                why.contains("not authorized to sign for this name"),
+                "{name}: {why}"
+            );
+            post(cluster, "sub/issuer/default", checks(true)).await;
+        }
         let leaf = post(cluster, "sub/issue/any", body).await;
         file(&directory, "leaf.pem", text(&leaf, "certificate"));
         file(&directory, "sub.pem", text(&leaf, "issuing_ca"));
@@ -121,7 +132,7 @@ async fn constraint_that_would_match_nothing_is_refused() {
         ("excluded_dns_domains", "*.example.com"),
         ("excluded_ip_ranges", "10.0.0.1"),
         ("excluded_email_addresses", "@example.com"),
-        ("excluded_uri_domains", "https://example.com"),
+        ("excluded_uri_domains", "example.com/path"),
     ] {
         let body = json!({ "common_name": "CA", "key_type": "ec", field: value });
         let why = refusal(&cluster, "pki/root/generate/internal", body).await;
