@@ -23,6 +23,7 @@ mod certify;
 mod config;
 mod constraints;
 mod crl;
+mod crl_signing;
 mod csr;
 mod fetch;
 mod issue;
@@ -55,6 +56,7 @@ pub(crate) static PKI: Kind = Kind::new(
         issue::ROUTES,
         fetch::ROUTES,
         revoke::ROUTES,
+        crl_signing::ROUTES,
         ocsp::ROUTES,
         role::ROUTES,
         root::ROUTES,
