@@ -7,14 +7,14 @@ use super::certify::{CERTIFICATES, StoredCertificate};
 use super::crl::{self, Revoked};
 use super::x509::not_after_s;
 use super::{acme, authority};
-use crate::support::fields::{duration, flag, inert, joined, shown_with};
+use crate::support::fields::{duration, flag, inert, joined, shown_with, to_object};
 use crate::support::input::updated;
 use crate::support::storage::Singleton;
 use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route,
+    Call, Context, Field, FieldKind, Fields, InertFields, Method, Refusal, Reply, Route,
 };
-use holdfast_types::rfc3339_sortable;
+use holdfast_types::{format_go_duration, parse_duration, rfc3339_sortable};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -86,7 +86,7 @@ const AUTOMATIC: [Field; 6] = [
     flag("enabled", "Enable auto-tidy."),
     duration(
         "interval_duration",
-        "Time between runs; 12 hours by default.",
+        "Time between runs; 12 hours by default. Whether one is due is checked every 10 minutes.",
     ),
     inert(
         "maintain_stored_certificate_counts",
@@ -206,18 +206,29 @@ struct Progress {
     finished_ms: u64,
     certificates: u64,
     revocations: u64,
+    inert: InertFields,
+    /// ACME accounts that were read.
+    accounts: u64,
+    deleted_accounts: u64,
 }
 
 impl Stored for Progress {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["inert", "accounts", "deleted_accounts"],
+    }];
 }
 
 const PROGRESS: Singleton<Progress> = Singleton::new("tidy");
 
 impl Progress {
-    const fn new(settings: Settings, started_ms: u64) -> Self {
+    fn new(config: AutoTidy, started_ms: u64) -> Self {
         Self {
-            settings,
+            settings: config.settings,
+            inert: config.inert,
+            accounts: 0,
+            deleted_accounts: 0,
             phase: Phase::Certificates,
             cursor: Vec::new(),
             started_ms,
@@ -266,10 +277,10 @@ impl Progress {
             }
             Phase::Accounts if settings.tidy_acme => {
                 let keep_s = settings.acme_account_safety_buffer;
-                (
-                    acme::tidy_accounts(ctx, &mut self.cursor, keep_s, STEP)?,
-                    Phase::Finished,
-                )
+                let (read, deleted) = acme::tidy_accounts(ctx, &mut self.cursor, keep_s, STEP)?;
+                self.accounts += read as u64;
+                self.deleted_accounts += deleted;
+                (read, Phase::Finished)
             }
             Phase::Certificates => (0, Phase::Revocations),
             Phase::Revocations => (0, Phase::Issuers),
@@ -286,9 +297,18 @@ impl Progress {
         Ok(())
     }
 
-    fn shown(&self) -> Result<Reply, Refusal> {
-        let settings = serde_json::to_value(&self.settings);
-        let mut data = settings.map_err(|_| Refusal::Internal("settings have no JSON form"))?;
+    /// Before format 4, the details that only `tidy-status` shows are not kept.
+    fn store(&mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
+        if ctx.txn.format()? < 4 {
+            (self.inert, self.accounts, self.deleted_accounts) = Default::default();
+        }
+        PROGRESS.store(ctx, self)
+    }
+
+    fn shown(&self) -> Result<Json, Refusal> {
+        let mut data = Json::Object(to_object(&self.settings)?);
+        self.inert.show(&INERT, &mut data);
+        data["pause_duration"] = pause(&data["pause_duration"]);
         let time = |ms: u64| {
             if ms == 0 {
                 Json::Null
@@ -307,7 +327,68 @@ impl Progress {
         data["time_finished"] = time(self.finished_ms);
         data["cert_store_deleted_count"] = self.certificates.into();
         data["revoked_cert_deleted_count"] = self.revocations.into();
-        Ok(Reply::json(data))
+        data["total_acme_account_count"] = self.accounts.into();
+        data["acme_account_deleted_count"] = self.deleted_accounts.into();
+        for name in ZERO_COUNTS {
+            data[name] = 0.into();
+        }
+        Ok(data)
+    }
+}
+
+/// Counts in `tidy-status` of work that a run never has to do here.
+const ZERO_COUNTS: [&str; 7] = [
+    "acme_account_revoked_count",
+    "acme_orders_deleted_count",
+    "cert_metadata_deleted_count",
+    "cmpv2_nonce_deleted_count",
+    "cross_revoked_cert_deleted_count",
+    "missing_issuer_cert_count",
+    "revocation_queue_deleted_count",
+];
+
+/// `pause_duration` as Vault returns it, such as `1m0s`.
+fn pause(written: &Json) -> Json {
+    let parsed = written.as_str().and_then(|text| parse_duration(text).ok());
+    let whole = parsed.filter(|pause| pause.subsec_nanos() == 0);
+    whole.map_or_else(|| written.clone(), |pause| format_go_duration(pause).into())
+}
+
+impl AutoTidy {
+    /// Applies and checks the fields of a request.
+    fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
+        for name in [
+            "interval_duration",
+            "safety_buffer",
+            "issuer_safety_buffer",
+            "acme_account_safety_buffer",
+        ] {
+            if fields.seconds(name) == Some(0) {
+                return Err(Refusal::field(name, "must be greater than zero"));
+            }
+        }
+        let pause = fields
+            .text("pause_duration")
+            .filter(|text| !text.is_empty());
+        if pause.is_some_and(|text| parse_duration(text).is_err()) {
+            return Err(Refusal::field(
+                "pause_duration",
+                "must be a duration such as 1s",
+            ));
+        }
+        self.settings = updated(&self.settings, fields)?;
+        self.inert.update(CONFIG_FIELDS, fields);
+        Ok(())
+    }
+
+    fn shown(&self) -> Result<Reply, Refusal> {
+        let reply = shown_with(&self.settings, &self.inert, CONFIG_FIELDS)?;
+        let pause = reply
+            .data
+            .as_ref()
+            .and_then(|data| data.get("pause_duration"))
+            .map(pause);
+        Ok(reply.with("pause_duration", pause))
     }
 }
 
@@ -332,7 +413,8 @@ fn remove_issuers(ctx: &mut Context<'_>, keep_s: u64) -> Result<(), Refusal> {
 }
 
 fn start(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let wanted = updated(&Settings::default(), &call.fields)?;
+    let mut wanted = AutoTidy::default();
+    wanted.update(&call.fields)?;
     let now_ms = ctx.stamp_ms();
     let running = PROGRESS
         .load(ctx)?
@@ -340,54 +422,94 @@ fn start(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         .filter(Progress::is_running);
     let mut progress = running.unwrap_or_else(|| Progress::new(wanted, now_ms));
     progress.step(ctx)?;
-    PROGRESS.store(ctx, &progress)?;
-    if !progress.is_running() {
-        return Ok(Reply::none().warn("finished; see tidy-status"));
+    progress.store(ctx)?;
+    if progress.is_running() && now_ms < progress.started_ms + PATIENCE_MS {
+        return Ok(Reply::again());
     }
-    let mut reply = Reply::none();
-    if now_ms < progress.started_ms + PATIENCE_MS {
-        reply.again = true;
-        return Ok(reply);
+    let mut reply = Reply::none().warn(if progress.is_running() {
+        "continues in the background; see tidy-status"
+    } else {
+        "finished; see tidy-status"
+    });
+    reply.status = Some(202);
+    Ok(reply)
+}
+
+fn shown_status(ctx: &Context<'_>, progress: Option<&Progress>) -> Result<Reply, Refusal> {
+    let mut data = if let Some(progress) = progress {
+        progress.shown()?
+    } else {
+        // The same fields, without values.
+        let fields = Progress::new(AutoTidy::default(), 0).shown()?;
+        let names = fields
+            .as_object()
+            .into_iter()
+            .flat_map(|fields| fields.keys());
+        let mut data: Json = names.map(|name| (name.clone(), Json::Null)).collect();
+        data["state"] = "Inactive".into();
+        data
+    };
+    // As in Vault, the interval of auto-tidy counts from the last run of any kind.
+    let last_ms = progress.map_or(0, |progress| progress.finished_ms);
+    data["last_auto_tidy_finished"] = rfc3339_sortable(last_ms.max(ctx.mount.created_ms)).into();
+    data["internal_backend_uuid"] = ctx.mount.id.to_string().into();
+    for name in [
+        "message",
+        "current_cert_store_count",
+        "current_revoked_cert_count",
+    ] {
+        data[name] = Json::Null;
     }
-    Ok(reply.warn("continues in the background; see tidy-status"))
+    Ok(Reply::json(data))
 }
 
 fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    match PROGRESS.load(ctx)? {
-        Some(progress) => progress.shown(),
-        None => Ok(Reply::json(serde_json::json!({ "state": "Inactive" }))),
-    }
+    let progress = PROGRESS.load(ctx)?;
+    shown_status(ctx, progress.as_deref())
 }
 
 fn cancel(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let Some(mut progress) = PROGRESS.load(ctx)?.map(Arc::unwrap_or_clone) else {
-        return Ok(Reply::json(serde_json::json!({ "state": "Inactive" })));
+    let mut last = PROGRESS.load(ctx)?.map(Arc::unwrap_or_clone);
+    let Some(progress) = last.as_mut().filter(|progress| progress.is_running()) else {
+        let warning = "Tidy operation cannot be cancelled as none is currently running.";
+        return Ok(shown_status(ctx, last.as_ref())?.warn(warning));
     };
-    if progress.is_running() {
-        progress.phase = Phase::Cancelled;
-        progress.finished_ms = ctx.stamp_ms();
-        PROGRESS.store(ctx, &progress)?;
-    }
-    progress.shown()
+    progress.phase = Phase::Cancelled;
+    progress.finished_ms = ctx.stamp_ms();
+    progress.store(ctx)?;
+    shown_status(ctx, Some(progress))
 }
 
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let config = AUTO_TIDY.draft(ctx)?;
-    shown_with(&config.settings, &config.inert, CONFIG_FIELDS)
+    AUTO_TIDY.draft(ctx)?.shown()
 }
 
 fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = AUTO_TIDY.draft(ctx)?;
-    config.settings = updated(&config.settings, &call.fields)?;
-    config.inert.update(CONFIG_FIELDS, &call.fields);
-    if config.settings.interval_duration < 60 {
+    config.update(&call.fields)?;
+    let reply = config.shown()?;
+    let is_set = |start: &str| {
+        let mut fields = reply.data.iter().flatten();
+        fields.any(|(name, value)| name.starts_with(start) && *value == true)
+    };
+    if config.settings.enabled && !is_set("tidy_") {
+        let what = "Auto-tidy enabled but no tidy operations were requested; set one, such as tidy_cert_store";
+        return Err(Refusal::field("enabled", what));
+    }
+    let publish = "publish_stored_certificate_count_metrics";
+    if is_set(publish) && !is_set("maintain_stored_certificate_counts") {
         return Err(Refusal::field(
-            "interval_duration",
-            "must be at least a minute",
+            publish,
+            "requires maintain_stored_certificate_counts",
         ));
     }
+    let seconds = |name: &str| reply.data.as_ref()?.get(name)?.as_u64();
+    if seconds("max_startup_backoff_duration") < seconds("min_startup_backoff_duration") {
+        let what = "must be greater or equal to min_startup_backoff_duration";
+        return Err(Refusal::field("max_startup_backoff_duration", what));
+    }
     AUTO_TIDY.store(ctx, &config)?;
-    shown_with(&config.settings, &config.inert, CONFIG_FIELDS)
+    Ok(reply)
 }
 
 /// Continues a run, or starts one that is due. Returns whether more is to be done.
@@ -397,15 +519,16 @@ pub(super) fn maintain(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
     let mut progress = match last {
         Some(running) if running.is_running() => running,
         last => {
-            let settings = AUTO_TIDY.draft(ctx)?.settings;
+            let config = AUTO_TIDY.draft(ctx)?;
+            let settings = &config.settings;
             let last_ms = last.map_or(0, |last| last.finished_ms);
             if !settings.enabled || last_ms + settings.interval_duration * 1000 > now_ms {
                 return Ok(false);
             }
-            Progress::new(settings, ctx.stamp_ms())
+            Progress::new(config, ctx.stamp_ms())
         }
     };
     progress.step(ctx)?;
-    PROGRESS.store(ctx, &progress)?;
+    progress.store(ctx)?;
     Ok(progress.is_running())
 }

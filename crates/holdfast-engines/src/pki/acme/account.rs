@@ -8,7 +8,7 @@ use crate::pki::x509::encoded;
 use crate::support::listing::page;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use der::Decode;
-use holdfast_barrier::Stored;
+use holdfast_barrier::{Appended, Stored};
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use holdfast_keys::PublicKey;
 use holdfast_types::rfc3339_sortable;
@@ -27,16 +27,26 @@ pub(super) struct Account {
     pub(super) id: String,
     key: PublicKey,
     pub(super) thumbprint: String,
-    contact: Vec<String>,
-    active: bool,
+    pub(super) contact: Vec<String>,
+    pub(super) active: bool,
     /// Id of the external account, empty if there is none.
-    eab: String,
+    pub(super) eab: String,
     /// Milliseconds since the Unix epoch.
     used_ms: u64,
+    /// The path of its directory; empty if it was created before format 4.
+    pub(super) directory: String,
+    /// 0 if it was created before format 4.
+    pub(super) created_ms: u64,
+    /// When an operator revoked it; 0 if none has.
+    pub(super) revoked_ms: u64,
 }
 
 impl Stored for Account {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["directory", "created_ms", "revoked_ms"],
+    }];
 }
 
 /// A key that an operator gives to a client. It admits one account.
@@ -64,7 +74,7 @@ pub(super) fn account_id(directory: &Directory, thumbprint: &str) -> String {
     HEXLOWER.encode(&hash[..16])
 }
 
-fn load(ctx: &mut Context<'_>, id: &str) -> Result<Option<Account>, Refusal> {
+pub(super) fn load(ctx: &mut Context<'_>, id: &str) -> Result<Option<Account>, Refusal> {
     let name = records(ctx, "account").with(id);
     Ok(ctx
         .txn
@@ -72,7 +82,7 @@ fn load(ctx: &mut Context<'_>, id: &str) -> Result<Option<Account>, Refusal> {
         .map(|found| (*found).clone()))
 }
 
-fn store(ctx: &mut Context<'_>, account: &Account) -> Result<(), Refusal> {
+pub(super) fn store(ctx: &mut Context<'_>, account: &Account) -> Result<(), Refusal> {
     let name = records(ctx, "account").with(&account.id);
     Ok(ctx.txn.store(&name, account)?)
 }
@@ -99,7 +109,7 @@ pub(super) fn of(
     let account = load(ctx, id)?.filter(is_here).ok_or_else(unknown)?;
     message.check(&account.key)?;
     if !account.active {
-        return Err(Problem::unauthorized("the account was deactivated").into());
+        return Err(Problem::unauthorized("the account was deactivated or revoked").into());
     }
     if directory.config.eab_policy == "always-required" && account.eab.is_empty() {
         let text = "accounts without an external account are no longer accepted";
@@ -157,7 +167,7 @@ pub(super) fn create(
     let id = account_id(directory, &key.thumbprint);
     if let Some(account) = load(ctx, &id)? {
         if !account.active {
-            return Err(Problem::unauthorized("the account was deactivated").into());
+            return Err(Problem::unauthorized("the account was deactivated or revoked").into());
         }
         return Ok(shown(directory, &account, 200));
     }
@@ -171,6 +181,11 @@ pub(super) fn create(
         let text = "an external account is required";
         return Err(Problem::new(403, "externalAccountRequired", text).into());
     }
+    let (path, created_ms) = if ctx.txn.format().map_err(Refusal::from)? >= 4 {
+        (directory.path.clone(), ctx.stamp_ms())
+    } else {
+        (String::new(), 0)
+    };
     let account = Account {
         id,
         key: key.key.clone(),
@@ -179,6 +194,9 @@ pub(super) fn create(
         active: true,
         eab,
         used_ms: ctx.stamp_ms(),
+        directory: path,
+        created_ms,
+        revoked_ms: 0,
     };
     // The operator has admitted accounts with a binding.
     if account.eab.is_empty() {
@@ -273,24 +291,30 @@ pub(super) fn list_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
 
 pub(super) fn delete_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = records(ctx, "eab").with(call.param("key_id"));
+    if !ctx.txn.contains(&name)? {
+        return Ok(Reply::none().warn("no unused key has this id"));
+    }
     ctx.txn.delete(&name)?;
-    Ok(Reply::none())
+    // Vault answers 200.
+    Ok(Reply::data(Object::new()))
 }
 
-/// Deletes accounts that were not used for some time. Reads up to `limit` after `cursor`, and returns how many.
+/// Deletes accounts that were not used for some time. Reads up to `limit` after `cursor`, and returns how many it read and deleted.
 pub(in crate::pki) fn tidy_accounts(
     ctx: &mut Context<'_>,
     cursor: &mut Vec<u8>,
     keep_s: u64,
     limit: usize,
-) -> Result<usize, Refusal> {
+) -> Result<(usize, u64), Refusal> {
     let below = records(ctx, "account");
     let accounts = ctx.txn.read_below::<Account>(&below, cursor, limit)?;
     let now_ms = ctx.now_ms();
+    let mut deleted = 0;
     for (id, account) in &accounts {
         if account.used_ms.saturating_add(keep_s * 1000) < now_ms {
             limits::delete_account(ctx, id)?;
+            deleted += 1;
         }
     }
-    Ok(accounts.len())
+    Ok((accounts.len(), deleted))
 }

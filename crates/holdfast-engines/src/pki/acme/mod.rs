@@ -11,6 +11,7 @@ mod challenge;
 mod config;
 mod jws;
 mod limits;
+mod management;
 mod order;
 mod problem;
 
@@ -54,6 +55,8 @@ const fn new_eab(pattern: &'static str, fields: &'static [Field]) -> Route {
 }
 
 pub(super) static ROUTES: &[Route] = &[
+    management::LIST,
+    management::ACCOUNT,
     new_eab("acme/new-eab", &[]),
     new_eab("roles/{role}/acme/new-eab", &[ROLE]),
     new_eab("issuer/{issuer_ref}/acme/new-eab", &[ISSUER]),
@@ -169,7 +172,7 @@ impl Directory {
         };
         let path = directory_path(call);
         Ok(Self {
-            url: format!("{cluster}/{path}"),
+            url: format!("{}/{path}", cluster.trim_end_matches('/')),
             config,
             path,
             role,

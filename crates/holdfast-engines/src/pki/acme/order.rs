@@ -19,7 +19,7 @@ use data_encoding::BASE64URL_NOPAD;
 use der::Decode;
 use holdfast_barrier::Stored;
 use holdfast_contract::{Context, Fields, Refusal, Reply};
-use holdfast_types::rfc3339_sortable;
+use holdfast_types::{rfc3339, rfc3339_sortable};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::net::IpAddr;
@@ -67,7 +67,7 @@ pub(super) struct Authorization {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Order {
     pub(super) id: String,
-    account: String,
+    pub(super) account: String,
     pub(super) authorizations: Vec<Authorization>,
     /// Milliseconds since the Unix epoch. After it, the record can be deleted.
     expires_ms: u64,
@@ -146,6 +146,24 @@ impl Order {
             shown["certificate"] = format!("{url}/cert").into();
         }
         shown
+    }
+
+    /// The order as operators see it.
+    pub(super) fn summary(&self, ctx: &mut Context<'_>) -> Result<Json, Refusal> {
+        let mut expiry = String::new();
+        if !self.serial.is_empty()
+            && let Some(stored) = CERTIFICATES.load(ctx, &self.serial)?
+        {
+            expiry = rfc3339(stored.not_after_s * 1000);
+        }
+        Ok(json!({
+            "order_id": self.id,
+            "status": self.status(),
+            "identifiers": self.authorizations.iter().map(Authorization::name).collect::<Vec<_>>(),
+            "cert_serial_number": self.serial,
+            "cert_expiry": expiry,
+            "order_expiry": rfc3339(self.expires_ms / 1000 * 1000),
+        }))
     }
 
     fn reply(&self, directory: &Directory, status: u16) -> Reply {
@@ -347,7 +365,8 @@ pub(super) fn finalize(
     let ca = Ca::load(ctx, &directory.issuer, ISSUE)?;
     let mut validity = Validity::choose(ctx, &Fields::default(), &role)?;
     let latest_s = (request_ms(ctx) / 1000).saturating_add(directory.config.max_ttl_s());
-    validity.not_after_s = validity.not_after_s.min(ca.not_after_s()).min(latest_s);
+    validity.not_after_s = validity.not_after_s.min(latest_s);
+    validity.truncate(&ca)?;
     let content = Content {
         subject: subject(&role, &common_name, "", &[])?,
         extensions: role_extensions(&role, &names)?,
@@ -383,7 +402,11 @@ fn requested_name(csr: &Csr, names: &Names) -> Result<String, Refusal> {
     }
     let sorted = |names: &Names| {
         let mut names = names.clone();
+        for name in &mut names.dns {
+            name.make_ascii_lowercase();
+        }
         names.dns.sort_unstable();
+        names.dns.dedup();
         names.ips.sort_unstable();
         names
     };

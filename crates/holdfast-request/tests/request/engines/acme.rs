@@ -466,3 +466,30 @@ async fn allowed_issuers_also_restricts_the_issuer_of_a_role() {
         assert_eq!(directory.is_ok(), expected);
     }
 }
+
+#[tokio::test]
+async fn operator_reads_revokes_and_restores_an_account() {
+    let cluster = cluster("", "not-required").await;
+    let mut client = Client::new(&cluster).await;
+    let made = client.post(&at("new-account"), "{}").await;
+    client.account = Some(header(&made, "location"));
+    let wanted = r#"{"identifiers":[{"type":"dns","value":"a.example.com"}]}"#;
+    client.post(&at("new-order"), wanted).await;
+
+    let accounts = "pki/acme/mgmt/account/keyid";
+    let listed = expect_ok(cluster.node.list(&cluster.root, accounts).await);
+    let path = format!(
+        "{accounts}/{}",
+        listed.data.unwrap()["keys"][0].as_str().unwrap()
+    );
+    let shown = cluster.data(&path).await;
+    assert_eq!(shown["directory"], "roles/web/acme/");
+    assert_eq!(shown["orders"][0]["identifiers"], json!(["a.example.com"]));
+    assert!(cluster.node.read("", &path).await.is_err());
+    for (status, is_accepted) in [("revoked", false), ("valid", true)] {
+        let changed = cluster.post(&path, json!({ "status": status })).await;
+        assert_eq!(changed.data.unwrap()["status"], status);
+        let order = client.post(&at("new-order"), wanted).await;
+        assert_eq!(order.status == Some(201), is_accepted);
+    }
+}

@@ -1,0 +1,106 @@
+//! Operators' routes for ACME accounts. Unlike the directories, they need a token.
+
+use super::account::{self, Account};
+use super::order::Order;
+use super::records;
+use crate::support::fields::{in_path, text};
+use crate::support::listing::{self, AFTER, LIMIT};
+use holdfast_contract::{Call, Context, Method, Refusal, Reply, Route};
+use holdfast_types::rfc3339;
+use serde_json::json;
+
+/// Maximum number of a mount's ACME orders that are searched for those of one account.
+const SEARCHED_ORDERS_MAX: usize = 100_000;
+
+pub(super) const LIST: Route = Route::new(
+    "acme/mgmt/account/keyid",
+    "Lists the ACME accounts.",
+    &[AFTER, LIMIT],
+    &[Method::list(list)],
+);
+
+pub(super) const ACCOUNT: Route = Route::new(
+    "acme/mgmt/account/keyid/{keyid}",
+    "An ACME account and its orders.",
+    &[
+        in_path("keyid", "ID of the account, the last segment of its URL."),
+        text(
+            "status",
+            "`revoked` refuses the account's requests, `valid` accepts them again.",
+        ),
+    ],
+    &[Method::read(read), Method::write(write)],
+);
+
+fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let below = records(ctx, "account");
+    listing::list(ctx, call, &below)
+}
+
+fn shown(account: &Account) -> Reply {
+    let time = |ms: u64| match ms {
+        0 => String::new(),
+        ms => rfc3339(ms / 1000 * 1000),
+    };
+    let status = match (account.active, account.revoked_ms) {
+        (true, _) => "valid",
+        (false, 0) => "deactivated",
+        (false, _) => "revoked",
+    };
+    let directory = match account.directory.as_str() {
+        "" => String::new(),
+        path => format!("{path}/"),
+    };
+    let eab = if account.eab.is_empty() {
+        json!({})
+    } else {
+        json!({ "eab_id": account.eab, "key_type": "hs", "directory": directory })
+    };
+    Reply::json(json!({
+        "key_id": account.id,
+        "status": status,
+        "contacts": account.contact,
+        "created_time": time(account.created_ms),
+        "revoked_time": time(account.revoked_ms),
+        "directory": directory,
+        "eab": eab,
+    }))
+}
+
+fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let account = account::load(ctx, call.param("keyid"))?.ok_or(Refusal::NotFound)?;
+    let below = records(ctx, "order");
+    let all = ctx
+        .txn
+        .read_below::<Order>(&below, &mut Vec::new(), SEARCHED_ORDERS_MAX)?;
+    let mut orders = Vec::new();
+    for (_, order) in all.iter().filter(|(_, order)| order.account == account.id) {
+        orders.push(order.summary(ctx)?);
+    }
+    let reply = shown(&account).with("orders", orders);
+    Ok(if all.len() == SEARCHED_ORDERS_MAX {
+        reply.warn(format!(
+            "only {SEARCHED_ORDERS_MAX} of the mount's orders were searched"
+        ))
+    } else {
+        reply
+    })
+}
+
+fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let status = call.fields.text("status").unwrap_or_default();
+    let active = match status.trim().to_ascii_lowercase().as_str() {
+        "valid" => true,
+        "revoked" => false,
+        _ => return Err(Refusal::field("status", "must be valid or revoked")),
+    };
+    let mut account = account::load(ctx, call.param("keyid"))?.ok_or(Refusal::NotFound)?;
+    account.active = active;
+    if active {
+        account.revoked_ms = 0;
+    } else if account.revoked_ms == 0 && ctx.txn.format()? >= 4 {
+        account.revoked_ms = ctx.stamp_ms();
+    }
+    account::store(ctx, &account)?;
+    Ok(shown(&account))
+}
