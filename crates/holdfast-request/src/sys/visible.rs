@@ -81,9 +81,5 @@ fn one(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut data = shown_with_kind(&entry);
     // As in the list, an auth method's path is relative to `auth/`.
     data["path"] = Json::from(shown_path.strip_prefix("auth/").unwrap_or(&shown_path));
-    Ok(Reply {
-        // Vault counts the route among those without a token, which have none.
-        mount_type: Some(String::new()),
-        ..Reply::json(data)
-    })
+    Ok(Reply::json(data))
 }
