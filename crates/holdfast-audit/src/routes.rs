@@ -6,7 +6,6 @@ use crate::settings::{DEVICES_MAX, Entry, HEADERS_MAX, IS_STREAM, Settings, audi
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, InertFields, Method, Object, Refusal, Reply, Route,
-    normal_name,
 };
 use holdfast_types::rfc3339;
 use holdfast_types::{Class, NamespaceId};
@@ -102,19 +101,9 @@ pub static ROUTES: &[Route] = &[
         &[Method::read(list_headers)],
     )
     .guard(Guard::Sudo),
-    // The name keeps its case here, because Terraform looks for it in the response as it sent it.
     Route::new(
         "config/auditing/request-headers/{header}",
-        "Shows whether a request header is audited.",
-        &[Field::new("header", FieldKind::Text, "Name of the header.")
-            .public()
-            .in_path()],
-        &[Method::read(show_header)],
-    )
-    .guard(Guard::Sudo),
-    Route::new(
-        "config/auditing/request-headers/{header}",
-        "Enables and disables auditing of a request header.",
+        "Reads, enables and disables auditing of a request header.",
         &[
             Field::new("header", FieldKind::Name, "Name of the header.")
                 .public()
@@ -127,7 +116,7 @@ pub static ROUTES: &[Route] = &[
             .public(),
         ],
         &[
-            Method::write(add_header),
+            Method::read(show_header), Method::write(add_header),
             Method::delete(remove_header),
         ],
     )
@@ -308,15 +297,13 @@ fn list_headers(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn show_header(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = settings(ctx)?;
-    let (given, name) = (call.param("header"), normal_name(call.param("header")));
-    if (ctx.denies)(&format!("sys/config/auditing/request-headers/{name}")) {
-        return Err(Refusal::Denied);
-    }
+    // Terraform looks for the name as it sent it.
+    let (given, name) = (call.written_name("header"), call.param("header"));
     let Some((_, hash)) = audited(&settings.headers).find(|(known, _)| *known == name) else {
         let text = "Could not find header in config: this header is not recorded";
         return Err(Refusal::Invalid(text.to_owned()));
     };
-    let shown = [(given, hash), (&name, hash)].into_iter();
+    let shown = [(given, hash), (name, hash)].into_iter();
     Ok(Reply::doubled(Json::Object(shown_headers(shown))))
 }
 
