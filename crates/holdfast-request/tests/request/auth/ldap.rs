@@ -1,6 +1,6 @@
 //! Tests of LDAP with OpenLDAP's server.
 
-use crate::database_servers::Directory;
+use crate::database_servers::{Directory, certificates};
 use crate::fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
 use holdfast_contract::{Refusal, Reply};
 use serde_json::{Value as Json, json};
