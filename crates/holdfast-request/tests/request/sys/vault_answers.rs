@@ -128,7 +128,8 @@ async fn version_is_recorded_once() {
     }
     let listed = cluster.other.list(&cluster.root, "sys/version-history");
     let shown = expect_ok(listed.await).data.unwrap();
-    let version = "1.19.0+holdfast.1.2.3";
+    let status = cluster.data("sys/seal-status").await;
+    let version = status["version"].as_str().unwrap();
     assert_eq!(shown["keys"], json!([version]));
     assert_eq!(shown["key_info"][version]["previous_version"], Json::Null);
 }
