@@ -1,7 +1,7 @@
 //! Formats tokens for responses.
 
 use crate::token::{Expiry, State, TokenRecord, WRAPPING_POLICY};
-use holdfast_contract::{AuthReply, FollowUp, Object, Reply};
+use holdfast_contract::{AuthReply, FollowUp, Object, Reply, shown_networks};
 use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json};
 
@@ -32,15 +32,6 @@ pub(super) fn with_identity(mut reply: Reply, record: &TokenRecord) -> Reply {
         reply.follow_up = Some(FollowUp::IdentityPolicies(record.namespace, entity));
     }
     reply
-}
-
-/// Networks as Vault shows them: one address has no prefix length.
-pub(super) fn networks(cidrs: &[String]) -> Json {
-    let shown = cidrs.iter().map(|cidr| {
-        let whole = if cidr.contains(':') { "/128" } else { "/32" };
-        cidr.strip_suffix(whole).unwrap_or(cidr)
-    });
-    shown.collect()
 }
 
 /// The `data` object of a lookup. Pass an empty `id` if the response must not contain the token.
@@ -103,7 +94,7 @@ pub(super) fn lookup(id: &str, record: &TokenRecord, now_ms: u64) -> Object {
         put("role", record.role.as_str().into());
     }
     if !record.bound_cidrs.is_empty() {
-        put("bound_cidrs", networks(&record.bound_cidrs));
+        put("bound_cidrs", shown_networks(&record.bound_cidrs).into());
     }
     if record.period_s > 0 {
         put("period", record.period_s.into());

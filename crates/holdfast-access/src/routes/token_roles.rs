@@ -1,12 +1,12 @@
 //! Token roles: presets for `create/{role}`. A role can allow policies that the caller does not have.
 
-use super::{response, token_create};
+use super::token_create;
 use crate::policy::PolicyName;
 use crate::token::TokenRecord;
 use holdfast_barrier::{Appended, Name, Stored, Txn};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, TOKEN_FIELDS,
-    TOKEN_POLICIES, TokenSettings, TokenType, join, mounts, pattern,
+    TOKEN_POLICIES, TokenSettings, TokenType, join, mounts, pattern, shown_networks,
 };
 use holdfast_types::limits::TOKEN_POLICIES_MAX;
 use holdfast_types::{CanonPath, Class};
@@ -296,11 +296,12 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     ] {
         put(name, if was_written(name) { seconds } else { 0 }.into());
     }
-    let networks = response::networks(&role.settings.bound_cidrs);
     if was_written("bound_cidrs") {
-        put("bound_cidrs", networks.clone());
+        put(
+            "bound_cidrs",
+            shown_networks(&role.settings.bound_cidrs).into(),
+        );
     }
-    put("token_bound_cidrs", networks);
     Ok(Reply::data(data))
 }
 
