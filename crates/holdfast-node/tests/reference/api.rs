@@ -128,10 +128,31 @@ async fn openapi_reference_is_current() {
     page::replace("openapi.json", &format!("{document:#}\n"));
 }
 
+/// The list that the comparison with Vault uses too, as a table for each area.
+fn deliberate_differences() -> String {
+    let list: toml::Table = page::read("vault-differences.toml").parse().unwrap();
+    let entries = list["difference"].as_array().unwrap();
+    let areas = entries
+        .chunk_by(|a, b| a["area"] == b["area"])
+        .map(|entries| {
+            let row = |entry: &toml::Value| {
+                ["vault", "holdfast", "reason"]
+                    .map(|key| cell(entry[key].as_str().unwrap()))
+                    .join(" | ")
+            };
+            let rows = table("Vault | Holdfast | Reason", entries.iter().map(row));
+            format!("### {}\n{rows}", entries[0]["area"].as_str().unwrap())
+        });
+    format!("\n\n{}", areas.collect::<String>())
+}
+
 #[test]
 fn compatibility_reference_is_current() {
     let all: Vec<_> = node::core().kinds().iter().flat_map(routes).collect();
     page::fill("vault-compatibility.md", |marker| {
+        if marker == "differences" {
+            return deliberate_differences();
+        }
         // Routes share declarations, so each row collects the paths of one declaration.
         let mut rows: Vec<(String, BTreeSet<&str>)> = Vec::new();
         for (path, route) in &all {
