@@ -246,9 +246,7 @@ pub(super) fn apply(entry: &mut MountEntry, call: &Call) -> Result<Vec<String>, 
                 let text = format!("has more than {NAMES_MAX} names or {NAMES_BYTES_MAX} bytes");
                 return Err(Refusal::field(name, &text));
             }
-            // Vault's CLI clears a list by sending one empty name.
-            let names = names.iter().filter(|name| !name.is_empty());
-            *target = names.cloned().collect();
+            *target = names.to_vec();
         }
     }
     for field in &INERT {
