@@ -15,7 +15,7 @@ resource "vault_approle_auth_backend_role" "app" {
   backend               = vault_auth_backend.plain["approle"].path
   role_name             = "app"
   token_policies        = [vault_policy.reader.name, "default"]
-  token_bound_cidrs     = ["127.0.0.1", "10.0.0.0/8"]
+  token_bound_cidrs     = ["127.0.0.0/8", "10.0.0.0/8"]
   secret_id_bound_cidrs = ["127.0.0.1/32"]
   secret_id_ttl         = 3600
 }
@@ -24,6 +24,7 @@ resource "vault_approle_auth_backend_role_secret_id" "app" {
   backend   = vault_approle_auth_backend_role.app.backend
   role_name = vault_approle_auth_backend_role.app.role_name
   metadata  = jsonencode({ host = "web" })
+  ttl       = 3600
 }
 
 resource "vault_approle_auth_backend_login" "app" {
@@ -87,7 +88,7 @@ resource "vault_github_user" "ann" {
 
 resource "vault_jwt_auth_backend" "ci" {
   path                   = "ci"
-  jwt_validation_pubkeys = [var.public_key]
+  jwt_validation_pubkeys = [trimspace(var.public_key)]
   bound_issuer           = "https://ci.example.com"
 }
 

@@ -139,7 +139,6 @@ impl Connection {
         ] {
             input::text(fields, field, target)?;
         }
-        input::ca_pem(fields, "tls_ca", &mut self.tls_ca)?;
         for field in ["tls_certificate", "private_key", "tls_certificate_key"] {
             holdfast_keys::check_client_pem(fields.text(field).unwrap_or_default())
                 .map_err(input::pem_error(field))?;
@@ -169,6 +168,12 @@ impl Connection {
         );
         input::flag(fields, "tls", &mut self.tls);
         input::flag(fields, "tls_skip_verify", &mut self.tls_skip_verify);
+        let store_ca = if self.may_use_tls() {
+            input::ca_pem
+        } else {
+            input::text
+        };
+        store_ca(fields, "tls_ca", &mut self.tls_ca)?;
         if let Some(port) = fields.integer("port") {
             let port = u16::try_from(port).ok().filter(|port| *port > 0);
             self.port = port.ok_or_else(|| Refusal::field("port", "must be 1 to 65535"))?;
@@ -188,6 +193,11 @@ impl Connection {
         );
         self.inert_fields.update(&INERT_DETAILS, fields);
         self.check()
+    }
+
+    /// Without TLS, Vault does not read the CA, and Terraform sends `0` for it.
+    fn may_use_tls(&self) -> bool {
+        self.tls || !self.connection_url.is_empty() || !matches!(self.system(), Ok(System::Redis))
     }
 
     /// The part of [`Self::update`] that needs format 4, although the request worked before.
@@ -292,7 +302,11 @@ impl Connection {
             url,
             username: self.username.clone(),
             passwords,
-            ca_pem: self.tls_ca.clone(),
+            ca_pem: if self.may_use_tls() {
+                self.tls_ca.clone()
+            } else {
+                String::new()
+            },
             client_pem: client_pem.trim().to_owned(),
             tls_name: self.tls_server_name.clone(),
             uses_parameters: self.uses_parameters,

@@ -148,3 +148,22 @@ async fn settings_that_cannot_be_enforced_are_refused_by_name() {
     let refusal = expect_refusal(node.call(root, Write, "db/config/main", in_url).await);
     assert!(refusal.to_string().contains("{{password}}"), "{refusal}");
 }
+
+#[tokio::test]
+async fn ca_of_redis_is_checked_once_tls_is_on() {
+    let cluster = unconnected().await;
+    let mut settings = json!({
+        "plugin_name": "redis-database-plugin", "host": "127.0.0.1", "port": 1, "username": "a",
+        "password": "p", "ca_cert": "0", "verify_connection": false,
+    });
+    cluster
+        .node
+        .post(&cluster.root, "db/config/redis", settings.clone())
+        .await;
+    settings["tls"] = json!(true);
+    let answer = cluster
+        .node
+        .write(&cluster.root, "db/config/redis", settings)
+        .await;
+    assert!(expect_refusal(answer).to_string().contains("tls_ca"));
+}
