@@ -2,11 +2,12 @@
 //!
 //! A password is chosen uniformly from all passwords that meet the rules: candidates that break a rule are discarded.
 
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_hcl::{self as syntax, Member, Node, SyntaxError};
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// Maximum size of a password policy in bytes.
@@ -69,12 +70,18 @@ impl From<SyntaxError> for PasswordPolicyError {
 }
 
 #[derive(Serialize, Deserialize)]
-struct StoredPasswordPolicy {
-    text: String,
+pub(crate) struct StoredPasswordPolicy {
+    pub(crate) text: String,
+    /// The policy was written with `entropy_source=platform`, which is also the default.
+    pub(crate) names_platform: bool,
 }
 
 impl Stored for StoredPasswordPolicy {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["names_platform"],
+    }];
 }
 
 impl PasswordPolicy {
@@ -233,7 +240,7 @@ pub(crate) fn list(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>,
     Ok(stored.into_iter().map(|child| child.segment).collect())
 }
 
-/// The text of a password policy.
+/// Loads a password policy.
 ///
 /// # Errors
 /// When the disk fails or the record cannot be decrypted.
@@ -241,9 +248,8 @@ pub(crate) fn load(
     txn: &mut Txn,
     namespace: NamespaceId,
     name: &str,
-) -> Result<Option<String>, TxnError> {
-    let stored = txn.load::<StoredPasswordPolicy>(&root(namespace).with(name))?;
-    Ok(stored.map(|stored| stored.text.clone()))
+) -> Result<Option<Arc<StoredPasswordPolicy>>, TxnError> {
+    txn.load(&root(namespace).with(name))
 }
 
 /// Creates or replaces a password policy.
@@ -254,16 +260,15 @@ pub(crate) fn store(
     txn: &mut Txn,
     namespace: NamespaceId,
     name: &str,
-    text: &str,
+    new: &StoredPasswordPolicy,
 ) -> Result<(), Refusal> {
-    let policy = PasswordPolicy::parse(text)
+    let policy = PasswordPolicy::parse(&new.text)
         .map_err(|why| Refusal::Invalid(format!("invalid password policy: {why}")))?;
     if policy.generate(txn, TRIAL_CANDIDATES_MAX).is_none() {
         let text = "invalid password policy: almost no password meets the rules; use a greater length or smaller \"min-chars\"";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    let text = text.to_owned();
-    Ok(txn.store(&root(namespace).with(name), &StoredPasswordPolicy { text })?)
+    Ok(txn.store(&root(namespace).with(name), new)?)
 }
 
 /// Deletes a password policy, if it exists.
@@ -286,7 +291,10 @@ pub fn generate(
     let text = if name.is_empty() {
         DEFAULT.to_owned()
     } else {
-        load(txn, namespace, name)?.ok_or(Refusal::NotFound)?
+        load(txn, namespace, name)?
+            .ok_or(Refusal::NotFound)?
+            .text
+            .clone()
     };
     let policy = PasswordPolicy::parse(&text)
         .map_err(|_| Refusal::Internal("stored password policy cannot be parsed"))?;
@@ -299,6 +307,13 @@ mod tests {
     use super::*;
     use crate::fixture::{NS, TestNode};
 
+    fn written(text: &str) -> StoredPasswordPolicy {
+        StoredPasswordPolicy {
+            text: text.to_owned(),
+            names_platform: false,
+        }
+    }
+
     #[test]
     fn passwords_meet_all_rules() {
         let node = TestNode::new();
@@ -306,7 +321,7 @@ mod tests {
         let text = r#"length = 12
             rule "charset" { charset = "abcdef" min-chars = 4 }
             rule "charset" { charset = "01é" min-chars = 3 }"#;
-        store(&mut txn, NS, "p", text).unwrap();
+        store(&mut txn, NS, "p", &written(text)).unwrap();
         let mut seen = std::collections::BTreeSet::new();
         for _ in 0..200 {
             let password = generate(&mut txn, NS, "p").unwrap();
@@ -348,7 +363,7 @@ mod tests {
             "length = 8 rule \"charset\" { charset = \"a\" min-chars = 9 }".to_owned(),
             format!("length = 8 {rule} colour = 1"),
         ] {
-            let result = store(&mut node.txn(), NS, "p", &text);
+            let result = store(&mut node.txn(), NS, "p", &written(&text));
             assert!(matches!(result, Err(Refusal::Invalid(_))), "{text}");
         }
     }

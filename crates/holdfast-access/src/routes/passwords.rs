@@ -1,9 +1,11 @@
 //! Handlers of password policies.
 
 use super::policies::text;
-use crate::policy::password;
+use crate::policy::password::{self, StoredPasswordPolicy};
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use serde_json::json;
+
+const SOURCE: &str = "entropy_source";
 
 /// The name in the path. Without one, or with that ending, the path belongs to another route.
 fn name(call: &Call) -> Result<&str, Refusal> {
@@ -18,15 +20,44 @@ pub(super) fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let text = password::load(ctx.txn, ctx.namespace, name(call)?)?;
-    let text = text.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(json!({ "policy": text })))
+    let stored = password::load(ctx.txn, ctx.namespace, name(call)?)?.ok_or(Refusal::NotFound)?;
+    let reply = Reply::json(json!({ "policy": stored.text }));
+    Ok(match stored.names_platform {
+        true => reply.with(SOURCE, "platform"),
+        false => reply,
+    })
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let text = text(&call.fields)?.ok_or_else(|| Refusal::field("policy", "is required"))?;
-    password::store(ctx.txn, ctx.namespace, name(call)?, &text)?;
-    Ok(Reply::none())
+    let source = call.fields.text(SOURCE).unwrap_or_default();
+    let mut reply = Reply::none();
+    if !matches!(source, "" | "platform") {
+        if !ctx.settings.compatibility.ignore_unsupported_fields {
+            return Err(unsupported(source));
+        }
+        reply = reply.warn(format!("{SOURCE} is not supported and was ignored."));
+    }
+    let new = StoredPasswordPolicy {
+        text,
+        names_platform: source == "platform" && ctx.txn.format()? >= 4,
+    };
+    password::store(ctx.txn, ctx.namespace, name(call)?, &new)?;
+    Ok(reply)
+}
+
+/// The field is public, so the error can name its value, as Vault's does.
+fn unsupported(source: &str) -> Refusal {
+    let source: String = source
+        .chars()
+        .filter(char::is_ascii_graphic)
+        .take(32)
+        .collect();
+    let text = format!(
+        "unsupported entropy source {source}; random bytes always come from the operating system \
+         (compatibility.ignore_unsupported_fields in the node configuration ignores the field instead)"
+    );
+    Refusal::field(SOURCE, &text)
 }
 
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -128,11 +128,10 @@ const PASSWORD_POLICY: &[Field] = &[
         "The length and the rules in HCL or JSON, optionally base64-encoded.",
     )
     .public(),
-    Field::refused(
+    Field::new(
         "entropy_source",
         FieldKind::Text,
-        "\"platform\"",
-        "Random bytes always come from the operating system.",
+        "Empty or `platform`: random bytes always come from the operating system.",
     )
     .public(),
 ];

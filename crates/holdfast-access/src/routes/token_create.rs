@@ -400,7 +400,7 @@ fn unknown_policies(ctx: &mut Context<'_>, names: &[String]) -> Result<Vec<Strin
             continue;
         };
         if !name.is_root() && policy::load(ctx.txn, ctx.namespace, &name)?.is_none() {
-            warnings.push(format!("policy \"{name}\" does not exist"));
+            warnings.push(format!("Policy \"{name}\" does not exist"));
         }
     }
     Ok(warnings)

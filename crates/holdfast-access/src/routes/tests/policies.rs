@@ -267,3 +267,26 @@ fn default_policy_lets_tokens_manage_themselves() {
     let bare = node.child(ROOT, json!({"policies": ["p"], "no_default_policy": true}));
     assert_eq!(node.read(&bare, "auth/token/lookup-self").status, 403);
 }
+
+#[test]
+fn entropy_source_is_read_back_as_it_was_written() {
+    let node = TestNode::new();
+    let path = "sys/policies/password/p";
+    let text = r#"length = 4 rule "charset" { charset = "ab" }"#;
+    let write = |source: &str| {
+        node.write(
+            ROOT,
+            path,
+            json!({"policy": text, "entropy_source": source}),
+        )
+    };
+    for (source, shown) in [("platform", json!("platform")), ("", Json::Null)] {
+        assert_eq!(write(source).status, 204);
+        assert_eq!(node.read(ROOT, path).data()["entropy_source"], shown);
+    }
+    assert!(
+        write("seal")
+            .error
+            .contains("unsupported entropy source seal")
+    );
+}

@@ -38,7 +38,7 @@ fn lookup_returns_all_fields_clients_expect() {
     assert_eq!(auth.metadata, Some(vec![("k".to_owned(), "v".to_owned())]));
     let warnings = [
         "Endpoint ignored these unrecognized parameters: [odd]",
-        "policy \"p\" does not exist",
+        "Policy \"p\" does not exist",
     ];
     assert_eq!(made.reply.warnings, warnings);
 
