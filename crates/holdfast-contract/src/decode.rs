@@ -187,7 +187,19 @@ pub(crate) fn is_default(field: &Field, value: &Value) -> bool {
 fn typed(field: &Field, raw: Json) -> Result<Value, Refusal> {
     let is_zero = field.zero.is_some_and(|word| raw == word);
     let raw = if is_zero { Json::from(0) } else { raw };
-    let wrong = || Refusal::field(field.name, &format!("must be {}", field.kind.describe()));
+    let is_negative =
+        field.kind == FieldKind::Duration && text(&raw).is_some_and(|text| text.starts_with('-'));
+    let detail = if is_negative {
+        " (cannot provide negative value)"
+    } else {
+        ""
+    };
+    let wrong = || {
+        Refusal::field(
+            field.name,
+            &format!("must be {}{detail}", field.kind.describe()),
+        )
+    };
     value_of(field.kind, raw).ok_or_else(wrong)
 }
 
