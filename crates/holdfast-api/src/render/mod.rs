@@ -71,7 +71,9 @@ fn success(reply: &Reply, answer: &Answer) -> Rendered {
         && reply.auth.is_none()
         && reply.lease.is_none()
         && reply.wrap.is_none()
-        && reply.warnings.is_empty();
+        && reply.warnings.is_empty()
+        // A handler that asks for 200 gets an envelope whose `data` is null.
+        && (reply.status != Some(200) || reply.form != Form::Envelope);
     let mut rendered = Rendered {
         headers: reply.headers.clone(),
         status: reply.status.unwrap_or(if empty { 204 } else { 200 }),

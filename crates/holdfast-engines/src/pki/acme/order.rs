@@ -479,6 +479,7 @@ pub(super) fn revoke(
     }
     let mut reply = Reply::none();
     reply.status = Some(200);
+    reply.form = holdfast_contract::Form::Bare;
     Ok(reply)
 }
 
