@@ -304,6 +304,10 @@ pub(super) fn write_setting(ctx: &mut Context<'_>, call: &Call) -> Result<Reply,
     }
     let mut role = (*previous).clone();
     role.update(ctx, &call.fields)?;
+    if name == "token_policies" {
+        // On this route, Vault sorts them.
+        role.written.set(&name, None);
+    }
     role.store(ctx, Some(&previous))
 }
 

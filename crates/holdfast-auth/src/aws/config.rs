@@ -4,7 +4,7 @@ use super::unused;
 use crate::fields::{enforced, flag, inert_text, list, text};
 use crate::requests::texts;
 use crate::short;
-use crate::written::FORMAT;
+use crate::written::{FORMAT, Written};
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::aws::{Account, Key};
 use holdfast_connectors::http::is_protected;
@@ -17,6 +17,7 @@ use serde_json::json;
 use url::Url;
 use zeroize::Zeroizing;
 
+const NULLABLE: &[&str] = &["allowed_sts_header_values"];
 const IAM_ALIASES: &[&str] = &["role_id", "unique_id", "canonical_arn", "full_arn"];
 const EC2_ALIASES: &[&str] = &["role_id", "instance_id", "image_id"];
 const DEFAULT_METADATA: [&str; 2] = ["account_id", "auth_type"];
@@ -126,6 +127,7 @@ pub(super) struct Config {
     secret_key: String,
     /// The ID of the key that an unfinished rotation replaces.
     pub(super) retiring_key: String,
+    written: Written,
 }
 
 impl Stored for Config {
@@ -142,6 +144,7 @@ impl Stored for Config {
                 "use_sts_region_from_client",
                 "secret_key",
                 "retiring_key",
+                "written",
             ],
         },
     ];
@@ -162,6 +165,7 @@ impl Default for Config {
             use_sts_region_from_client: false,
             secret_key: String::new(),
             retiring_key: String::new(),
+            written: Written::default(),
         }
     }
 }
@@ -174,7 +178,8 @@ impl Config {
     }
 
     pub(super) fn store(mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
-        // These writes also succeeded before the upgrade, which stored neither member.
+        // These writes also succeeded before the upgrade, which stored none of these members.
+        self.written.fit_format(ctx)?;
         if ctx.txn.format()? < FORMAT {
             self.no_client = false;
             self.secret_key.clear();
@@ -243,10 +248,14 @@ fn read_client(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         "sts_region": config.sts_region,
         "use_sts_region_from_client": config.use_sts_region_from_client,
         "iam_server_id_header_value": config.iam_server_id_header_value,
-        "allowed_sts_header_values": (!headers.is_empty()).then_some(headers),
+        "allowed_sts_header_values": headers,
     });
     config.inert_of_client.show(&IN_INERT, &mut shown);
-    Ok(Reply::json(shown))
+    let mut reply = Reply::json(shown);
+    config
+        .written
+        .show(reply.data.get_or_insert_default(), NULLABLE);
+    Ok(reply)
 }
 
 fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -276,6 +285,7 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         config.retiring_key.clear();
     }
     config.inert_of_client.update(&IN_INERT, fields);
+    config.written.keep_empty(fields, NULLABLE);
     let endpoint = config.endpoint();
     let is_valid = Url::parse(&endpoint).is_ok_and(|url| {
         let has_path = url.path() != "/" && config.sts_endpoint.is_empty();

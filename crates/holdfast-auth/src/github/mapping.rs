@@ -97,14 +97,9 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Reply::keys(names_below(ctx, &directory(ctx, call))?)
 }
 
-/// On these routes, Vault answers a GET with 200 even if there is nothing. Its clients rely on that.
-fn nothing() -> Reply {
-    Reply::data(Object::new())
-}
-
 fn read_all(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     match list(ctx, call) {
-        Err(Refusal::NotFound) => Ok(nothing()),
+        Err(Refusal::NotFound) => Ok(Reply::data(Object::new())),
         listed => listed,
     }
 }
@@ -112,7 +107,11 @@ fn read_all(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = stored_name(ctx, call);
     let Some(mapping) = ctx.txn.load::<Mapping>(&name)? else {
-        return Ok(nothing());
+        // Vault answers 200 without data. The Terraform provider crashes on a 404.
+        return Ok(Reply {
+            status: Some(200),
+            ..Reply::none()
+        });
     };
     let reply = Reply::json(json!({ "key": mapping.key }));
     Ok(match &mapping.value {

@@ -142,7 +142,10 @@ async fn expired_secret_ids_fail_and_are_deleted() {
     expect_ok(cluster.write(&path, body.clone()).await);
     cluster.set_time_ms(9_000_000_000).await;
     expect_refusal(login(&cluster.other, &id, &secret).await);
-    expect_not_found(cluster.write(&path, body).await);
+    let gone = expect_refusal(cluster.write(&path, body).await);
+    assert!(
+        matches!(gone, Refusal::Gone(data) if data["error"].to_string().contains("failed to find accessor entry"))
+    );
     while cluster.other.0.leader_round().await.unwrap() {}
     assert_eq!(cluster.records(), before);
 }
@@ -191,13 +194,13 @@ async fn single_settings_are_shown_changed_and_reset() {
             "token-bound-cidrs",
             "token_bound_cidrs",
             json!(["10.0.0.0/8"]),
-            json!([]),
+            Json::Null,
         ),
         (
             "bound-cidr-list",
             "bound_cidr_list",
             json!(["10.0.0.0/8"]),
-            json!([]),
+            Json::Null,
         ),
         ("bind-secret-id", "bind_secret_id", json!(true), json!(true)),
     ] {

@@ -128,12 +128,13 @@ async fn settings_are_read_back_as_in_vault_and_checked() {
             "teams/dev-ops",
             json!({ "key": "Dev-Ops", "value": "ops, Dev" }),
         ),
-        ("teams/absent", json!({})),
         ("teams", json!({ "keys": ["admins", "default", "dev-ops"] })),
     ] {
         let shown = cluster.data(&format!("auth/github/map/{path}")).await;
         assert_eq!(Json::from(shown), expected);
     }
+    let absent = expect_ok(cluster.read("auth/github/map/teams/absent").await);
+    assert_eq!((absent.status, absent.data), (Some(200), None));
     for (path, body, text) in [
         (CONFIG, json!({ "organization": "" }), "required parameter"),
         (

@@ -77,8 +77,10 @@ async fn fields_are_read_back_as_in_vault() {
     let cases = json!([
         ["approle/role/r", { "token_type": "default-batch" }, { "token_type": "batch", "secret_id_bound_cidrs": null }],
         ["approle/role/r/policies", { "policies": "b,a" }, { "policies": ["a", "b"], "token_policies": ["a", "b"] }],
+        ["approle/role/r/policies", { "token_policies": "d,c" }, { "policies": ABSENT, "token_policies": ["c", "d"] }],
         ["aws/config/client", { "allowed_sts_header_values": "x-a-b", "use_sts_region_from_client": true, "secret_key": "s" },
             { "allowed_sts_header_values": ["X-A-B"], "use_sts_region_from_client": true, "secret_key": ABSENT }],
+        ["aws/config/client", { "allowed_sts_header_values": null }, { "allowed_sts_header_values": [] }],
         ["aws/config/identity", { "iam_metadata": "inferred_aws_region,client_arn", "ec2_metadata": "default" },
             { "iam_metadata": ["client_arn", "inferred_aws_region"], "ec2_metadata": ["account_id", "auth_type"] }],
         ["aws/config/sts/1", { "sts_role": "arn" }, { "sts_role": "arn", "external_id": ABSENT }],
@@ -122,6 +124,7 @@ async fn errors_contain_the_texts_that_clients_match() {
         ["jwt/role/r", { "claim_mappings": { "a": "x", "b": "x" } }, "multiple keys are mapped to metadata key"],
         ["kubernetes/role/r", { "bound_service_account_names": "*,a" }, "can not mix \"*\" with values"],
         ["ldap/config", { "tls_min_version": "tls13", "tls_max_version": "tls12" }, "must be greater than or equal"],
+        ["ldap/config", { "request_timeout": -20 }, "cannot provide negative value"],
         ["ldap/config/rotate-root", {}, "no root to rotate"],
         ["userpass/users/u", { "password_hash": "x" }, "password hash has incorrect length"],
         ["userpass/users/u", { "token_type": "default-batch" }, "invalid 'token_type' value"],

@@ -19,6 +19,7 @@ const OPEN: &[&str] = &[
     "/auth/device/server/{fingerprint}",
     "/auth/device/tpm",
     "/auth/directory/login",
+    "/auth/github/login",
     "/auth/jwt/login",
     "/auth/jwt/oidc/auth_url",
     "/auth/jwt/oidc/callback",
