@@ -194,22 +194,26 @@ fn ca_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     })
 }
 
-/// Terraform notices a deleted root CA only by status 500 with Vault's text.
-fn issuer_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let authority = authority::load(ctx)?;
-    let reference = call.param("issuer_ref");
-    if let Some(issuer) = authority.issuer(reference) {
-        return Ok(Reply::text(PEM, issuer.pem()));
-    }
-    let error = if reference == "default" {
-        NO_DEFAULT_ISSUER
-    } else {
-        UNKNOWN_ISSUER
+/// The response to reading an issuer that does not exist. Terraform and hvac's users notice a
+/// deleted CA only by Vault's status 500 and its text.
+pub(super) fn unknown_issuer(call: &Call) -> Reply {
+    let error = match call.param("issuer_ref") {
+        "default" => NO_DEFAULT_ISSUER,
+        _ => UNKNOWN_ISSUER,
     };
-    Ok(Reply {
+    Reply {
         status: Some(500),
         ..Reply::bare(json!({ "errors": [error] }))
-    })
+    }
+}
+
+fn issuer_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    Ok(
+        match authority::load(ctx)?.issuer(call.param("issuer_ref")) {
+            Some(issuer) => Reply::text(PEM, issuer.pem()),
+            None => unknown_issuer(call),
+        },
+    )
 }
 
 /// The certificates from an issuer to its root, in PEM.
@@ -231,7 +235,9 @@ fn ca_chain(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn issuer_json(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let authority = authority::load(ctx)?;
-    let issuer = issuer(&authority, call)?.ok_or(Refusal::NotFound)?;
+    let Some(issuer) = authority.issuer(call.param("issuer_ref")) else {
+        return Ok(unknown_issuer(call));
+    };
     Ok(Reply::json(json!({
         "certificate": issuer.pem(),
         "ca_chain": authority.chain(issuer).map(Issuer::pem).collect::<Vec<_>>(),

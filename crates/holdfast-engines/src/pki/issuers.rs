@@ -5,6 +5,7 @@ use super::authority::{
 };
 use super::config::URL_FIELDS;
 use super::constraints::DISABLE_CHECKS;
+use super::fetch::unknown_issuer;
 use super::issue::ISSUER;
 use super::revoke::{self, issuer_of};
 use super::signing::SigningKey;
@@ -163,8 +164,10 @@ fn shown(authority: &Authority, issuer: &Issuer) -> Result<Reply, Refusal> {
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let authority = authority::load(ctx)?;
-    let issuer = authority.issuer(call.param("issuer_ref"));
-    shown(&authority, issuer.ok_or(Refusal::NotFound)?)
+    match authority.issuer(call.param("issuer_ref")) {
+        Some(issuer) => shown(&authority, issuer),
+        None => Ok(unknown_issuer(call)),
+    }
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

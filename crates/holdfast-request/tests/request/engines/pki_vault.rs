@@ -425,12 +425,18 @@ async fn errors_have_the_texts_that_clients_match() {
         let why = refusal(&cluster, &format!("pki/{path}"), body).await;
         assert!(why.contains(expected), "{path}: {why}");
     }
-    let deleted = expect_ok(cluster.read("pki/issuer/none/pem").await);
-    assert_eq!(deleted.status, Some(500));
-    assert_eq!(
-        deleted.data.unwrap()["errors"][0],
-        "unable to find PKI issuer for reference"
-    );
+    for path in [
+        "pki/issuer/none",
+        "pki/issuer/none/json",
+        "pki/issuer/none/pem",
+    ] {
+        let deleted = expect_ok(cluster.read(path).await);
+        assert_eq!(deleted.status, Some(500));
+        assert_eq!(
+            deleted.data.unwrap()["errors"][0],
+            "unable to find PKI issuer for reference"
+        );
+    }
 }
 
 #[tokio::test]
