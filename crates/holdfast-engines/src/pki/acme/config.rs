@@ -186,12 +186,14 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         config.max_ttl = 0;
     }
     config.check()?;
-    if config.enabled && crate::pki::config::load(ctx)?.cluster.path.is_empty() {
-        let text = "requires the field path of config/cluster";
-        return Err(Refusal::field("enabled", text));
-    }
     CONFIG.store(ctx, &config)?;
-    shown(&config)
+    let reply = shown(&config)?;
+    // Terraform writes both settings at once, in any order.
+    if config.enabled && crate::pki::config::load(ctx)?.cluster.path.is_empty() {
+        return Ok(reply
+            .warn("ACME requests are answered only once the field path of config/cluster is set"));
+    }
+    Ok(reply)
 }
 
 #[cfg(test)]

@@ -484,3 +484,21 @@ async fn issuer_signs_and_combines_crls() {
     let why = refusal(&cluster, "pki/issuer/next/resign-crls", body).await;
     assert!(why.contains("not signed by requested issuer"), "{why}");
 }
+
+#[tokio::test]
+async fn acme_can_be_enabled_before_the_cluster_path_is_set() {
+    let (cluster, _) = with_root("ec", 256).await;
+    let enabled = cluster
+        .post("pki/config/acme", json!({ "enabled": true }))
+        .await;
+    assert!(enabled.warnings.concat().contains("config/cluster"));
+    assert!(cluster.read("pki/acme/directory").await.is_err());
+    post(
+        &cluster,
+        "pki/config/cluster",
+        json!({ "path": "http://a/v1/pki/" }),
+    )
+    .await;
+    let directory = cluster.data("pki/acme/directory").await;
+    assert!(text(&directory, "text").contains("http://a/v1/pki/acme/new-order"));
+}
