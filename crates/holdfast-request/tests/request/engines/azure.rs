@@ -240,6 +240,7 @@ async fn open() -> (TestCluster, Shared) {
     let roles = json!([{ "role_name": "Reader", "scope": SCOPE }]).to_string();
     let new = json!({
         "azure_roles": roles, "azure_groups": [{ "group_name": "staff" }], "ttl": "1h", "permanently_delete": true,
+        "tags": "team:a", "sign_in_audience": "AzureADMultipleOrgs",
     });
     node.post(root, "azure/roles/new", new).await;
     (cluster, microsoft)
@@ -278,8 +279,6 @@ async fn secret_of_existing_application_ends_with_lease() {
 #[tokio::test]
 async fn new_application_ends_with_its_lease() {
     let (cluster, microsoft) = open().await;
-    let role = json!({ "tags": "team:a", "sign_in_audience": "AzureADMultipleOrgs" });
-    cluster.post("azure/roles/new", role).await;
     let reply = expect_ok(new_secret(&cluster, "new").await);
     let client_id = reply.data.as_ref().unwrap()["client_id"].clone();
     {

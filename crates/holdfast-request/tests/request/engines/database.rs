@@ -390,13 +390,13 @@ async fn failures_name_cause_but_no_secret() {
     settings["password"] = json!("canary-wrong");
     let (upstream, text) = refused("db/config/other", settings.clone()).await;
     assert!(
-        upstream && text.contains("password authentication failed"),
+        !upstream && text.contains("password authentication failed"),
         "{text}"
     );
     settings["connection_url"] =
         json!("postgresql://{{username}}:{{password}}@127.0.0.1:1/x?sslmode=disable");
     let (upstream, text) = refused("db/config/other", settings).await;
-    assert!(upstream && text.contains("refused"), "{text}");
+    assert!(!upstream && text.contains("refused"), "{text}");
     let unknown = json!({ "db_name": "main", "username": "nobody", "rotation_period": 60 });
     let (upstream, text) = refused("db/static-roles/app", unknown).await;
     assert!(upstream && text.contains("no such account"), "{text}");

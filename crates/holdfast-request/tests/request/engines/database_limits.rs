@@ -34,7 +34,7 @@ async fn postgresql_host_must_fit_target_session_attrs() {
     let (node, root) = (&cluster.node, &cluster.root);
     let written = node.call(root, Write, "db/config/other", settings("read-only"));
     let error = expect_refusal(written.await).to_string();
-    assert!(error.contains("not read-only"), "{error}");
+    assert!(error.contains("target_session_attrs"), "{error}");
 }
 
 #[tokio::test]

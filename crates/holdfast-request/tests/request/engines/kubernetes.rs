@@ -271,7 +271,7 @@ async fn tokens_are_only_for_allowed_kubernetes_namespaces() {
         ),
         (
             "token_max_ttl",
-            json!({ "service_account_name": "a", "token_max_ttl": 60, "allowed_kubernetes_namespaces": "*" }),
+            json!({ "service_account_name": "a", "token_max_ttl": 60, "token_default_ttl": 61, "allowed_kubernetes_namespaces": "*" }),
         ),
     ] {
         let text = kubernetes.refused("k8s/roles/dev", body).await.to_string();

@@ -142,7 +142,10 @@ async fn rabbitmq_account_exists_as_long_as_its_lease() {
     assert!(text.contains("does not accept the username and password"));
     settings["password"] = json!("canary-admin");
     settings["username_template"] = json!("{{.RoleName}}");
-    let text = refused("mq/config/connection", settings.clone()).await;
+    let reply = cluster.post("mq/config/connection", settings.clone()).await;
+    assert!(reply.warnings[0].contains("random characters"));
+    cluster.post("mq/roles/dev", json!({ "tags": "a" })).await;
+    let text = expect_refusal(cluster.read("mq/creds/dev").await).to_string();
     assert!(text.contains("random characters"), "{text}");
     settings["username_template"] = json!("");
     let reply = node.post(root, "mq/config/connection", settings).await;
