@@ -58,7 +58,7 @@ fn scripts_for_vault_run_unchanged() {
     assert!(summary.any(|line| line.unwrap().contains("Press Ctrl-C")));
     let state: Json = serde_json::from_slice(&std::fs::read(home.join("state")).unwrap()).unwrap();
     std::fs::create_dir_all(home.join("cas/more")).unwrap();
-    std::fs::copy(state["ca_cert"].as_str().unwrap(), home.join("cas/more/ca")).unwrap();
+    std::fs::write(home.join("cas/more/ca"), state["ca_cert"].as_str().unwrap()).unwrap();
 
     let mut differences = String::new();
     for step in SESSION.split("\n$ ").skip(1) {
