@@ -156,7 +156,7 @@ fn creating_tokens_with_more_rights_requires_sudo() {
         ),
         (
             json!({"ttl": "-1s"}),
-            "field \"ttl\": must be a duration in seconds or with a unit",
+            "field \"ttl\": must be a duration in seconds or with a unit (cannot provide negative value)",
         ),
         (
             json!({"entity_alias": "canary"}),
