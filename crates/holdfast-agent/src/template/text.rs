@@ -93,7 +93,14 @@ pub(super) fn integer(text: &str) -> Option<i128> {
 
 /// A float. One that is too large is an error, not infinity.
 pub(super) fn float(text: &str) -> Option<f64> {
-    let is_named = !text.contains(|char: char| char.is_ascii_digit());
-    let float = text.parse().ok();
+    let is_digit = |char: char| char.is_ascii_digit();
+    let is_named = !text.contains(is_digit);
+    let mut separators = text.match_indices('_');
+    if !separators
+        .all(|(at, _)| text[..at].ends_with(is_digit) && text[at + 1..].starts_with(is_digit))
+    {
+        return None;
+    }
+    let float = text.replace('_', "").parse().ok();
     float.filter(|float: &f64| float.is_finite() || is_named)
 }

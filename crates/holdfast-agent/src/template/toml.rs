@@ -2,7 +2,7 @@
 
 use super::json::{self, UNSUPPORTED};
 use super::library::done;
-use holdfast_template::{MapKind, Outcome, Value, shortest_float};
+use holdfast_template::{MapKind, Outcome, Value};
 
 type Written<T> = Result<T, &'static str>;
 
@@ -74,8 +74,8 @@ fn inline(value: &Value) -> Written<String> {
     Ok(match &json::as_number(value) {
         Value::Bool(value) => value.to_string(),
         Value::Text(text) => quoted(text)?,
-        Value::Float(value) if value.is_finite() => match shortest_float(*value) {
-            text if text.contains(['.', 'e']) => text,
+        Value::Float(value) if value.is_finite() => match value.to_string() {
+            text if text.contains('.') => text,
             text => text + ".0",
         },
         Value::List(list) => {
