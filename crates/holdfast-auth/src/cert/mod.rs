@@ -228,7 +228,7 @@ fn read_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let crl = ctx.txn.load::<Crl>(&name)?.ok_or_else(|| no_crl(call))?;
     let serial = |serial: &Vec<u8>| (BigUint::from_bytes_be(serial).to_string(), json!({}));
     let serials: holdfast_contract::Object = crl.serials.iter().map(serial).collect();
-    Ok(Reply::json(json!({ "serials": serials })))
+    Ok(Reply::json(json!({ "serials": serials, "cdp": null })))
 }
 
 fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
