@@ -125,7 +125,10 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         .map_err(|why| Refusal::Invalid(why.to_string()))?;
     // Names need not be unique: see `Account::may_be_taken`.
     incomplete::check_template(ctx, connection.template()?)?;
-    let verifies = call.fields.boolean("verify_connection").unwrap_or(true);
+    let verifies = call
+        .fields
+        .boolean("verify_connection")
+        .unwrap_or(!connection.unverified);
     // It is only read back, which is no reason to refuse a write during an upgrade.
     connection.unverified = !verifies && ctx.txn.format()? >= 3;
     let mut reply = upstream::with_warning(Reply::none(), warning);

@@ -62,7 +62,7 @@ const OWN: [Field; 26] = [
     ),
     flag(
         "verify_connection",
-        "Connect before the settings are stored; true by default.",
+        "Connect before the settings are stored; true for a new connection, and otherwise as last written.",
     ),
     secret(
         "connection_url",

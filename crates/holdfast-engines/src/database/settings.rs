@@ -78,7 +78,7 @@ pub(super) struct Connection {
     /// `rotation_period`, or `rotation_schedule` and `rotation_window`.
     rotation_schedule: Option<Schedule>,
     disable_automated_rotation: bool,
-    /// The last write had `verify_connection=false`.
+    /// `verify_connection` is false.
     pub(super) unverified: bool,
     inert_fields: InertFields,
     tls_server_name: String,

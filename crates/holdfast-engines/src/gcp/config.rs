@@ -120,12 +120,8 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         endpoint != config.endpoint,
     )?;
     input::ca_pem(fields, "ca_cert", &mut config.ca_pem)?;
-    input::ttls(
-        fields,
-        input::TTLS,
-        &mut config.ttl_s,
-        &mut config.max_ttl_s,
-    )?;
+    input::seconds(fields, "ttl", &mut config.ttl_s);
+    input::seconds(fields, "max_ttl", &mut config.max_ttl_s);
     config.inert.update(FIELDS, fields);
     CONFIG.store(ctx, &config)?;
     Ok(reply)

@@ -43,7 +43,7 @@ async fn settings_are_read_back_as_in_vault() {
         ),
         (
             "gcp/config",
-            json!({ "ttl": 100, "service_account_email": "a@b" }),
+            json!({ "ttl": 100, "max_ttl": 10, "service_account_email": "a@b" }),
             json!({}),
         ),
         (

@@ -95,15 +95,18 @@ async fn existing_accounts_are_left_alone() {
 #[tokio::test]
 async fn connection_is_read_back_as_written() {
     let details = json!({
-        "connection_url": "postgresql://{{username}}:{{password}}@db.example/app", "username": "admin",
+        "connection_url": "postgresql://{{username}}:{{password}}@127.0.0.1:1/app", "username": "admin",
         "max_open_connections": 100, "max_idle_connections": 0, "disable_escaping": false, "username_template": "",
     });
     let mut settings = details.clone();
     settings["plugin_name"] = "postgresql-database-plugin".into();
     settings["verify_connection"] = false.into();
     settings["password_policy"] = "later".into();
-    settings["allowed_roles"] = "dev".into();
     let cluster = open(settings, "SELECT 1").await;
+    // An update keeps `verify_connection`.
+    cluster
+        .post("db/config/main", json!({ "allowed_roles": "dev" }))
+        .await;
     assert_eq!(
         cluster.data("db/config/main").await["connection_details"],
         details
