@@ -140,7 +140,10 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         Some(sent) => sent.to_owned(),
         None => public_text(public_key(&key).map_err(broken)?).map_err(broken)?,
     };
-    let reply = Reply::json(json!({ "public_key": public_key }));
+    let reply = match fields.boolean("generate_signing_key") {
+        Some(false) => Reply::none(),
+        _ => Reply::json(json!({ "public_key": public_key })),
+    };
     CA.store(ctx, &Authority { key, public_key })?;
     Ok(reply)
 }

@@ -1,7 +1,9 @@
 //! Roles: which certificates and one-time passwords may be requested.
 
 use super::otp;
-use crate::support::fields::{ROLE, duration, flag, list, map, number, public, text, to_object};
+use crate::support::fields::{
+    ROLE, duration, flag, inert, list, map, number, public, text, to_object,
+};
 use crate::support::input::{self, updated};
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::named::{self, Named};
@@ -35,6 +37,8 @@ pub(super) static ROUTES: &[Route] = &[
         FIELDS,
     ),
 ];
+
+const DYNAMIC: &str = "Only the former key type `dynamic` used it.";
 
 /// The members of [`Role`] have the same names, except `allowed_user_key_lengths`.
 static FIELDS: &[Field] = &[
@@ -127,6 +131,12 @@ static FIELDS: &[Field] = &[
         "CIDR blocks of the hosts for which one-time passwords may be requested.",
     ),
     list("exclude_cidr_list", "CIDR blocks to exclude."),
+    // hvac sends these with every role.
+    inert("key", FieldKind::Text, DYNAMIC),
+    inert("admin_user", FieldKind::Text, DYNAMIC),
+    inert("key_bits", FieldKind::Integer, DYNAMIC),
+    inert("install_script", FieldKind::Text, DYNAMIC),
+    inert("key_option_specs", FieldKind::Text, DYNAMIC),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]

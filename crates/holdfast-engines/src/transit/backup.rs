@@ -54,6 +54,14 @@ fn algorithm(number: u64, key_size: u32) -> Option<Algorithm> {
     }
 }
 
+/// Vault refuses these requests with 500, and callers of hvac catch the exception of that status.
+fn server_error(text: &str) -> Reply {
+    Reply {
+        status: Some(500),
+        ..Reply::bare(json!({ "errors": [text] }))
+    }
+}
+
 pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let mut key = (*key::usable(ctx, name)?).clone();
@@ -64,9 +72,9 @@ pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         } else {
             "exporting"
         };
-        return invalid(&format!(
+        return Ok(server_error(&format!(
             "the key's config does not allow exportable and allow_plaintext_backup: {missing} is disallowed on the policy"
-        ));
+        )));
     }
     let Some(number) = type_number(key.algorithm) else {
         return invalid("this type of key has no backup format");
@@ -246,7 +254,7 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
     if let Some(existing) = KEYS.load(ctx, name)? {
         if !call.fields.boolean("force").unwrap_or(false) {
             let text = "a key with this name already exists; force=true replaces it";
-            return Err(Refusal::Invalid(text.to_owned()));
+            return Ok(server_error(text));
         }
         let removed = manage::remove(ctx, name, &mut (*existing).clone())?;
         if removed.again {

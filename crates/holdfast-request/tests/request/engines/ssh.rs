@@ -225,8 +225,8 @@ async fn imported_keys_of_all_types_sign() {
         let private = std::fs::read_to_string(home.join(name)).unwrap();
         let body =
             json!({ "private_key": private, "public_key": public, "generate_signing_key": false });
-        let made = post(&cluster, "ssh/config/ca", body).await;
-        assert!(public.starts_with(made["public_key"].as_str().unwrap().trim()));
+        cluster.post("ssh/config/ca", body).await;
+        assert_eq!(cluster.data("ssh/config/ca").await["public_key"], public);
         let body = json!({ "key_type": "ed25519", "valid_principals": "a", "ttl": "5m" });
         let issued = post(&cluster, "ssh/issue/any", body).await;
         write(home, "issued", issued["private_key"].as_str().unwrap());
@@ -398,7 +398,7 @@ async fn one_time_passwords_need_a_listed_address() {
     let roles =
         async |ip: &str| post(&cluster, "ssh/lookup", json!({ "ip": ip })).await["roles"].clone();
     assert_eq!(roles("10.1.1.1").await, json!(["web"]));
-    assert_eq!(roles("192.0.2.1").await, json!([]));
+    assert_eq!(roles("192.0.2.1").await, json!(null));
     post(
         &cluster,
         "ssh/config/zeroaddress",

@@ -21,7 +21,7 @@ async fn code_is_accepted_only_once_in_the_cluster() {
         .unwrap();
     let url = made["url"].as_str().unwrap();
     assert!(
-        url.starts_with("otpauth://totp/Acme:a%40example%2Ecom?"),
+        url.starts_with("otpauth://totp/Acme:a@example.com?"),
         "{url}"
     );
 

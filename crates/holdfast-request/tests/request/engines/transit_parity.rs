@@ -54,7 +54,12 @@ async fn key_gets_a_certificate_that_a_backup_keeps() {
     expect_ok(set(chain.clone()).await);
 
     let backup = cluster.data("transit/backup/k").await;
-    cluster.post("transit/restore/copy", backup.into()).await;
+    for status in [None, Some(500)] {
+        let restored = cluster
+            .post("transit/restore/copy", backup.clone().into())
+            .await;
+        assert_eq!(restored.status, status);
+    }
     let copy = cluster.data("transit/keys/copy").await;
     assert_eq!(copy["keys"]["1"]["certificate_chain"], chain);
     assert_eq!(copy["backup_info"]["version"], 1);
@@ -149,7 +154,8 @@ async fn ssh_settings_are_read_back_as_sent() {
     ca["public_key"] = format!("{public}\n{public}").into();
     expect_refusal(cluster.write("ssh/config/ca", ca.clone()).await);
     ca["public_key"] = public.clone().into();
-    cluster.post("ssh/config/ca", ca).await;
+    ca["generate_signing_key"] = false.into();
+    assert!(cluster.post("ssh/config/ca", ca).await.data.is_none());
     assert_eq!(cluster.data("ssh/config/ca").await["public_key"], public);
 
     let role =
