@@ -597,7 +597,7 @@ fn write_provider(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
     }
     settings::save(ctx, name, &provider)?;
     let mut reply = Reply::none();
-    if text(call, "issuer").is_some() {
+    if !provider.issuer.is_empty() {
         reply = reply.warn(NEW_ISSUER);
     }
     reply.warnings.extend(conflict(ctx, &provider.scopes)?);

@@ -242,12 +242,8 @@ async fn providers_show_their_issuer_url_and_are_listed_by_client() {
     let url = "https://id/v1/identity/oidc/provider/a";
     for issuer in ["https://id", url] {
         let path = "identity/oidc/provider/a";
-        post(
-            &cluster,
-            path,
-            json!({ "issuer": issuer, "allowed_client_ids": "one" }),
-        )
-        .await;
+        let body = json!({ "issuer": issuer, "allowed_client_ids": "one" });
+        assert_eq!(cluster.post(path, body).await.warnings.len(), 1);
         assert_eq!(cluster.data(path).await["issuer"], url);
     }
     post(
@@ -258,5 +254,5 @@ async fn providers_show_their_issuer_url_and_are_listed_by_client() {
     .await;
     let path = "identity/oidc/provider?allowed_client_id=two";
     let listed = expect_ok(cluster.node.list(&cluster.root, path).await);
-    assert_eq!(listed.data.unwrap()["keys"], json!(["b"]));
+    assert_eq!(listed.data.unwrap()["keys"], json!(["b", "default"]));
 }

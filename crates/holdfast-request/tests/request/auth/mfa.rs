@@ -385,8 +385,8 @@ async fn max_validation_attempts_decides_when_an_entity_is_locked_out() {
     let fixture = Fixture::open().await;
     let (node, root) = (&fixture.cluster.node, &fixture.cluster.root);
     let path = format!("identity/mfa/method/totp/{}", fixture.method);
-    node.post(root, &path, json!({ "max_validation_attempts": 2 }))
-        .await;
+    let body = json!({ "issuer": "Acme", "max_validation_attempts": 2 });
+    node.post(root, &path, body).await;
     assert_eq!(node.data(root, &path).await["max_validation_attempts"], 2);
     for _ in 0..2 {
         expect_refusal(login(node, "alice", &["phone:wrong"]).await);
