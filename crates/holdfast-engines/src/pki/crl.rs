@@ -24,6 +24,10 @@ use x509_cert::time::Time;
 use x509_cert::{AlgorithmIdentifier, Version};
 use zeroize::Zeroizing;
 
+/// The signer of certificates that were revoked after their issuer was deleted. They are on every
+/// CRL of the mount, so that they stay revoked if the issuer is imported again.
+pub(super) const DELETED_ISSUER: &str = "deleted";
+
 /// Maximum number of revoked certificates per CRL. A CRL is written in one transaction.
 pub(super) const REVOKED_MAX: usize = 100_000;
 /// Maximum size of a CRL entry in bytes: a serial number of 21 bytes and a date.
@@ -192,11 +196,14 @@ fn build(
     };
     let mut entries = Vec::new();
     if !config.crl.disable {
-        let mut cursor = Vec::new();
-        let below = revoked(ctx, &publisher.signer);
-        entries = ctx
-            .txn
-            .read_below::<Revoked>(&below, &mut cursor, REVOKED_MAX + 1)?;
+        for signer in [&publisher.signer, DELETED_ISSUER] {
+            let below = revoked(ctx, signer);
+            entries.extend(ctx.txn.read_below::<Revoked>(
+                &below,
+                &mut Vec::new(),
+                REVOKED_MAX + 1,
+            )?);
+        }
         entries.retain(|(serial, _)| added.as_ref().is_none_or(|(other, _)| other != serial));
         entries.extend(added);
         let expired_s = EXPIRED_S.max(2 * seconds(&config.crl.expiry));
@@ -212,6 +219,7 @@ fn build(
         return Ok(Some(text));
     }
     entries.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+    entries.dedup_by(|(a, _), (b, _)| a == b);
     let warning = write(ctx, kind, publisher, &entries)?;
     if kind == Kind::Delta || warning.is_some() {
         return Ok(warning);

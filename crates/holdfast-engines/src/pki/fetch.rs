@@ -346,11 +346,8 @@ fn issued(ctx: &mut Context<'_>, call: &Call, authority: &Authority) -> Result<R
     let der = stored(ctx, call)?.ok_or(Refusal::NotFound)?;
     let parsed = encoded(Certificate::from_der(&der))?;
     let issuer = issuer_of(authority, &der, &parsed)?;
-    let mut revoked_ms = 0;
-    if let Some(issuer) = issuer {
-        let serial = super::x509::serial_of(&parsed);
-        revoked_ms = revocation(ctx, issuer, &serial)?.map_or(0, |revoked| revoked.at_ms);
-    }
+    let serial = super::x509::serial_of(&parsed);
+    let revoked_ms = revocation(ctx, issuer, &serial)?.map_or(0, |revoked| revoked.at_ms);
     let mut data = json!({
         "certificate": pem("CERTIFICATE", &der),
         "revocation_time": revoked_ms / 1000,

@@ -168,7 +168,7 @@ fn find<'a>(authority: &'a Authority, id: &CertificateId) -> Result<Option<&'a I
 }
 
 fn status(ctx: &mut Context<'_>, issuer: &Issuer, serial: &SerialNumber) -> Result<Any, Refusal> {
-    let revoked = revocation(ctx, issuer, &serial_text(serial.as_bytes()))?;
+    let revoked = revocation(ctx, Some(issuer), &serial_text(serial.as_bytes()))?;
     let (tag, content) = match revoked {
         None => (context(0, false), Vec::new()),
         Some(revoked) => (context(1, true), der(&moment(revoked.at_ms / 1000)?)?),

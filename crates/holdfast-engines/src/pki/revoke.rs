@@ -89,17 +89,38 @@ pub(super) fn issuer_of<'a>(
     Ok(None)
 }
 
+/// The signer under which a revocation is recorded. `None` for a certificate of another CA.
+fn signer_of(
+    ctx: &mut Context<'_>,
+    authority: &Authority,
+    der: &[u8],
+    certificate: &Certificate,
+) -> Result<Option<String>, Refusal> {
+    if let Some(issuer) = issuer_of(authority, der, certificate)? {
+        return signer_id(&issuer.parsed()?).map(Some);
+    }
+    let stored = CERTIFICATES.load(ctx, &serial_of(certificate))?;
+    // Nodes before format 4 would leave the certificate out of their CRLs.
+    let is_own = stored.is_some_and(|stored| stored.der == der) && ctx.txn.format()? >= 4;
+    Ok(is_own.then(|| crl::DELETED_ISSUER.to_owned()))
+}
+
 /// When a certificate was revoked, if it was.
 pub(super) fn revocation(
     ctx: &mut Context<'_>,
-    issuer: &Issuer,
+    issuer: Option<&Issuer>,
     serial: &str,
 ) -> Result<Option<Revoked>, Refusal> {
-    let name = crl::revoked(ctx, &signer_id(&issuer.parsed()?)?).with(serial);
-    Ok(ctx
-        .txn
-        .load::<Revoked>(&name)?
-        .map(|found| (*found).clone()))
+    let own = issuer
+        .map(|issuer| signer_id(&issuer.parsed()?))
+        .transpose()?;
+    for signer in own.as_deref().into_iter().chain([crl::DELETED_ISSUER]) {
+        let name = crl::revoked(ctx, signer).with(serial);
+        if let Some(found) = ctx.txn.load::<Revoked>(&name)? {
+            return Ok(Some((*found).clone()));
+        }
+    }
+    Ok(None)
 }
 
 /// The certificate that a request names.
@@ -157,10 +178,10 @@ pub(super) fn revoke_certificate(
         let text = "this is the certificate of an issuer; use issuer/:issuer_ref/revoke";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    let issuer = issuer_of(&authority, der, certificate)?;
-    let unknown =
-        || Refusal::Invalid("no issuer of this mount has signed the certificate".to_owned());
-    let signer = signer_id(&issuer.ok_or_else(unknown)?.parsed()?)?;
+    let Some(signer) = signer_of(ctx, &authority, der, certificate)? else {
+        let text = "no issuer of this mount has signed the certificate";
+        return Err(Refusal::Invalid(text.to_owned()));
+    };
     let (at_ms, warning) = add(ctx, &signer, der, certificate)?;
     let mut reply = Reply::json(json!({
         "revocation_time": at_ms / 1000,
@@ -218,14 +239,8 @@ fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     }
     let certificate = encoded(Certificate::from_der(&stored.der))?;
     let authority = authority::load(ctx)?;
-    // Without its issuer, the certificate cannot be on any list.
-    if let Some(issuer) = issuer_of(&authority, &stored.der, &certificate)? {
-        add(
-            ctx,
-            &signer_id(&issuer.parsed()?)?,
-            &stored.der,
-            &certificate,
-        )?;
+    if let Some(signer) = signer_of(ctx, &authority, &stored.der, &certificate)? {
+        add(ctx, &signer, &stored.der, &certificate)?;
     }
     Ok(())
 }

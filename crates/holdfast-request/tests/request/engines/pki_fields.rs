@@ -323,3 +323,31 @@ async fn crl_is_not_built_beyond_max_crl_entries() {
     post(&cluster, "pki/config/crl", json!({ "max_crl_entries": -1 })).await;
     assert_eq!(entries().await, 2);
 }
+
+#[tokio::test]
+async fn certificate_that_is_revoked_without_its_issuer_is_on_the_crl_when_it_returns() {
+    let cluster = TestCluster::open().await;
+    post(&cluster, "sys/mounts/ca", json!({ "type": "pki" })).await;
+    let root = json!({ "common_name": "Root", "key_type": "ec", "ttl": "9h" });
+    let root = post(&cluster, "ca/root/generate/internal", root).await;
+    let request = json!({ "csr": csr(|_| {}), "ttl": "1h" });
+    let leaf = post(&cluster, "ca/sign-verbatim", request).await;
+    assert!(cluster.delete("ca/issuer/default").await.is_ok());
+    let serial = text(&leaf, "serial_number");
+    let revoked = post(&cluster, "ca/revoke", json!({ "serial_number": serial })).await;
+    let shown = cluster.data(&format!("ca/cert/{serial}")).await;
+    assert_eq!(shown["revocation_time"], revoked["revocation_time"]);
+
+    let bundle = json!({ "pem_bundle": root["certificate"] });
+    let imported = post(&cluster, "ca/issuers/import/cert", bundle).await;
+    let issuer = imported["imported_issuers"][0].as_str().unwrap();
+    let list = cluster.data(&format!("ca/issuer/{issuer}/crl")).await;
+    let (_, pem) =
+        x509_parser::pem::parse_x509_pem(list["crl"].as_str().unwrap().as_bytes()).unwrap();
+    let (_, list) = CertificateRevocationList::from_der(&pem.contents).unwrap();
+    let listed: Vec<_> = list
+        .iter_revoked_certificates()
+        .map(|one| one.raw_serial_as_string())
+        .collect();
+    assert_eq!(listed, [serial]);
+}
