@@ -119,6 +119,8 @@ async fn agent_writes_templates_and_serves_clients() {
         let url = format!("http://127.0.0.1:{port}/v1/{path}");
         let mut curl = tokio::process::Command::new("curl");
         curl.args(["--silent", "--include", "--noproxy", "*", &url]);
+        // An empty header counts as none.
+        curl.args(["--header", "X-Vault-Token;"]);
         async move {
             let output = curl.output().await.expect("curl");
             String::from_utf8_lossy(&output.stdout).into_owned()

@@ -220,7 +220,10 @@ impl Shared {
         };
         let is_wanted = match self.token_use {
             TokenUse::Never => false,
-            TokenUse::Missing => !headers.keys().any(is_credential),
+            // As in Vault Agent, an empty header is no token.
+            TokenUse::Missing => !headers
+                .iter()
+                .any(|(name, value)| is_credential(name) && !value.is_empty()),
             TokenUse::Always => true,
         };
         if !is_wanted {
