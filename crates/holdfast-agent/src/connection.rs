@@ -28,6 +28,8 @@ pub struct Connection {
     pub skip_verify: bool,
     /// The name that the certificate of the cluster has, if not the host of the address.
     pub server_name: Option<String>,
+    /// Further headers of the requests that the agent makes for itself.
+    pub headers: Vec<(String, String)>,
     /// Token to use if the configuration does not say how to log in.
     pub token: Option<Token>,
 }
@@ -64,6 +66,9 @@ impl Connection {
             .addrs(self.addresses.iter().cloned())
             .namespace(self.namespace.clone().unwrap_or_default())
             .skip_verify(self.skip_verify);
+        for (name, value) in &self.headers {
+            builder = builder.header(name, value);
+        }
         if let Some(name) = &self.server_name {
             builder = builder.tls_server_name(name);
         }

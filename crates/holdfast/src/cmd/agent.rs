@@ -74,7 +74,7 @@ impl Agent {
             .enable_all()
             .build()
             .map_err(|error| Failure::caused_by("cannot start the async runtime", &error))?;
-        let code = runtime.block_on(holdfast_agent::agent(config, connection(global)));
+        let code = runtime.block_on(holdfast_agent::agent(config, connection(global)?));
         // A template that waits for a secret must not delay the end.
         runtime.shutdown_background();
         Ok(ExitCode::from(code?))
@@ -107,17 +107,21 @@ fn variable(name: &str) -> Option<String> {
 }
 
 /// What flags and environment variables say about the cluster.
-fn connection(global: Global) -> Connection {
+fn connection(global: Global) -> Result<Connection, Failure> {
     let mut global = global.with_environment(&|name| std::env::var(name).ok());
     global.addr.retain(|address| !address.is_empty());
-    Connection {
+    let headers = crate::input::text_pairs(&global.request_header, "--request-header")?;
+    let headers = headers.into_iter();
+    let headers = headers.filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())));
+    Ok(Connection {
         addresses: global.addr,
         namespace: global.namespace,
         authority: global.ca_cert,
         key: global.client_key,
         certificate: global.client_cert,
         skip_verify: global.skip_verify,
-        server_name: variable("TLS_SERVER_NAME"),
+        server_name: global.tls_server_name,
+        headers: headers.collect(),
         token: global.token.map(Token::new),
-    }
+    })
 }
