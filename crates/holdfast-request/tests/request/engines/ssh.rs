@@ -226,7 +226,8 @@ async fn imported_keys_of_all_types_sign() {
         let body =
             json!({ "private_key": private, "public_key": public, "generate_signing_key": false });
         cluster.post("ssh/config/ca", body).await;
-        assert_eq!(cluster.data("ssh/config/ca").await["public_key"], public);
+        let made = cluster.data("ssh/config/ca").await;
+        assert_eq!(made["public_key"], public);
         let body = json!({ "key_type": "ed25519", "valid_principals": "a", "ttl": "5m" });
         let issued = post(&cluster, "ssh/issue/any", body).await;
         write(home, "issued", issued["private_key"].as_str().unwrap());
