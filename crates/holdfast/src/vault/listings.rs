@@ -86,8 +86,8 @@ fn column(entry: &Json, heading: &str) -> String {
         "Replication" if entry["local"] == true => "local".to_owned(),
         "Replication" => "replicated".to_owned(),
         "Options" if entry["options"].is_null() => "map[]".to_owned(),
-        // Only mounts have an accessor.
-        "Options" if entry["accessor"].is_null() => {
+        // Only mounts have a `config`.
+        "Options" if entry["config"].is_null() => {
             let options = entry["options"].as_object().into_iter().flat_map(in_order);
             let options = options.map(|(name, value)| format!("{name}={}", cell(value)));
             options.collect::<Vec<_>>().join(" ")
