@@ -256,14 +256,14 @@ mod tests {
         let new = json!({ "role": "roles/b", "members": ["serviceAccount:m@p"] });
         assert_eq!(policy["bindings"][2], new);
         policy["bindings"][1]["members"][1] = json!("deleted:serviceAccount:m@p?uid=1");
-        let before = policy.clone();
+        let granted = policy.clone();
         change(
             &mut policy,
             "m@p",
             &[],
             Some(&["roles/unrelated".to_owned()]),
         );
-        assert_eq!(policy, before);
+        assert_eq!(policy, granted);
         change(&mut policy, "m@p", &[], None);
         assert_eq!(policy, before);
     }
