@@ -303,92 +303,59 @@ async fn policy_qualifiers_reach_the_certificate() {
 }
 
 #[tokio::test]
-async fn settings_are_read_back_as_in_vault() {
+async fn roles_are_read_back_as_in_vault() {
     let (cluster, _) = with_root("ec", 256).await;
-    let (role, issuer) = ("pki/roles/r", "pki/issuer/default");
-    let algorithm = "revocation_signature_algorithm";
-    assert_eq!(cluster.data(issuer).await[algorithm], "ECDSAWithSHA256");
-    for (path, body, field, expected) in [
-        (role, json!({}), "signature_bits", json!(0)),
+    for (body, field, expected) in [
+        (json!({}), "signature_bits", json!(0)),
         (
-            role,
             json!({ "issuer_ref": "later" }),
             "signature_bits",
             json!(256),
         ),
+        (json!({ "issuer_ref": "" }), "issuer_ref", json!("default")),
         (
-            role,
-            json!({ "issuer_ref": "" }),
-            "issuer_ref",
-            json!("default"),
-        ),
-        (
-            role,
             json!({ "key_type": "ed25519", "key_bits": 2048 }),
             "key_bits",
             json!(2048),
         ),
         (
-            role,
             json!({ "cn_validations": [] }),
             "cn_validations",
             json!(["email", "hostname"]),
         ),
         (
-            role,
             json!({ "no_store": true, "generate_lease": true }),
             "generate_lease",
             json!(false),
         ),
         (
-            role,
             json!({ "policy_identifiers": "1.2.3, 1.2.4" }),
             "policy_identifiers",
             json!(["1.2.3", "1.2.4"]),
         ),
-        (
-            issuer,
-            json!({ "usage": "crl-signing" }),
-            "usage",
-            json!("crl-signing,read-only"),
-        ),
-        (
-            issuer,
-            json!({ algorithm: "ecdsawithsha384" }),
-            algorithm,
-            json!("ECDSAWithSHA384"),
-        ),
-        (
-            "pki/config/cluster",
-            json!({ "path": "http://a/" }),
-            "path",
-            json!("http://a/"),
-        ),
-        (
-            "pki/config/crl",
-            json!({ "delta_rebuild_interval": "0" }),
-            "delta_rebuild_interval",
-            json!("0"),
-        ),
-        (
-            "pki/config/auto-tidy",
-            json!({ "pause_duration": "60s" }),
-            "pause_duration",
-            json!("1m0s"),
-        ),
-        (
-            "pki/issuer/default/revoke",
-            json!({}),
-            "usage",
-            json!("crl-signing,ocsp-signing,read-only"),
-        ),
     ] {
-        assert_eq!(
-            post(&cluster, path, body).await[field],
-            expected,
-            "{path} {field}"
-        );
+        let shown = post(&cluster, "pki/roles/r", body).await;
+        assert_eq!(shown[field], expected, "{field}");
     }
+}
+
+#[tokio::test]
+async fn settings_are_read_back_as_in_vault() {
+    let (cluster, _) = with_root("ec", 256).await;
+    let (issuer, algorithm) = ("pki/issuer/default", "revocation_signature_algorithm");
+    assert_eq!(cluster.data(issuer).await[algorithm], "ECDSAWithSHA256");
+    for (path, field, written, expected) in [
+        (issuer, "usage", "crl-signing", "crl-signing,read-only"),
+        (issuer, algorithm, "ecdsawithsha384", "ECDSAWithSHA384"),
+        ("pki/config/cluster", "path", "http://a/", "http://a/"),
+        ("pki/config/crl", "delta_rebuild_interval", "0", "0"),
+        ("pki/config/auto-tidy", "pause_duration", "60s", "1m0s"),
+    ] {
+        let shown = post(&cluster, path, json!({ field: written })).await;
+        assert_eq!(shown[field], expected, "{path} {field}");
+    }
+    let revoked = post(&cluster, "pki/issuer/default/revoke", json!({})).await;
+    assert_eq!(revoked["usage"], "crl-signing,ocsp-signing,read-only");
 }
 
 #[tokio::test]
