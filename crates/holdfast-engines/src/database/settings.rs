@@ -161,19 +161,40 @@ impl Connection {
             "root_rotation_statements",
             &mut self.root_statements,
         )?;
-        input::flag(
-            fields,
-            "skip_static_role_import_rotation",
-            &mut self.skip_import_rotation,
-        );
-        input::flag(fields, "tls", &mut self.tls);
-        input::flag(fields, "tls_skip_verify", &mut self.tls_skip_verify);
+        for (field, target) in [
+            (
+                "skip_static_role_import_rotation",
+                &mut self.skip_import_rotation,
+            ),
+            (
+                "disable_automated_rotation",
+                &mut self.disable_automated_rotation,
+            ),
+            ("tls", &mut self.tls),
+            ("tls_skip_verify", &mut self.tls_skip_verify),
+        ] {
+            input::flag(fields, field, target);
+        }
+        self.update_ca(fields)?;
         let store_ca = if self.may_use_tls() {
             input::ca_pem
         } else {
             input::text
         };
         store_ca(fields, "tls_ca", &mut self.tls_ca)?;
+        self.update_numbers(fields)?;
+        fields.check_moved("password", is_stored, before != address(self))?;
+        self.rotation_schedule = Schedule::update_optional(self.rotation_schedule.take(), fields)?;
+        self.inert_fields.update(&INERT_DETAILS, fields);
+        self.check()
+    }
+
+    /// Without TLS, Vault does not read the CA, and Terraform sends `0` for it.
+    fn may_use_tls(&self) -> bool {
+        self.tls || !self.connection_url.is_empty() || !matches!(self.system(), Ok(System::Redis))
+    }
+
+    fn update_numbers(&mut self, fields: &Fields) -> Result<(), Refusal> {
         if let Some(port) = fields.integer("port") {
             let port = u16::try_from(port).ok().filter(|port| *port > 0);
             self.port = port.ok_or_else(|| Refusal::field("port", "must be 1 to 65535"))?;
@@ -184,20 +205,7 @@ impl Connection {
             self.max_open_connections =
                 u32::try_from(number.min(CONNECTIONS_MAX)).unwrap_or_default();
         }
-        fields.check_moved("password", is_stored, before != address(self))?;
-        self.rotation_schedule = Schedule::update_optional(self.rotation_schedule.take(), fields)?;
-        input::flag(
-            fields,
-            "disable_automated_rotation",
-            &mut self.disable_automated_rotation,
-        );
-        self.inert_fields.update(&INERT_DETAILS, fields);
-        self.check()
-    }
-
-    /// Without TLS, Vault does not read the CA, and Terraform sends `0` for it.
-    fn may_use_tls(&self) -> bool {
-        self.tls || !self.connection_url.is_empty() || !matches!(self.system(), Ok(System::Redis))
+        Ok(())
     }
 
     /// The part of [`Self::update`] that needs format 4, although the request worked before.
