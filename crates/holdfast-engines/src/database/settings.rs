@@ -176,17 +176,19 @@ impl Connection {
             input::flag(fields, field, target);
         }
         self.update_ca(fields)?;
-        let store_ca = if self.may_use_tls() {
-            input::ca_pem
-        } else {
-            input::text
-        };
-        store_ca(fields, "tls_ca", &mut self.tls_ca)?;
         self.update_numbers(fields)?;
         fields.check_moved("password", is_stored, before != address(self))?;
         self.rotation_schedule = Schedule::update_optional(self.rotation_schedule.take(), fields)?;
         self.inert_fields.update(&INERT_DETAILS, fields);
         self.check()
+    }
+
+    fn update_ca(&mut self, fields: &Fields) -> Result<(), Refusal> {
+        if self.may_use_tls() {
+            input::ca_pem(fields, "tls_ca", &mut self.tls_ca)
+        } else {
+            input::text(fields, "tls_ca", &mut self.tls_ca)
+        }
     }
 
     /// Without TLS, Vault does not read the CA, and Terraform sends `0` for it.
