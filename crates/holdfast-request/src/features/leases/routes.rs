@@ -111,6 +111,16 @@ const fn older(pattern: &'static str, route: &Route) -> Route {
     }
 }
 
+/// A policy that denies a path below `sys/leases/` also denies its deprecated form. Such a policy
+/// may be older than that form, and the `default` policy grants `sys/renew`.
+fn check_older(ctx: &Context<'_>, call: &Call) -> Result<(), Refusal> {
+    let path = call.path.as_str();
+    if !path.starts_with("leases/") && (ctx.denies)(&format!("sys/leases/{path}")) {
+        return Err(Refusal::Denied);
+    }
+    Ok(())
+}
+
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "leases/lookup",
@@ -271,6 +281,7 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn renew(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    check_older(ctx, call)?;
     let id = given_id(call)?;
     if tokens::is_of_tokens(id) && tokens::find(ctx, id)?.is_some() {
         return Err(invalid("tokens cannot be renewed through this endpoint"));
@@ -326,6 +337,7 @@ fn waits(call: &Call) -> bool {
 }
 
 fn revoke(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    check_older(ctx, call)?;
     let id = given_id(call)?;
     let mut reply = Reply::none();
     if tokens::is_of_tokens(id) {
@@ -426,6 +438,7 @@ fn some_leases(
 }
 
 fn revoke_prefix(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    check_older(ctx, call)?;
     let now_ms = ctx.now_ms();
     // Also those whose revocation failed too often.
     let wanted = |lease: &Lease| lease.expires_ms > now_ms || lease.due_ms.is_none();
@@ -454,6 +467,7 @@ fn revoke_prefix(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn revoke_force(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    check_older(ctx, call)?;
     let prefix = given_prefix(call)?;
     let only_removed = call.fields.boolean("removed") == Some(true);
     if tokens::is_of_tokens(prefix) && !only_removed {

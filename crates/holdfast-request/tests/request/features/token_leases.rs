@@ -111,3 +111,14 @@ async fn older_paths_need_the_same_rights() {
         .post(&token, "sys/revoke/kv/gone", json!({}))
         .await;
 }
+
+#[tokio::test]
+async fn denial_of_lease_paths_applies_to_their_deprecated_forms() {
+    let cluster = TestCluster::open().await;
+    let policy = r#"path "sys/*" { policy = "sudo" } path "sys/leases/*" { policy = "deny" }"#;
+    let token = cluster.token_with(policy).await;
+    for route in ["renew", "revoke", "revoke-prefix", "revoke-force"] {
+        let path = format!("sys/{route}/auth");
+        expect_denied(cluster.node.write(&token, &path, json!({})).await);
+    }
+}
