@@ -4,11 +4,13 @@ use super::mount_settings::{self, FLAGS, SETTINGS, check_options};
 use crate::background::jobs;
 use crate::background::removal;
 use crate::features::leases::routes::REVOKED_AT_ONCE;
+use holdfast_access::{Capability, Inputs, acl_of_caller};
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, FollowUp, Guard, Method, MountEntry, Object, Operation,
-    Refusal, Reply, Route, join, mounts,
+    Call, Class, Context, Field, FieldKind, Fields, FollowUp, Guard, Method, MountEntry, Object,
+    Operation, Refusal, Reply, Route, Value, join, mounts,
 };
 use holdfast_lease::leases;
+use holdfast_types::CanonPath;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
@@ -256,6 +258,27 @@ fn written_type(call: &Call) -> Result<&str, Refusal> {
     })
 }
 
+/// Parameter constraints on `type` also apply to a type that another field gives.
+fn check_type(ctx: &mut Context<'_>, call: &Call, written: &str) -> Result<(), Refusal> {
+    if call.fields.text("type") == Some(written) {
+        return Ok(());
+    }
+    let others = call.fields.iter().filter(|(name, _)| *name != "type");
+    let others = others.map(|(name, value)| (name, value.clone()));
+    let values = others.chain([("type", Value::Text(written.to_owned()))]);
+    let inputs = Inputs {
+        route: &Route::new("", "", &FIELDS, &[]),
+        fields: &Fields::new(values.collect(), Object::new()),
+        wrap_ttl: ctx.client.wrap_ttl,
+    };
+    let caller = ctx.caller.ok_or(Refusal::Denied)?;
+    let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
+    let path = CanonPath::parse(&format!("sys/{}", call.path));
+    let path = path.map_err(|why| Refusal::Invalid(why.to_string()))?;
+    let decision = acl.check(&path, Capability::Update, &inputs);
+    decision.allowed.then_some(()).ok_or(Refusal::Denied)
+}
+
 fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refusal> {
     let class = if is_auth(call) {
         Class::Auth
@@ -264,6 +287,7 @@ fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refus
     };
     check_path("path", path)?;
     let written = written_type(call)?;
+    check_type(ctx, call, written)?;
     let mut options = call.fields.text_map("options").unwrap_or_default().to_vec();
     check_options(&options)?;
     let (kind, implied) = match written {

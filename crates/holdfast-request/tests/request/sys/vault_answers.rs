@@ -181,3 +181,15 @@ async fn absolute_audit_paths_stay_in_allowed_directories() {
     let kept = std::fs::read_to_string(second.path().join(name)).unwrap();
     assert!(kept.contains("sys/mounts"));
 }
+
+#[tokio::test]
+async fn constraints_on_the_type_of_a_mount_apply_to_plugin_name() {
+    let cluster = TestCluster::open().await;
+    let policy =
+        r#"path "sys/mounts/*" { policy = "write" denied_parameters = { type = ["totp"] } }"#;
+    let token = cluster.token_with(policy).await;
+    let mount = |body| cluster.node.write(&token, "sys/mounts/x", body);
+    expect_denied(mount(json!({ "plugin_name": "totp" })).await);
+    expect_denied(mount(json!({ "type": "plugin", "config": { "plugin_name": "totp" } })).await);
+    expect_ok(mount(json!({ "type": "plugin", "plugin_name": "kv" })).await);
+}
