@@ -50,8 +50,18 @@ fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
 
 fn written_ms(ctx: &mut Context<'_>, read_path: &str) -> Result<Option<u64>, Refusal> {
     let path = read_path.strip_prefix(READ).unwrap_or_default();
-    let secret = names::load(ctx, path)?;
-    Ok(Some(secret.map_or(0, |secret| secret.updated_ms)))
+    let mut secret = names::load(ctx, path)?;
+    let upgraded_ms = ctx.mount.upgraded_ms;
+    // An incident from before the upgrade has the path of version 1.
+    if secret.is_none() && upgraded_ms != 0 {
+        secret = names::load(ctx, read_path)?;
+    }
+    Ok(match secret {
+        None => Some(0),
+        // The upgrade is no write, and version 1 did not record the time.
+        Some(secret) if upgraded_ms != 0 && secret.updated_ms == upgraded_ms => None,
+        Some(secret) => Some(secret.updated_ms),
+    })
 }
 
 /// The custom metadata that names the class of a secret.

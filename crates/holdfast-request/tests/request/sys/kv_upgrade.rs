@@ -151,3 +151,27 @@ async fn secret_with_more_versions_than_one_transaction_removes_is_deleted() {
     expect_ok(cluster.delete("v/metadata/a").await);
     assert_eq!(cluster.records(), before);
 }
+
+#[tokio::test]
+async fn upgrade_does_not_count_as_the_change_of_a_leaked_secret() {
+    let cluster = TestCluster::open().await;
+    cluster.mount("old", "1").await;
+    cluster.post("old/a", json!({ "v": 1 })).await;
+    let token = cluster.token_with(r#"path "*" { policy = "read" }"#).await;
+    let own = cluster.node.data(&token, "auth/token/lookup-self").await;
+    let open = format!("sys/incident/open/{}", own["accessor"].as_str().unwrap());
+    let plan = json!({ "token": token, "by_hand": ["old/a", "old/data/a"] });
+    cluster.post(&open, plan).await;
+    cluster.post(&open, json!({ "contained": true })).await;
+    let changed = async || {
+        let by_hand = &cluster.data(&open).await["by_hand"];
+        json!([by_hand[0]["changed"], by_hand[1]["changed"]])
+    };
+    cluster.set_time_ms(60_000).await;
+    cluster.post("sys/mounts/old/tune", version_2()).await;
+    assert_eq!(changed().await, json!([null, null]));
+    cluster.set_time_ms(120_000).await;
+    let new = json!({ "data": { "v": 2 } });
+    cluster.post("old/data/a", new).await;
+    assert_eq!(changed().await, json!([true, true]));
+}
