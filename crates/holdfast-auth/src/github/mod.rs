@@ -163,7 +163,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         ],
         alias: member.login,
         groups,
-        proof: token.to_owned(),
+        proof: format!("{token} {}", config.api().base_url),
         settings,
         custom_metadata: config.alias_metadata.pairs(),
         ..Login::default()
@@ -175,7 +175,14 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 /// A token is renewed only while its GitHub token belongs to a member with the same policies.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
     let config = configured(ctx)?;
-    let verified = verify(ctx, &config, &issuer.proof)?;
+    let (token, base_url) = issuer.proof.split_once(' ').unwrap_or_default();
+    // Whoever can change the address must not receive the tokens of earlier logins.
+    if base_url != config.api().base_url {
+        return Err(refused(
+            "base_url has changed since the login, not renewing",
+        ));
+    }
+    let verified = verify(ctx, &config, token)?;
     if !verified.member.login.eq_ignore_ascii_case(&issuer.alias) {
         return Err(refused("the GitHub user was renamed, not renewing"));
     }

@@ -115,6 +115,10 @@ async fn renewal_requires_membership_and_the_same_policies() {
     expect_ok(cluster.delete("auth/github/map/users/ANN").await);
     let text = expect_refusal(renew().await).to_string();
     assert!(text.contains("policies do not match"), "{text}");
+    let other = serve_plain(|_| (500, "", String::new())).await;
+    cluster.post(CONFIG, json!({ "base_url": other })).await;
+    let text = expect_refusal(renew().await).to_string();
+    assert!(text.contains("base_url has changed"), "{text}");
 }
 
 #[tokio::test]
