@@ -14,8 +14,12 @@ pub(super) fn is_same(name: &str, wanted: &Json, found: &Json, is_duration: bool
                 other => items(other),
             };
             let mut found: Vec<String> = found.iter().map(text).collect();
-            // Policy names ignore case.
-            if name.ends_with("policies") {
+            // The server trims entries, such as the last line break of a PEM file.
+            for item in wanted.iter_mut().chain(&mut found) {
+                *item = item.trim().to_owned();
+            }
+            // Names of policies and headers ignore case.
+            if name.ends_with("policies") || name == "allowed_sts_header_values" {
                 for policy in wanted.iter_mut().chain(&mut found) {
                     *policy = policy.to_lowercase();
                 }
@@ -40,6 +44,7 @@ pub(super) fn is_same(name: &str, wanted: &Json, found: &Json, is_duration: bool
             };
             wanted.len() == found.len() && wanted.iter().all(same)
         }
+        (Json::Object(wanted), Json::Null) => wanted.is_empty(),
         (Json::Array(_), _) => items(wanted) == items(found),
         _ => {
             let (wanted, found_text) = (text(wanted), text(found));
@@ -50,6 +55,11 @@ pub(super) fn is_same(name: &str, wanted: &Json, found: &Json, is_duration: bool
             wanted.trim_end() == found_text.trim_end()
                 // An OIDC provider adds its path to the issuer.
                 || name == "issuer" && found_text.starts_with(&format!("{wanted}/v1/"))
+                // LDAP auth shows these in lower case.
+                || (name == "userattr" || name == "url" && found_text.starts_with("ldap"))
+                    && wanted.eq_ignore_ascii_case(&found_text)
+                // Earlier versions exported token roles like this.
+                || name == "token_type" && wanted == "default" && found_text == "default-service"
                 || found.is_number() && is_same_number()
                 || (is_duration || found.is_number()) && is_same_time()
         }
@@ -121,6 +131,10 @@ mod tests {
                 json!("10.0.0.1/32"),
                 json!(["10.0.0.1"]),
             ),
+            ("pem_keys", json!(["A\n"]), json!(["A"])),
+            ("claim_mappings", json!({}), Json::Null),
+            ("userattr", json!("sAMAccountName"), json!("samaccountname")),
+            ("token_type", json!("default"), json!("default-service")),
             ("enabled", json!("true"), json!(true)),
             ("issuer", json!("https://a"), json!("https://a/v1/identity")),
             ("rate", json!(100), json!(100.0)),
