@@ -58,7 +58,8 @@ const ENGINES: [&str; 11] = [
 
 /// Names what does not exist, if the server only said that something does not.
 pub(crate) async fn missing(session: &Session, failure: Failure, path: &str) -> Failure {
-    if !failure.text.ends_with("answered 404: nothing there") {
+    let says = |text: &str| failure.text.contains(&format!("answered 404: {text}"));
+    if !(says("nothing there") || says("no handler for route") || says("unsupported path")) {
         return failure;
     }
     let path = path.trim_matches('/');
