@@ -109,7 +109,7 @@ impl Validity {
         let not_after_s = if let Some(text) = fixed {
             let end_s = moment("not_after", text)?;
             let role_end_s = match role.not_after.as_str() {
-                "" => LAST_S,
+                "" => u64::MAX,
                 text => moment("not_after", text)?,
             };
             // Vault lets `not_after` bypass the maximum. Here it is shortened like `ttl`.

@@ -246,7 +246,7 @@ async fn doubtful_requests_that_vault_accepts_get_a_warning() {
     );
 
     post(&cluster, "pki/roles/r", named(&json!({ "max_ttl": "2h" }))).await;
-    let body = json!({ "common_name": "a", "not_after": "9999-01-01T00:00:00Z" });
+    let body = json!({ "common_name": "a", "not_after": "9999-12-31T23:59:59Z" });
     let leaf = cluster.post("pki/issue/r", body).await;
     assert!(leaf.warnings.concat().contains("shortened"));
     let seconds = inspect(&leaf.data.unwrap(), |made| {
