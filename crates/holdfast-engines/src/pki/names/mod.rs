@@ -396,7 +396,7 @@ impl<'a> Rules<'a> {
             let is_formed =
                 !role.enforce_hostnames || text.chars().all(|c| c.is_ascii_alphanumeric());
             let is_listed =
-                validations("hostname") && !text.contains('*') && self.allows_host(text);
+                validations("hostname") && !text.contains(['*', '@']) && self.allows_host(text);
             let is_allowed = is_formed && (role.allow_any_name || is_listed);
             if !validations("disabled") && !is_allowed {
                 return refuse(

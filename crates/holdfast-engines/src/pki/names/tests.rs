@@ -178,6 +178,7 @@ fn role_lists_names_that_are_not_host_names() {
     for text in [
         "system:admin",
         "system:node:*",
+        "system:node:a@b@c",
         "ann@evil.org",
         "10.0.0.2",
         "4712",
