@@ -197,7 +197,9 @@ impl Default for CrlConfig {
 }
 
 impl CrlConfig {
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self, format: u32) -> Result<(), Refusal> {
+        // Nodes before format 4 would rebuild delta lists without a pause.
+        let delta_s = if format < 4 { 60 } else { 0 };
         let durations = [
             ("expiry", &self.expiry, 10),
             ("ocsp_expiry", &self.ocsp_expiry, 0),
@@ -206,7 +208,11 @@ impl CrlConfig {
                 &self.auto_rebuild_grace_period,
                 0,
             ),
-            ("delta_rebuild_interval", &self.delta_rebuild_interval, 0),
+            (
+                "delta_rebuild_interval",
+                &self.delta_rebuild_interval,
+                delta_s,
+            ),
         ];
         for (name, text, least_s) in durations {
             let duration = parse_duration(text).ok();
@@ -266,11 +272,15 @@ fn write_cluster(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = (*load(ctx)?).clone();
     config.cluster = updated(&config.cluster, &call.fields)?;
     for (name, address) in [
-        ("path", &config.cluster.path),
-        ("aia_path", &config.cluster.aia_path),
+        ("path", &mut config.cluster.path),
+        ("aia_path", &mut config.cluster.aia_path),
     ] {
         if !address.is_empty() && !is_url(address) {
             return Err(Refusal::field(name, "must be a URL"));
+        }
+        // Nodes before format 4 would put two slashes into certificates and ACME's URLs.
+        if ctx.txn.format()? < 4 {
+            address.truncate(address.trim_end_matches('/').len());
         }
     }
     CONFIG.store(ctx, &config)?;
@@ -284,7 +294,7 @@ fn read_crl(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = (*load(ctx)?).clone();
     config.crl = updated(&config.crl, &call.fields)?;
-    config.crl.check()?;
+    config.crl.check(ctx.txn.format()?)?;
     match call.fields.integer("max_crl_entries") {
         // Terraform sends 0 if it is not set.
         None | Some(0) => {}
