@@ -5,7 +5,7 @@ use super::{connection, credential, upstream};
 use crate::support::fields::{ROLE, duration, inert, statements, text};
 use crate::support::named::Named;
 use crate::support::storage::Collection;
-use crate::support::{input, object, template};
+use crate::support::{incomplete, input, object, template};
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{
@@ -147,7 +147,7 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
         role: name.to_owned(),
         name: template::new_name(ctx, connection.template()?, name)?,
         revocation: role.revocation.clone(),
-        may_be_taken: template::check(connection.template()?).is_err(),
+        may_be_taken: !incomplete::is_unique(ctx, connection.template()?, name)?,
     });
     lease.secret = connection::generate_password(ctx, &connection, &role.password_policy)?;
     (lease.ttl_s, lease.max_ttl_s) = (role.ttl_s, role.max_ttl_s);

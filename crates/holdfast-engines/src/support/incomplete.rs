@@ -34,22 +34,23 @@ pub(crate) fn check_template(ctx: &Context<'_>, text: &str) -> Result<Option<Str
 /// A name for a new account of the caller, which no other account has. Otherwise the new account
 /// could replace an existing one, which would be removed with the lease.
 pub(crate) fn unique_name(ctx: &Context<'_>, text: &str, role: &str) -> Result<String, Refusal> {
+    if !is_unique(ctx, text, role)? {
+        let text = format!("must give names with at least {RANDOM_MIN} random characters");
+        return Err(Refusal::field("username_template", &text));
+    }
+    template::new_name(ctx, text, role)
+}
+
+/// Whether the names for this caller and role have enough random characters. A template's
+/// conditions can give a fixed name to some of them only.
+pub(crate) fn is_unique(ctx: &Context<'_>, text: &str, role: &str) -> Result<bool, Refusal> {
     let caller = ctx.caller.map_or("", |caller| &caller.display_name);
     let (one, other) = (
         example(text, caller, role, 0)?,
         example(text, caller, role, 0x11)?,
     );
-    if one
-        .bytes()
-        .zip(other.bytes())
-        .filter(|(a, b)| a != b)
-        .count()
-        < RANDOM_MIN
-    {
-        let text = format!("must give names with at least {RANDOM_MIN} random characters");
-        return Err(Refusal::field("username_template", &text));
-    }
-    template::new_name(ctx, text, role)
+    let differing = one.bytes().zip(other.bytes()).filter(|(a, b)| a != b);
+    Ok(differing.count() >= RANDOM_MIN)
 }
 
 /// The name for which all random bytes have one value.

@@ -70,8 +70,9 @@ async fn existing_accounts_are_left_alone() {
     cluster.post("db/static-roles/app", role).await;
     assert_eq!(cluster.data("db/static-creds/app").await["password"], "");
 
+    let template = r#"{{if eq .RoleName "dev"}}app{{else}}{{random 20}}{{end}}"#;
     cluster
-        .post("db/config/main", json!({ "username_template": "app" }))
+        .post("db/config/main", json!({ "username_template": template }))
         .await;
     let refusal = expect_refusal(credentials(&cluster).await);
     assert!(
