@@ -99,9 +99,9 @@ fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>, Options), Error
     );
     valid.ok_or(Error::Tls)?;
     let insecure = server.insecure || matches!(address.tls, "skip-verify" | "preferred");
-    let encrypted = !address.tls.is_empty() && mysql_options::boolean(address.tls) != Some(false)
-        || !server.ca_pem.is_empty()
-        || !server.client_pem.is_empty();
+    let is_off = matches!(address.tls, "" | "false")
+        || server.uses_parameters && mysql_options::boolean(address.tls) == Some(false);
+    let encrypted = !is_off || !server.ca_pem.is_empty() || !server.client_pem.is_empty();
     if encrypted {
         tls::install_provider();
         let mut ssl = SslOpts::default().with_danger_accept_invalid_certs(insecure);
