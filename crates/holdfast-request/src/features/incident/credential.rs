@@ -18,8 +18,10 @@ const NAMESPACES_MAX: usize = 500;
 const MOUNTS_MAX: usize = 2_000;
 
 /// Paths on which a token can give rights to others.
-const GRANTING: [&str; 14] = [
+const GRANTING: [&str; 18] = [
     "auth/token/roles/any",
+    "identity/alias",
+    "identity/alias/id/any",
     "identity/entity",
     "identity/entity/id/any",
     "identity/entity/merge",
@@ -31,6 +33,8 @@ const GRANTING: [&str; 14] = [
     "identity/group/name/any",
     "identity/group-alias",
     "identity/group-alias/id/any",
+    "identity/persona",
+    "identity/persona/id/any",
     "sys/policies/acl/any",
     "sys/policy/any",
 ];
