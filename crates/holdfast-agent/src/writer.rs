@@ -47,7 +47,10 @@ pub(crate) fn load(config: &mut Config) -> Result<(), Error> {
     let mut all: Vec<&mut TemplateText> = files.chain(variables).collect();
     all.iter_mut().try_for_each(|template| template.load())?;
     let calls = |template: &&mut TemplateText| -> BTreeSet<String> {
-        template.source.certificates().map(str::to_owned).collect()
+        let calls = template.source.certificates();
+        calls
+            .map(|call| call.split_whitespace().collect())
+            .collect()
     };
     let calls: Vec<BTreeSet<String>> = all.iter().map(calls).collect();
     for (template, own) in all.into_iter().zip(&calls) {

@@ -128,7 +128,9 @@ fn certificate(host: &Host, call: &Call<'_>) -> Outcome {
         host.runtime.block_on(offer);
     }
     host.get(query, |body| {
-        let bundle = Bundle::of_response(body).ok_or("the response has an invalid certificate")?;
+        let bundle = Bundle::of_response(body)
+            .filter(|bundle| !bundle.certificate.is_empty() || !bundle.chain.is_empty())
+            .ok_or("the response has no valid certificate in PEM")?;
         let chain = || bundle.chain.iter().map(String::as_str);
         let fields = [
             ("Cert", bundle.certificate.as_str().into()),
