@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use holdfast_barrier::{CommitError, Freshness};
 use holdfast_contract::{Incoming, Operation, Refusal};
 use holdfast_machine::Unavailable;
-use holdfast_request::{Answer, Core, Cors, Load};
+use holdfast_request::{Answer, Core, Cors, Load, UiHeaders};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +35,11 @@ pub trait Pipeline: Send + Sync + 'static {
 
     /// The settings for cross-origin requests; `None` if they are disabled.
     fn cors(&self) -> Option<Arc<Cors>> {
+        None
+    }
+
+    /// The custom response headers of the web UI.
+    fn ui_headers(&self) -> Option<Arc<UiHeaders>> {
         None
     }
 }
@@ -63,6 +68,10 @@ impl Pipeline for Core {
 
     fn cors(&self) -> Option<Arc<Cors>> {
         self.cors()
+    }
+
+    fn ui_headers(&self) -> Option<Arc<UiHeaders>> {
+        self.ui_headers()
     }
 }
 

@@ -44,7 +44,11 @@ impl Router {
         if kind.is_some_and(|kind| kind.starts_with(b"application/grpc")) {
             self.grpc.answer(request, origin).await
         } else if ui::is_page(request.uri().path()) {
-            ui::answer(&self.http, request, origin).await
+            let mut response = ui::answer(&self.http, request, origin).await;
+            if let Some(custom) = self.pipeline.ui_headers() {
+                ui::append_headers(response.headers_mut(), &custom);
+            }
+            response
         } else if let Some(page) = headers.get(ORIGIN).cloned()
             && let Some(settings) = self.pipeline.cors()
         {

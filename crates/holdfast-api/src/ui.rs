@@ -10,6 +10,7 @@ use crate::{headers, status};
 use axum::body::Body;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use holdfast_request::UiHeaders;
 use http::header::{CONNECTION, HeaderName};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body_util::BodyExt;
@@ -94,6 +95,16 @@ pub(crate) async fn answer(
         return response.map(|_| Body::empty());
     }
     response.map(Body::from)
+}
+
+/// Adds the headers of `sys/config/ui/headers`, without replacing any of the UI's own.
+pub(crate) fn append_headers(headers: &mut HeaderMap, custom: &UiHeaders) {
+    for (name, value) in custom.sent() {
+        // Both were validated when they were written.
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+            headers.append(name, value);
+        }
+    }
 }
 
 fn passed_on(headers: &HeaderMap) -> HeaderMap {

@@ -14,6 +14,7 @@ use crate::features::quotas::Limiter;
 use crate::seal::keyring;
 use crate::sys::cors::Cors;
 use crate::sys::diagnostics::Process;
+use crate::sys::ui_headers::UiHeaders;
 use crate::sys::{self, versions};
 use crate::telemetry::in_flight::InFlight;
 use crate::telemetry::inventory::Inventory;
@@ -142,6 +143,12 @@ impl Core {
     #[must_use]
     pub fn cors(&self) -> Option<Arc<Cors>> {
         Cors::load(&mut self.base.begin_local().ok()?).ok()?
+    }
+
+    /// The web UI's custom headers in the local state; `None` also while the node is sealed.
+    #[must_use]
+    pub fn ui_headers(&self) -> Option<Arc<UiHeaders>> {
+        UiHeaders::load(&mut self.base.begin_local().ok()?).ok()?
     }
 
     /// Adds this node's version to `sys/version-history`, unless it is there.

@@ -38,3 +38,4 @@ pub use holdfast_contract::{Compatibility, NamespaceLimits, NodeSettings, Parts}
 pub use pipeline::Answer;
 pub use sys::cors::Cors;
 pub use sys::diagnostics::Process;
+pub use sys::ui_headers::UiHeaders;

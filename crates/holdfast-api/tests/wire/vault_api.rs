@@ -261,3 +261,57 @@ async fn only_allowed_origins_are_served_once_cors_is_enabled() {
     );
     assert_eq!(send(ask("GET", "/v1/secret/?help=1", bad)).await.0, 200);
 }
+
+#[tokio::test]
+async fn custom_ui_headers_are_sent_and_cannot_weaken_the_pages() {
+    let served = node().await;
+    let (client, token) = (client(), unsealed(&served).await);
+    let ask = |method: &str, name: &str| {
+        let url = served.url(&format!("/v1/sys/config/ui/headers/{name}"));
+        let request = client.request(verb(method), url);
+        request.header("x-vault-token", &token)
+    };
+    for (name, values, expected, warns) in [
+        ("x-TEAM", json!(["a, b", "c"]), 200, false),
+        ("Content-Security-Policy", json!("default-src *"), 200, true),
+        ("X-Frame-Options", json!("ALLOWALL"), 200, true),
+        ("X-A", json!("a\r\nSet-Cookie: b=c"), 400, false),
+        ("X-A", json!([]), 400, false),
+        ("X-A", json!("a".repeat(40_000)), 400, false),
+        ("X:A", json!("a"), 400, false),
+        ("X-Vault-A", json!("a"), 400, false),
+        ("Set-Cookie", json!("a=b"), 400, false),
+        ("Access-Control-Allow-Origin", json!("*"), 400, false),
+    ] {
+        let body = json!({ "values": values }).to_string();
+        let (status, _, body) = send(ask("PUT", name).body(body)).await;
+        let found = (status, body["warnings"].is_array());
+        assert_eq!(found, (expected, warns), "{name}");
+    }
+    let names = ["Content-Security-Policy", "X-Frame-Options", "X-Team"];
+    for (method, name, data) in [
+        ("GET", "X-Team", json!({ "value": "a, b" })),
+        (
+            "GET",
+            "x-team?multivalue=true",
+            json!({ "values": ["a, b", "c"] }),
+        ),
+        ("LIST", "", json!({ "keys": names })),
+    ] {
+        assert_eq!(send(ask(method, name)).await.2["data"], data);
+    }
+    let page = async || send(client.get(served.url("/ui/"))).await.1;
+    let headers = page().await;
+    let all = |name: &str| -> Vec<&str> {
+        let values = headers.get_all(name).iter();
+        values.map(|value| value.to_str().unwrap()).collect()
+    };
+    assert_eq!(all("x-team"), ["a, b", "c"]);
+    assert_eq!(all("x-frame-options"), ["DENY"]);
+    let policies = all("content-security-policy");
+    assert!(policies[0].starts_with("default-src 'none'") && policies[1] == "default-src *");
+    let (status, headers, _) = send(ask("DELETE", "X-Team")).await;
+    assert!(status == 204 && !headers.contains_key("x-team"));
+    assert_eq!(send(ask("GET", "X-Team")).await.0, 404);
+    assert!(!page().await.contains_key("x-team"));
+}

@@ -10,6 +10,7 @@ pub(crate) mod openapi;
 mod plugins;
 mod remount;
 mod rotations;
+pub(crate) mod ui_headers;
 pub(crate) mod versions;
 mod visible;
 
@@ -50,6 +51,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         mounts::ROUTES,
         visible::ROUTES,
         cors::ROUTES,
+        ui_headers::ROUTES,
         plugins::ROUTES,
         versions::ROUTES,
         leases::routes::ROUTES,
