@@ -119,6 +119,10 @@ impl HttpFront {
             drop(body);
         }
         let mut answer = self.dispatch.answer(incoming, &origin).await;
+        if operation == Operation::Patch && matches!(answer.result, Err(Refusal::NotFound)) {
+            // Vault sends no body here.
+            return Ok(render::response(answer).map(|_| Body::empty()));
+        }
         let mut reply = answer.result.as_mut().ok();
         if let Some(notices) = reply.as_mut().and_then(|reply| reply.notices.take()) {
             return Ok(events::begin(notices, handshake, &origin)?);

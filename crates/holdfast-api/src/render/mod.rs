@@ -204,7 +204,7 @@ impl<'a> Envelope<'a> {
         };
         let mount_type = match &reply.mount_type {
             // As in Vault, which makes these envelopes in another place.
-            _ if reply.wrap.is_some() || reply.status == Some(202) => "",
+            _ if reply.wrap.is_some() || reply.status.is_some_and(|code| code != 200) => "",
             Some(own) => own.as_str(),
             None => answer.mount_type.as_str(),
         };
@@ -297,8 +297,10 @@ impl Serialize for Auth<'_> {
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("client_token", &auth.client_token)?;
         map.serialize_entry("accessor", &auth.accessor)?;
-        map.serialize_entry("policies", &auth.policies)?;
-        map.serialize_entry("token_policies", &auth.token_policies)?;
+        // A login that waits for MFA has no token yet, and does not reveal the entity.
+        let has_token = auth.mfa.is_none();
+        map.serialize_entry("policies", &has_token.then_some(&auth.policies))?;
+        map.serialize_entry("token_policies", &has_token.then_some(&auth.token_policies))?;
         let identity = Some(&auth.identity_policies).filter(|policies| !policies.is_empty());
         map.serialize_entry("identity_policies", &identity)?;
         let metadata: Option<Map<String, Json>> = auth.metadata.as_ref().map(|pairs| {
@@ -310,8 +312,12 @@ impl Serialize for Auth<'_> {
         map.serialize_entry("metadata", &metadata)?;
         map.serialize_entry("lease_duration", &auth.lease_duration_s)?;
         map.serialize_entry("renewable", &auth.renewable)?;
-        map.serialize_entry("entity_id", &auth.entity_id)?;
-        let token_type = if auth.is_batch { "batch" } else { "service" };
+        let (entity_id, token_type) = match (has_token, auth.is_batch) {
+            (false, _) => ("", "default"),
+            (true, true) => (auth.entity_id.as_str(), "batch"),
+            (true, false) => (auth.entity_id.as_str(), "service"),
+        };
+        map.serialize_entry("entity_id", entity_id)?;
         map.serialize_entry("token_type", token_type)?;
         map.serialize_entry("orphan", &auth.orphan)?;
         map.serialize_entry("mfa_requirement", &auth.mfa.as_ref().map(mfa))?;

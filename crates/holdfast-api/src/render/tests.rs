@@ -136,6 +136,35 @@ fn token_answer_has_all_members() {
 }
 
 #[test]
+fn login_that_waits_for_mfa_describes_no_token() {
+    let auth = AuthReply {
+        entity_id: "ann".to_owned(),
+        mfa: Some(MfaRequirement {
+            request_id: "r".to_owned(),
+            constraints: Vec::new(),
+        }),
+        ..AuthReply::default()
+    };
+    let (_, text) = rendered(Ok(Reply {
+        auth: Some(auth),
+        ..Reply::default()
+    }));
+    assert!(text.contains(r#""policies":null,"#), "{text}");
+    assert!(text.contains(r#""entity_id":"","token_type":"default""#));
+}
+
+#[test]
+fn envelope_with_a_status_of_its_own_has_no_mount_type() {
+    for (status, mount_type) in [(200, "kv"), (202, ""), (400, "")] {
+        let (_, text) = rendered(Ok(Reply {
+            status: Some(status),
+            ..Reply::json(json!({ "batch_results": [] }))
+        }));
+        assert!(text.contains(&format!(r#""mount_type":"{mount_type}""#)));
+    }
+}
+
+#[test]
 fn refusals_have_the_expected_bodies() {
     assert_eq!(
         rendered(Err(Refusal::Denied)),

@@ -315,3 +315,14 @@ async fn custom_ui_headers_are_sent_and_cannot_weaken_the_pages() {
     assert_eq!(send(ask("GET", "X-Team")).await.0, 404);
     assert!(!page().await.contains_key("x-team"));
 }
+
+#[tokio::test]
+async fn patch_of_an_absent_secret_gives_404_without_a_body() {
+    let served = node().await;
+    let request = client().patch(served.url("/v1/secret/data/absent"));
+    let request = request
+        .header("x-vault-token", unsealed(&served).await)
+        .header("content-type", "application/merge-patch+json");
+    let (status, _, body) = send(request.body(r#"{"data":{"a":1}}"#)).await;
+    assert_eq!((status, body), (404, json!("")));
+}
