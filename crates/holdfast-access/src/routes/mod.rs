@@ -11,7 +11,7 @@ mod token_roles;
 mod tokens;
 
 pub use policies::POLICY_ROUTES;
-pub use response::auth as auth_reply;
+pub use response::{add_identity_policies, auth as auth_reply};
 pub use tokens::{OWN_TOKEN, TOKENS};
 
 use crate::acl::Acl;

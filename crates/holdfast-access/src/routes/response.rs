@@ -1,7 +1,7 @@
 //! Formats tokens for responses.
 
 use crate::token::{Expiry, State, TokenRecord, WRAPPING_POLICY};
-use holdfast_contract::{AuthReply, FollowUp, Object, Reply, shown_networks};
+use holdfast_contract::{AuthReply, FollowUp, Identity, Object, Reply, shown_networks};
 use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json};
 
@@ -32,6 +32,14 @@ pub(super) fn with_identity(mut reply: Reply, record: &TokenRecord) -> Reply {
         reply.follow_up = Some(FollowUp::IdentityPolicies(record.namespace, entity));
     }
     reply
+}
+
+/// Adds the policies of a token's entity to the `data` of a lookup.
+pub fn add_identity_policies(data: &mut Object, identity: &Identity) {
+    let policies = identity.policies.clone();
+    data.insert("identity_policies".to_owned(), policies.into());
+    // Entities and groups have policies only in their own namespace.
+    data.insert("external_namespace_policies".to_owned(), Map::new().into());
 }
 
 /// The `data` object of a lookup. Pass an empty `id` if the response must not contain the token.

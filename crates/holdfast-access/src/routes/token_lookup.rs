@@ -14,8 +14,7 @@ pub(super) fn calling_token(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Re
     };
     let mut data = response::lookup(id, &own.record, ctx.stamp_ms());
     if let Some(identity) = &caller.identity {
-        let policies = identity.policies.clone();
-        data.insert("identity_policies".to_owned(), policies.into());
+        response::add_identity_policies(&mut data, identity);
     }
     Ok(Reply::data(data))
 }

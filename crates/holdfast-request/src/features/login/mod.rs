@@ -4,7 +4,7 @@ pub(crate) mod routes;
 
 use crate::base::request::add_policies;
 use crate::features::lockout;
-use holdfast_access::{auth_reply, create_login_token};
+use holdfast_access::{add_identity_policies, auth_reply, create_login_token};
 use holdfast_barrier::Txn;
 use holdfast_contract::{
     AuthReply, Context, Identified, Identity, InlineAuth, Login, MountEntry, MountTokenType,
@@ -116,10 +116,7 @@ pub(crate) fn add_entity(
     if let Some(auth) = &mut reply.auth {
         add_identity(auth, &identity);
     } else if let Some(data) = &mut reply.data {
-        data.insert(
-            "identity_policies".to_owned(),
-            identity.policies.clone().into(),
-        );
+        add_identity_policies(data, &identity);
     }
     Ok(())
 }

@@ -144,6 +144,7 @@ async fn members_get_policies_of_group_and_its_parents() {
     }
     let own = cluster.other.data(token, "auth/token/lookup-self").await;
     assert_eq!(own["identity_policies"], json!(["one", "two"]));
+    assert_eq!(own["external_namespace_policies"], json!({}));
     assert_eq!(own["policies"], json!(["default"]));
     let renewed = cluster
         .other
