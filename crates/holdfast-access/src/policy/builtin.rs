@@ -1,6 +1,7 @@
-//! The `default` policy, which lets every token manage itself.
+//! The texts of the built-in policies.
 
-/// The initial text. Operators may change the stored policy.
+/// The initial text of `default`, which lets every token manage itself.
+/// Operators may change the stored policy.
 pub(crate) const DEFAULT_POLICY: &str = r#"# Every token has this policy, unless it was created with no_default_policy.
 # The policy can be changed, but not deleted.
 
@@ -73,6 +74,21 @@ path "sys/wrapping/unwrap" {
 
 # Generate random bytes and hashes.
 path "sys/tools/*" {
+  capabilities = ["update"]
+}
+"#;
+
+/// The initial text of `default-ceiling`. It grants nothing, because tokens of earlier versions
+/// may already have a policy of this name.
+pub(crate) const CEILING_POLICY: &str = "\
+# Vault limits the agents of its agent registry with this policy. Holdfast has no agent registry,
+# so the policy limits nothing. Like any other, it grants its rules to the tokens that have it.
+# The policy can be changed, but not deleted.
+";
+
+/// What a read of `response-wrapping` shows. The pipeline enforces this without a policy.
+pub(crate) const WRAPPING_RULES: &str = r#"# Only wrapping tokens have this policy. It cannot be changed or assigned.
+path "sys/wrapping/unwrap" {
   capabilities = ["update"]
 }
 "#;

@@ -27,6 +27,7 @@ pub use name::PolicyName;
 pub use pattern::Pattern;
 pub use store::{PolicyVersion, StoredPolicy, delete, expire, list, load, store};
 
+pub(crate) use builtin::WRAPPING_RULES;
 pub(crate) use constraints::Constraints;
 pub(crate) use grammar::{fold, parse_moment_ms};
 pub(crate) use key_filter::check as check_key_filters;

@@ -7,6 +7,8 @@ use std::fmt;
 
 /// Maximum length of a policy name in bytes.
 const NAME_BYTES_MAX: usize = 1024;
+/// A built-in policy of Vault, which is stored only once it is changed.
+pub(super) const CEILING: &str = "default-ceiling";
 
 /// A policy name: any text that can end the path of a request. Parsing trims names and converts
 /// them to lower case, so `root` and other reserved names have only one form.
@@ -65,6 +67,12 @@ impl PolicyName {
     #[must_use]
     pub fn is_default(&self) -> bool {
         self.0 == "default"
+    }
+
+    /// Whether the policy exists in every namespace. It cannot be deleted, and does not expire.
+    #[must_use]
+    pub fn is_built_in(&self) -> bool {
+        self.is_root() || self.is_default() || self.0 == CEILING
     }
 
     /// Whether the policy is reserved for internal use: clients cannot write or assign it.

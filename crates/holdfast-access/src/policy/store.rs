@@ -1,9 +1,9 @@
 //! Stores policies by name. Only the text is stored; it is parsed when a record is decrypted, and the barrier caches
 //! the result.
 
-use super::builtin::DEFAULT_POLICY;
+use super::builtin::{CEILING_POLICY, DEFAULT_POLICY};
 use super::grammar::{Policy, parse};
-use super::name::PolicyName;
+use super::name::{CEILING, PolicyName};
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_lease::{Expiring, reschedule, unschedule};
 use holdfast_types::{Class, NamespaceId};
@@ -17,7 +17,7 @@ pub struct StoredPolicy {
     pub text: String,
     /// The number of writes so far.
     pub version: u64,
-    /// Time of the last write, milliseconds since the Unix epoch.
+    /// Time of the last write, milliseconds since the Unix epoch; 0 if there was none.
     pub modified_ms: u64,
     /// When the policy ends, milliseconds since the Unix epoch.
     pub ends_ms: Option<u64>,
@@ -93,7 +93,20 @@ pub fn load(
 ) -> Result<Option<Arc<StoredPolicy>>, TxnError> {
     let stored = txn.load::<StoredPolicy>(&name_of(namespace, name))?;
     let now_ms = txn.now_ms();
-    Ok(stored.filter(|stored| stored.ends_ms.is_none_or(|end_ms| end_ms > now_ms)))
+    let stored = stored.filter(|stored| stored.ends_ms.is_none_or(|end_ms| end_ms > now_ms));
+    Ok(stored.or_else(|| (name.as_str() == CEILING).then(initial_ceiling)))
+}
+
+/// `default-ceiling` before its first write, so that existing namespaces need no migration.
+fn initial_ceiling() -> Arc<StoredPolicy> {
+    Arc::new(StoredPolicy {
+        text: CEILING_POLICY.to_owned(),
+        version: 1,
+        modified_ms: 0,
+        ends_ms: None,
+        cas_required: false,
+        policy: parse(CEILING_POLICY).ok().map(Arc::new),
+    })
 }
 
 /// Creates or replaces a policy.
@@ -150,15 +163,16 @@ pub fn expire(
     unschedule(txn, namespace, due_ms, &entry(&name))
 }
 
-/// The names of all committed policies and `root`, sorted.
+/// The names of all committed policies and the built-in ones, sorted.
 ///
 /// # Errors
 /// When the disk fails, or there are too many to list.
 pub fn list(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>, TxnError> {
     let stored = txn.list(&Name::new(namespace, Class::Policy))?;
     let mut names: Vec<String> = stored.into_iter().map(|child| child.segment).collect();
-    names.push(PolicyName::root().to_string());
+    names.extend([PolicyName::root().to_string(), CEILING.to_owned()]);
     names.sort_unstable();
+    names.dedup();
     Ok(names)
 }
 

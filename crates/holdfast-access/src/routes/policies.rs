@@ -4,6 +4,7 @@ use super::passwords;
 use crate::policy::{
     self, Capability, Policy, PolicyName, PolicyVersion, StoredPolicy, parse_moment_ms,
 };
+use crate::token::WRAPPING_POLICY;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::{Name, Txn, TxnError};
@@ -202,22 +203,31 @@ fn list_detailed(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(call)?;
     let stored = policy::load(ctx.txn, ctx.namespace, &name)?;
-    if stored.is_none() && !name.is_root() {
+    if stored.is_none() && fixed_text(&name).is_none() {
         return Err(Refusal::NotFound);
     }
     Ok(Reply::json(shown(&name, stored.as_deref())))
 }
 
-/// The fields of a policy. Only `root` is not stored.
+/// The text of a policy that is not stored and cannot be changed.
+fn fixed_text(name: &PolicyName) -> Option<&'static str> {
+    match name.as_str() {
+        "root" => Some(""),
+        WRAPPING_POLICY => Some(policy::WRAPPING_RULES),
+        _ => None,
+    }
+}
+
+/// The fields of a policy.
 fn shown(name: &PolicyName, stored: Option<&StoredPolicy>) -> Json {
     let Some(stored) = stored else {
-        return json!({ "name": name.as_str(), "policy": "" });
+        return json!({ "name": name.as_str(), "policy": fixed_text(name).unwrap_or_default() });
     };
     let mut data = json!({
         "name": name.as_str(),
         "policy": stored.text,
         "version": stored.version,
-        "modified": rfc3339(stored.modified_ms),
+        "modified": (stored.modified_ms > 0).then(|| rfc3339(stored.modified_ms)),
         "cas_required": stored.cas_required,
     });
     if let Some(end_ms) = stored.ends_ms {
@@ -228,8 +238,10 @@ fn shown(name: &PolicyName, stored: Option<&StoredPolicy>) -> Json {
 
 fn read_old(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(call)?;
-    if name.is_root() {
-        return Ok(Reply::doubled(json!({ "name": "root", "rules": "" })));
+    if let Some(text) = fixed_text(&name) {
+        return Ok(Reply::doubled(
+            json!({ "name": name.as_str(), "rules": text }),
+        ));
     }
     let stored = policy::load(ctx.txn, ctx.namespace, &name)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::doubled(
@@ -259,10 +271,8 @@ fn change(ctx: &mut Context<'_>, call: &Call, mut new: PolicyVersion) -> Result<
         return Err(Refusal::Invalid(format!("cannot update \"{name}\" policy")));
     }
     if let Some(end_ms) = end_ms(ctx, &call.fields)? {
-        if name.is_default() {
-            return Err(Refusal::Invalid(
-                "the default policy cannot expire".to_owned(),
-            ));
+        if name.is_built_in() {
+            return Err(Refusal::Invalid(format!("the {name} policy cannot expire")));
         }
         new.ends_ms = Some(end_ms);
     }
@@ -406,7 +416,7 @@ pub(super) fn text(fields: &Fields) -> Result<Option<String>, Refusal> {
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(call)?;
-    if name.is_root() || name.is_default() || name.is_internal() {
+    if name.is_built_in() || name.is_internal() {
         return Err(Refusal::Invalid(format!("cannot delete \"{name}\" policy")));
     }
     policy::delete(ctx.txn, ctx.namespace, &name)?;

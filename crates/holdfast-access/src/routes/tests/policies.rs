@@ -32,7 +32,7 @@ fn policies_are_written_read_listed_and_deleted() {
     );
     assert_eq!(read["modified"], "2023-11-14T22:13:20Z");
 
-    let keys = json!(["default", "team", "root"]);
+    let keys = json!(["default", "default-ceiling", "team", "root"]);
     for path in ["sys/policies/acl", "sys/policies/acl/", "sys/policy"] {
         assert_eq!(
             node.call(ROOT, List, path, none()).data(),
@@ -45,7 +45,7 @@ fn policies_are_written_read_listed_and_deleted() {
             ROOT,
             List,
             "sys/policies/acl/",
-            json!({"after": "default", "limit": 1}),
+            json!({"after": "default-ceiling", "limit": 1}),
         )
         .data();
     assert_eq!(page["keys"], json!(["root"]));
@@ -114,6 +114,26 @@ fn root_and_default_policies_cannot_be_deleted() {
         node.read(ROOT, "sys/policies/acl/root").data(),
         json!({"name": "root", "policy": ""})
     );
+}
+
+#[test]
+fn ceiling_and_wrapping_policies_are_built_in() {
+    let node = TestNode::new();
+    let at = "sys/policies/acl/default-ceiling";
+    let initial = node.read(ROOT, at).data();
+    let parsed = crate::parse_policy(initial["policy"].as_str().unwrap()).unwrap();
+    assert!(parsed.rules().is_empty() && initial["modified"].is_null());
+    let expiring = json!({"policy": "name = 1", "ttl": 60});
+    assert_eq!(node.write(ROOT, at, expiring).status, 400);
+    let changed = json!({"policy": "name = 1", "cas": initial["version"]});
+    assert_eq!(node.write(ROOT, at, changed).status, 204);
+    assert_eq!(node.call(ROOT, Delete, at, none()).status, 400);
+    assert_eq!(node.read(ROOT, at).data()["policy"], "name = 1");
+    let names = node.call(ROOT, List, "sys/policy", none()).data();
+    assert_eq!(names["keys"], json!(["default", "default-ceiling", "root"]));
+    let wrapping = node.read(ROOT, "sys/policy/response-wrapping").data();
+    let rules = wrapping["rules"].as_str().unwrap();
+    assert!(rules.contains("sys/wrapping/unwrap"));
 }
 
 #[test]
@@ -223,7 +243,10 @@ fn patch_keeps_fields_and_versions_are_compared() {
     let all = node
         .call(ROOT, List, "sys/policies/detailed/acl", none())
         .data();
-    assert_eq!(all["keys"], json!(["default", "p", "root"]));
+    assert_eq!(
+        all["keys"],
+        json!(["default", "default-ceiling", "p", "root"])
+    );
     assert_eq!(all["key_info"]["p"], read);
 }
 

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 /// Objects that are read at the same time.
 const AT_ONCE: usize = 16;
 /// Policies that are never deleted.
-const BUILT_IN_POLICIES: [&str; 2] = ["root", "default"];
+const BUILT_IN_POLICIES: [&str; 3] = ["root", "default", "default-ceiling"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {

@@ -291,9 +291,9 @@ async fn changes(
             changes.push(Change { name, old, new });
         }
     }
-    let mut is_removable = |name: &String| {
-        prune && name != "root" && name != "default" && unread.allows_deleting(name)
-    };
+    let is_built_in = |name: &str| PolicyName::parse(name).is_ok_and(|name| name.is_built_in());
+    let mut is_removable =
+        |name: &String| prune && !is_built_in(name) && unread.allows_deleting(name);
     let extra = stored.into_iter().filter(|(name, _)| is_removable(name));
     changes.extend(extra.map(|(name, old)| Change {
         name,
