@@ -165,9 +165,6 @@ pub(crate) fn wrap_ttl(headers: &HeaderMap) -> Result<Option<Duration>, Refusal>
     if ttl.is_empty() {
         return Ok(None);
     }
-    if text(headers, "x-vault-wrap-format", "X-Vault-Wrap-Format")?.is_some_and(|f| f == "jwt") {
-        return Err(refuse("X-Vault-Wrap-Format", "jwt is not supported"));
-    }
     let ttl = parse_duration(ttl).map_err(|_| refuse("X-Vault-Wrap-TTL", "must be a duration"))?;
     Ok((!ttl.is_zero()).then_some(ttl))
 }

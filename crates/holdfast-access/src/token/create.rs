@@ -357,6 +357,7 @@ fn count_login(txn: &mut Txn, namespace: NamespaceId, issuer: &Issuer) -> Result
 pub fn create_wrapping_token(
     txn: &mut Txn,
     namespace: NamespaceId,
+    id: Option<Zeroizing<String>>,
     parent: Option<String>,
     ttl_s: u64,
     path: String,
@@ -370,7 +371,7 @@ pub fn create_wrapping_token(
         warnings: Vec::new(),
     };
     let new = NewToken {
-        id: None,
+        id,
         batch: false,
         namespace,
         role: String::new(),

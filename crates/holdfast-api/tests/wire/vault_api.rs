@@ -326,3 +326,30 @@ async fn patch_of_an_absent_secret_gives_404_without_a_body() {
     let (status, _, body) = send(request.body(r#"{"data":{"a":1}}"#)).await;
     assert_eq!((status, body), (404, json!("")));
 }
+
+#[tokio::test]
+async fn wrapping_jwt_names_the_server_and_works_once() {
+    use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+    let served = node().await;
+    let (client, root) = (client(), unsealed(&served).await);
+    let post = |route: &str, token: &str| {
+        let request = client.post(served.url(&format!("/v1/sys/wrapping/{route}")));
+        request.header("x-vault-token", token)
+    };
+    let wrap = post("wrap", &root)
+        .header("x-vault-wrap-ttl", "60")
+        .header("x-vault-wrap-format", "jwt");
+    let (_, _, wrapped) = send(wrap.body(r#"{"a":1}"#)).await;
+    let token = wrapped["wrap_info"]["token"].as_str().unwrap();
+    let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1).unwrap());
+    let claims: Json = serde_json::from_slice(&claims.unwrap()).unwrap();
+    assert_eq!(claims["addr"], served.url(""));
+    assert_eq!(claims["exp"], claims["iat"].as_u64().unwrap() + 60);
+    let unsigned = token.rsplit_once('.').unwrap().0;
+    assert_eq!(send(post("unwrap", unsigned)).await.0, 400);
+    assert_eq!(
+        send(post("unwrap", token)).await.2["data"],
+        json!({ "a": 1 })
+    );
+    assert_eq!(send(post("unwrap", token)).await.0, 400);
+}

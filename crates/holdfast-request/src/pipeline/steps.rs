@@ -78,7 +78,14 @@ pub(super) fn after_handler(
             request.path.as_str(),
             if is_listing { "/" } else { "" }
         );
-        wrapping::wrap(ctx.txn, &seen.namespace, ttl, &path, &mut reply)?;
+        wrapping::wrap(
+            ctx.txn,
+            &seen.namespace,
+            &request.client,
+            ttl,
+            &path,
+            &mut reply,
+        )?;
     }
     Ok(Evaluated {
         accesses,

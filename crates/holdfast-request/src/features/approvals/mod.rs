@@ -218,7 +218,7 @@ fn ask(
     let ttl = settings.limit(needed.ttl.unwrap_or(TTL));
     let parent = Some(caller.lease_owner.clone()).filter(|owner| !owner.is_empty());
     let path = content.path.clone();
-    let created = create_wrapping_token(ctx.txn, home, parent, ttl.as_secs().max(1), path)?;
+    let created = create_wrapping_token(ctx.txn, home, None, parent, ttl.as_secs().max(1), path)?;
     let accessor = created.record.accessor;
     let above = ctx.namespace_path.strip_prefix(&*caller.home.path);
     let waiting = Waiting {

@@ -70,7 +70,8 @@ pub(crate) async fn create_lease(
         done.mount_type.clone_from(&reply.mount_type);
         match request.client.wrap_ttl {
             Some(ttl) => {
-                crate::features::wrapping::wrap(txn, home, ttl, request.path.as_str(), &mut done)
+                let (client, path) = (&request.client, request.path.as_str());
+                crate::features::wrapping::wrap(txn, home, client, ttl, path, &mut done)
             }
             None => Ok(()),
         }

@@ -2,12 +2,13 @@
 //! for the response once, on any node. Content and token are written and deleted in one
 //! transaction.
 
+mod jwt;
 pub(crate) mod routes;
 
 use holdfast_access::{create_wrapping_token, wrapped_name};
 use holdfast_barrier::{Stored, Txn};
 use holdfast_contract::{
-    AuthReply, Form, LeaseReply, Namespace, Object, Refusal, Reply, WrapReply,
+    AuthReply, Client, Form, LeaseReply, Namespace, Object, Refusal, Reply, WrapReply,
 };
 use holdfast_types::rfc3339;
 use serde::{Deserialize, Serialize};
@@ -56,6 +57,7 @@ impl Wrapped {
 pub(crate) fn wrap(
     txn: &mut Txn,
     namespace: &Namespace,
+    client: &Client,
     ttl: Duration,
     path: &str,
     reply: &mut Reply,
@@ -78,7 +80,8 @@ pub(crate) fn wrap(
     let content = serde_json::to_string(&content)
         .map_err(|_| Refusal::Internal("response cannot be wrapped"))?;
     let ttl_s = ttl.as_secs().max(1);
-    let created = create_wrapping_token(txn, namespace.id, None, ttl_s, path.to_owned())?;
+    let id = jwt::requested(txn, client, ttl_s);
+    let created = create_wrapping_token(txn, namespace.id, id, None, ttl_s, path.to_owned())?;
     txn.store(
         &wrapped_name(namespace.id, &created.key),
         &Wrapped { content },

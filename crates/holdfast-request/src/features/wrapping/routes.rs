@@ -144,6 +144,13 @@ fn rewrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     revoke_token(ctx.txn, &found.token)?;
     let mut reply = content.reply()?;
     let ttl = Duration::from_secs(found.record.ttl_s);
-    wrap_reply(ctx.txn, &found.home, ttl, &found.record.path, &mut reply)?;
+    wrap_reply(
+        ctx.txn,
+        &found.home,
+        ctx.client,
+        ttl,
+        &found.record.path,
+        &mut reply,
+    )?;
     Ok(reply)
 }
