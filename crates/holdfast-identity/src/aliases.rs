@@ -211,9 +211,10 @@ pub(crate) fn show(
     put("mount_path", path.into());
     put("metadata", map(&alias.metadata));
     let inert = owner.alias_inert(&alias.id);
-    // Vault has an empty object for aliases of entities, and null for those of groups.
+    // Vault has an empty object for aliases of entities, and null for those of groups and those
+    // that a login has written. Only logins set `metadata`.
     let custom = match map(&alias.custom_metadata) {
-        Json::Null if inert.is_some() => json!({}),
+        Json::Null if inert.is_some() && alias.metadata.is_empty() => json!({}),
         custom => custom,
     };
     put("custom_metadata", custom);

@@ -154,6 +154,18 @@ async fn first_login_gives_the_alias_the_custom_metadata() {
 }
 
 #[tokio::test]
+async fn alias_of_a_login_has_null_custom_metadata() {
+    let cluster = cluster_with(&["approle"]).await;
+    let ids = json!({ "role_id": "r", "secret_id": "s" });
+    post(&cluster, "auth/approle/role/r", json!({ "role_id": "r" })).await;
+    let secret = json!({ "secret_id": "s" });
+    post(&cluster, "auth/approle/role/r/custom-secret-id", secret).await;
+    let made = auth(&cluster, "", "auth/approle/login", ids).await;
+    let alias = alias_of(&cluster, &made.entity_id).await;
+    assert_eq!(alias.get("custom_metadata"), Some(&json!(null)));
+}
+
+#[tokio::test]
 async fn written_fields_are_read_back() {
     let cluster = cluster_with(&["approle", "aws", "cert", "jwt", "kubernetes", "ldap"]).await;
     let arn = ["arn:aws:iam::123456789012:role/a"];
