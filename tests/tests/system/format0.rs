@@ -146,6 +146,13 @@ fn compare(at: &str, old: &Value, new: &Value, differences: &mut Vec<String>) {
                 compare(&format!("{at}/{name}"), value, &new[&name], differences);
             }
         }
+        // The list has one more built-in policy now.
+        Value::Array(names) if at.starts_with("sys/policies/acl ") => {
+            let now = new.as_array().into_iter().flatten();
+            if !now.filter(|name| *name != "default-ceiling").eq(names) {
+                differences.push(format!("{at}: {old} became {new}"));
+            }
+        }
         _ if old == new => {}
         _ => differences.push(format!("{at}: {old} became {new}")),
     }
