@@ -65,7 +65,7 @@ pub(crate) struct Diff {
 pub(crate) struct Apply {
     /// Directory tree with one file per policy: NAME.hcl or NAME.json.
     dir: PathBuf,
-    /// Also delete policies that have no file, except `default` and `root`.
+    /// Also delete policies that have no file, except the built-in ones.
     #[arg(long)]
     prune: bool,
     #[command(flatten)]
