@@ -8,6 +8,7 @@ use crate::verb::{self, Action, RequestLine};
 use crate::{headers, help, render, transfer};
 use axum::body::{Body, HttpBody as _};
 use holdfast_contract::{Effect, Incoming, Operation, Refusal};
+use holdfast_request::Answer;
 use http::header::{CONNECTION, CONTENT_LENGTH};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, Version};
@@ -118,22 +119,32 @@ impl HttpFront {
             // Frees the part of an unused body that has arrived.
             drop(body);
         }
-        let mut answer = self.dispatch.answer(incoming, &origin).await;
-        if operation == Operation::Patch && matches!(answer.result, Err(Refusal::NotFound)) {
-            // Vault sends no body here.
-            return Ok(render::response(answer).map(|_| Body::empty()));
-        }
-        let mut reply = answer.result.as_mut().ok();
-        if let Some(notices) = reply.as_mut().and_then(|reply| reply.notices.take()) {
-            return Ok(events::begin(notices, handshake, &origin)?);
-        }
-        let parts = reply.and_then(|reply| reply.parts.take());
-        let response = render::response(answer);
-        Ok(match parts {
-            Some(parts) => response.map(|_| transfer::send(parts, &origin)),
-            None => response.map(Body::from),
-        })
+        let answer = self.dispatch.answer(incoming, &origin).await;
+        respond(answer, operation, handshake, &origin)
     }
+}
+
+/// Renders the pipeline's answer, which can be a stream.
+fn respond(
+    mut answer: Answer,
+    operation: Operation,
+    handshake: Option<Handshake>,
+    origin: &Origin,
+) -> Result<Response<Body>, Unserved> {
+    if operation == Operation::Patch && matches!(answer.result, Err(Refusal::NotFound)) {
+        // Vault sends no body here.
+        return Ok(render::response(answer).map(|_| Body::empty()));
+    }
+    let mut reply = answer.result.as_mut().ok();
+    if let Some(notices) = reply.as_mut().and_then(|reply| reply.notices.take()) {
+        return Ok(events::begin(notices, handshake, origin)?);
+    }
+    let parts = reply.and_then(|reply| reply.parts.take());
+    let response = render::response(answer);
+    Ok(match parts {
+        Some(parts) => response.map(|_| transfer::send(parts, origin)),
+        None => response.map(Body::from),
+    })
 }
 
 /// A request refused before it reached the pipeline.
