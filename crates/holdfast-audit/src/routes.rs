@@ -300,7 +300,8 @@ fn show_header(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     // Terraform looks for the name as it sent it.
     let (given, name) = (call.written_name("header"), call.param("header"));
     let Some((_, hash)) = audited(&settings.headers).find(|(known, _)| *known == name) else {
-        let text = "Could not find header in config: this header is not recorded";
+        // Terraform compares the whole text.
+        let text = "Could not find header in config";
         return Err(Refusal::Invalid(text.to_owned()));
     };
     let shown = [(given, hash), (name, hash)].into_iter();
