@@ -171,7 +171,9 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         Some(text) if text == config.kubernetes_ca_cert && !text.contains("-----") => {
             reply.warnings.extend(incomplete::allow(ctx, ca)?);
         }
-        _ => ca?,
+        Some(_) => ca?,
+        // The stored text was accepted before, and is refused when it is used.
+        None => {}
     }
     incomplete::allow(ctx, config.check_token())?;
     CONFIG.store(ctx, &config)?;
