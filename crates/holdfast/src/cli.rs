@@ -150,13 +150,15 @@ impl Global {
 
 impl Cli {
     /// Takes the output format from the environment, and refuses flags that the command would ignore.
-    fn completed(mut self) -> Result<Self, &'static str> {
+    fn completed(mut self, prints_field: bool) -> Result<Self, &'static str> {
         let global = &mut self.global;
         if self.command.is_service() && global.output_curl_string {
             return Err("--output-curl-string works only with commands that send one request");
         }
         // The format of a service is that of its log.
-        if global.format.is_none() && !global.json && !self.command.is_service() {
+        let is_chosen = global.format.is_some() || global.json || self.command.is_service();
+        // Scripts rely on `holdfast --field` printing the bare value. Vault's CLI would quote it.
+        if !is_chosen && (vault::is_link() || !prints_field) {
             let name = crate::session::variable(&|name| std::env::var(name).ok(), "FORMAT");
             global.format = (name.map(|name| Format::from_str(&name, true)).transpose())
                 .map_err(|_| "HOLDFAST_FORMAT or VAULT_FORMAT must be table, json, yaml or raw")?;
@@ -179,6 +181,9 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Exi
         .get(1)
         .is_some_and(|name| command.find_subcommand(name).is_some());
     let matches = command.try_get_matches_from(args);
+    let mut levels =
+        std::iter::successors(matches.as_ref().ok(), |level| Some(level.subcommand()?.1));
+    let prints_field = levels.any(|level| level.try_contains_id("field").unwrap_or(false));
     let cli = matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches));
     let cli = cli.map_err(|message| {
         // The exit code is the same if printing fails.
@@ -189,7 +194,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Exi
             _ => 0,
         })
     })?;
-    cli.completed().map_err(|text| {
+    cli.completed(prints_field).map_err(|text| {
         print_stderr(&format!("error: {text}"));
         ExitCode::from(EXIT_LOCAL)
     })
