@@ -112,7 +112,7 @@ pub struct Auth {
     #[serde(default)]
     pub accessor: String,
     /// Policies of the token.
-    #[serde(default, deserialize_with = "list_or_null")]
+    #[serde(default)]
     pub policies: Vec<String>,
     /// Seconds until it expires; 0 if it never does.
     #[serde(default)]
@@ -120,11 +120,6 @@ pub struct Auth {
     /// Whether it can be renewed.
     #[serde(default)]
     pub renewable: bool,
-}
-
-/// A login that waits for MFA has `null` in place of its lists.
-fn list_or_null<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
-    Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
 /// Deserializes a token.

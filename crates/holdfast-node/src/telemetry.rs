@@ -128,8 +128,9 @@ pub fn start_telemetry(config: &Config) {
         Ok(layer) => (layer, None),
         Err(error) => (None, Some(error)),
     };
+    // Not `and_then`, whose maximum level is that of the second layer alone, which is off.
     let subscriber = tracing_subscriber::registry()
-        .with(lines(&config.log).and_then(monitor::layer()).boxed())
+        .with(vec![lines(&config.log), monitor::layer().boxed()])
         .with(traces);
     let _already_set = subscriber.try_init();
     if let Some(error) = failure {
