@@ -297,10 +297,8 @@ impl Serialize for Auth<'_> {
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("client_token", &auth.client_token)?;
         map.serialize_entry("accessor", &auth.accessor)?;
-        // A login that waits for MFA has no token yet, and does not reveal the entity.
-        let has_token = auth.mfa.is_none();
-        map.serialize_entry("policies", &has_token.then_some(&auth.policies))?;
-        map.serialize_entry("token_policies", &has_token.then_some(&auth.token_policies))?;
+        map.serialize_entry("policies", &auth.policies)?;
+        map.serialize_entry("token_policies", &auth.token_policies)?;
         let identity = Some(&auth.identity_policies).filter(|policies| !policies.is_empty());
         map.serialize_entry("identity_policies", &identity)?;
         let metadata: Option<Map<String, Json>> = auth.metadata.as_ref().map(|pairs| {
@@ -312,7 +310,8 @@ impl Serialize for Auth<'_> {
         map.serialize_entry("metadata", &metadata)?;
         map.serialize_entry("lease_duration", &auth.lease_duration_s)?;
         map.serialize_entry("renewable", &auth.renewable)?;
-        let (entity_id, token_type) = match (has_token, auth.is_batch) {
+        // A login that waits for MFA has no token yet, and does not reveal the entity.
+        let (entity_id, token_type) = match (auth.mfa.is_none(), auth.is_batch) {
             (false, _) => ("", "default"),
             (true, true) => (auth.entity_id.as_str(), "batch"),
             (true, false) => (auth.entity_id.as_str(), "service"),

@@ -149,7 +149,7 @@ fn login_that_waits_for_mfa_describes_no_token() {
         auth: Some(auth),
         ..Reply::default()
     }));
-    assert!(text.contains(r#""policies":null,"#), "{text}");
+    assert!(text.contains(r#""policies":[],"#), "{text}");
     assert!(text.contains(r#""entity_id":"","token_type":"default""#));
 }
 
