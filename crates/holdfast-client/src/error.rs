@@ -83,12 +83,17 @@ impl fmt::Display for ServerRefusal {
             };
             return write!(f, "the server answered {}: {meaning}", self.status);
         }
-        write!(
-            f,
-            "the server answered {}: {}",
-            self.status,
-            self.errors.join("; ")
-        )
+        let reasons = self.errors.iter().flat_map(|error| items(error));
+        let reasons = reasons.collect::<Vec<_>>().join("; ");
+        write!(f, "the server answered {}: {reasons}", self.status)
+    }
+}
+
+/// The items of a message in Vault's form `2 errors occurred:`, or else the whole message.
+fn items(error: &str) -> Vec<&str> {
+    match error.split_once(" occurred:\n\t* ") {
+        Some((_, list)) => list.trim_end().split("\n\t* ").collect(),
+        None => vec![error],
     }
 }
 

@@ -13,15 +13,7 @@ pub(crate) async fn refusal(session: &Session, failure: Failure) -> Failure {
     if failure.text.contains("at the source: ") {
         return failure;
     }
-    // As Vault does, the server may send the reason as an item of a list of errors.
-    let is_denial = |(_, why): (&str, &str)| {
-        why.starts_with("permission denied") || why.contains("* permission denied")
-    };
-    let hint = if failure
-        .text
-        .split_once("answered 403: ")
-        .is_some_and(is_denial)
-    {
+    let hint = if failure.text.contains("answered 403: permission denied") {
         why_denied(session).await
     } else if lacks_leader(&failure.text) {
         match why_no_leader(session).await {
