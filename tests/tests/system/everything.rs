@@ -13,8 +13,22 @@ use holdfast_tests::Http;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Values that an earlier release answered wrongly. `CHANGELOG.md` lists each.
-const CORRECTED: [&str; 1] = ["identity/oidc/provider/main.data.issuer"];
+/// The ends of places at which an earlier release answered wrongly, each with how the right value
+/// begins. `CHANGELOG.md` lists each.
+const CORRECTED: [(&str, &str); 10] = [
+    ("identity/oidc/provider/main.data.issuer", "\"http"),
+    (".mount_type", "\"\""),
+    ("cubbyhole/.local", "true"),
+    ("sys/.seal_wrap", "true"),
+    // The `token_` fields have the values.
+    ("auth/token/roles/job.data.period", "0"),
+    ("auth/token/roles/job.data.explicit_max_ttl", "0"),
+    // Defaults.
+    ("auth/token/roles/job.data.token_type", "\"default-service"),
+    ("ssh/roles/dev.data.algorithm_signer", "\"default"),
+    ("aws/config/root.data.username_template", "\"{{ if"),
+    ("azure/config.data.root_password_ttl", "15768000"),
+];
 
 /// A request, and what the version that stored the data answered.
 #[derive(Serialize, Deserialize)]
@@ -141,6 +155,28 @@ pub(crate) async fn verify(root: &Http, checks: &[Check]) {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
+/// Whether a token's `expire_time` has moved from its end to its last valid millisecond.
+pub(crate) fn is_last_valid_moment(at: &str, then: &Value, now: &Value) -> bool {
+    let parts = |time: &Value| {
+        let (minute, seconds) = time.as_str()?.strip_suffix('Z')?.rsplit_once(':')?;
+        Some((minute.to_owned(), seconds.parse::<f64>().ok()?))
+    };
+    let times = parts(then).zip(parts(now));
+    at.ends_with("expire_time")
+        && times.is_some_and(|(then, now)| then.0 == now.0 && (then.1 - now.1 - 0.001).abs() < 1e-6)
+}
+
+/// Whether a value has only taken the form that it has in Vault, or is in [`CORRECTED`].
+fn is_corrected(at: &str, then: &Value, now: &Value) -> bool {
+    let is_listed =
+        |(end, right): &(&str, &str)| at.ends_with(end) && now.to_string().starts_with(right);
+    match then {
+        Value::Array(items) if items.is_empty() => now.is_null(),
+        Value::String(pem) if pem.ends_with("-----") => *now == format!("{pem}\n"),
+        _ => CORRECTED.iter().any(is_listed) || is_last_valid_moment(at, then, now),
+    }
+}
+
 fn compare(at: &str, then: &Value, now: &Value, differences: &mut Vec<String>) {
     match then {
         Value::Object(members) => {
@@ -153,7 +189,7 @@ fn compare(at: &str, then: &Value, now: &Value, differences: &mut Vec<String>) {
                 compare(&format!("{at}.{index}"), item, &now[index], differences);
             }
         }
-        _ if then == now || CORRECTED.contains(&at) => {}
+        _ if then == now || is_corrected(at, then, now) => {}
         _ => differences.push(format!("{at} was {then}, and is {now}")),
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 /// Fields of responses that depend on the time or the version, and constants of built-in mounts.
-const MAY_DIFFER: [&str; 7] = [
+const MAY_DIFFER: [&str; 9] = [
     "/ttl",
     "/running_plugin_version",
     "/sys//uuid",
@@ -17,6 +17,8 @@ const MAY_DIFFER: [&str; 7] = [
     "/sys//config/token_type",
     "/token//uuid",
     "/cubbyhole//uuid",
+    "/cubbyhole//local",
+    "/sys//seal_wrap",
 ];
 
 fn fixture(name: &str) -> PathBuf {
@@ -153,7 +155,7 @@ fn compare(at: &str, old: &Value, new: &Value, differences: &mut Vec<String>) {
                 differences.push(format!("{at}: {old} became {new}"));
             }
         }
-        _ if old == new => {}
+        _ if old == new || crate::everything::is_last_valid_moment(at, old, new) => {}
         _ => differences.push(format!("{at}: {old} became {new}")),
     }
 }
