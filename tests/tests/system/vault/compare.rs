@@ -27,6 +27,10 @@ pub(super) fn differences(at: &str, values: Values<'_>, found: &mut Vec<(String,
             }
             true
         }
+        // Random names make the order of the others random too.
+        (Value::Array(names), Some(Value::Array(ours))) if at == "data.keys" && vault != twin => {
+            names.len() == ours.len()
+        }
         (Value::Array(items), Some(Value::Array(ours))) if items.len() == ours.len() => {
             for (index, (item, own)) in items.iter().zip(ours).enumerate() {
                 descend("0", [Some(item), twin.get(index), Some(own)]);
