@@ -55,6 +55,10 @@ fn at_default_mount(path: &str) -> String {
 }
 
 fn serves(own: &str, pattern: &str) -> bool {
+    // Holdfast declares tuning with the mount, whose path can have any number of segments.
+    let pattern = pattern
+        .trim_end_matches("/tune")
+        .replace("mounts/auth/", "mounts/");
     let mut segments = own.split('/').zip(pattern.split('/'));
     own.matches('/').count() == pattern.matches('/').count()
         && segments.all(|(own, other)| own == other || own.starts_with('{'))
