@@ -391,9 +391,7 @@ impl Config {
         }
         data.insert("ttl".to_owned(), self.ttl_s.into());
         data.insert("max_ttl".to_owned(), self.max_ttl_s.into());
-        if self.length > 0 {
-            data.insert("length".to_owned(), self.length.into());
-        }
+        data.insert("length".to_owned(), self.length.into());
         data
     }
 }
