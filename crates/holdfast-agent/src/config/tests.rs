@@ -80,8 +80,8 @@ fn configuration_of_vaults_injector_is_read() {
     let json = r#"{
       "auto_auth": {
         "method": { "type": "kubernetes", "mount_path": "auth/kubernetes", "namespace": "", "config": { "role": "app", "token_path": "/t" } },
-        "sink": [{ "type": "file", "config": { "path": "/home/vault/.vault-token" } }] },
-      "exit_after_auth": false, "pid_file": "/home/vault/.pid", "telemetry": null,
+        "sink": [{ "type": "file", "config": { "path": "/vault/.vault-token" } }] },
+      "exit_after_auth": false, "pid_file": "/vault/.pid", "telemetry": null,
       "vault": { "address": "https://vault:8200", "ca_cert": "/ca", "tls_server_name": "vault.test", "namespace": "team" },
       "template": [{ "destination": "/vault/secrets/a", "contents": "x", "left_delimiter": "{{", "right_delimiter": "}}", "error_on_missing_key": true }],
       "template_config": { "exit_on_retry_failure": true, "max_connections_per_host": 10, "lease_renewal_threshold": 0.75 },

@@ -28,13 +28,14 @@ fn vault(dir: &Path, arguments: &[&str]) -> Child {
 }
 
 async fn until(condition: impl AsyncFn() -> bool) {
-    let waiting = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-    };
-    let waited = tokio::time::timeout(Duration::from_secs(120), waiting).await;
-    waited.expect("Vault is not ready, or a template waits for a secret that does not exist");
+    let deadline = std::time::Instant::now() + Duration::from_secs(120);
+    while !condition().await {
+        assert!(
+            std::time::Instant::now() < deadline,
+            "Vault is not ready, or a template waits for a secret that does not exist"
+        );
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
 }
 
 /// Gives Vault what the mock has.
