@@ -44,13 +44,14 @@ pub(crate) fn version() -> String {
     }
 }
 
-/// An API path from an argument. Vault removes the slashes at its ends.
-pub(crate) fn path(given: &str) -> &str {
-    if is_link() {
-        given.trim().trim_matches('/')
-    } else {
-        given
+/// An API path from an argument. Vault's CLI removes empty segments and `.` from it.
+pub(crate) fn path(given: &str) -> String {
+    if !is_link() {
+        return given.to_owned();
     }
+    let segments = given.trim().split('/');
+    let segments = segments.filter(|segment| !matches!(*segment, "" | "."));
+    segments.collect::<Vec<_>>().join("/")
 }
 
 /// Vault's error for a read that finds nothing.

@@ -27,7 +27,7 @@ impl SecretPath {
             ),
             None => self.path.trim_matches('/').to_owned(),
         };
-        let location = Location::find(session, &full_path).await?;
+        let location = Location::find(session, &vault::path(&full_path)).await?;
         if self.mount.is_none() && !vault::is_link() {
             location.refuse_api_path()?;
         }

@@ -126,6 +126,9 @@ impl Patch {
                 Err(error) if error.status() == Some(403) => {
                     self.read_and_write(session, &location, data).await?
                 }
+                Err(error) if error.status() == Some(404) => {
+                    return Err(vault::no_value(&location.route("data")));
+                }
                 answer => session.accept(answer?)?,
             },
             None | Some(Method::Patch) => session.call(request).await?,
