@@ -281,7 +281,7 @@ impl Target {
             ));
         }
         if !matches!(option("hmac_accessor"), "" | "true") {
-            return Err(wrong("accessors are always hashed"));
+            return Err(wrong("accessors are always hashed; remove hmac_accessor"));
         }
         if entry.kind == "file" {
             entry.mode()?;

@@ -8,7 +8,7 @@ const ADVICE: &str = "this is a configuration of Vault or OpenBao, in HCL or JSO
 const NONE: &str = "no equivalent";
 
 /// Vault's settings and their replacements. A setting in a block has the block's name before it.
-const KEYS: [(&str, &str); 24] = [
+const KEYS: [(&str, &str); 25] = [
     ("api_addr", "api_addr in cluster.members, or --address"),
     ("backend", "node.data_dir; the only storage is Raft"),
     ("cluster_addr", "peer_addr in cluster.members (UDP)"),
@@ -39,6 +39,10 @@ const KEYS: [(&str, &str); 24] = [
     ("storage.retry_join", "cluster.members, or --join"),
     ("telemetry", "no key; scrape sys/metrics"),
     ("ui", "no key; the web UI is always served"),
+    (
+        "user_lockout",
+        "no key; tune user_lockout_config of each auth method",
+    ),
 ];
 
 /// What to do with a file of Vault; `None` for another file. It contains no value of the file,
