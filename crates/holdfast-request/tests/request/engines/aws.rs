@@ -226,9 +226,21 @@ async fn temporary_credentials_have_requested_kind_and_validity() {
     node.post(root, "aws/roles/old", deprecated).await;
     let reply = node.post(root, "aws/sts/old", json!({})).await;
     assert!(text(&reply.data.unwrap(), "arn").contains("federated-user"));
+}
+
+#[tokio::test]
+async fn incomplete_role_is_stored_but_issues_nothing() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    node.post(root, "sys/mounts/aws", json!({ "type": "aws" }))
+        .await;
+    for (kind, field) in [("iam_user", "policy_arns"), ("assumed_role", "role_arns")] {
+        let role = json!({ "credential_type": kind });
+        node.post(root, &format!("aws/roles/{kind}"), role).await;
+        let refusal = expect_refusal(node.read(root, &format!("aws/creds/{kind}")).await);
+        assert!(refusal.to_string().contains(field), "{refusal}");
+    }
     for (role, field) in [
-        (json!({ "credential_type": "iam_user" }), "policy_arns"),
-        (json!({ "credential_type": "assumed_role" }), "role_arns"),
         (
             json!({ "credential_type": "session_token", "iam_groups": "a" }),
             "iam_groups",
