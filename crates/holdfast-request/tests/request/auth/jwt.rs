@@ -1,10 +1,10 @@
 //! Tests of the auth methods `jwt` and `oidc` with a double of an identity provider.
 
-use crate::doubles::https::{Double, serve};
 use crate::fixture::{Node, TestCluster, expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{Refusal, Reply};
+use holdfast_doubles::https::{Double, serve};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use rcgen::{KeyPair, PublicKeyData};
 use serde_json::{Value as Json, json};

@@ -1,10 +1,10 @@
 //! Tests of the auth method `kubernetes` with a double of the API server.
 
-use crate::doubles::https::{Received, serve};
 use crate::fixture::{TestCluster, expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{Refusal, Reply};
+use holdfast_doubles::https::{Received, serve};
 use serde_json::{Value as Json, json};
 
 /// A service account's token. The API server's double accepts the signature `valid`.

@@ -1,6 +1,3 @@
-//! Test doubles of other systems.
+//! Test doubles that run inside the pipeline. Those with a network API are in `holdfast-doubles`.
 
 pub(crate) mod external;
-pub(crate) mod google;
-pub(crate) mod https;
-pub(crate) mod secret_stores;

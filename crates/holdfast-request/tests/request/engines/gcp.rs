@@ -1,15 +1,13 @@
 //! Tests of the secrets engine `gcp` with a double of Google's APIs.
 
-use crate::doubles::google::{APP, ROOT, Shared};
-use crate::doubles::https::serve;
 use crate::features::leases::{MINUTE_MS, hours_pass};
 use crate::fixture::{Delete, Read, TestCluster, Write, expect_ok, expect_refusal};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{Refusal, Reply};
-use rcgen::{KeyPair, PKCS_RSA_SHA256, PublicKeyData};
+use holdfast_doubles::google::{self, APP, ROOT, Shared};
+use rcgen::{KeyPair, PublicKeyData};
 use serde_json::{Value as Json, json};
-use std::sync::Arc;
 
 /// The number of uploaded keys that exist.
 fn uploaded(google: &Shared) -> usize {
@@ -19,26 +17,13 @@ fn uploaded(google: &Shared) -> usize {
 
 /// A cluster with the configured engine and the static account `keys`.
 async fn open() -> (TestCluster, Shared) {
-    let google = Shared::default();
-    let key = KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap();
-    let first = (ROOT.to_owned(), "first".to_owned());
-    let public = (String::new(), key.der_bytes().to_vec());
-    google.lock().unwrap().keys.insert(first, public);
-    let shared = Arc::clone(&google);
-    let double = serve(move |url, received| shared.lock().unwrap().answer(url, received)).await;
+    let (google, mut config) = google::start().await;
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
     node.post(root, "sys/mounts/gcp", json!({ "type": "gcp" }))
         .await;
-    let file = json!({
-        "type": "service_account", "project_id": "proj", "private_key_id": "first",
-        "private_key": key.serialize_pem(), "client_email": ROOT,
-        "token_uri": format!("{}/token", double.url),
-    });
-    let config = json!({
-        "credentials": file.to_string(), "ttl": "1h", "endpoint": double.url, "ca_cert": double.ca_pem,
-    });
+    config["ttl"] = json!("1h");
     node.post(root, "gcp/config", config).await;
     let account = json!({ "service_account_email": APP, "secret_type": "service_account_key" });
     node.post(root, "gcp/static-account/keys", account).await;

@@ -1,7 +1,5 @@
 //! Tests of copies of secrets in other systems.
 
-use crate::doubles::https::serve;
-use crate::doubles::secret_stores::{Shared, Stores};
 use crate::engines::evaluators::growing;
 use crate::features::leases::MINUTE_MS;
 use crate::fixture::{
@@ -9,9 +7,9 @@ use crate::fixture::{
 };
 use crate::sys::background::failures;
 use holdfast_contract::Reply;
+use holdfast_doubles::secret_stores::{self, Shared};
 use rcgen::{KeyPair, PKCS_RSA_SHA256};
 use serde_json::{Value as Json, json};
-use std::sync::{Arc, Mutex};
 
 /// What a destination stores for a value.
 type Stored = fn(&str) -> String;
@@ -37,9 +35,7 @@ struct Copies {
 impl Copies {
     /// A cluster with a secret, and destinations with the name `prod`.
     async fn open() -> Self {
-        let stores = Arc::new(Mutex::new(Stores::new()));
-        let shared = Arc::clone(&stores);
-        let double = serve(move |_, received| shared.lock().unwrap().answer(received)).await;
+        let (stores, double) = secret_stores::start().await;
         let cluster = TestCluster::open().await;
         cluster.set_time_ms(MINUTE_MS).await;
         cluster.mount("secret", "2").await;

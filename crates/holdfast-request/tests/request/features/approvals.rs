@@ -1,9 +1,9 @@
 //! Tests of requests that wait for approval, and of elevated tokens.
 
-use crate::doubles::https;
 use crate::fixture::*;
 use crate::sys::snapshots;
 use holdfast_contract::{Incoming, Operation, Refusal, Reply};
+use holdfast_doubles::https;
 use serde_json::{Value as Json, json};
 use std::sync::{Arc, Mutex};
 

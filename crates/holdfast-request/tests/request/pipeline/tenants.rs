@@ -1,11 +1,11 @@
 //! Tests of what a tenant cannot do: reach the node, lift the operator's lock, probe token IDs, use up namespaces.
 
 use crate::doubles::external::with_system;
-use crate::doubles::https;
 use crate::features::leases::{MINUTE_MS, accounts, hours_pass};
 use crate::fixture::*;
 use holdfast_barrier::{Freshness, Name};
 use holdfast_contract::{NodeSettings, Refusal, Reply, mounts, namespaces};
+use holdfast_doubles::https;
 use holdfast_types::Class;
 use serde_json::{Value as Json, json};
 use std::os::unix::net::UnixListener;

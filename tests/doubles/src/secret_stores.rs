@@ -1,6 +1,6 @@
 //! A double of the APIs that store secrets: GitHub Actions, GitLab CI/CD, Google Secret Manager and Azure Key Vault.
 
-use crate::doubles::https::Received;
+use crate::https::{Double, Received, serve};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crypto_box::SecretKey;
@@ -10,24 +10,24 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 /// What all of them store.
-pub(crate) struct Stores {
+pub struct Stores {
     /// Values by name, with the number of the change.
     secrets: BTreeMap<String, (String, u32)>,
     changes: u32,
     /// The key pair of GitHub.
     key: SecretKey,
     /// Refuses all writes.
-    pub(crate) is_broken: bool,
+    pub is_broken: bool,
     /// Answers 404 to requests whose line begins with this, as to a token without access or at a wrong address.
-    pub(crate) hides: Option<&'static str>,
+    pub hides: Option<&'static str>,
 }
 
-pub(crate) type Shared = Arc<Mutex<Stores>>;
+pub type Shared = Arc<Mutex<Stores>>;
 
 type Answer = (u16, Json);
 
 impl Stores {
-    pub(crate) fn new() -> Self {
+    fn new() -> Self {
         Self {
             secrets: BTreeMap::new(),
             changes: 0,
@@ -38,26 +38,26 @@ impl Stores {
     }
 
     /// Changes a secret, as somebody else or for a request.
-    pub(crate) fn set(&mut self, name: &str, value: &str) {
+    pub fn set(&mut self, name: &str, value: &str) {
         self.changes += 1;
         let new = (value.to_owned(), self.changes);
         self.secrets.insert(name.to_owned(), new);
     }
 
-    pub(crate) fn delete(&mut self, name: &str) {
+    pub fn delete(&mut self, name: &str) {
         self.secrets.remove(name);
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+    pub fn get(&self, name: &str) -> Option<&str> {
         Some(&self.secrets.get(name)?.0)
     }
 
     /// How often anything was changed.
-    pub(crate) const fn changes(&self) -> u32 {
+    pub const fn changes(&self) -> u32 {
         self.changes
     }
 
-    pub(crate) fn answer(&mut self, received: &Received) -> Answer {
+    fn answer(&mut self, received: &Received) -> Answer {
         let (method, path) = received.line.split_once(' ').unwrap();
         let is_read = method == "GET" || path.ends_with("/token");
         if self.is_broken && !is_read {
@@ -194,4 +194,12 @@ impl Stores {
             ),
         }
     }
+}
+
+/// Starts the double, without any secrets.
+pub async fn start() -> (Shared, Double) {
+    let stores = Arc::new(Mutex::new(Stores::new()));
+    let shared = Arc::clone(&stores);
+    let double = serve(move |_, received| shared.lock().unwrap().answer(received)).await;
+    (stores, double)
 }

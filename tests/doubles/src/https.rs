@@ -9,22 +9,22 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 /// The address of a double, and the certificate that its clients must trust.
-pub(crate) struct Double {
-    pub(crate) url: String,
-    pub(crate) ca_pem: String,
+pub struct Double {
+    pub url: String,
+    pub ca_pem: String,
 }
 
 /// A request to the double.
-pub(crate) struct Received {
+pub struct Received {
     /// Method and path, such as `GET /keys`.
-    pub(crate) line: String,
+    pub line: String,
     /// All headers.
-    pub(crate) headers: String,
-    pub(crate) body: String,
+    pub headers: String,
+    pub body: String,
 }
 
 /// Answers requests until the test ends. `answer` returns the status and the body.
-pub(crate) async fn serve(
+pub async fn serve(
     answer: impl Fn(&str, &Received) -> (u16, Json) + Send + Sync + 'static,
 ) -> Double {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
@@ -68,7 +68,7 @@ pub(crate) async fn serve(
 
 /// Like [`serve`] without TLS, for clients that cannot be given a CA. `answer` returns the status,
 /// further header lines, and the body. Returns the URL.
-pub(crate) async fn serve_plain(
+pub async fn serve_plain(
     answer: impl Fn(&Received) -> (u16, &'static str, String) + Send + 'static,
 ) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

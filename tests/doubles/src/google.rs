@@ -1,36 +1,37 @@
 //! A double of Google's APIs for service accounts. It verifies signatures, scopes and paths.
 
-use crate::doubles::https::Received;
+use crate::https::{Received, serve};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
+use rcgen::{KeyPair, PKCS_RSA_SHA256, PublicKeyData};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use x509_parser::pem::Pem;
 
 /// The account with which the engine authenticates. Its first key has the id `first`.
-pub(crate) const ROOT: &str = "vault@proj.iam.gserviceaccount.com";
+pub const ROOT: &str = "vault@proj.iam.gserviceaccount.com";
 /// An existing account.
-pub(crate) const APP: &str = "app@proj.iam.gserviceaccount.com";
+pub const APP: &str = "app@proj.iam.gserviceaccount.com";
 
 /// Google, as far as the engine uses it.
 #[derive(Default)]
-pub(crate) struct Google {
+pub struct Google {
     /// The certificates or public keys of each account, by key id. Public keys are PKCS#1.
-    pub(crate) keys: BTreeMap<(String, String), (String, Vec<u8>)>,
-    pub(crate) uploads: usize,
+    pub keys: BTreeMap<(String, String), (String, Vec<u8>)>,
+    pub uploads: usize,
     /// Lists lack all keys.
-    pub(crate) is_late: bool,
+    pub is_late: bool,
     /// The email addresses of accounts that rolesets created.
-    pub(crate) accounts: Vec<String>,
+    pub accounts: Vec<String>,
     /// Members of the role `roles/viewer` in the project.
-    pub(crate) viewers: Vec<String>,
+    pub viewers: Vec<String>,
     /// Refuses changes of policies.
-    pub(crate) is_strict: bool,
+    pub is_strict: bool,
 }
 
-pub(crate) type Shared = Arc<Mutex<Google>>;
+pub type Shared = Arc<Mutex<Google>>;
 
 fn public_key(certificate: &str) -> Vec<u8> {
     let pem = Pem::iter_from_buffer(certificate.as_bytes()).next();
@@ -152,7 +153,7 @@ impl Google {
     }
 
     /// Answers a request. `url` is the address of this double.
-    pub(crate) fn answer(&mut self, url: &str, received: &Received) -> (u16, Json) {
+    fn answer(&mut self, url: &str, received: &Received) -> (u16, Json) {
         let (method, path) = received.line.split_once(' ').unwrap();
         if path == "/token" {
             return self.token(url, &received.body);
@@ -192,4 +193,24 @@ impl Google {
             ),
         }
     }
+}
+
+/// Starts the double. Also returns the body of `gcp/config` that makes an engine use it.
+pub async fn start() -> (Shared, Json) {
+    let google = Shared::default();
+    let key = KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap();
+    let first = (ROOT.to_owned(), "first".to_owned());
+    let public = (String::new(), key.der_bytes().to_vec());
+    google.lock().unwrap().keys.insert(first, public);
+    let shared = Arc::clone(&google);
+    let double = serve(move |url, received| shared.lock().unwrap().answer(url, received)).await;
+    let file = json!({
+        "type": "service_account", "project_id": "proj", "private_key_id": "first",
+        "private_key": key.serialize_pem(), "client_email": ROOT,
+        "token_uri": format!("{}/token", double.url),
+    });
+    let config = json!({
+        "credentials": file.to_string(), "endpoint": double.url, "ca_cert": double.ca_pem,
+    });
+    (google, config)
 }

@@ -1,0 +1,10 @@
+//! Doubles of the HTTP APIs of other systems, for tests.
+#![expect(
+    clippy::unwrap_used,
+    reason = "helpers of tests fail the test that calls them"
+)]
+
+pub mod google;
+pub mod https;
+pub mod microsoft;
+pub mod secret_stores;
