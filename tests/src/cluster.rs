@@ -259,7 +259,13 @@ impl Cluster {
 
     /// Like [`Cluster::ready_with_tls`], with the log level of a new installation.
     pub async fn ready_for_load(count: usize) -> Self {
-        Self::temporary(count, true, "info").made_ready().await
+        Self::configured_for_load(count).made_ready().await
+    }
+
+    /// The cluster of [`Cluster::ready_for_load`], not yet started.
+    #[must_use]
+    pub fn configured_for_load(count: usize) -> Self {
+        Self::temporary(count, true, "info")
     }
 
     /// Does for a configured cluster what [`Cluster::ready`] does.

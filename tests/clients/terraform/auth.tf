@@ -37,7 +37,7 @@ resource "vault_aws_auth_backend_client" "aws" {
   backend      = vault_auth_backend.plain["aws"].path
   access_key   = "AKIAEXAMPLE"
   secret_key   = "example"
-  sts_endpoint = var.aws_endpoint
+  sts_endpoint = var.sts_endpoint
   sts_region   = "eu-west-1"
 }
 
@@ -59,6 +59,18 @@ resource "vault_aws_auth_backend_role" "app" {
   auth_type                = "iam"
   bound_iam_principal_arns = ["arn:aws:iam::123456789012:role/app"]
   resolve_aws_unique_ids   = false
+}
+
+resource "vault_aws_auth_backend_login" "app" {
+  backend                 = vault_aws_auth_backend_client.aws.backend
+  role                    = vault_aws_auth_backend_role.app.role
+  iam_http_request_method = "POST"
+  iam_request_url         = base64encode(var.sts_endpoint)
+  iam_request_body        = base64encode("Action=GetCallerIdentity&Version=2011-06-15")
+  iam_request_headers = base64encode(jsonencode({
+    Authorization = ["AWS4-HMAC-SHA256 Credential=AKIAEXAMPLE/20260101/eu-west-1/sts/aws4_request, SignedHeaders=host;x-amz-date, Signature=0"]
+    X-Amz-Date    = ["20260101T000000Z"]
+  }))
 }
 
 resource "vault_cert_auth_backend_role" "web" {

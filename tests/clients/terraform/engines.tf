@@ -188,14 +188,75 @@ resource "vault_aws_secret_backend_static_role" "app" {
 }
 
 resource "vault_azure_secret_backend" "azure" {
-  subscription_id = "subscription"
-  tenant_id       = "tenant"
-  client_id       = "client"
-  client_secret   = "example"
+  subscription_id = var.azure_config.subscription_id
+  tenant_id       = var.azure_config.tenant_id
+  client_id       = var.azure_config.client_id
+  client_secret   = var.azure_config.client_secret
 }
 
 resource "vault_gcp_secret_backend" "gcp" {
   default_lease_ttl_seconds = 3600
+}
+
+# The provider lacks the fields `endpoint` and `ca_cert`, which lead to the doubles.
+resource "vault_generic_endpoint" "cloud" {
+  for_each = {
+    azure = { mount = vault_azure_secret_backend.azure.path, config = var.azure_config }
+    gcp   = { mount = vault_gcp_secret_backend.gcp.path, config = var.gcp_config }
+  }
+
+  path           = "${each.value.mount}/config"
+  data_json      = jsonencode(each.value.config)
+  disable_read   = true
+  disable_delete = true
+}
+
+resource "vault_azure_secret_backend_role" "reader" {
+  depends_on = [vault_generic_endpoint.cloud]
+  backend    = vault_azure_secret_backend.azure.path
+  role       = "reader"
+  ttl        = 3600
+  tags       = ["team:web"]
+
+  azure_roles {
+    role_name = "Reader"
+    scope     = "/subscriptions/sub/resourceGroups/web"
+  }
+
+  azure_groups {
+    group_name = "staff"
+  }
+}
+
+resource "vault_gcp_secret_roleset" "viewer" {
+  depends_on   = [vault_generic_endpoint.cloud]
+  backend      = vault_gcp_secret_backend.gcp.path
+  roleset      = "viewer"
+  project      = "proj"
+  secret_type  = "access_token"
+  token_scopes = ["https://www.googleapis.com/auth/pubsub"]
+
+  binding {
+    resource = "//cloudresourcemanager.googleapis.com/projects/proj"
+    roles    = ["roles/viewer"]
+  }
+}
+
+resource "vault_gcp_secret_static_account" "app" {
+  depends_on            = [vault_generic_endpoint.cloud]
+  backend               = vault_gcp_secret_backend.gcp.path
+  static_account        = "app"
+  service_account_email = "app@proj.iam.gserviceaccount.com"
+  secret_type           = "service_account_key"
+}
+
+resource "vault_gcp_secret_impersonated_account" "app" {
+  depends_on            = [vault_generic_endpoint.cloud]
+  backend               = vault_gcp_secret_backend.gcp.path
+  impersonated_account  = "app"
+  service_account_email = "app@proj.iam.gserviceaccount.com"
+  token_scopes          = ["https://www.googleapis.com/auth/pubsub"]
+  ttl                   = 1800
 }
 
 resource "vault_kubernetes_secret_backend" "kubernetes" {

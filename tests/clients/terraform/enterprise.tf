@@ -61,3 +61,53 @@ resource "vault_secrets_sync_azure_destination" "azure" {
   client_id     = "client"
   client_secret = "example"
 }
+
+locals {
+  secret_manager_credentials = jsonencode(merge(
+    jsondecode(var.gcp_config.credentials),
+    { token_uri = "${var.secret_manager.endpoint}/token" },
+  ))
+}
+
+resource "vault_secrets_sync_gcp_destination" "gcp" {
+  name                 = "gcp"
+  granularity          = "secret-path"
+  secret_name_template = "{{ .SecretPath }}"
+  project_id           = "proj"
+  credentials          = local.secret_manager_credentials
+}
+
+# The provider lacks the fields `endpoint` and `ca_cert`, which lead to the double.
+resource "vault_generic_endpoint" "secret_manager" {
+  path           = "sys/sync/destinations/gcp-sm/${vault_secrets_sync_gcp_destination.gcp.name}"
+  data_json      = jsonencode(merge(var.secret_manager, { credentials = local.secret_manager_credentials }))
+  disable_read   = true
+  disable_delete = true
+}
+
+resource "vault_secrets_sync_association" "web" {
+  depends_on  = [vault_generic_endpoint.secret_manager]
+  type        = vault_secrets_sync_gcp_destination.gcp.type
+  name        = vault_secrets_sync_gcp_destination.gcp.name
+  mount       = vault_kv_secret_v2.web.mount
+  secret_name = vault_kv_secret_v2.web.name
+}
+
+resource "vault_managed_keys" "all" {
+  pkcs {
+    name               = "signing"
+    library            = "hsm"
+    key_label          = "signing"
+    curve              = "P256"
+    allow_generate_key = true
+    # The provider requires both. Holdfast takes the PIN from the node's configuration, and the
+    # mechanism from the type of the key.
+    pin       = "unused"
+    mechanism = "0x1041"
+  }
+
+  # Holdfast does not return `mechanism`, so every plan would set it again.
+  lifecycle {
+    ignore_changes = [pkcs]
+  }
+}

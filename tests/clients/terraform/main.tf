@@ -1,5 +1,5 @@
-# One of every kind of resource that Holdfast supports, except those that only work with Azure,
-# Google Cloud or an HSM. `tests/system/vault/terraform.rs` applies it.
+# One of every kind of resource that Holdfast supports. `tests/system/vault/terraform.rs` applies
+# it, with doubles in place of the clouds and SoftHSM in place of an HSM.
 
 terraform {
   required_providers {
@@ -10,6 +10,10 @@ terraform {
 variable "postgres_port" { type = number }
 variable "ldap_url" { type = string }
 variable "aws_endpoint" { type = string }
+variable "sts_endpoint" { type = string }
+variable "azure_config" { type = map(string) }
+variable "gcp_config" { type = map(string) }
+variable "secret_manager" { type = map(string) }
 variable "certificate" { type = string }
 variable "csr" { type = string }
 variable "private_key" { type = string }

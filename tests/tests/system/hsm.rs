@@ -40,16 +40,22 @@ fn openssl(dir: &Path, args: &str) -> String {
     text
 }
 
-/// Two nodes. Only the first one has a module, which does not unseal it.
+/// Gives nodes the module `hsm`, which does not unseal them.
+pub(crate) fn add_module(cluster: &mut Cluster, ids: &[usize]) {
+    let section = hardware_module(cluster.dir()).replace("key_label = \"unseal\"\n", "");
+    let settings = cluster.dir().join("hsm/softhsm2.conf");
+    for id in ids {
+        let node = cluster.node(*id);
+        let text = std::fs::read_to_string(&node.config).expect("a configuration");
+        std::fs::write(&node.config, format!("{text}\n{section}")).expect("a configuration");
+        node.variables = vec![("SOFTHSM2_CONF".into(), settings.clone().into())];
+    }
+}
+
+/// Two nodes. Only the first one has a module.
 async fn with_module() -> Cluster {
     let mut cluster = Cluster::configured(2);
-    let dir = cluster.dir().to_owned();
-    let section = hardware_module(&dir).replace("key_label = \"unseal\"\n", "");
-    let config = &cluster.nodes[0].config;
-    let text = std::fs::read_to_string(config).expect("a configuration");
-    std::fs::write(config, format!("{text}\n{section}")).expect("a configuration");
-    let settings = dir.join("hsm/softhsm2.conf").display().to_string();
-    cluster.node(1).variables = vec![("SOFTHSM2_CONF".into(), settings.into())];
+    add_module(&mut cluster, &[1]);
     cluster.start(1).await;
     cluster.start(2).await;
     cluster.initialize(3, 2).await;
