@@ -6,13 +6,13 @@
 //! The record contains the public key, and each signature is checked with it. So a node whose module has another key with the
 //! same label reports that, and does no harm.
 
-use crate::support::fields::{flag, number, public};
+use crate::support::fields::{flag, inert, number, public};
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::new_key;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{
-    BoxFuture, Call, Context, Field, FieldKind, Fields, Guard, KeyModules, Lookup, LookupError,
-    Method, Refusal, Reply, Route, Work, mounts,
+    BoxFuture, Call, Context, Field, FieldKind, Fields, Guard, InertFields, KeyModules, Lookup,
+    LookupError, Method, Refusal, Reply, Route, Work, mounts,
 };
 use holdfast_keys::{
     Hash, KeyType, ModuleError, ModuleRequest, ModuleTask, PublicKey, RsaPadding, Scheme,
@@ -39,6 +39,22 @@ pub(crate) const MANAGED_KEY_NAME: Field = public(
 );
 pub(crate) const MANAGED_KEY_ID: Field =
     crate::support::fields::refused("managed_key_id", FieldKind::Text, "Use `managed_key_name`.");
+
+const TOKEN_WHY: &str = "The module's section in the node configuration selects the token.";
+const INERT: [Field; 4] = [
+    inert(
+        "mechanism",
+        FieldKind::Text,
+        "The type of the key selects the mechanism.",
+    ),
+    inert("slot", FieldKind::Text, TOKEN_WHY),
+    inert("token_label", FieldKind::Text, TOKEN_WHY),
+    inert(
+        "force_rw_session",
+        FieldKind::Text,
+        "The node chooses the kind of session.",
+    ),
+];
 
 /// The routes below `sys/`.
 pub static MANAGED_KEYS: &[Route] = &[
@@ -68,6 +84,10 @@ pub static MANAGED_KEYS: &[Route] = &[
                 "For ECDSA keys: `P256`, `P384` or `P521`.",
             ),
             flag("any_mount", "Every mount may use the key. By default only those with its name in `allowed_managed_keys`."),
+            INERT[0],
+            INERT[1],
+            INERT[2],
+            INERT[3],
         ],
         &[
             Method::read(read),
@@ -95,10 +115,15 @@ pub(crate) struct ManagedKey {
     pub(crate) public: PublicKey,
     /// The hash with which the module decrypts RSA-OAEP; `None` if it does not decrypt with this key.
     pub(crate) oaep: Option<Hash>,
+    inert: InertFields,
 }
 
 impl Stored for ManagedKey {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 4,
+        members: &["inert"],
+    }];
 }
 
 fn records() -> Name {
@@ -381,6 +406,7 @@ fn shown(name: &str, key: &ManagedKey) -> Reply {
             data["curve"] = curve.map(|(name, _)| *name).into();
         }
     }
+    key.inert.show(&INERT, &mut data);
     Reply::json(data)
 }
 
@@ -466,7 +492,13 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let what = "is that of another key pair now; create a managed key with another name";
         return Err(Refusal::field("key_label", what));
     }
+    let mut inert = old.map(|old| old.inert.clone()).unwrap_or_default();
+    // Earlier formats ignored these fields, and the request must still succeed there.
+    if ctx.txn.format()? >= 4 {
+        inert.update(&INERT, fields);
+    }
     let key = ManagedKey {
+        inert,
         any_mount: flag("any_mount", old.map(|old| old.any_mount)),
         module,
         label,

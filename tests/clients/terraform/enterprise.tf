@@ -105,9 +105,4 @@ resource "vault_managed_keys" "all" {
     pin       = "unused"
     mechanism = "0x1041"
   }
-
-  # Holdfast does not return `mechanism`, so every plan would set it again.
-  lifecycle {
-    ignore_changes = [pkcs]
-  }
 }
