@@ -14,7 +14,7 @@ const LAYERS: [&str; 7] = [
     "check",
 ];
 /// Tests and tools, with the crates that each can use. The chaos harness also reads the databases of stopped nodes.
-const TOOLS: [(&str, &str); 10] = [
+const TOOLS: [(&str, &str); 11] = [
     ("base2histogram", ""),
     ("benches", "client proto tests"),
     (
@@ -22,6 +22,7 @@ const TOOLS: [(&str, &str); 10] = [
         "check client consensus machine report shim-layout store tests types workload",
     ),
     ("databases", "skip"),
+    ("doubles", ""),
     ("report", "check"),
     ("shim", "shim-layout"),
     ("shim-layout", ""),
