@@ -73,7 +73,7 @@ pub(crate) fn write(home: &Path, token: &Token) -> Result<PathBuf, Failure> {
     Ok(path)
 }
 
-/// Deletes the token that [`write`] has stored.
+/// Deletes the token that [`write()`] has stored.
 pub(crate) fn erase(home: &Path) -> Result<(), Failure> {
     if let Some(helper) = helper_of_login(home)? {
         return helper.erase();
