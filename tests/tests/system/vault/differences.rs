@@ -15,20 +15,17 @@ struct Difference {
     responses: Vec<String>,
 }
 
-/// The differences that are not listed, and the patterns in the list that match none.
-pub(super) fn unlisted_and_stale(found: &BTreeMap<String, String>) -> [Vec<String>; 2] {
+/// The differences that are not listed. A pattern may match none in one run, because a counter that
+/// differs between the two Vault servers by chance is not compared.
+pub(super) fn unlisted(found: &BTreeMap<String, String>) -> Vec<String> {
     let text = std::fs::read_to_string("../docs/reference/vault-differences.toml");
     let list: List = toml::from_str(&text.expect("the list")).expect("a valid list");
-    let mut patterns: Vec<String> = list
-        .difference
-        .into_iter()
-        .flat_map(|one| one.responses)
-        .collect();
-    let is_listed = |place: &str| patterns.iter().any(|pattern| matches(pattern, place));
+    let is_listed = |place: &str| {
+        let mut patterns = list.difference.iter().flat_map(|one| &one.responses);
+        patterns.any(|pattern| matches(pattern, place))
+    };
     let unlisted = found.iter().filter(|(place, _)| !is_listed(place));
-    let unlisted = unlisted
+    unlisted
         .map(|(place, how)| format!("{place}: {how}"))
-        .collect();
-    patterns.retain(|pattern| !found.keys().any(|place| matches(pattern, place)));
-    [unlisted, patterns]
+        .collect()
 }

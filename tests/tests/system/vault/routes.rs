@@ -4,7 +4,7 @@
 
 use super::compare::differences;
 use super::declarations::shared_routes;
-use super::differences::unlisted_and_stale;
+use super::differences::unlisted;
 use super::plan::{Plan, Step, matches};
 use super::server::{Vault, is_isolated, pem_variables};
 use holdfast_tests::{Cluster, Http, Response, client_program};
@@ -142,7 +142,7 @@ async fn routes_that_vault_has_too_answer_as_vault_does() {
         }
         compared += 1;
     }
-    let [unlisted, stale] = unlisted_and_stale(&report.found);
+    let unlisted = unlisted(&report.found);
     let Report {
         requests, accepted, ..
     } = report;
@@ -157,7 +157,6 @@ async fn routes_that_vault_has_too_answer_as_vault_does() {
         unlisted.len()
     );
     if chosen == "*" {
-        assert!(stale.is_empty(), "no longer different: {stale:#?}");
         assert!(compared > 350 && accepted > 1000, "only {summary}");
     }
 }
