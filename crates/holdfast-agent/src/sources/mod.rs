@@ -277,7 +277,7 @@ impl Sources {
         }
     }
 
-    /// The leases of the former token end with it, and what it read may depend on it.
+    /// The previous token's leases are revoked with it, and what it read may depend on it.
     async fn on_new_token(&self) {
         let mut entries = self.entries.lock().await;
         for (query, entry) in entries.iter_mut() {

@@ -176,7 +176,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
     let config = configured(ctx)?;
     let (token, base_url) = issuer.proof.split_once(' ').unwrap_or_default();
-    // Whoever can change the address must not receive the tokens of earlier logins.
+    // An attacker who can change the address must not get the tokens of earlier logins.
     if base_url != config.api().base_url {
         return Err(refused(
             "base_url has changed since the login, not renewing",
