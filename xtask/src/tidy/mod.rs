@@ -29,6 +29,9 @@ const UNFINISHED: [&str; 6] = [
 ];
 /// The only crates that can use `unsafe`: locked memory, and the shim that replaces libc functions to inject faults.
 const UNSAFE_HOMES: [&str; 2] = ["crates/holdfast-memory/", "chaos/shim/"];
+/// The crates whose timers the simulator controls.
+const SIMULATED: &str =
+    "access barrier consensus contract engines identity lease machine request workload";
 /// Tests must wait for a condition. A sleep is allowed only in a polling loop, which checks a deadline within this
 /// many lines.
 const DEADLINE_LINES_NEAR: usize = 10;
@@ -160,6 +163,13 @@ fn check_line(path: &str, line: &str, near: &[&str]) -> Option<&'static str> {
         return Some("includes a file from elsewhere; move the module, or make it a crate");
     }
     let is_test = path.starts_with("tests/") || path.contains("/tests/");
+    let is_simulated = path
+        .strip_prefix("crates/holdfast-")
+        .and_then(|rest| rest.split_once("/src/"))
+        .is_some_and(|(name, _)| SIMULATED.split(' ').any(|known| known == name));
+    if is_simulated && !is_test && has(&["std::time::"]) && has(&["Instant"]) {
+        return Some("real time makes simulations unrepeatable; use `tokio::time::Instant`");
+    }
     let is_limited =
         |line: &&str| line.contains(".elapsed()") || line.to_ascii_lowercase().contains("deadline");
     if is_test && has(&[" sleep(", "::sleep("]) && !near.iter().any(is_limited) {
@@ -195,6 +205,10 @@ mod tests {
             (
                 "crates/a/tests/a.rs",
                 "//! A.\nfn a() { thread::sleep(SECOND) }\n",
+            ),
+            (
+                "crates/holdfast-lease/src/a.rs",
+                "//! A.\nuse std::time::{Duration, Instant};\n",
             ),
             ("README.md", "curl https://pypi.org/simple\n"),
             ("deny.toml", "# FIXME\n"),

@@ -13,7 +13,8 @@ use holdfast_contract::{Purpose, Refusal, mounts};
 use holdfast_engines::sync::{self, Due};
 use holdfast_types::NamespaceId;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// Interval between two comparisons of versions.
 const INTERVAL: Duration = Duration::from_secs(1);
