@@ -1,6 +1,7 @@
 //! A chart of requests per second by number of clients.
 
-use crate::report::{Figures, Phases};
+use crate::compare::Phases;
+use crate::report::Figures;
 use crate::store::Kind;
 use std::fmt::Write as _;
 
@@ -9,7 +10,11 @@ const HEIGHT: f64 = 220.0;
 const LEFT: f64 = 60.0;
 const TOP: f64 = 40.0;
 /// Colours that are easy to tell apart, also for people who do not see all colours.
-const SYSTEMS: [(&str, &str); 2] = [("Holdfast", "#0072b2"), ("etcd", "#d55e00")];
+const SYSTEMS: [(&str, &str); 3] = [
+    ("Holdfast", "#0072b2"),
+    ("etcd", "#d55e00"),
+    ("Vault", "#009e73"),
+];
 
 /// Writes and reads side by side, as an SVG image.
 pub(crate) fn throughput(figures: &Figures) -> String {
@@ -28,7 +33,8 @@ pub(crate) fn throughput(figures: &Figures) -> String {
         } else {
             2.0 * LEFT + WIDTH + 20.0
         };
-        let systems = [&figures.holdfast, &figures.etcd].map(|phases| points(phases, kind));
+        let systems =
+            [&figures.holdfast, &figures.etcd, &figures.vault].map(|phases| points(phases, kind));
         panel(&mut out, left, title, &systems).expect("writing to a string cannot fail");
     }
     out + "</svg>\n"
@@ -38,7 +44,7 @@ pub(crate) fn throughput(figures: &Figures) -> String {
 fn points(phases: &Phases, kind: Kind) -> Vec<(usize, f64)> {
     phases
         .iter()
-        .filter(|(phase, _)| phase.kind == kind && phase.bytes == 256)
+        .filter(|(phase, _)| phase.kind == kind && phase.has_small_values())
         .map(|(phase, latency)| (phase.clients, latency.per_second))
         .collect()
 }

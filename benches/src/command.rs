@@ -1,14 +1,13 @@
 //! The command line, and which parts it runs.
 
+use crate::compare::{self, Peers};
 use crate::report::{Figures, progress};
-use crate::store::Loaded;
-use crate::{access, chart, disk, engines, etcd, failover, growth, holdfast, report, scale, store};
+use crate::{access, chart, disk, engines, failover, growth, report, scale, store};
 use clap::{Parser, ValueEnum};
-use holdfast_tests::Cluster;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Benchmark a Holdfast cluster next to etcd and the disk's sync rate.
+/// Benchmark a Holdfast cluster next to etcd, Vault and the disk's sync rate.
 #[derive(Parser)]
 struct Args {
     /// Measure only this part.
@@ -17,8 +16,9 @@ struct Args {
     /// Measure key-value load only with this number of clients.
     #[arg(long, value_name = "COUNT")]
     clients: Option<usize>,
-    /// Duration of each load phase in seconds.
-    #[arg(long, default_value_t = 3)]
+    /// Duration of each load phase in seconds. Those with 64 or more clients that write 256 bytes
+    /// go on until 60,000 writes.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
     /// Number of leader kills, and of leadership transfers of each kind, to measure.
     #[arg(long, default_value_t = 10)]
@@ -26,6 +26,15 @@ struct Args {
     /// Skip etcd.
     #[arg(long)]
     without_etcd: bool,
+    /// Skip Vault.
+    #[arg(long)]
+    without_vault: bool,
+    /// The program of etcd, for example a newer one than Debian's.
+    #[arg(long, value_name = "PATH", default_value = "etcd", value_parser = program)]
+    etcd: PathBuf,
+    /// The program of Vault.
+    #[arg(long, value_name = "PATH", default_value = "vault", value_parser = program)]
+    vault: PathBuf,
     /// Maximum number of secrets in the parts `growth` and `scale`.
     #[arg(long, value_name = "COUNT", default_value_t = 1_000_000)]
     secrets: u64,
@@ -46,7 +55,7 @@ struct Args {
 /// A part of the measurements.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Reads and writes beside etcd.
+    /// Reads and writes beside etcd and Vault.
     Kv,
     /// Logins, policies, audit and secrets engines.
     Engines,
@@ -56,6 +65,15 @@ enum Part {
     Growth,
     /// New nodes, restarts and snapshots with many secrets. Runs only if it is named.
     Scale,
+}
+
+/// A name to look up in `PATH`, or a path. That is made absolute, because the peers run in directories of their own.
+fn program(text: &str) -> std::io::Result<PathBuf> {
+    if text.contains('/') {
+        std::path::absolute(text)
+    } else {
+        Ok(text.into())
+    }
 }
 
 /// Runs the parts that the arguments name.
@@ -70,22 +88,11 @@ pub(crate) async fn run() -> anyhow::Result<()> {
     if runs(Part::Kv) {
         figures.disk = Some(disk::measure(span)?);
         progress("disk measured");
-        let phases = store::phases(args.clients);
-        let cluster = Cluster::ready_for_load(3).await;
-        let ours = holdfast::Holdfast::new(&cluster);
-        let mut ours = Loaded::new("Holdfast", ours, span, store::KEYS);
-        let mut theirs = match args.without_etcd {
-            true => None,
-            false => Some(etcd::Etcd::start().await?),
-        }
-        .map(|etcd| Loaded::new("etcd", etcd, span, store::KEYS));
-        // In turns, because the speed of a shared machine changes from minute to minute.
-        for phase in phases {
-            figures.holdfast.push(ours.run(phase).await?);
-            if let Some(theirs) = &mut theirs {
-                figures.etcd.push(theirs.run(phase).await?);
-            }
-        }
+        let peers = Peers {
+            etcd: (!args.without_etcd).then_some(&args.etcd),
+            vault: (!args.without_vault).then_some(&args.vault),
+        };
+        figures.set_systems(compare::measure(store::phases(args.clients), &peers, span).await?);
     }
     if runs(Part::Engines) {
         figures.engines = access::measure(span).await?;

@@ -1,4 +1,4 @@
-//! A three-node etcd cluster from Debian's packages as a [`Store`], over gRPC, with TLS for clients and peers.
+//! A three-node etcd cluster as a [`Store`], over gRPC, with TLS for clients and peers.
 
 use crate::store::Store;
 use holdfast_tests::{Process, free_tcp_port, until};
@@ -15,6 +15,18 @@ use tonic_prost::ProstCodec;
 
 /// Number of gRPC channels, spread over the nodes. A single channel would limit the client.
 const CHANNELS: usize = 6;
+
+/// It keeps about as many versions as Holdfast.
+const FLAGS: [&str; 8] = [
+    "--cert-file=cert.pem",
+    "--key-file=key.pem",
+    "--peer-cert-file=cert.pem",
+    "--peer-key-file=key.pem",
+    "--peer-trusted-ca-file=ca.pem",
+    "--auto-compaction-mode=revision",
+    "--auto-compaction-retention=100000",
+    "--log-level=error",
+];
 
 /// The fields of `etcdserverpb.PutRequest` that are used.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -64,12 +76,12 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    pub(crate) async fn start() -> anyhow::Result<Self> {
+    pub(crate) async fn start(program: &Path) -> anyhow::Result<Self> {
         let dir = tempfile::Builder::new()
             .prefix("holdfast-bench-etcd-")
             .tempdir()?;
         let ca = certificates(dir.path())?;
-        let (processes, ports) = start(dir.path())?;
+        let (processes, ports) = start(program, dir.path())?;
         let mut channels = Vec::new();
         for index in 0..CHANNELS {
             let port = ports[index % ports.len()];
@@ -118,7 +130,7 @@ impl Store for Etcd {
 }
 
 /// Creates a CA and one certificate for clients and peers. Returns the CA certificate (PEM).
-fn certificates(dir: &Path) -> anyhow::Result<String> {
+pub(crate) fn certificates(dir: &Path) -> anyhow::Result<String> {
     let mut authority = CertificateParams::new(Vec::new())?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let issuer = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
@@ -131,7 +143,7 @@ fn certificates(dir: &Path) -> anyhow::Result<String> {
     Ok(issuer.pem())
 }
 
-fn start(dir: &Path) -> anyhow::Result<(Vec<Process>, Vec<u16>)> {
+fn start(program: &Path, dir: &Path) -> anyhow::Result<(Vec<Process>, Vec<u16>)> {
     let ports: Vec<(u16, u16)> = (0..3).map(|_| (free_tcp_port(), free_tcp_port())).collect();
     let initial: Vec<String> = ports
         .iter()
@@ -139,56 +151,20 @@ fn start(dir: &Path) -> anyhow::Result<(Vec<Process>, Vec<u16>)> {
         .map(|(index, (_, peer))| format!("n{index}=https://127.0.0.1:{peer}"))
         .collect();
     let initial = initial.join(",");
-    let file = |name: &str| dir.join(name).display().to_string();
     let mut children = Vec::new();
     for (index, (client, peer)) in ports.iter().enumerate() {
-        let (client, peer) = (
-            format!("https://127.0.0.1:{client}"),
-            format!("https://127.0.0.1:{peer}"),
-        );
-        let child = Command::new("etcd")
+        let child = Command::new(program)
+            .current_dir(dir)
             .args([
-                "--name",
-                &format!("n{index}"),
-                "--data-dir",
-                &file(&format!("n{index}")),
+                format!("--name=n{index}"),
+                format!("--data-dir=n{index}"),
+                format!("--listen-client-urls=https://127.0.0.1:{client}"),
+                format!("--advertise-client-urls=https://127.0.0.1:{client}"),
+                format!("--listen-peer-urls=https://127.0.0.1:{peer}"),
+                format!("--initial-advertise-peer-urls=https://127.0.0.1:{peer}"),
+                format!("--initial-cluster={initial}"),
             ])
-            .args([
-                "--listen-client-urls",
-                &client,
-                "--advertise-client-urls",
-                &client,
-            ])
-            .args([
-                "--listen-peer-urls",
-                &peer,
-                "--initial-advertise-peer-urls",
-                &peer,
-            ])
-            .args([
-                "--initial-cluster",
-                &initial,
-                "--initial-cluster-state",
-                "new",
-            ])
-            .args([
-                "--cert-file",
-                &file("cert.pem"),
-                "--key-file",
-                &file("key.pem"),
-            ])
-            .args([
-                "--peer-cert-file",
-                &file("cert.pem"),
-                "--peer-key-file",
-                &file("key.pem"),
-            ])
-            .args([
-                "--peer-trusted-ca-file",
-                &file("ca.pem"),
-                "--log-level",
-                "error",
-            ])
+            .args(FLAGS)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())

@@ -1,13 +1,15 @@
-//! Whether requests cost more when a cluster has many secrets, live leases, mounts or policies.
+//! Whether requests cost more when a cluster has many secrets, live leases, mounts or policies. Each step has a new
+//! cluster, so that it does not pay for the compactions of the one before.
 
 use crate::access::post;
-use crate::failover::{kill_leader, resident_mib};
-use crate::holdfast::Holdfast;
+use crate::compare::largest_mib;
+use crate::failover::kill_leader;
+use crate::kv::Kv;
 use crate::report::{Latency, progress};
 use crate::scale::{send_all, serving};
-use crate::store::{self, Kind, Loaded, Phase};
+use crate::store::{Data, Kind, Loaded, Phase, Store as _};
 use anyhow::ensure;
-use holdfast_tests::Cluster;
+use holdfast_tests::{Cluster, Node};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -23,10 +25,14 @@ pub(crate) struct Step {
     pub(crate) count: u64,
     pub(crate) read: Latency,
     pub(crate) write: Latency,
+    /// Resident memory of a node after the load; the maximum of three nodes.
+    pub(crate) loaded_mib: f64,
     /// Resident memory of a node after a restart; the maximum of three nodes.
     pub(crate) idle_mib: f64,
     /// Median time from the kill of the leader to the first acknowledged write, in milliseconds.
     pub(crate) failover_ms: f64,
+    /// Longest time from the start of a stopped node until it answers reads, in milliseconds.
+    pub(crate) restart_ms: f64,
     /// Time from the last key share until all nodes answer reads, in milliseconds.
     pub(crate) unseal_ms: f64,
 }
@@ -38,42 +44,45 @@ pub(crate) async fn measure(
     span: Duration,
 ) -> anyhow::Result<Vec<Step>> {
     let mut steps = Vec::new();
-    let mut cluster = Cluster::ready_for_load(3).await;
     for count in [secrets / 100, secrets / 10, secrets] {
-        steps.push(step(&mut cluster, ("secrets", count), span, count).await?);
-    }
-    drop(cluster);
-
-    let mut cluster = Cluster::ready_for_load(3).await;
-    let login = service(&cluster).await?;
-    let mut there = 0;
-    for count in [0, leases / 10, leases] {
-        let body = login.clone();
-        let request = move |_| ("auth/approle/login".to_owned(), body.clone());
-        send_all(&cluster, there..count, request).await?;
-        there = count;
-        steps.push(step(&mut cluster, ("leases", count), span, store::KEYS).await?);
-    }
-    drop(cluster);
-
-    let mut cluster = Cluster::ready_for_load(3).await;
-    let mut there = 0;
-    for count in [0, mounts / 10, mounts] {
-        send_all(&cluster, there..count, |n| {
-            (format!("sys/mounts/team-{n}"), json!({ "type": "kv" }))
-        })
+        let cluster = Cluster::ready_for_load(3).await;
+        // So that every write drops a version in every step, without writing each secret eleven times.
+        post(
+            &cluster.root(1),
+            "secret/config",
+            json!({ "max_versions": 1 }),
+        )
         .await?;
-        send_all(&cluster, there..count, |n| {
+        steps.push(
+            step(
+                cluster,
+                ("secrets", count),
+                span,
+                Data::STEADY.with_keys(count),
+            )
+            .await?,
+        );
+    }
+    for count in [leases / 10, leases] {
+        let cluster = Cluster::ready_for_load(3).await;
+        let login = service(&cluster).await?;
+        let request = move |_| ("auth/approle/login".to_owned(), login.clone());
+        send_all(&cluster, 0..count, request).await?;
+        steps.push(step(cluster, ("leases", count), span, Data::STEADY).await?);
+    }
+    for count in [mounts / 10, mounts] {
+        let cluster = Cluster::ready_for_load(3).await;
+        let mount = |n| (format!("sys/mounts/team-{n}"), json!({ "type": "kv" }));
+        send_all(&cluster, 0..count, mount).await?;
+        let policy = |n| {
             let rules = format!("path \"team-{n}/*\" {{ capabilities = [\"read\"] }}");
             (
                 format!("sys/policies/acl/team-{n}"),
                 json!({ "policy": rules }),
             )
-        })
-        .await?;
-        there = count;
-        let what = ("mounts and policies", count);
-        steps.push(step(&mut cluster, what, span, store::KEYS).await?);
+        };
+        send_all(&cluster, 0..count, policy).await?;
+        steps.push(step(cluster, ("mounts and policies", count), span, Data::STEADY).await?);
     }
     Ok(steps)
 }
@@ -92,34 +101,37 @@ async fn service(cluster: &Cluster) -> anyhow::Result<Value> {
 }
 
 async fn step(
-    cluster: &mut Cluster,
+    mut cluster: Cluster,
     (what, count): (&'static str, u64),
     span: Duration,
-    keys: u64,
+    data: Data,
 ) -> anyhow::Result<Step> {
+    let cluster = &mut cluster;
     let phase = |kind| Phase {
         kind,
         clients: CLIENTS,
         bytes: 256,
     };
-    let mut store = Loaded::new(what, Holdfast::new(cluster), span, keys);
-    let (_, write) = store.run(phase(Kind::Write)).await?;
-    let (_, read) = store.run(phase(Kind::Read)).await?;
+    let mut store = Loaded::new(what, Kv::of_holdfast(cluster).await?, span, data);
+    let write = store.run(phase(Kind::Write)).await?;
+    let read = store.run(phase(Kind::Read)).await?;
+    let loaded_mib = largest_mib(&store.store.processes())?;
     let mut gaps = Vec::new();
     for round in 0..KILLS {
         gaps.push(kill_leader(cluster, round).await.gap_ms);
     }
     gaps.sort_unstable_by(f64::total_cmp);
+    let mut restart = Duration::ZERO;
     for id in 1..=cluster.nodes.len() {
         cluster.node(id).stop();
+        let started = Instant::now();
         cluster.start(id).await;
         cluster.unseal(id).await;
         serving(cluster, id).await;
+        restart = restart.max(started.elapsed());
     }
-    let mut idle_mib: f64 = 0.0;
-    for node in &cluster.nodes {
-        idle_mib = idle_mib.max(resident_mib(node.pid(), "VmRSS")?);
-    }
+    let processes: Vec<u32> = cluster.nodes.iter().map(Node::pid).collect();
+    let idle_mib = largest_mib(&processes)?;
     let root = cluster.root(1);
     let sealed = root.try_send("PUT", "sys/seal", None).await?;
     ensure!(sealed.status.is_success(), "sealing: {}", sealed.text);
@@ -135,7 +147,9 @@ async fn step(
         count,
         write,
         read,
+        loaded_mib,
         idle_mib,
+        restart_ms: restart.as_secs_f64() * 1000.0,
         failover_ms: gaps[gaps.len() / 2],
         unseal_ms: started.elapsed().as_secs_f64() * 1000.0,
     })

@@ -1,4 +1,4 @@
-//! Benchmarks Holdfast, etcd and the disk's sync rate in one run on one machine, and prints ratios.
+//! Benchmarks Holdfast, etcd, Vault and the disk's sync rate in one run on one machine, and prints ratios.
 //!
 //! `cargo xtask bench` builds everything in release mode and runs this program. It starts all measured processes
 //! itself, on loopback. Every phase has a time limit.
@@ -6,16 +6,19 @@
 mod access;
 mod chart;
 mod command;
+mod compare;
 mod disk;
 mod engines;
 mod etcd;
 mod failover;
 mod growth;
-mod holdfast;
+mod kv;
 mod load;
 mod report;
 mod scale;
 mod store;
+mod usage;
+mod vault;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {

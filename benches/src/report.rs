@@ -1,8 +1,10 @@
 //! Results, and their output as Markdown tables and JSON.
 
+use crate::compare::{Phases, System};
 use crate::growth::Step;
 use crate::scale::WithSecrets;
 use crate::store::{Kind, Phase};
+use crate::usage::Usage;
 use serde::Serialize;
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -16,8 +18,11 @@ pub(crate) struct Latency {
     pub(crate) p99_ms: f64,
     pub(crate) longest_ms: f64,
     pub(crate) failed: u64,
-    /// Processor time of all nodes for each request, in microseconds; 0 if it was not measured.
-    pub(crate) cpu_us: f64,
+    /// Number of requests that succeeded.
+    pub(crate) requests: f64,
+    /// What one request used; 0 if it was not measured.
+    #[serde(flatten)]
+    pub(crate) usage: Usage,
 }
 
 impl Latency {
@@ -29,25 +34,18 @@ impl Latency {
                 .map_or(0.0, |value| value.as_secs_f64() * 1000.0)
         };
         #[expect(clippy::cast_precision_loss, reason = "counts far below 2^52")]
-        let per_second = took.len() as f64 / span.as_secs_f64();
+        let requests = took.len() as f64;
         Self {
-            per_second,
+            per_second: requests / span.as_secs_f64(),
             p50_ms: at(50),
             p99_ms: at(99),
             longest_ms: at(100),
             failed,
-            cpu_us: 0.0,
+            requests,
+            usage: Usage::default(),
         }
     }
-
-    /// Adds the processor time that the nodes used during the phase of this length.
-    pub(crate) fn note_cpu(&mut self, used: Duration, span: Duration) {
-        self.cpu_us = used.as_secs_f64() * 1e6 / (self.per_second * span.as_secs_f64()).max(1.0);
-    }
 }
-
-/// The phases of one system.
-pub(crate) type Phases = Vec<(Phase, Latency)>;
 
 /// All results.
 #[derive(Default, Serialize)]
@@ -55,6 +53,9 @@ pub(crate) struct Figures {
     pub(crate) disk: Option<Latency>,
     pub(crate) holdfast: Phases,
     pub(crate) etcd: Phases,
+    pub(crate) vault: Phases,
+    /// The version of each of these systems, and the memory of a node in MiB after the phases with small values.
+    systems: Vec<(String, f64)>,
     /// Logins, policies, audit and secrets engines.
     pub(crate) engines: crate::access::Rows,
     pub(crate) process: Option<Process>,
@@ -63,6 +64,17 @@ pub(crate) struct Figures {
     pub(crate) growth: Vec<Step>,
     /// Operations on a cluster with many secrets.
     pub(crate) scale: Option<WithSecrets>,
+}
+
+impl Figures {
+    /// Takes the results of Holdfast, etcd and Vault.
+    pub(crate) fn set_systems(&mut self, systems: [System; 3]) {
+        let measured = systems.iter().filter(|system| !system.phases.is_empty());
+        self.systems = measured
+            .map(|system| (system.version.clone(), system.loaded_mib))
+            .collect();
+        [self.holdfast, self.etcd, self.vault] = systems.map(|system| system.phases);
+    }
 }
 
 /// Measurements of a process.
@@ -88,7 +100,7 @@ pub(crate) fn print(text: &str) {
 pub(crate) fn file(tables: &str) -> String {
     format!(
         "# Benchmarks\n\n\
-         Three nodes on one machine, with etcd in the same run. `docs/internals/benchmarks.md` \
+         Three nodes on one machine, with etcd and Vault in the same run. `docs/internals/benchmarks.md` \
          describes the method.\n\n\
          ![Requests per second by number of clients](throughput.svg)\n{tables}"
     )
@@ -100,6 +112,7 @@ pub(crate) fn markdown(figures: &Figures) -> String {
     let fault = "writing to a string cannot fail";
     if !figures.holdfast.is_empty() {
         key_value(&mut out, figures).expect(fault);
+        cost(&mut out, figures).expect(fault);
     }
     if !figures.engines.is_empty() {
         engines(&mut out, figures).expect(fault);
@@ -125,63 +138,122 @@ const fn name(kind: Kind) -> &'static str {
 }
 
 fn key_value(out: &mut String, figures: &Figures) -> std::fmt::Result {
-    writeln!(out, "\n## Reads and writes\n")?;
-    writeln!(
-        out,
-        "Holdfast: KV version 2 over HTTP and JSON, with TLS, a token, policies and encryption. etcd: gRPC with TLS. CPU: \
-         processor time of all nodes for one request."
-    )?;
+    writeln!(out, "\n## Reads and writes in the steady state\n")?;
+    for (version, mib) in &figures.systems {
+        writeln!(out, "- {version}: {mib:.0} MiB of memory on a node")?;
+    }
     if let Some(disk) = &figures.disk {
         writeln!(
             out,
-            "The disk syncs {:.0} times per second (`fdatasync`, median {:.3} ms).",
+            "- The disk syncs {:.0} times per second (`fdatasync`, median {:.3} ms).",
             disk.per_second, disk.p50_ms
         )?;
     }
-    writeln!(
-        out,
-        "\n| {:<21} | {:>5} | {:>7} | {:>10} | {:>7} | {:>7} | {:>6} | {:>9} | {:>7} | {:>6} | {:>5} |",
-        "request",
-        "bytes",
-        "clients",
+    let columns = [
         "Holdfast/s",
         "p50 ms",
         "p99 ms",
-        "CPU µs",
         "etcd/s",
-        "p50 ms",
-        "CPU µs",
-        "ratio"
-    )?;
+        "Vault/s",
+        "÷ etcd",
+        "÷ Vault",
+    ];
+    head(out, &columns)?;
+    for (phase, ours) in &figures.holdfast {
+        let peers = [&figures.etcd, &figures.vault].map(|phases| find(phases, *phase));
+        let [etcd, vault] = peers.map(|peer| peer.map(|peer| peer.per_second));
+        let ratio = |theirs: Option<f64>| theirs.map(|theirs| ours.per_second / theirs);
+        let cells = [
+            (Some(ours.per_second), 0),
+            (Some(ours.p50_ms), 2),
+            (Some(ours.p99_ms), 2),
+            (etcd, 0),
+            (vault, 0),
+            (ratio(etcd), 2),
+            (ratio(vault), 1),
+        ];
+        row(out, *phase, &columns, cells)?;
+    }
+    let failed = |phases: &Phases| phases.iter().map(|(_, row)| row.failed).sum::<u64>();
+    let [ours, etcd, vault] = [&figures.holdfast, &figures.etcd, &figures.vault].map(failed);
     writeln!(
         out,
-        "|{:-<23}|{:->6}:|{:->8}:|{:->11}:|{:->8}:|{:->8}:|{:->7}:|{:->10}:|{:->8}:|{:->7}:|{:->6}:|",
-        "", "", "", "", "", "", "", "", "", "", ""
-    )?;
+        "\nFailed requests: {ours} to Holdfast, {etcd} to etcd, {vault} to Vault."
+    )
+}
+
+fn cost(out: &mut String, figures: &Figures) -> std::fmt::Result {
+    writeln!(out, "\n## Cost of one request on all nodes together")?;
+    let columns = [
+        "CPU µs",
+        "generator µs",
+        "kB written",
+        "disk flushes",
+        "UDP sends",
+        "etcd CPU µs",
+        "etcd generator µs",
+        "etcd kB",
+    ];
+    head(out, &columns)?;
     for (phase, ours) in &figures.holdfast {
-        let theirs = figures.etcd.iter().find(|(other, _)| other == phase);
-        let theirs = theirs.map(|(_, latency)| *latency).unwrap_or_default();
-        let ratio = match theirs.per_second > 0.0 {
-            true => format!("{:.2}", ours.per_second / theirs.per_second),
-            false => "–".to_owned(),
-        };
-        writeln!(
-            out,
-            "| {:<21} | {:>5} | {:>7} | {:>10.0} | {:>7.2} | {:>7.2} | {:>6.0} | {:>9.0} | {:>7.2} | {:>6.0} | {ratio:>5} |",
-            name(phase.kind),
-            phase.bytes,
-            phase.clients,
-            ours.per_second,
-            ours.p50_ms,
-            ours.p99_ms,
-            ours.cpu_us,
-            theirs.per_second,
-            theirs.p50_ms,
-            theirs.cpu_us,
-        )?;
+        let (ours, etcd) = (
+            ours.usage,
+            find(&figures.etcd, *phase).map(|etcd| etcd.usage),
+        );
+        let cells = [
+            (Some(ours.cpu_us), 0),
+            (Some(ours.generator_us), 0),
+            (Some(ours.written_bytes / 1000.0), 1),
+            (Some(ours.flushes), 2),
+            (Some(ours.udp_sends), 2),
+            (etcd.map(|etcd| etcd.cpu_us), 0),
+            (etcd.map(|etcd| etcd.generator_us), 0),
+            (etcd.map(|etcd| etcd.written_bytes / 1000.0), 1),
+        ];
+        row(out, *phase, &columns, cells)?;
     }
-    let failed: u64 = figures.holdfast.iter().map(|(_, row)| row.failed).sum();
-    writeln!(out, "\n{failed} requests to Holdfast failed.")
+    Ok(())
+}
+
+fn find(phases: &Phases, phase: Phase) -> Option<&Latency> {
+    let (_, latency) = phases.iter().find(|(other, _)| *other == phase)?;
+    Some(latency)
+}
+
+/// The head of a table with a row for each phase.
+fn head(out: &mut String, columns: &[&str]) -> std::fmt::Result {
+    writeln!(
+        out,
+        "\n| {:<21} | bytes | clients | {} |",
+        "request",
+        columns.join(" | ")
+    )?;
+    write!(out, "|{:-<23}|------:|--------:|", "")?;
+    for column in columns {
+        write!(out, "-{}:|", "-".repeat(column.chars().count()))?;
+    }
+    writeln!(out)
+}
+
+/// Each cell has a number, if it was measured, and its decimal places.
+fn row<const N: usize>(
+    out: &mut String,
+    phase: Phase,
+    columns: &[&str; N],
+    cells: [(Option<f64>, usize); N],
+) -> std::fmt::Result {
+    write!(
+        out,
+        "| {:<21} | {:>5} | {:>7} |",
+        name(phase.kind),
+        phase.bytes,
+        phase.clients
+    )?;
+    for (column, (number, places)) in columns.iter().zip(cells) {
+        let text = number.map_or_else(|| "–".to_owned(), |number| format!("{number:.places$}"));
+        write!(out, " {text:>width$} |", width = column.chars().count())?;
+    }
+    writeln!(out)
 }
 
 fn engines(out: &mut String, figures: &Figures) -> std::fmt::Result {
@@ -236,17 +308,21 @@ fn growth(out: &mut String, figures: &Figures) -> std::fmt::Result {
     writeln!(out, "\n## Growth\n")?;
     writeln!(
         out,
-        "| {:<19} | {:>9} | {:>7} | {:>6} | {:>7} | {:>6} | {:>8} | {:>11} | {:>9} |\n\
-         |{:-<21}|{:->10}:|{:->8}:|{:->7}:|{:->8}:|{:->7}:|{:->9}:|{:->12}:|{:->10}:|",
+        "| {:<19} | {:>9} | {:>7} | {:>6} | {:>7} | {:>6} | {:>10} | {:>8} | {:>11} | {:>10} | {:>9} |\n\
+         |{:-<21}|{:->10}:|{:->8}:|{:->7}:|{:->8}:|{:->7}:|{:->11}:|{:->9}:|{:->12}:|{:->11}:|{:->10}:|",
         "64 clients",
         "number",
         "reads/s",
         "CPU µs",
         "write/s",
         "CPU µs",
-        "node MiB",
+        "loaded MiB",
+        "idle MiB",
         "failover ms",
+        "restart ms",
         "unseal ms",
+        "",
+        "",
         "",
         "",
         "",
@@ -260,15 +336,17 @@ fn growth(out: &mut String, figures: &Figures) -> std::fmt::Result {
     for step in &figures.growth {
         writeln!(
             out,
-            "| {:<19} | {:>9} | {:>7.0} | {:>6.0} | {:>7.0} | {:>6.0} | {:>8.0} | {:>11.0} | {:>9.0} |",
+            "| {:<19} | {:>9} | {:>7.0} | {:>6.0} | {:>7.0} | {:>6.0} | {:>10.0} | {:>8.0} | {:>11.0} | {:>10.0} | {:>9.0} |",
             step.what,
             step.count,
             step.read.per_second,
-            step.read.cpu_us,
+            step.read.usage.cpu_us,
             step.write.per_second,
-            step.write.cpu_us,
+            step.write.usage.cpu_us,
+            step.loaded_mib,
             step.idle_mib,
             step.failover_ms,
+            step.restart_ms,
             step.unseal_ms
         )?;
     }

@@ -108,6 +108,29 @@ impl Http {
         })
     }
 
+    /// Sends a GET request, or a POST request with a JSON text, and discards the response's body. For load generators.
+    ///
+    /// # Errors
+    /// If the connection fails or the response is incomplete.
+    pub async fn status_only(
+        &self,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<StatusCode, reqwest::Error> {
+        let url = format!("{}/v1/{path}", self.base);
+        let request = match body {
+            Some(body) => self
+                .client
+                .post(url)
+                .header("content-type", "application/json")
+                .body(body),
+            None => self.client.get(url),
+        };
+        let mut answer = request.headers(self.headers.clone()).send().await?;
+        while answer.chunk().await?.is_some() {}
+        Ok(answer.status())
+    }
+
     /// Sends a request to a node that must respond.
     pub async fn send(&self, method: &str, path: &str, body: Option<Value>) -> Response {
         self.try_send(method, path, body)

@@ -29,7 +29,7 @@ Usage: cargo xtask <COMMAND>
       --release          test an optimized build
       --nightly          run everything: 20,000 seeds, all mutants, all scenarios; takes hours;
                          --seeds A..B and --minutes N (for scenarios) change the length
-  bench [-- ARGS]      Build in release mode and run the benchmarks, with etcd for comparison
+  bench [-- ARGS]      Build in release mode and run the benchmarks, beside etcd and Vault
   help                 Print this text
 
 Environment:

@@ -1,4 +1,5 @@
-//! `cargo xtask bench`: builds in release mode and runs the benchmarks, with etcd from Debian's packages for comparison.
+//! `cargo xtask bench`: builds in release mode and runs the benchmarks, with Debian's etcd and conda-forge's Vault for
+//! comparison.
 
 use std::env;
 use std::process::{Command, ExitCode};
@@ -17,10 +18,12 @@ pub(crate) fn run(places: &Places, args: Args) -> Result<ExitCode> {
     let packages = "--bins --package holdfast --package holdfast-benches";
     cargo::build(places, "server and benchmarks", packages, true)?;
     let mut path = env::var("PATH").unwrap_or_default();
-    let mut progress = Progress::start(places, "downloading etcd");
-    match install(places, "etcd", &mut progress) {
-        Ok(folder) => path = format!("{folder}:{path}"),
-        Err(error) => println!("– cannot download etcd: {error}"),
+    for peer in ["etcd", "vault"] {
+        let mut progress = Progress::start(places, format!("downloading {peer}"));
+        match install(places, peer, &mut progress) {
+            Ok(folder) => path = format!("{folder}:{path}"),
+            Err(error) => println!("– cannot download {peer}: {error}"),
+        }
     }
     let mut benches = Command::new(places.built("holdfast-benches", true));
     benches.args(args.rest()).current_dir(&places.root);

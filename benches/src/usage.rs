@@ -1,0 +1,99 @@
+//! What the nodes of a system, the load generator and the machine use, from Linux's counters.
+
+use serde::Serialize;
+use std::fs::read_to_string;
+use std::path::PathBuf;
+
+/// Counters at one moment, or their increase for one request.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(crate) struct Usage {
+    /// Processor time of all nodes, in microseconds.
+    pub(crate) cpu_us: f64,
+    /// Processor time of the load generator, in microseconds.
+    pub(crate) generator_us: f64,
+    /// Bytes that all nodes wrote to files, in whole pages.
+    pub(crate) written_bytes: f64,
+    /// Cache flushes of the machine's disks. Concurrent syncs can share one.
+    pub(crate) flushes: f64,
+    /// UDP sends of the machine.
+    pub(crate) udp_sends: f64,
+}
+
+impl Usage {
+    /// The counters now. Those that this machine lacks are 0.
+    pub(crate) fn now(nodes: &[u32]) -> Self {
+        let sum = |count: fn(u32) -> Option<f64>| nodes.iter().copied().filter_map(count).sum();
+        let snmp = read_to_string("/proc/net/snmp").unwrap_or_default();
+        Self {
+            cpu_us: sum(cpu_us),
+            generator_us: cpu_us(std::process::id()).unwrap_or(0.0),
+            written_bytes: sum(written_bytes),
+            flushes: flushes(),
+            udp_sends: udp_sends(&snmp).unwrap_or(0.0),
+        }
+    }
+
+    /// The increase since `before`, for each of these requests.
+    pub(crate) fn per_request(self, before: Self, requests: f64) -> Self {
+        let each = |count: fn(&Self) -> f64| (count(&self) - count(&before)) / requests.max(1.0);
+        Self {
+            cpu_us: each(|usage| usage.cpu_us),
+            generator_us: each(|usage| usage.generator_us),
+            written_bytes: each(|usage| usage.written_bytes),
+            flushes: each(|usage| usage.flushes),
+            udp_sends: each(|usage| usage.udp_sends),
+        }
+    }
+}
+
+fn cpu_us(process: u32) -> Option<f64> {
+    let stat = read_to_string(format!("/proc/{process}/stat")).ok()?;
+    // The second field is the name, which may contain spaces.
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
+    let (user, system): (f64, f64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+    // Linux counts in hundredths of a second on all platforms.
+    Some((user + system) * 1e4)
+}
+
+fn written_bytes(process: u32) -> Option<f64> {
+    let io = read_to_string(format!("/proc/{process}/io")).ok()?;
+    let count = io
+        .lines()
+        .find_map(|line| line.strip_prefix("write_bytes: "));
+    count?.parse().ok()
+}
+
+/// Only of real devices, because one that is stacked on another counts the same flushes.
+fn flushes() -> f64 {
+    let disks = std::fs::read_dir("/sys/block")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let real = disks
+        .map(|disk| disk.path())
+        .filter(|disk| disk.join("device").exists());
+    let count = |disk: PathBuf| -> Option<f64> {
+        let stat = read_to_string(disk.join("stat")).ok()?;
+        stat.split_whitespace().nth(15)?.parse().ok()
+    };
+    real.filter_map(count).sum()
+}
+
+fn udp_sends(snmp: &str) -> Option<f64> {
+    let mut lines = snmp.lines().filter(|line| line.starts_with("Udp: "));
+    let mut counts = lines.next()?.split(' ').zip(lines.next()?.split(' '));
+    let (_, count) = counts.find(|(name, _)| *name == "OutDatagrams")?;
+    count.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn udp_sends_are_found_in_the_kernels_table() {
+        let snmp =
+            "Ip: A\nIp: 1\nUdp: InDatagrams OutDatagrams\nUdp: 5 9\nUdpLite: A\nUdpLite: 0\n";
+        assert_eq!(udp_sends(snmp), Some(9.0));
+    }
+}
