@@ -125,6 +125,8 @@ pub(crate) trait StateTable: Send + Sync {
     /// Flushes, then rewrites the files with keys that begin with `prefix`. Deleted and replaced rows are left out,
     /// unless a pinned snapshot has them.
     fn erase(&self, prefix: &[u8]) -> Result<(), StorageFault>;
+    /// See [`crate::StateStore::reclaim`].
+    fn reclaim(&self, space: DiskSpace) -> Result<bool, StorageFault>;
     /// Flushes, then writes a directory of files from which the table can be opened again.
     fn checkpoint(&self, dir: &Path) -> Result<(), StorageFault>;
     /// How many bytes it takes on the disk. What is still in memory does not count.

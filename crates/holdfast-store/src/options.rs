@@ -22,8 +22,8 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
-            log_write_buffer_bytes: 16 << 20,
-            log_tail_bytes: 16 << 20,
+            log_write_buffer_bytes: 8 << 20,
+            log_tail_bytes: 8 << 20,
             log_queue_bytes: 64 << 20,
             log_journal_bytes: 16 << 20,
             log_reclaim_bytes: 64 << 20,

@@ -8,15 +8,18 @@ use super::tuning;
 use crate::disk::{Fill, Rows, StateTable, Visitor};
 use crate::fault::failed;
 use crate::options::Options;
-use holdfast_machine::StorageFault;
+use holdfast_machine::{DiskRoom, DiskSpace, StorageFault};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{Cache, DB, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions};
 use self_cell::self_cell;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 struct RocksState {
     db: DB,
+    /// Whether one flushed file starts a compaction.
+    is_eager: AtomicBool,
 }
 
 type Snapshot<'a> = SnapshotWithThreadMode<'a, DB>;
@@ -40,7 +43,28 @@ pub(super) fn open(
     let mut tuning = tuning::state_options(options, cache);
     tuning.create_if_missing(create);
     let db = DB::open(&tuning, dir).map_err(|error| failed("opening the state", &error))?;
-    Ok(Arc::new(RocksState { db }))
+    Ok(Arc::new(RocksState {
+        db,
+        is_eager: AtomicBool::new(false),
+    }))
+}
+
+impl RocksState {
+    fn compact_eagerly(&self, eagerly: bool) -> Result<(), StorageFault> {
+        // Each change writes a file.
+        if self.is_eager.swap(eagerly, Ordering::Relaxed) == eagerly {
+            return Ok(());
+        }
+        let trigger = if eagerly { 1 } else { tuning::STATE_FILES }.to_string();
+        self.db
+            .set_options(&[("level0_file_num_compaction_trigger", &trigger)])
+            .map_err(|error| failed("tuning the state", &error))
+    }
+}
+
+/// Whether files with this many tombstones are worth rewriting.
+const fn is_many(tombstones: u64, entries: u64) -> bool {
+    tombstones * 4 > entries
 }
 
 impl StateTable for RocksState {
@@ -74,6 +98,29 @@ impl StateTable for RocksState {
         self.db
             .compact_range_opt(Some(prefix), end_of(prefix), &tuning::rewrite_all_levels());
         Ok(())
+    }
+
+    fn reclaim(&self, space: DiskSpace) -> Result<bool, StorageFault> {
+        if space.room() == DiskRoom::Exhausted {
+            return Ok(false);
+        }
+        self.flush()?;
+        let files = self.db.live_files();
+        let files = files.map_err(|error| failed("listing the files of the state", &error))?;
+        let mut flushed = files.iter().filter(|file| file.level == 0);
+        let deletes = flushed.any(|file| is_many(file.num_deletions, file.num_entries));
+        self.compact_eagerly(deletes && space.room() >= DiskRoom::Low)?;
+        let entries = files.iter().map(|file| file.num_entries).sum();
+        let tombstones = files.iter().map(|file| file.num_deletions).sum();
+        // The last snapshot keeps the old files, and a compaction that runs out of space stops the node.
+        let fits = self.disk_bytes() < space.free / 2;
+        let is_due = fits && is_many(tombstones, entries);
+        if is_due {
+            let all = None::<&[u8]>;
+            self.db
+                .compact_range_opt(all, all, &tuning::rewrite_all_levels());
+        }
+        Ok(is_due)
     }
 
     fn checkpoint(&self, dir: &Path) -> Result<(), StorageFault> {

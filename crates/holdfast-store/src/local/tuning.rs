@@ -6,8 +6,10 @@ use rocksdb::{
     DBCompressionType, DBRecoveryMode, DataBlockIndexType, LogLevel,
 };
 
-/// A table with this share of deletions is compacted soon.
-const DELETED_RATIO: f64 = 0.25;
+/// Number of flushed files at which RocksDB compacts the log by itself.
+const LOG_FILES: i32 = 64;
+/// The same for the state, unless the disk is filling up.
+pub(super) const STATE_FILES: i32 = 4;
 
 fn common() -> rocksdb::Options {
     let mut db = rocksdb::Options::default();
@@ -31,6 +33,12 @@ pub(super) fn log_options(options: &Options, cache: &Cache) -> rocksdb::Options 
     db.set_write_buffer_size(options.log_write_buffer_bytes);
     db.set_max_write_buffer_number(2);
     db.set_max_total_wal_size(4 * options.log_write_buffer_bytes as u64);
+    // Every file begins with the mark and so overlaps all others: a compaction would rewrite the whole log, most of
+    // which is about to be purged. Purges compact it instead.
+    db.set_level_zero_file_num_compaction_trigger(LOG_FILES);
+    db.set_level_zero_slowdown_writes_trigger(2 * LOG_FILES);
+    db.set_level_zero_stop_writes_trigger(3 * LOG_FILES);
+    db.set_max_bytes_for_level_base(4 << 30);
     // The operating system writes early, so that the rare syncs take little time.
     db.set_wal_bytes_per_sync(128 << 10);
     // A bad record in the middle is an error. A shorter log is completed from the journal.
@@ -47,6 +55,7 @@ pub(super) fn state_options(options: &Options, cache: &Cache) -> rocksdb::Option
     let mut db = common();
     db.set_write_buffer_size(options.state_write_buffer_bytes);
     db.set_max_write_buffer_number(2);
+    db.set_level_zero_file_num_compaction_trigger(STATE_FILES);
     // Most reads of the table are for rows that do not exist yet.
     db.set_memtable_whole_key_filtering(true);
     db.set_memtable_prefix_bloom_ratio(0.02);
@@ -61,8 +70,8 @@ pub(super) fn state_options(options: &Options, cache: &Cache) -> rocksdb::Option
     // one block, which then every read would decompress anew.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     db.set_block_based_table_factory(&table);
-    // Otherwise the space of deleted rows returns only when enough new ones are written.
-    db.add_compact_on_deletion_collector_factory(0, 0, DELETED_RATIO);
+    // Records are ciphertext, and the format of a block already omits the common prefixes of keys.
+    db.set_compression_type(DBCompressionType::None);
     db
 }
 

@@ -9,7 +9,7 @@ use super::log::{Edit, pieces};
 use crate::disk::{Fill, Rows, StateTable, Visitor};
 use crate::fault::failed;
 use bytes::Bytes;
-use holdfast_machine::StorageFault;
+use holdfast_machine::{DiskSpace, StorageFault};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -228,6 +228,10 @@ impl StateTable for MemoryState {
 
     fn erase(&self, _prefix: &[u8]) -> Result<(), StorageFault> {
         self.flush()
+    }
+
+    fn reclaim(&self, _space: DiskSpace) -> Result<bool, StorageFault> {
+        Ok(false)
     }
 
     fn checkpoint(&self, dir: &Path) -> Result<(), StorageFault> {

@@ -117,6 +117,25 @@ impl StateStore {
             .map_err(|error| failed("removing a partial snapshot", &error))
     }
 
+    /// Returns the space of deleted rows to the disk. RocksDB itself does that only when enough new rows are written.
+    ///
+    /// - If a quarter of the entries are tombstones and `space` has room for a copy, all files are rewritten, and the
+    ///   result is true. The current snapshot keeps the old files until the next one.
+    /// - If `space` is low and a quarter of a flushed file are tombstones, flushed files are compacted at once, until
+    ///   the next call.
+    /// - If `space` is exhausted, nothing is written.
+    ///
+    /// Blocks on the disk, but does not delay `apply`.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn reclaim(&self, space: DiskSpace) -> Result<bool, StorageFault> {
+        self.faults.check()?;
+        let generation = Arc::clone(&self.applier.lock().generation);
+        let reclaimed = generation.table.reclaim(space);
+        reclaimed.map_err(|fault| self.faults.raise(fault))
+    }
+
     /// Builds a snapshot at the applied position and makes it the current one. Blocks on the disk; `apply` waits
     /// during the last part. The state is flushed, so it is durable up to the snapshot's position.
     ///
