@@ -45,16 +45,16 @@ impl StateAdapter {
         }
     }
 
-    /// Decodes a committed command. Fails if a newer version wrote it, or if it gives the cluster a format that this
+    /// Checks a committed command. Fails if a newer version wrote it, or if it gives the cluster a format that this
     /// version does not support: then this node must not apply it.
-    fn decode(&self, command: &CommandBytes) -> io::Result<Command> {
-        let command = Command::from_bytes(&command.0).ok_or_else(|| {
+    fn check(&self, command: &CommandBytes) -> io::Result<()> {
+        let command = Command::borrow_from(&command.0).ok_or_else(|| {
             io::Error::other("a committed command cannot be decoded: a newer version wrote it")
         })?;
         if let Some(format) = command.raises_format() {
             self.formats.check(format).map_err(io::Error::other)?;
         }
-        Ok(command)
+        Ok(())
     }
 
     async fn apply_batch(&self, batch: Batch) -> io::Result<()> {
@@ -92,7 +92,8 @@ impl Batch {
             Payload::Blank => holdfast_store::Payload::Blank,
             Payload::Normal(command) => {
                 self.bytes += command.0.len();
-                holdfast_store::Payload::Command(adapter.decode(&command)?)
+                adapter.check(&command)?;
+                holdfast_store::Payload::Command(command.0)
             }
             Payload::Membership(membership) => {
                 let stored = StoredMembership::new(Some(id), membership);

@@ -71,9 +71,7 @@ fn apply(state: &StateStore, id: LogId, payload: pb::entry::Payload) -> Result<(
             };
             Payload::Membership(stored.encode_to_vec().into())
         }
-        pb::entry::Payload::Command(bytes) => Payload::Command(
-            Command::from_bytes(&bytes).ok_or_else(|| failed("an entry does not decode"))?,
-        ),
+        pb::entry::Payload::Command(bytes) => Payload::Command(bytes),
     };
     let entry = ApplyEntry {
         index: id.index,

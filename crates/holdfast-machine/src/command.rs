@@ -2,6 +2,7 @@
 
 use crate::row::Row;
 use holdfast_types::{TxnHash, TxnId};
+use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 
 /// A stored key. Its first byte is the [`crate::Space`].
@@ -10,10 +11,16 @@ pub type Key = Vec<u8>;
 /// A command in the log. Encoded with `postcard`: the order of variants and fields is part of the format. Golden
 /// files check it. To change a command, append a variant, and propose it only when the cluster's format allows it
 /// ([`crate::Formats`]).
+///
+/// `B` holds keys and values: a proposer owns them, and a node that applies an entry borrows them from it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Command {
+#[serde(bound(
+    serialize = "B: serde_bytes::Serialize",
+    deserialize = "B: serde_bytes::Deserialize<'de>"
+))]
+pub enum Command<B = Vec<u8>> {
     /// Reads and writes rows.
-    Transaction(Transaction),
+    Transaction(Transaction<B>),
     /// Advances the clock, so that leases and tokens expire even without writes.
     Tick {
         /// The leader's time, milliseconds since the Unix epoch.
@@ -30,7 +37,7 @@ impl Command {
     /// The form in the log and in messages between nodes.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("a command always encodes")
+        self.encode()
     }
 
     /// Decodes a command; `None` if it is malformed, or a newer version wrote it.
@@ -38,7 +45,33 @@ impl Command {
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         postcard::from_bytes(bytes).ok()
     }
+}
 
+impl<'a> Command<&'a [u8]> {
+    /// Like [`Command::from_bytes`], without copying keys and values.
+    #[must_use]
+    pub fn borrow_from(bytes: &'a [u8]) -> Option<Self> {
+        postcard::from_bytes(bytes).ok()
+    }
+
+    /// The encoded command with the leader's time, milliseconds since the Unix epoch.
+    #[must_use]
+    pub fn stamped(mut self, now_ms: u64) -> Vec<u8> {
+        self.stamp(now_ms);
+        self.encode()
+    }
+}
+
+impl<B: serde_bytes::Serialize> Command<B> {
+    fn encode(&self) -> Vec<u8> {
+        // Measured first, because a growing buffer is copied and wiped several times.
+        let size = postcard::serialize_with_flavor(self, Size::default());
+        size.and_then(|size| postcard::to_extend(self, Vec::with_capacity(size)))
+            .expect("a command always encodes")
+    }
+}
+
+impl<B> Command<B> {
     /// The leader's time, milliseconds since the Unix epoch.
     #[must_use]
     pub const fn proposed_at_ms(&self) -> u64 {
@@ -65,24 +98,28 @@ impl Command {
 /// write records of a snapshot. Writing that row requires sealing the cluster in the same transaction, so no cluster gets
 /// old records without being sealed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Transaction {
+#[serde(bound(
+    serialize = "B: serde_bytes::Serialize",
+    deserialize = "B: serde_bytes::Deserialize<'de>"
+))]
+pub struct Transaction<B = Vec<u8>> {
     /// Identifies the transaction when it is proposed again.
     pub txn_id: TxnId,
     /// Set by the leader, milliseconds since the Unix epoch. The proposer leaves it 0.
     pub proposed_at_ms: u64,
     /// Rows that were read but not written: the key, and the index at which the row was last written (0 if absent).
     #[serde(with = "asserts")]
-    pub asserts: Vec<(Key, u64)>,
+    pub asserts: Vec<(B, u64)>,
     /// Rows to change. Each write is a compare-and-set.
-    pub writes: Vec<Write>,
+    pub writes: Vec<Write<B>>,
 }
 
-impl Transaction {
+impl<B: AsRef<[u8]>> Transaction<B> {
     /// Hash of the id, the asserts and the writes without their values. Every record that the transaction writes must
     /// have it in its header.
     #[must_use]
     pub fn hash(&self) -> TxnHash {
-        let rows = self.asserts.iter().map(|(key, _)| key.len());
+        let rows = self.asserts.iter().map(|(key, _)| key.as_ref().len());
         let rows = rows.chain(self.writes.iter().map(|write| write.key().len()));
         // One buffer, because the hash function is slow with small parts.
         let mut message = Vec::with_capacity(16 + rows.map(|len| len + 17).sum::<usize>());
@@ -94,7 +131,7 @@ impl Transaction {
             message.extend_from_slice(&written_at.to_be_bytes());
         };
         for (key, written_at) in &self.asserts {
-            add_row(0, key, *written_at);
+            add_row(0, key.as_ref(), *written_at);
         }
         for write in &self.writes {
             let kind = match write {
@@ -113,66 +150,81 @@ impl Transaction {
 
 /// A change of one row.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Write {
+#[serde(bound(
+    serialize = "B: serde_bytes::Serialize",
+    deserialize = "B: serde_bytes::Deserialize<'de>"
+))]
+pub enum Write<B = Vec<u8>> {
     /// Creates or replaces the row.
-    Put(Put),
+    Put(Put<B>),
     /// Deletes the row.
-    Delete(Delete),
+    Delete(Delete<B>),
 }
 
 /// Creates or replaces a row.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Put {
+#[serde(bound(
+    serialize = "B: serde_bytes::Serialize",
+    deserialize = "B: serde_bytes::Deserialize<'de>"
+))]
+pub struct Put<B = Vec<u8>> {
     /// The row's key.
     #[serde(with = "serde_bytes")]
-    pub key: Key,
+    pub key: B,
     /// Index at which the replaced row was last written; 0 if absent.
     pub replaces: u64,
     /// An encrypted record, or the plain value of a system row.
     #[serde(with = "serde_bytes")]
-    pub value: Vec<u8>,
+    pub value: B,
 }
 
 /// Deletes a row.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Delete {
+#[serde(bound(
+    serialize = "B: serde_bytes::Serialize",
+    deserialize = "B: serde_bytes::Deserialize<'de>"
+))]
+pub struct Delete<B = Vec<u8>> {
     /// The row's key.
     #[serde(with = "serde_bytes")]
-    pub key: Key,
+    pub key: B,
     /// Index at which the deleted row was last written; never 0.
     pub replaces: u64,
 }
 
 /// The usual encoding, but keys are read and written as a whole instead of byte by byte.
 mod asserts {
-    use super::Key;
-    use serde::{Deserialize as _, Deserializer, Serializer};
-    use serde_bytes::{ByteBuf, Bytes};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    pub(super) fn serialize<S: Serializer>(
-        asserts: &[(Key, u64)],
+    #[derive(Serialize, Deserialize)]
+    #[serde(bound(
+        serialize = "B: serde_bytes::Serialize",
+        deserialize = "B: serde_bytes::Deserialize<'de>"
+    ))]
+    struct Assert<B>(#[serde(with = "serde_bytes")] B, u64);
+
+    pub(super) fn serialize<B: serde_bytes::Serialize, S: Serializer>(
+        asserts: &[(B, u64)],
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let rows = asserts.iter();
-        serializer.collect_seq(rows.map(|(key, written_at)| (Bytes::new(key), written_at)))
+        serializer.collect_seq(asserts.iter().map(|(key, at)| Assert(key, *at)))
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(super) fn deserialize<'de, B: serde_bytes::Deserialize<'de>, D: Deserializer<'de>>(
         deserializer: D,
-    ) -> Result<Vec<(Key, u64)>, D::Error> {
-        let rows = Vec::<(ByteBuf, u64)>::deserialize(deserializer)?;
-        let rows = rows.into_iter();
-        Ok(rows.map(|(key, at)| (key.into_vec(), at)).collect())
+    ) -> Result<Vec<(B, u64)>, D::Error> {
+        let rows = Vec::<Assert<B>>::deserialize(deserializer)?;
+        Ok(rows.into_iter().map(|Assert(key, at)| (key, at)).collect())
     }
 }
 
-impl Write {
+impl<B: AsRef<[u8]>> Write<B> {
     /// The row's key.
     #[must_use]
     pub fn key(&self) -> &[u8] {
         match self {
-            Self::Put(put) => &put.key,
-            Self::Delete(delete) => &delete.key,
+            Self::Put(put) => put.key.as_ref(),
+            Self::Delete(delete) => delete.key.as_ref(),
         }
     }
 

@@ -43,15 +43,12 @@ impl Recent {
 }
 
 fn outcome_key(txn_id: TxnId) -> Key {
-    let mut key = vec![Space::Dedupe as u8];
-    key.extend_from_slice(&txn_id.0);
-    key
+    [&[Space::Dedupe as u8], &txn_id.0[..]].concat()
 }
 
 fn ring_key(txn_count: u64) -> Key {
-    let mut key = vec![Space::DedupeRing as u8];
-    key.extend_from_slice(&(txn_count % DEDUPE_ENTRIES).to_be_bytes());
-    key
+    let slot = (txn_count % DEDUPE_ENTRIES).to_be_bytes();
+    [&[Space::DedupeRing as u8], &slot[..]].concat()
 }
 
 /// The outcome of this transaction, if it is remembered.

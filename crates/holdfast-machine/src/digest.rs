@@ -108,10 +108,7 @@ impl Digest {
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        self.lanes
-            .iter()
-            .flat_map(|lane| lane.to_le_bytes())
-            .collect()
+        self.lanes.map(u16::to_le_bytes).as_flattened().to_vec()
     }
 
     pub(crate) fn from_bytes(bytes: &[u8; DIGEST_BYTES]) -> Self {

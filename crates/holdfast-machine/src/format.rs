@@ -92,7 +92,7 @@ fn parse(value: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(value.try_into().ok()?))
 }
 
-impl Command {
+impl<B: AsRef<[u8]>> Command<B> {
     /// The format that this command gives the cluster, if it changes that.
     #[must_use]
     pub fn raises_format(&self) -> Option<u32> {
@@ -103,11 +103,10 @@ impl Command {
     }
 }
 
-impl Transaction {
+impl<B: AsRef<[u8]>> Transaction<B> {
     pub(crate) fn raises_format(&self) -> Option<u32> {
-        let key = SystemKey::Format.to_bytes();
         self.writes.iter().find_map(|write| match write {
-            Write::Put(put) if put.key == key => parse(&put.value),
+            Write::Put(put) if SystemKey::Format.is(write.key()) => parse(put.value.as_ref()),
             _ => None,
         })
     }

@@ -49,7 +49,7 @@ impl Machine {
         table: &impl Table,
         batch: &mut Batch,
         index: u64,
-        command: &Command,
+        command: &Command<impl AsRef<[u8]>>,
     ) -> Result<Outcome, StorageFault> {
         let last = self.scalars.last_index;
         if index <= last {
@@ -112,7 +112,7 @@ impl Machine {
         table: &impl Table,
         batch: &mut Batch,
         index: u64,
-        txn: &Transaction,
+        txn: &Transaction<impl AsRef<[u8]>>,
     ) -> Result<Outcome, StorageFault> {
         let count = self.scalars.txn_count;
         if self.recent.may_have(txn.txn_id, count)
@@ -146,17 +146,23 @@ impl Machine {
         Ok(outcome)
     }
 
-    fn write(&mut self, batch: &mut Batch, index: u64, write: &Write, old: Option<&[u8]>) {
+    fn write(
+        &mut self,
+        batch: &mut Batch,
+        index: u64,
+        write: &Write<impl AsRef<[u8]>>,
+        old: Option<&[u8]>,
+    ) {
         if let Some(old) = old {
             self.scalars.digest.subtract(write.key(), old);
         }
         match write {
             Write::Put(put) => {
-                let row = encode_row(index, &put.value);
-                self.scalars.digest.add(&put.key, &row);
-                batch.put(put.key.clone(), row);
+                let row = encode_row(index, put.value.as_ref());
+                self.scalars.digest.add(write.key(), &row);
+                batch.put(write.key().to_vec(), row);
             }
-            Write::Delete(delete) => batch.delete(delete.key.clone()),
+            Write::Delete(_) => batch.delete(write.key().to_vec()),
         }
     }
 }
@@ -173,7 +179,7 @@ fn check(
     table: &impl Table,
     batch: &Batch,
     index: u64,
-    txn: &Transaction,
+    txn: &Transaction<impl AsRef<[u8]>>,
 ) -> Result<Check, StorageFault> {
     if let Err(malformed) = validate::check(txn) {
         return Ok(Check::Refused(Outcome::Malformed(malformed)));
@@ -182,11 +188,11 @@ fn check(
         return Ok(Check::Refused(Outcome::OutsideWindow));
     }
     for (key, written_at) in &txn.asserts {
+        let key = key.as_ref();
         if batch.written_at(table, key)? != *written_at {
             return Ok(conflict(key));
         }
     }
-    let epoch = SystemKey::SealEpoch.to_bytes();
     let mut replaced = Vec::with_capacity(txn.writes.len());
     for write in &txn.writes {
         let row = batch.get(table, write.key())?;
@@ -194,8 +200,8 @@ fn check(
             return Ok(conflict(write.key()));
         }
         if let Write::Put(put) = write
-            && put.key == epoch
-            && hides_seal(&put.value, row.as_deref())?
+            && SystemKey::SealEpoch.is(write.key())
+            && hides_seal(put.value.as_ref(), row.as_deref())?
         {
             return Ok(Check::Refused(Outcome::Malformed(Malformed::Rows)));
         }

@@ -59,7 +59,8 @@ impl SystemKey {
     /// The stored key.
     #[must_use]
     pub fn to_bytes(self) -> Vec<u8> {
-        let mut key = vec![Space::System as u8];
+        let mut key = Vec::with_capacity(24);
+        key.push(Space::System as u8);
         match self {
             Self::SealConfig => key.extend_from_slice(b"seal-config"),
             Self::Keyring => key.extend_from_slice(b"keyring"),
@@ -83,6 +84,11 @@ impl SystemKey {
             Self::EndedBefore => key.extend_from_slice(b"ended-before"),
         }
         key
+    }
+
+    /// Whether this is its stored key. Allocates nothing for the key of a record.
+    pub(crate) fn is(self, key: &[u8]) -> bool {
+        key.first() == Some(&(Space::System as u8)) && key == self.to_bytes()
     }
 
     /// Prefix of the rows of all destroyed credentials.

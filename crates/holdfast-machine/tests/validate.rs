@@ -104,7 +104,7 @@ fn out_of_order_entries_are_refused() {
     let table = MemoryTable::default();
     let mut machine = Machine::load(&table).unwrap();
     let mut batch = Batch::new();
-    let tick = Command::Tick { proposed_at_ms: 1 };
+    let tick: Command = Command::Tick { proposed_at_ms: 1 };
     for wrong in [0, 5, 4] {
         let result = machine.apply(&table, &mut batch, wrong, &tick);
         assert_eq!(result.is_ok(), wrong == 5, "{wrong}");

@@ -95,7 +95,7 @@ fn put(index: u64) -> ApplyEntry {
         log_id: Bytes::from(format!("id {index}")),
         payload: match index {
             0 => Payload::Blank,
-            _ => Payload::Command(Command::Transaction(transaction)),
+            _ => Payload::Command(Command::Transaction(transaction).to_bytes().into()),
         },
     }
 }

@@ -3,8 +3,11 @@
 #[cfg(test)]
 mod support;
 
-use holdfast_machine::{Outcome, Row, Space, SystemKey, View as _};
+use holdfast_machine::{
+    Command, Delete, DiskSpace, Outcome, Row, Space, SystemKey, Transaction, View as _, Write,
+};
 use holdfast_store::{OpenError, Payload, VerifyError, open};
+use holdfast_types::TxnId;
 use std::fs;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use support::{append, applied, entry, open_at, options, put, tables_of};
@@ -234,4 +237,79 @@ fn foreign_and_locked_directories_are_refused() {
         open(&other, &options()),
         Err(OpenError::Foreign(_))
     ));
+}
+
+/// An entry that deletes the rows that [`put`] wrote at these indexes.
+fn delete(index: u64, rows: std::ops::Range<u64>) -> holdfast_store::ApplyEntry {
+    let delete = |replaces| {
+        let key = SystemKey::Node(replaces).to_bytes();
+        Write::Delete(Delete { key, replaces })
+    };
+    let command = Command::Transaction(Transaction {
+        txn_id: TxnId::new(index - 1, [0; 8]),
+        proposed_at_ms: 0,
+        asserts: Vec::new(),
+        writes: rows.map(delete).collect(),
+    });
+    applied(index, Payload::Command(command.to_bytes().into()))
+}
+
+#[test]
+fn cached_row_is_replaced_and_forgotten_without_changing_older_views() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = open_at(dir.path()).state;
+    let key = SystemKey::Node(1).to_bytes();
+    let absent = state.view();
+    assert_eq!(absent.written_at(&key), Ok(0));
+    state.apply(vec![put(1, b"one")]).unwrap();
+    let present = state.view();
+    assert_eq!(present.written_at(&key), Ok(1));
+    state.apply(vec![delete(2, 1..2)]).unwrap();
+    for _ in 0..2 {
+        let found = [&absent, &present, &state.view()].map(|view| view.written_at(&key));
+        assert_eq!(found, [Ok(0), Ok(1), Ok(0)]);
+    }
+}
+
+#[test]
+fn space_is_reclaimed_after_many_deletions_unless_the_disk_is_exhausted() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = open_at(dir.path()).state;
+    let space = |free| DiskSpace { free, total: free };
+    let plenty = space(1 << 40);
+    // Several rows for each transaction, as secrets with versions have.
+    let rows = |index: u64| (0..50).map(move |row| SystemKey::Node(index * 50 + row).to_bytes());
+    let entry = |index: u64, writes| {
+        let command = Command::Transaction(Transaction {
+            txn_id: TxnId::new(index - 1, [0; 8]),
+            proposed_at_ms: 0,
+            asserts: Vec::new(),
+            writes,
+        });
+        applied(index, Payload::Command(command.to_bytes().into()))
+    };
+    let create = |key| {
+        Write::Put(holdfast_machine::Put {
+            key,
+            replaces: 0,
+            value: vec![7; 1000],
+        })
+    };
+    let created = (1..=20).map(|index| entry(index, rows(index).map(create).collect()));
+    state.apply(created.collect()).unwrap();
+    assert_eq!(state.reclaim(plenty), Ok(false));
+    let before = state.disk_bytes();
+    let remove = |replaces| rows(replaces).map(move |key| Write::Delete(Delete { key, replaces }));
+    let removed = (1..=19).map(|index| entry(20 + index, remove(index).collect()));
+    state.apply(removed.collect()).unwrap();
+    assert_eq!(state.reclaim(space(1 << 20)), Ok(false));
+    assert_eq!(
+        state.disk_bytes(),
+        before,
+        "an exhausted disk is not written"
+    );
+    assert_eq!(state.reclaim(plenty), Ok(true));
+    let after = state.disk_bytes();
+    assert!(after < before / 4, "{after} of {before} bytes remain");
+    assert!(state.verify_digest().is_ok());
 }

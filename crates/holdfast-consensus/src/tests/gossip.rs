@@ -95,7 +95,7 @@ fn altered((index, bytes): (u64, bytes::Bytes)) -> ApplyEntry {
                     }
                 }
             }
-            holdfast_store::Payload::Command(command)
+            holdfast_store::Payload::Command(command.to_bytes().into())
         }
         Payload::Blank => holdfast_store::Payload::Blank,
         Payload::Membership(_) => panic!("the members did not change"),

@@ -36,8 +36,8 @@ pub enum Payload {
     Blank,
     /// Stores the caller's membership.
     Membership(Bytes),
-    /// Passes a command to the machine.
-    Command(Command),
+    /// Passes an encoded [`Command`] to the machine.
+    Command(Bytes),
 }
 
 /// The applied position.
@@ -54,25 +54,24 @@ pub struct Applied {
 /// The newest rows of a generation, which has applied the log up to an index.
 struct Latest<'a>(&'a Generation, u64);
 
-impl Latest<'_> {
-    fn find<T>(&self, key: &[u8], read: impl Fn(&[u8]) -> T) -> Result<Option<T>, StorageFault> {
-        let Self(generation, index) = self;
-        if let Some(row) = generation.cache.get(key, *index) {
-            return Ok(row.map(|row| read(&row)));
-        }
-        let row = generation.table.get(key)?;
-        generation.cache.add(key, row.as_deref(), *index);
-        Ok(row.map(|row| read(&row)))
-    }
-}
-
 impl Table for Latest<'_> {
+    /// The machine gets only rows that it is about to replace, so they are not added to the cache.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageFault> {
-        self.find(key, <[u8]>::to_vec)
+        let Self(generation, index) = self;
+        match generation.cache.read(key, *index, <[u8]>::to_vec) {
+            Some(row) => Ok(row),
+            None => generation.table.get(key),
+        }
     }
 
     fn written_at(&self, key: &[u8]) -> Result<u64, StorageFault> {
-        self.find(key, Row::written_at)?.unwrap_or(Ok(0))
+        let Self(generation, index) = self;
+        if let Some(written_at) = generation.cache.read(key, *index, Row::written_at) {
+            return written_at.unwrap_or(Ok(0));
+        }
+        let row = generation.table.get(key)?;
+        generation.cache.add(key, row.as_deref(), *index);
+        row.map_or(Ok(0), |row| Row::written_at(&row))
     }
 }
 
@@ -134,7 +133,10 @@ impl Applier {
                     moved.membership = Some(membership);
                     None
                 }
-                Payload::Command(command) => {
+                Payload::Command(encoded) => {
+                    let command = Command::borrow_from(&encoded).ok_or_else(|| {
+                        StorageFault(format!("entry {} cannot be decoded", entry.index))
+                    })?;
                     let table = Latest(&self.generation, self.applied.position.index);
                     let applied = self.machine.apply(&table, &mut rows, entry.index, &command);
                     Some(applied?)
@@ -144,7 +146,7 @@ impl Applier {
         self.machine.save(&mut rows);
         moved.position.time_ms = self.machine.time_ms();
         step("write the state");
-        let fill = &mut |batch: &mut dyn Edits| collect(batch, &rows, &moved);
+        let fill = &mut |batch: &mut dyn Edits| collect(batch, &rows, &self.applied, &moved);
         self.generation.table.write(fill)?;
         self.generation.cache.replace(rows, moved.position.index);
         self.applied = moved;
@@ -152,7 +154,7 @@ impl Applier {
     }
 }
 
-fn collect(batch: &mut dyn Edits, rows: &Batch, applied: &Applied) {
+fn collect(batch: &mut dyn Edits, rows: &Batch, before: &Applied, applied: &Applied) {
     for (key, row) in rows.iter() {
         match row {
             Some(row) => batch.put(key, row),
@@ -164,7 +166,9 @@ fn collect(batch: &mut dyn Edits, rows: &Batch, applied: &Applied) {
         value.extend_from_slice(log_id);
         batch.put(APPLIED, &value);
     }
-    if let Some(membership) = &applied.membership {
+    if let Some(membership) = &applied.membership
+        && applied.membership != before.membership
+    {
         batch.put(MEMBERSHIP, membership);
     }
 }

@@ -4,18 +4,19 @@
 //! Invariant: an entry is the newest version in its generation. The thread that applies entries replaces the rows that it has
 //! written before it publishes them. Others add a row only while nothing newer than their view was written. So an entry
 //! is also right for each view that is not older than the row.
+//!
+//! Only reads add rows. Most rows that are written, such as the versions of a secret that nobody reads, would only displace
+//! others.
 
 use holdfast_machine::{Batch, Key, Space};
 use parking_lot::RwLock;
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
-use std::hash::{BuildHasher as _, RandomState};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Maximum size of a node's row cache in bytes, including estimated overhead. About 100,000 secrets
-/// fit; an idle node uses little of it.
-const BYTES_MAX: usize = 128 << 20;
+/// Maximum size of a node's row cache in bytes, including estimated overhead. The latest versions
+/// of about 40,000 secrets fit; an idle node uses little of it.
+const BYTES_MAX: usize = 48 << 20;
 const OVERHEAD_BYTES: usize = 128;
 /// Each part has its own lock.
 const PARTS: usize = 16;
@@ -24,14 +25,12 @@ const ENTRY_BYTES: usize = 512;
 /// Maximum size of a cached row in bytes. Larger rows are read from RocksDB.
 const ROW_BYTES_MAX: usize = 16 << 10;
 
-/// A row, or `None` if there is none.
-type Stored = Option<Arc<[u8]>>;
-
 #[derive(Clone)]
 struct Entry {
     /// Index of a log entry from which on the row is like this.
     since: u64,
-    row: Stored,
+    /// `None` if there is no such row.
+    row: Option<Box<[u8]>>,
 }
 
 #[derive(Clone)]
@@ -46,7 +45,6 @@ impl Weighter<Key, Entry> for ByBytes {
 
 pub(crate) struct RowCache {
     parts: Vec<RwLock<Cache<Key, Entry, ByBytes>>>,
-    hasher: RandomState,
     /// Index of the last entry whose rows were written.
     written: AtomicU64,
 }
@@ -57,21 +55,25 @@ impl RowCache {
         let part = || Cache::with_weighter(bytes / ENTRY_BYTES, bytes as u64, ByBytes);
         Self {
             parts: (0..PARTS).map(|_| RwLock::new(part())).collect(),
-            hasher: RandomState::new(),
             written: AtomicU64::new(0),
         }
     }
 
     fn part(&self, key: &[u8]) -> &RwLock<Cache<Key, Entry, ByBytes>> {
-        let hash = self.hasher.hash_one(key);
-        &self.parts[usize::try_from(hash % PARTS as u64).unwrap_or(0)]
+        // The key of a record ends with ciphertext, which is as good as a hash.
+        &self.parts[usize::from(key.last().copied().unwrap_or(0)) % PARTS]
     }
 
-    /// The row as a view at `index` shows it, if it is known.
-    pub(crate) fn get(&self, key: &[u8], index: u64) -> Option<Stored> {
+    /// Decodes the row as a view at `index` shows it. The outer `None` means that it is not known.
+    pub(crate) fn read<T>(
+        &self,
+        key: &[u8],
+        index: u64,
+        decode: impl FnOnce(&[u8]) -> T,
+    ) -> Option<Option<T>> {
         let part = self.part(key).read();
         let entry = part.get(key)?;
-        (entry.since <= index).then(|| entry.row.clone())
+        (entry.since <= index).then(|| entry.row.as_deref().map(decode))
     }
 
     /// Adds a row that was read from a view at `index`.
@@ -81,7 +83,7 @@ impl RowCache {
         }
         let entry = Entry {
             since: index,
-            row: row.map(Arc::from),
+            row: row.map(Box::from),
         };
         let mut part = self.part(key).write();
         // The writer changes this before it takes the lock, so it replaces what is added here.
@@ -90,7 +92,8 @@ impl RowCache {
         }
     }
 
-    /// Replaces the rows that were written up to the entry at `index`. Only the thread that applies entries calls this.
+    /// Replaces the cached rows that were changed up to the entry at `index`, and forgets those that were created or
+    /// deleted. Only the thread that applies entries calls this.
     pub(crate) fn replace(&self, rows: Batch, index: u64) {
         self.written.store(index, Ordering::SeqCst);
         for (key, row) in rows.into_rows() {
@@ -98,12 +101,14 @@ impl RowCache {
                 continue;
             }
             let mut part = self.part(&key).write();
-            if row.as_ref().is_some_and(|row| row.len() > ROW_BYTES_MAX) {
-                part.remove(&key);
-                continue;
+            let was_there = || part.peek(&key).is_some_and(|entry| entry.row.is_some());
+            match row.filter(|row| row.len() <= ROW_BYTES_MAX && was_there()) {
+                Some(row) => {
+                    let row = Some(row.into_boxed_slice());
+                    part.insert(key, Entry { since: index, row });
+                }
+                None => drop(part.remove(&key)),
             }
-            let row = row.map(Arc::from);
-            part.insert(key, Entry { since: index, row });
         }
     }
 }
@@ -116,6 +121,12 @@ fn is_cached(key: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl RowCache {
+        fn get(&self, key: &[u8], index: u64) -> Option<Option<Vec<u8>>> {
+            self.read(key, index, <[u8]>::to_vec)
+        }
+    }
 
     fn cache() -> RowCache {
         let cache = RowCache::new();

@@ -29,8 +29,8 @@ impl StateView {
         decode: impl Fn(&[u8]) -> Result<T, StorageFault>,
     ) -> Result<Option<T>, StorageFault> {
         let (cache, index) = (&self.pinned.generation.cache, self.applied.position.index);
-        let decoded = if let Some(row) = cache.get(key, index) {
-            row.map(|row| decode(&row)).transpose()
+        let decoded = if let Some(row) = cache.read(key, index, &decode) {
+            row.transpose()
         } else {
             self.pinned.rows.get(key).and_then(|row| {
                 cache.add(key, row.as_deref(), index);

@@ -73,16 +73,20 @@ pub(crate) fn purged(index: u64) -> Purged {
 pub(crate) fn put(index: u64, value: &[u8]) -> ApplyEntry {
     applied(
         index,
-        Payload::Command(Command::Transaction(Transaction {
-            txn_id: TxnId::new(index.saturating_sub(1), [0; 8]),
-            proposed_at_ms: 1_000 + index,
-            asserts: Vec::new(),
-            writes: vec![Write::Put(Put {
-                key: SystemKey::Node(index).to_bytes(),
-                replaces: 0,
-                value: value.to_vec(),
-            })],
-        })),
+        Payload::Command(
+            Command::Transaction(Transaction {
+                txn_id: TxnId::new(index.saturating_sub(1), [0; 8]),
+                proposed_at_ms: 1_000 + index,
+                asserts: Vec::new(),
+                writes: vec![Write::Put(Put {
+                    key: SystemKey::Node(index).to_bytes(),
+                    replaces: 0,
+                    value: value.to_vec(),
+                })],
+            })
+            .to_bytes()
+            .into(),
+        ),
     )
 }
 

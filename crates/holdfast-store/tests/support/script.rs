@@ -123,7 +123,7 @@ impl Script {
             3 => Command::Checkpoint { proposed_at_ms },
             _ => Command::Transaction(self.transaction(index, proposed_at_ms)),
         };
-        Payload::Command(command)
+        Payload::Command(command.to_bytes().into())
     }
 
     /// Changes one row; sometimes with a wrong `replaces`.
