@@ -3,7 +3,8 @@
 //! Raft makes a snapshot and purges the log after a number of entries (`timing.rs`). That is not enough:
 //! - Entries can be large, so the log is also purged by its size.
 //! - The files of the last snapshot stay on disk until the next one, even if their rows were deleted. So there is a
-//!   snapshot every hour, and every minute while the disk is filling up.
+//!   snapshot every hour, and every minute while the disk is filling up. At the same intervals, the state is compacted if
+//!   many rows were deleted.
 //!
 //! The limits are in [`holdfast_machine::DiskRoom`]. A follower with an exhausted disk refuses log entries. It stays a
 //! member, and catches up when there is room again.
@@ -53,6 +54,30 @@ pub(crate) async fn run(inner: Arc<Inner>) {
             compact(&inner, &raft, &mut snapshot).await;
         }
         tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Returns the space of deleted rows. Runs until aborted.
+pub(crate) async fn reclaim(inner: Arc<Inner>) {
+    let (mut last, mut was_low) = (Instant::now(), false);
+    loop {
+        tokio::time::sleep(SNAPSHOT_EVERY_LOW).await;
+        let own = inner.disks.lock().own;
+        let (Some(space), Ok(raft)) = (own, inner.raft()) else {
+            continue;
+        };
+        let is_low = space.room() >= DiskRoom::Low;
+        if !is_low && !was_low && last.elapsed() < SNAPSHOT_EVERY {
+            continue;
+        }
+        (last, was_low) = (Instant::now(), is_low);
+        let state = Arc::clone(&inner.state);
+        // A storage fault stops the node.
+        if let Ok(Ok(true)) = host::blocking(move || state.reclaim(space)).await
+            && let Err(error) = raft.trigger().snapshot().await
+        {
+            tracing::debug!(%error, "raft is stopping");
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use crate::format;
 use crate::inner::{Inner, Phase, leadership};
 use crate::leader_rank::{self, Outranked};
 use crate::members;
-use crate::propose::{self, Attempt};
+use crate::propose_batch::{Attempt, propose_here};
 use crate::raft_types::Raft;
 use crate::records;
 use crate::recovery;
@@ -90,15 +90,13 @@ async fn lead(inner: &Inner, raft: &Raft, last: &mut LastDone) {
     let now = Instant::now();
     if now - last.tick >= TICK_INTERVAL && (inner.needs_tick)() {
         last.tick = now;
-        let mut tick = Command::Tick { proposed_at_ms: 0 };
-        propose::propose_here(inner, &mut tick, PROPOSE_WAIT).await;
+        let tick = Command::Tick { proposed_at_ms: 0 };
+        propose_here(inner, &tick, PROPOSE_WAIT).await;
     }
     let new = inner.applied.now().saturating_sub(last.checkpoint_index);
     if new >= CHECKPOINT_ENTRIES || (new > 0 && now - last.checkpoint >= inner.checkpoint_every) {
-        let mut checkpoint = Command::Checkpoint { proposed_at_ms: 0 };
-        if let Attempt::Applied(answer) =
-            propose::propose_here(inner, &mut checkpoint, PROPOSE_WAIT).await
-        {
+        let checkpoint = Command::Checkpoint { proposed_at_ms: 0 };
+        if let Attempt::Applied(answer) = propose_here(inner, &checkpoint, PROPOSE_WAIT).await {
             last.checkpoint = now;
             last.checkpoint_index = answer.index;
         }

@@ -1,6 +1,7 @@
 //! The state that all parts of a node's consensus share, and the phase that the node is in.
 
 use crate::applied::AppliedIndex;
+use crate::batcher::Batcher;
 use crate::clock::{ClockCheck, LeaderClock, WallClock};
 use crate::copied_keys::CopiedKeys;
 use crate::disk::{Disks, SpaceQuery};
@@ -10,8 +11,8 @@ use crate::leader_rank::HomeRegion;
 use crate::link::Link;
 use crate::member::{Member, MemberInfo};
 use crate::peers::Peers;
+use crate::propose_batch::{Attempt, Queued};
 use crate::raft_types::{Metrics, Raft};
-use crate::read_batch::ReadBatch;
 use crate::recovery_record::RecoveryRecord;
 use crate::timing::{Snapshots, Timing};
 use crate::trace::TraceLinks;
@@ -95,7 +96,10 @@ pub(crate) struct Inner {
     /// Answers messages between barriers, see [`holdfast_machine::Replica::set_peer_handler`].
     pub(crate) peer_handler: Mutex<Option<Weak<dyn PeerHandler>>>,
     pub(crate) freshness: Freshness,
-    pub(crate) reads: ReadBatch,
+    /// Reads that wait for the index that they must have applied.
+    pub(crate) reads: Batcher<(), Result<u64, Unavailable>>,
+    pub(crate) writes: Batcher<Queued, Attempt>,
+    /// Limits the size of the proposals in flight.
     pub(crate) proposals: Semaphore,
     /// The warnings that hold now, with details.
     pub(crate) warnings: Mutex<BTreeMap<Warning, String>>,

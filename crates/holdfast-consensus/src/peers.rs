@@ -26,6 +26,8 @@ pub(crate) struct PeerView {
     pub(crate) version: String,
     /// The newest format of the state that its software supports.
     pub(crate) newest_format: u32,
+    /// Its software accepts several proposals in one message.
+    accepts_batches: bool,
     pub(crate) pristine: bool,
     /// It has data and is not quarantined or stopped.
     pub(crate) in_service: bool,
@@ -98,6 +100,7 @@ impl Peers {
             info: info.unwrap_or_default(),
             version: pong.software_version.clone(),
             newest_format: pong.newest_format,
+            accepts_batches: pong.accepts_batches,
             pristine: pong.phase() == pb::ping_response::Phase::Pristine,
             in_service: pong.phase() == pb::ping_response::Phase::Member,
             term: pong.term,
@@ -126,6 +129,12 @@ impl Peers {
 
     pub(crate) fn get(&self, node: u64) -> Option<PeerView> {
         self.views.lock().get(&node).cloned()
+    }
+
+    /// Whether a peer is known to accept several proposals in one message.
+    pub(crate) fn accepts_batches(&self, node: u64) -> bool {
+        let views = self.views.lock();
+        views.get(&node).is_some_and(|view| view.accepts_batches)
     }
 
     pub(crate) fn all(&self) -> BTreeMap<u64, PeerView> {

@@ -1,13 +1,19 @@
 //! A read-index round: asks the leader for its committed index, after a quorum has confirmed that it still leads.
+//!
+//! A follower's request names its vote, which confirms that as well as its answer to a heartbeat would. Where the leader
+//! and this follower are a quorum, as among three voters, the leader answers without asking anyone.
 
+use crate::batcher::Unanswered;
+use crate::codec;
 use crate::inner::{Inner, leader_after, leadership};
-use crate::raft_types::Raft;
+use crate::raft_types::{Raft, Vote};
 use crate::timing::millis;
 use holdfast_machine::Unavailable;
 use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::Channel;
 use openraft::errors::{LinearizableReadError, RaftError};
-use openraft::{LinearizerOption, ReadPolicy};
+use openraft::{LinearizerOption, ReadPolicy, ServerState};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -20,6 +26,17 @@ enum Reply {
     /// Holds the leader that it knows.
     NotLeader(Option<u64>),
     NoQuorum,
+}
+
+/// Joins the next round, and returns the index that a reader must have applied.
+pub(crate) async fn join(inner: &Inner, until: Instant) -> Result<u64, Unavailable> {
+    let stopped = |why: &str| Err(Unavailable::Stopped(why.to_owned()));
+    match inner.reads.join((), 0, until).await {
+        Ok(result) => result,
+        Err(Unanswered::Full) => stopped("too many reads are waiting"),
+        Err(Unanswered::Stopped | Unanswered::Stopping) => stopped("this node is stopping"),
+        Err(Unanswered::TimedOut) => Err(Unavailable::NoQuorum),
+    }
 }
 
 /// Asks the leader, or the next one if leadership moves. Gives up early if there is no leader.
@@ -78,8 +95,12 @@ async fn on_leader(raft: &Raft, time: Duration) -> Result<Reply, Unavailable> {
 
 async fn ask(inner: &Inner, leader: u64, time: Duration) -> Reply {
     use pb::read_index_response::Result as Answered;
+    // A vote is saved before it is granted, so this node has helped to elect no later leader so far.
+    let vote = inner.log.vote();
+    let vote = vote.and_then(|saved| codec::to_vote_bytes(&saved).ok());
     let body = pb::request::Body::ReadIndex(pb::ReadIndexRequest {
         deadline_ms: millis(time),
+        vote: vote.as_ref().map(codec::vote),
     });
     match inner
         .link
@@ -97,14 +118,48 @@ async fn ask(inner: &Inner, leader: u64, time: Duration) -> Reply {
     }
 }
 
+/// The committed index, if this node leads with the follower's vote, and the two are a quorum.
+///
+/// Both had this vote after the follower's reads arrived, and every quorum includes one of them. So no later leader had been
+/// elected by then, and this one has committed every write that the reads must see.
+async fn confirmed_by(raft: &Raft, pair: [u64; 2], vote: Vote) -> Option<u64> {
+    let confirmed = raft.with_raft_state(move |state| {
+        let is_majority = |voters: &BTreeSet<u64>| {
+            pair.iter().filter(|id| voters.contains(id)).count() * 2 > voters.len()
+        };
+        let membership = state.membership_state.effective().membership();
+        let leads = state.server_state == ServerState::Leader && *state.vote_ref() == vote;
+        let has_quorum =
+            pair[0] != pair[1] && membership.get_joint_config().iter().all(is_majority);
+        // Before an entry of its own term, a leader may not know all that is committed.
+        let committed = state.local_committed();
+        let committed = committed.filter(|id| id.leader_id == vote.leader_id);
+        committed.filter(|_| leads && has_quorum).map(|id| id.index)
+    });
+    confirmed.await.ok().flatten()
+}
+
 /// Serves a follower's round on the leader.
 pub(crate) async fn serve(
+    inner: &Inner,
     raft: &Raft,
+    from: u64,
     request: pb::ReadIndexRequest,
 ) -> Result<pb::ReadIndexResponse, Unavailable> {
     use pb::read_index_response::Result as Answered;
     let time = Duration::from_millis(request.deadline_ms);
-    let result = match on_leader(raft, time).await? {
+    let confirmed = match codec::to_vote(request.vote.as_ref()) {
+        // A node that lost acknowledged data may have lost a later vote too.
+        Ok(vote) if !inner.link.acknowledged.has_lost(from) => {
+            confirmed_by(raft, [inner.node(), from], vote).await
+        }
+        _ => None,
+    };
+    let reply = match confirmed {
+        Some(index) => Reply::Index(index),
+        None => on_leader(raft, time).await?,
+    };
+    let result = match reply {
         Reply::Index(index) => Answered::Index(index),
         Reply::NotLeader(leader) => Answered::NotLeader(pb::NotLeader {
             leader: leader.unwrap_or(0),

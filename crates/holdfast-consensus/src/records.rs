@@ -8,7 +8,7 @@ use crate::host;
 use crate::inner::{Inner, Phase, leadership, metrics};
 use crate::member::{NodeRecord, NodeRecordError};
 use crate::members::is_settled;
-use crate::propose;
+use crate::propose_batch;
 use crate::raft_types::Raft;
 use holdfast_machine::{Command, Put, SystemKey, Transaction, Unavailable, View as _, Write};
 use holdfast_types::limits::NODES_MAX;
@@ -199,8 +199,8 @@ pub(crate) async fn put_bytes(inner: &Inner, id: u64, replaces: u64, value: Vec<
 
 /// Replaces the system row that was written at `replaces`. Does nothing if it has changed since.
 pub(crate) async fn put_row(inner: &Inner, key: SystemKey, replaces: u64, value: Vec<u8>) {
-    let mut command = row_command(inner.state.applied().position.index, key, replaces, value);
-    propose::propose_here(inner, &mut command, PROPOSE_WAIT).await;
+    let command = row_command(inner.state.applied().position.index, key, replaces, value);
+    propose_batch::propose_here(inner, &command, PROPOSE_WAIT).await;
 }
 
 /// The command that replaces a system row, evaluated at `index`.

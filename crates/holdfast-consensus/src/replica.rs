@@ -8,7 +8,7 @@ use crate::member::{Member, MemberInfo};
 use crate::members::{self, MemberChange, MembersError};
 use crate::start::Consensus;
 use crate::timing::millis;
-use crate::{propose, recovery, status, step_down};
+use crate::{propose, read_index, recovery, status, step_down};
 use holdfast_machine::{
     AppliedLog, BoxFuture, Command, DigestChecks, DiskSpace, MemberChangeError, Outcome,
     PeerHandler, ProposeError, RecoveryPlan, Replica, ReplicaStatus, StorageFault, StoredBytes,
@@ -64,7 +64,7 @@ impl Replica for Consensus {
         Box::pin(async move {
             let until = Instant::now() + deadline;
             self.inner.raft()?;
-            let index = self.inner.reads.join(deadline).await?;
+            let index = read_index::join(&self.inner, until).await?;
             let rest = until.saturating_duration_since(Instant::now());
             self.inner.applied.reach(index, rest).await
         })

@@ -6,8 +6,8 @@ use crate::inner::{Inner, Phase, leadership, metrics};
 use crate::link::refusal;
 use crate::raft_types::Raft;
 use crate::{
-    copied_keys, disk, format, join, members, propose, read_index, records, recovery, snapshot_in,
-    step_down, unknown_peers, vote_guard,
+    copied_keys, disk, format, join, members, propose_batch, read_index, records, recovery,
+    snapshot_in, step_down, unknown_peers, vote_guard,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -123,11 +123,17 @@ impl Server {
                 Ok(Answer::Vote(codec::vote_response(&voted)))
             }
             Ask::Transfer(request) => transfer(&raft, &request).await,
-            Ask::Propose(request) => match propose::serve(inner, &raft, &request).await {
-                Some(answer) => Ok(Answer::Propose(answer)),
-                None => Err(malformed(Malformed("command"))),
-            },
-            Ask::ReadIndex(request) => match read_index::serve(&raft, request).await {
+            Ask::Propose(request) => {
+                let results = propose_batch::serve(inner, &raft, &[request]).await;
+                let result = results.and_then(|mut results| results.pop());
+                result.map(Answer::Propose).ok_or_else(malformed_command)
+            }
+            Ask::ProposeBatch(request) => {
+                let results = propose_batch::serve(inner, &raft, &request.proposals).await;
+                let results = results.ok_or_else(malformed_command)?;
+                Ok(Answer::ProposeBatch(pb::ProposeBatchResponse { results }))
+            }
+            Ask::ReadIndex(request) => match read_index::serve(inner, &raft, from, request).await {
                 Ok(answer) => Ok(Answer::ReadIndex(answer)),
                 Err(why) => Err(not_serving(&why)),
             },
@@ -247,6 +253,7 @@ fn pong(
         promise: Some(inner.link.durability.own(&inner.log)),
         member: Some(codec::member(inner.node(), &inner.own_info)),
         left_behind: recovery::number_for(inner, from),
+        accepts_batches: true,
         newest_format: inner.formats.newest,
         ..pb::PingResponse::default()
     };
@@ -314,6 +321,10 @@ fn add_raft_state(raft: &Raft, pong: &mut pb::PingResponse) {
 
 fn malformed(what: Malformed) -> pb::Refusal {
     refusal(Reason::Malformed, what.to_string())
+}
+
+fn malformed_command() -> pb::Refusal {
+    malformed(Malformed("command"))
 }
 
 fn not_serving(why: &Unavailable) -> pb::Refusal {

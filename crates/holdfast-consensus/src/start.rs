@@ -2,6 +2,7 @@
 
 use crate::acknowledged::Acknowledged;
 use crate::applied::AppliedIndex;
+use crate::batcher::{Batcher, Batches};
 use crate::clock::{LeaderClock, SystemClock, WallClock};
 use crate::copied_keys::CopiedKeys;
 use crate::disk::{self, LOG_BYTES_MAX, SpaceQuery};
@@ -16,9 +17,9 @@ use crate::member::{Member, MemberInfo};
 use crate::network::Network;
 use crate::peers::Peers;
 use crate::propose::IN_FLIGHT_KIB_MAX;
+use crate::propose_batch::{self, Attempt, Queued};
 use crate::quorum_gate::QuorumGate;
 use crate::raft_types::{Metrics, Raft, TypeConfig};
-use crate::read_batch::{ReadBatch, Round, Rounds};
 use crate::reconcile::reconcile;
 use crate::server::Server;
 use crate::state_adapter::StateAdapter;
@@ -174,7 +175,7 @@ impl Consensus {
         let transport = Arc::clone(&options.transport);
         let quarantine = options.stores.quarantine.clone();
         let (check_after, erase_every) = (options.digest_check_after, options.erase_every);
-        let (inner, rounds, mut tasks) = serve_peers(options);
+        let (inner, queues, mut tasks) = serve_peers(options);
         if let Some(quarantine) = quarantine {
             let text = quarantine::with_remedy(&quarantine.to_string(), inner.node());
             inner.set_phase(Phase::Quarantined(text));
@@ -191,7 +192,9 @@ impl Consensus {
             return Err(StartError::Storage(why));
         }
         elect_sole_voter(&inner).await;
-        tasks.spawn(on_current_host(rounds.run(read_round(&inner))));
+        tasks.spawn(on_current_host(run_reads(Arc::clone(&inner), queues.0)));
+        tasks.spawn(on_current_host(run_writes(Arc::clone(&inner), queues.1)));
+        tasks.spawn(on_current_host(disk::reclaim(Arc::clone(&inner))));
         tasks.spawn(on_current_host(duties::run(Arc::clone(&inner))));
         tasks.spawn(on_current_host(watch_raft(Arc::clone(&inner))));
         tasks.spawn(on_current_host(disk::run(Arc::clone(&inner))));
@@ -270,10 +273,14 @@ fn check(options: &Options) -> Result<(), StartError> {
     Ok(())
 }
 
+type Rounds = Batches<(), Result<u64, Unavailable>>;
+/// The receiving ends of [`Inner::reads`] and [`Inner::writes`].
+type Queues = (Rounds, Batches<Queued, Attempt>);
+
 /// Assembles the parts and starts answering and pinging peers. Raft is not started yet.
-pub(crate) fn serve_peers(options: Options) -> (Arc<Inner>, Rounds, JoinSet<()>) {
+pub(crate) fn serve_peers(options: Options) -> (Arc<Inner>, Queues, JoinSet<()>) {
     let transport = Arc::clone(&options.transport);
-    let (inner, rounds) = assemble(options);
+    let (inner, queues) = assemble(options);
     let mut tasks = JoinSet::new();
     // Before the first message, so that a peer with another data directory than recorded is not believed.
     peer_sync::read_known_stores(&inner);
@@ -281,14 +288,14 @@ pub(crate) fn serve_peers(options: Options) -> (Arc<Inner>, Rounds, JoinSet<()>)
         inner: Arc::clone(&inner),
     }));
     tasks.spawn(on_current_host(peer_sync::run(Arc::clone(&inner))));
-    (inner, rounds, tasks)
+    (inner, queues, tasks)
 }
 
-fn assemble(options: Options) -> (Arc<Inner>, Rounds) {
+fn assemble(options: Options) -> (Arc<Inner>, Queues) {
     let node = options.node;
     let own = options.members.iter().find(|member| member.id == node);
     let own_info = own.map_or_else(MemberInfo::default, |member| member.info.clone());
-    let (reads, rounds) = ReadBatch::new();
+    let ((reads, rounds), (writes, batches)) = (Batcher::new(), Batcher::new());
     let applied = options.stores.state.applied().position.index;
     let stored = StoredMembers::read(&options.stores);
     let last_members = stored.last(&options.members);
@@ -346,11 +353,12 @@ fn assemble(options: Options) -> (Arc<Inner>, Rounds) {
         peer_handler: Mutex::default(),
         freshness: Freshness::default(),
         reads,
+        writes,
         proposals: Semaphore::new(IN_FLIGHT_KIB_MAX),
         warnings: Mutex::default(),
         fatal: watch::Sender::new(None),
     };
-    (Arc::new(inner), rounds)
+    (Arc::new(inner), (rounds, batches))
 }
 
 /// Starts Raft from the stored log and state. Returns `None` if that fails; then the node has failed too.
@@ -434,17 +442,17 @@ pub(crate) async fn elect_sole_voter(inner: &Inner) {
     }
 }
 
-fn read_round(inner: &Arc<Inner>) -> Round {
-    let inner = Arc::downgrade(inner);
-    Arc::new(move |time| {
-        let inner = inner.upgrade();
-        Box::pin(async move {
-            match inner {
-                Some(inner) => read_index::round(&inner, time).await,
-                None => Err(Unavailable::Stopped("this node is stopping".to_owned())),
-            }
-        })
-    })
+async fn run_reads(inner: Arc<Inner>, rounds: Rounds) {
+    let inner = &*inner;
+    let round = |reads: Vec<()>, time| async move {
+        vec![read_index::round(inner, time).await; reads.len()]
+    };
+    rounds.run(round).await;
+}
+
+async fn run_writes(inner: Arc<Inner>, batches: Batches<Queued, Attempt>) {
+    let send = |batch, time| propose_batch::send(&inner, batch, time);
+    batches.run(send).await;
 }
 
 /// When a quorum last acknowledged this leader; `None` if this node does not lead or is the only voter.
@@ -479,22 +487,20 @@ async fn watch_raft(inner: Arc<Inner>) {
 async fn watch_metrics(inner: &Inner, mut metrics: WatchReceiverOf<TypeConfig, Metrics>) {
     let (mut term, mut leads_since) = (0, Instant::now());
     loop {
-        let now = metrics.borrow_watched().clone();
-        match &now.running_state {
-            Ok(()) => {}
-            Err(Fatal::Stopped) => return,
-            Err(fatal) => {
-                inner.fail(&fatal.to_string());
-                return;
+        let stopped = {
+            let now = metrics.borrow_watched();
+            if now.current_term != term {
+                (term, leads_since) = (now.current_term, Instant::now());
             }
+            let acked_at = quorum_acked_at(&now, leads_since);
+            inner.link.gate.set_acked_at(acked_at);
+            now.running_state.clone().err()
+        };
+        match stopped {
+            None => {}
+            Some(Fatal::Stopped) => return,
+            Some(fatal) => return inner.fail(&fatal.to_string()),
         }
-        if now.current_term != term {
-            (term, leads_since) = (now.current_term, Instant::now());
-        }
-        inner
-            .link
-            .gate
-            .set_acked_at(quorum_acked_at(&now, leads_since));
         if metrics.changed().await.is_err() {
             return;
         }

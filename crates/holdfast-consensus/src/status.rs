@@ -6,6 +6,7 @@ use crate::timing::millis;
 use crate::unknown_peers::has_no_leader_for;
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
 use holdfast_types::NodeId;
+use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -180,7 +181,7 @@ pub(crate) fn staleness(inner: &Inner) -> Option<Duration> {
     let applied = inner.applied.now();
     let known = inner.freshness.age(applied, Instant::now());
     let leading = inner.raft().ok().and_then(|raft| {
-        let (committed, age) = leader_freshness(&metrics(&raft))?;
+        let (committed, age) = leader_freshness(&raft.metrics().borrow_watched())?;
         (applied >= committed).then_some(age)
     });
     match (known, leading) {

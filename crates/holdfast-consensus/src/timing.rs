@@ -65,8 +65,9 @@ pub enum TimingError {
 
 /// The part of a heartbeat interval that is reserved for the receiver's disk.
 const DISK_MARGIN: Duration = Duration::from_millis(5);
-/// Number of log entries between snapshots.
-const SNAPSHOT_EVERY: u64 = 20_000;
+/// Number of log entries between snapshots, each of which flushes the state. Usually the size of the log calls for one
+/// earlier, see `disk.rs`.
+const SNAPSHOT_EVERY: u64 = 200_000;
 /// Log entries kept before the snapshot, so that a node that was away briefly can catch up without it.
 const KEEP_BEHIND_SNAPSHOT: u64 = 10_000;
 /// Maximum number of log entries per AppendEntries request. Its size is limited separately.

@@ -1,6 +1,7 @@
 //! Tests with whole clusters in one process: real stores in temporary directories, and a network in memory or QUIC on
 //! loopback.
 
+mod batches;
 mod bootstrap;
 mod cluster;
 mod consistency;

@@ -111,7 +111,10 @@ fn requests() -> Vec<(&'static str, Ask)> {
         ("propose", Ask::Propose(propose)),
         (
             "read-index",
-            Ask::ReadIndex(pb::ReadIndexRequest { deadline_ms }),
+            Ask::ReadIndex(pb::ReadIndexRequest {
+                deadline_ms,
+                vote: None,
+            }),
         ),
         ("join", Ask::Join(join)),
         (
@@ -156,6 +159,7 @@ fn pong() -> pb::PingResponse {
         cluster_format: 1,
         disk_free: 0,
         disk_total: 0,
+        accepts_batches: false,
     }
 }
 
