@@ -105,7 +105,7 @@ impl Barrier {
         if Restored::of(&*txn.view)?.is_some_and(|(_, restored_at)| restored_at > after) {
             return Ok(None);
         }
-        let rewritten = txn.encrypt_name(rewritten)?.key;
+        let rewritten = txn.encrypt_name(rewritten)?.key.clone();
         let mut changes = Changes {
             transactions: Vec::new(),
             upto: log.upto,

@@ -44,26 +44,27 @@ pub(crate) const fn segments_start(class: Class) -> usize {
     }
 }
 
-/// Encrypts a name.
-pub(crate) fn encrypt_name(cipher: &NameCipher, name: &Name) -> Result<KeyPath, TxnError> {
-    let mut path = KeyPath {
-        key: class_prefix(name.namespace, name.class),
-        iv: cipher.root(name.namespace, name.class),
-    };
-    if name.class.is_ordered() {
-        path.key.extend_from_slice(&name.order.to_be_bytes());
+impl KeyPath {
+    /// The path of a name without its segments.
+    pub(crate) fn root(cipher: &NameCipher, name: &Name) -> Self {
+        let mut key = class_prefix(name.namespace, name.class);
+        if name.class.is_ordered() {
+            key.extend_from_slice(&name.order.to_be_bytes());
+        }
+        let iv = cipher.root(name.namespace, name.class);
+        Self { key, iv }
     }
-    for segment in &name.segments {
-        let (ciphertext, iv) = cipher.encrypt_segment(&path.iv, segment.as_bytes());
+
+    /// The path with one more segment.
+    pub(crate) fn child(&self, cipher: &NameCipher, segment: &str) -> Result<Self, TxnError> {
+        let (ciphertext, iv) = cipher.encrypt_segment(&self.iv, segment.as_bytes());
         let length = u16::try_from(ciphertext.len()).map_err(|_| TxnError::TooLarge("name"))?;
-        path.key.extend_from_slice(&length.to_be_bytes());
-        path.key.extend_from_slice(&ciphertext);
-        path.iv = iv;
+        let key = [&self.key[..], &length.to_be_bytes(), &ciphertext].concat();
+        if key.len() > KEY_BYTES_MAX {
+            return Err(TxnError::TooLarge("name"));
+        }
+        Ok(Self { key, iv })
     }
-    if path.key.len() > KEY_BYTES_MAX {
-        return Err(TxnError::TooLarge("name"));
-    }
-    Ok(path)
 }
 
 /// The encrypted segment at an offset, and the offset of the next one.

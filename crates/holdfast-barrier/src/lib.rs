@@ -24,6 +24,7 @@ mod instance;
 mod keys;
 mod listing;
 mod name;
+mod name_cache;
 mod namespace;
 mod open;
 mod pages;

@@ -250,7 +250,7 @@ impl Txn {
         let prefix = if name.segments.is_empty() && !name.class.is_ordered() {
             class_prefix(name.namespace, name.class)
         } else {
-            self.encrypt_name(name)?.key
+            self.encrypt_name(name)?.key.clone()
         };
         Ok(self.view.scan_keys(&prefix, &prefix, limit)?.len())
     }

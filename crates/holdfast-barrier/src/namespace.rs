@@ -18,6 +18,24 @@ pub(crate) struct NamespaceKeys {
     pub(crate) names: NameCipher,
     /// See [`holdfast_crypto::Keyring::record_key`]. `None` for the root namespace.
     pub(crate) seed: Option<SecretKey>,
+    /// Tells the key of `names` from others: a transaction that is evaluated again may give a new namespace other keys.
+    pub(crate) fingerprint: [u8; 16],
+}
+
+impl NamespaceKeys {
+    pub(crate) fn new(name_key: &SecretKey, seed: Option<SecretKey>) -> Self {
+        let names = NameCipher::new(name_key);
+        let (empty, _) =
+            names.encrypt_segment(&names.root(NamespaceId::ROOT, Class::Namespace), &[]);
+        let fingerprint = *empty
+            .first_chunk()
+            .expect("an encrypted segment begins with its IV");
+        Self {
+            names,
+            seed,
+            fingerprint,
+        }
+    }
 }
 
 /// The record with the keys. The plain keys exist only while it is written or read.
@@ -38,10 +56,9 @@ impl Stored for KeyRecord {
             return None;
         }
         let mut record: Self = postcard::from_bytes(bytes).ok()?;
-        record.keys = Some(Arc::new(NamespaceKeys {
-            names: NameCipher::new(&SecretKey::from_bytes(&mut record.name_key)),
-            seed: Some(SecretKey::from_bytes(&mut record.seed)),
-        }));
+        let name_key = SecretKey::from_bytes(&mut record.name_key);
+        let seed = SecretKey::from_bytes(&mut record.seed);
+        record.keys = Some(Arc::new(NamespaceKeys::new(&name_key, Some(seed))));
         Some(record)
     }
 }

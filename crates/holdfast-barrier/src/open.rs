@@ -2,10 +2,11 @@
 
 use crate::cache::ValueCache;
 use crate::environment::Environment;
+use crate::name_cache::NameCache;
 use crate::namespace::NamespaceKeys;
 use crate::pages::Directories;
 use crate::restored::LastRestore;
-use holdfast_crypto::{Keyring, NameCipher};
+use holdfast_crypto::Keyring;
 use holdfast_memory::SecretKey;
 use holdfast_types::ClusterId;
 use std::sync::{Arc, OnceLock};
@@ -19,6 +20,7 @@ pub(crate) struct OpenKeys {
     pub(crate) keyring: Keyring,
     pub(crate) root: Arc<NamespaceKeys>,
     pub(crate) cache: Arc<ValueCache>,
+    pub(crate) names: NameCache,
     pub(crate) directories: Directories,
     pub(crate) environment: Arc<dyn Environment>,
     /// Index at which the row was written that counts manual seals. Every transaction asserts it.
@@ -35,16 +37,14 @@ impl OpenKeys {
         environment: Arc<dyn Environment>,
         epoch_written_at: u64,
     ) -> Self {
-        let root = Arc::new(NamespaceKeys {
-            names: NameCipher::new(keyring.name_key()),
-            seed: None,
-        });
+        let root = Arc::new(NamespaceKeys::new(keyring.name_key(), None));
         Self {
             cluster,
             root_key,
             keyring,
             root,
             cache: Arc::new(ValueCache::new()),
+            names: NameCache::new(),
             directories: Directories::default(),
             environment,
             epoch_written_at,

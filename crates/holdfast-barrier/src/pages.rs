@@ -127,7 +127,7 @@ impl Txn {
             let mut directory = kept.lock();
             if self.update(&mut directory, name, &path, depth)? && directory.may_be_kept() {
                 let again = Some(Arc::clone(&kept));
-                keys.directories.replace(path.key, depth, again);
+                keys.directories.replace(path.key.clone(), depth, again);
                 return Ok(page(&directory));
             }
         }
@@ -140,7 +140,7 @@ impl Txn {
         let found = page(&directory);
         let kept = directory.may_be_kept();
         let kept = kept.then(|| Arc::new(Mutex::new(directory)));
-        keys.directories.replace(path.key, depth, kept);
+        keys.directories.replace(path.key.clone(), depth, kept);
         Ok(found)
     }
 

@@ -10,6 +10,7 @@
 
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
+use crate::name_cache::NameCache;
 use crate::open::OpenKeys;
 use crate::pages::Directories;
 use crate::seal::{SealConfig, ShareSeal, last_seal, seal_epoch};
@@ -248,6 +249,7 @@ fn renew(
         root_key,
         keyring,
         root: Arc::clone(&keys.root),
+        names: NameCache::new(),
         cache: Arc::clone(&keys.cache),
         environment: Arc::clone(&keys.environment),
         epoch_written_at: written_at,

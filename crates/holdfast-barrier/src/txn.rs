@@ -2,7 +2,7 @@
 
 use crate::cache::Cached;
 use crate::environment::Entropy;
-use crate::keys::{KeyPath, encrypt_name, namespace_prefix};
+use crate::keys::{KeyPath, namespace_prefix};
 use crate::listing::PAGE;
 use crate::name::Name;
 use crate::namespace::NamespaceKeys;
@@ -333,7 +333,7 @@ impl Txn {
         let plain = self.decrypt(name.namespace, name.class, &path.key, &row)?;
         let value = Arc::new(stored::decode::<T>(&plain).ok_or(TxnError::Corrupt("value"))?);
         let cached = Cached::new(row.written_at, plain.len(), Arc::clone(&value));
-        self.keys.cache.put(path.key, cached);
+        self.keys.cache.put(path.key.clone(), cached);
         Ok(Some(value))
     }
 
@@ -468,8 +468,9 @@ impl Txn {
         Ok(())
     }
 
-    pub(crate) fn encrypt_name(&mut self, name: &Name) -> Result<KeyPath, TxnError> {
-        encrypt_name(&self.namespace_keys(name.namespace)?.names, name)
+    pub(crate) fn encrypt_name(&mut self, name: &Name) -> Result<Arc<KeyPath>, TxnError> {
+        let keys = self.namespace_keys(name.namespace)?;
+        self.keys.names.encrypt(&keys, name)
     }
 
     /// The key for records of a namespace that this transaction uses.
@@ -547,7 +548,7 @@ impl Txn {
         }
         self.asserts.remove(&path.key);
         let pending = self.pending(name, replaces, plaintext);
-        self.writes.insert(path.key, pending);
+        self.writes.insert(path.key.clone(), pending);
         Ok(())
     }
 
