@@ -14,6 +14,9 @@ use sha2::{Digest, Sha256};
 /// `prev` of the first line.
 const START: &str = "0000000000000000000000000000000000000000000000000000000000000000";
 
+/// About how many bytes `seq` and `prev` add to a record.
+pub(crate) const CHAIN_BYTES: usize = 104;
+
 /// The position after a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Link {

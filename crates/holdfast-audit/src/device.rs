@@ -1,7 +1,7 @@
 //! A device on this node. A thread of its own appends its records to a file: all that wait are written and synced at
 //! once.
 
-use crate::chain::{Checkpoint, Link, Signer};
+use crate::chain::{CHAIN_BYTES, Checkpoint, Link, Signer};
 use crate::directories::Directories;
 use crate::log::Log;
 use crate::send;
@@ -66,8 +66,14 @@ struct Load {
 }
 
 struct Job {
-    record: String,
+    records: Vec<String>,
     done: oneshot::Sender<bool>,
+}
+
+impl Job {
+    fn bytes(&self) -> usize {
+        self.records.iter().map(String::len).sum()
+    }
 }
 
 /// What a device needs from its node.
@@ -164,16 +170,17 @@ impl Device {
         &self.entry
     }
 
-    /// Passes a record to the device. The receiver learns whether it was stored. Returns `None` if the device is stalled
+    /// Passes records to the device. The receiver learns whether they were stored. Returns `None` if the device is stalled
     /// or has too much to do.
-    pub(crate) fn submit(&self, record: String) -> Option<oneshot::Receiver<bool>> {
-        let length = record.len();
-        let waiting = self.load.bytes.fetch_add(length, Ordering::SeqCst);
+    pub(crate) fn submit(&self, records: Vec<String>) -> Option<oneshot::Receiver<bool>> {
         let (done, receiver) = oneshot::channel();
+        let job = Job { records, done };
+        let (length, count) = (job.bytes(), job.records.len() as u64);
+        let waiting = self.load.bytes.fetch_add(length, Ordering::SeqCst);
         let refused = self.load.stalled.load(Ordering::SeqCst) || waiting > QUEUE_BYTES_MAX;
-        if refused || self.queue.send(Some(Job { record, done })).is_err() {
+        if refused || self.queue.send(Some(job)).is_err() {
             self.load.bytes.fetch_sub(length, Ordering::SeqCst);
-            self.load.failures.fetch_add(1, Ordering::Relaxed);
+            self.load.failures.fetch_add(count, Ordering::Relaxed);
             return None;
         }
         Some(receiver)
@@ -233,11 +240,11 @@ impl Writer {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
             }
-            let mut bytes = batch.iter().map(|job| job.record.len()).sum::<usize>();
+            let mut bytes = batch.iter().map(Job::bytes).sum::<usize>();
             while bytes < BATCH_BYTES_MAX
                 && let Ok(job) = jobs.try_recv()
             {
-                bytes += job.as_ref().map_or(0, |job| job.record.len());
+                bytes += job.as_ref().map_or(0, Job::bytes);
                 batch.extend(job);
             }
             let written = self.write(&batch);
@@ -256,7 +263,8 @@ impl Writer {
             } else {
                 &load.records
             };
-            count.fetch_add(batch.len() as u64, Ordering::Relaxed);
+            let records = batch.iter().map(|job| job.records.len() as u64);
+            count.fetch_add(records.sum(), Ordering::Relaxed);
             if failing {
                 // Do not try the next checkpoint at once.
                 self.checkpoint_at = Instant::now();
@@ -306,8 +314,15 @@ impl Writer {
             // Every file begins with a checkpoint, which names its device and node.
             checkpoint = Some(signer.append(&mut link, &mut lines, now_ms()));
         }
-        for job in batch {
-            link.append(&job.record, &mut lines);
+        // Growing would copy and wipe the lines.
+        lines.reserve(
+            batch
+                .iter()
+                .map(|job| job.bytes() + CHAIN_BYTES * job.records.len())
+                .sum(),
+        );
+        for record in batch.iter().flat_map(|job| &job.records) {
+            link.append(record, &mut lines);
             since += 1;
         }
         if since >= CHECKPOINT_RECORDS || late {

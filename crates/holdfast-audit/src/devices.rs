@@ -248,20 +248,20 @@ impl Devices {
             tracing::error!(device = entry.path, %error, "cannot start an audit device");
             Unrecorded
         })?;
-        write(vec![(Arc::new(device), record)], true).await
+        write(vec![(Arc::new(device), vec![record])], true).await
     }
 }
 
-/// Writes a record to devices, in the form that each needs. Returns as soon as a required device has stored it; if there
+/// Writes records to devices, in the form that each needs. Returns as soon as a required device has stored them; if there
 /// is none, at once. With `all`, every device counts as required.
 ///
 /// # Errors
-/// When there are required devices and none of them stores the record in time.
-pub async fn write(records: Vec<(Arc<Device>, String)>, all: bool) -> Result<(), Unrecorded> {
+/// When there are required devices and none of them stores the records in time.
+pub async fn write(records: Vec<(Arc<Device>, Vec<String>)>, all: bool) -> Result<(), Unrecorded> {
     let mut required = Vec::new();
     let mut waiting = FuturesUnordered::new();
-    for (device, record) in records {
-        let receiver = device.submit(record);
+    for (device, own) in records {
+        let receiver = device.submit(own);
         if all || device.entry.required {
             required.push(device);
             waiting.extend(receiver);

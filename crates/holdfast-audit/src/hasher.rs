@@ -44,7 +44,14 @@ impl Hasher {
         };
         let mut mac = key.clone();
         mac.update(text.as_bytes());
-        format!("hmac-sha256:{}", hex::encode(mac.finalize().into_bytes()))
+        let mut digits = [0; 64];
+        hex::encode_to_slice(mac.finalize().into_bytes(), &mut digits)
+            .expect("two digits for each byte");
+        [
+            "hmac-sha256:",
+            str::from_utf8(&digits).expect("digits are ASCII"),
+        ]
+        .concat()
     }
 
     /// Like [`Self::text`], but an empty string stays empty.

@@ -17,6 +17,7 @@ mod directories;
 mod hasher;
 mod lines;
 mod log;
+mod members;
 mod record;
 mod report;
 mod routes;

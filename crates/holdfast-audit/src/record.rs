@@ -4,6 +4,7 @@
 //! of paths that match no route and names of unknown parameters, is replaced by a hash.
 
 use crate::hasher::{Hasher, is_large, leaves_max};
+use crate::members::Members;
 use crate::settings::Entry;
 use holdfast_contract::{
     AuthReply, Body, Caller, Client, Field, Matched, Namespace, Operation, Place, Refusal, Reply,
@@ -11,10 +12,17 @@ use holdfast_contract::{
 };
 use holdfast_types::CanonPath;
 use holdfast_types::rfc3339;
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json, json};
 
 /// Maximum size in bytes of a value that is audited in plaintext. Larger values are hashed.
 const PLAIN_BYTES_MAX: usize = 16 * 1024;
+
+/// The members that describe the mount.
+const MOUNT: [&str; 3] = ["mount_point", "mount_type", "mount_accessor"];
+/// Room for a usual part of a record, in bytes.
+const PART_BYTES: usize = 768;
 
 /// What is known about a request.
 ///
@@ -65,9 +73,10 @@ pub struct Mount<'a> {
 
 /// The record of a request for one device. The record of the response repeats it.
 pub struct Record {
-    auth: Json,
-    request: Json,
-    mount: Json,
+    auth: Option<Members>,
+    request: Members,
+    /// The values of [`MOUNT`].
+    mount: [String; 3],
     plain_response: Vec<String>,
     elide_lists: bool,
     leaves_max: usize,
@@ -83,47 +92,53 @@ impl Record {
         let matched = rest
             .as_ref()
             .and_then(|rest| route_call(mount.routes, subject.operation, rest).ok());
-        let shown_mount = json!({
-            "mount_point": mount.path, "mount_type": mount.kind, "mount_accessor": mount.accessor,
-        });
-        let mut request = Map::new();
-        let mut add = |name: &str, value: Json| {
-            if !value.is_null() && value != "" {
-                request.insert(name.to_owned(), value);
-            }
-        };
-        add("id", Json::from(subject.id));
-        add("operation", Json::from(operation(subject.operation)));
-        for (name, value) in shown_mount.as_object().into_iter().flatten() {
-            add(name, value.clone());
+        let shown_mount = [mount.path, mount.kind, mount.accessor];
+        let mut request = Members::with_capacity(PART_BYTES);
+        request.add_present("id", subject.id);
+        request.add("operation", operation(subject.operation));
+        for (name, value) in MOUNT.iter().zip(shown_mount) {
+            request.add_present(name, value);
         }
         let token = subject.token.map(|token| hasher.text(token));
-        add("client_token", Json::from(token.unwrap_or_default()));
-        if let Some(caller) = subject.caller {
+        let token = token.unwrap_or_default();
+        request.add_present("client_token", &token);
+        let auth = subject.caller.map(|caller| {
             let accessor = hasher.text(&caller.accessor);
-            add("client_token_accessor", Json::from(accessor));
-        }
-        let namespace = match subject.namespace.path.as_str() {
-            "" => json!({ "id": "root" }),
-            path => json!({ "id": subject.namespace.id.to_string(), "path": path }),
-        };
-        add("namespace", namespace);
-        add("path", Json::from(path(subject, matched.as_ref(), hasher)));
-        add("data", data(subject, matched.as_ref(), &mount, hasher));
-        add("headers", object(headers(subject, hasher)));
+            request.add_present("client_token_accessor", &accessor);
+            let mut auth = Members::with_capacity(PART_BYTES);
+            match subject.token == Some(&caller.token) {
+                true => auth.add("client_token", &token),
+                false => auth.add("client_token", &hasher.text(&caller.token)),
+            }
+            let has_accessor = !caller.accessor.is_empty();
+            auth.add(
+                "accessor",
+                if has_accessor { accessor.as_str() } else { "" },
+            );
+            auth.add("display_name", &caller.display_name);
+            auth.add("policies", &caller.policies);
+            auth.add("entity_id", &caller.entity_id);
+            auth
+        });
+        request.add_object("namespace", &namespace(subject.namespace));
+        request.add_present("path", &path(subject, matched.as_ref(), hasher));
+        add_value(
+            &mut request,
+            "data",
+            &data(subject, matched.as_ref(), &mount, hasher),
+        );
+        add_value(&mut request, "headers", &object(headers(subject, hasher)));
         if !subject.approved_by.is_empty() {
-            add("approved_by", subject.approved_by.into());
+            request.add("approved_by", subject.approved_by);
         }
         if let Some(address) = subject.client.address {
-            add("remote_address", Json::from(address.ip().to_string()));
-            add("remote_port", Json::from(address.port()));
+            request.add("remote_address", &address.ip());
+            request.add("remote_port", &address.port());
         }
         Self {
-            auth: subject
-                .caller
-                .map_or(Json::Null, |caller| auth(caller, hasher)),
-            request: Json::Object(request),
-            mount: shown_mount,
+            auth,
+            request,
+            mount: shown_mount.map(str::to_owned),
             plain_response: mount.plain_response.to_vec(),
             elide_lists: device.is_set("elide_list_responses"),
             leaves_max: leaves_max(subject.caller.is_some()),
@@ -146,11 +161,11 @@ impl Record {
         now_ms: u64,
     ) -> String {
         let shown = result.as_ref().ok().map(|reply| {
-            let mut shown = response(reply, hasher, self.response_data(reply, hasher));
-            if let Some(mount) = self.mount.as_object() {
-                shown.extend(mount.clone());
+            let mut shown = response(reply, hasher, &self.response_data(reply, hasher));
+            for (name, value) in MOUNT.iter().zip(&self.mount) {
+                shown.add(name, value);
             }
-            Json::Object(shown)
+            shown
         });
         self.line("response", shown, result.as_ref().err(), now_ms)
     }
@@ -175,66 +190,117 @@ impl Record {
     fn line(
         &self,
         kind: &str,
-        response: Option<Json>,
+        response: Option<Members>,
         refusal: Option<&Refusal>,
         now_ms: u64,
     ) -> String {
-        let mut record = json!({ "time": rfc3339(now_ms), "type": kind });
-        if !self.auth.is_null() {
-            record["auth"] = self.auth.clone();
-        }
-        record["request"] = self.request.clone();
-        if let Some(response) = response {
-            record["response"] = response;
+        let parts = [
+            ("auth", self.auth.as_ref()),
+            ("request", Some(&self.request)),
+            ("response", response.as_ref()),
+        ];
+        let parts = parts
+            .iter()
+            .filter_map(|(name, part)| Some((name, (*part)?)));
+        let bytes: usize = parts.clone().map(|(_, part)| part.bytes()).sum();
+        let mut record = Members::with_capacity(bytes + 128);
+        record.add("time", &rfc3339(now_ms));
+        record.add("type", kind);
+        for (name, part) in parts {
+            record.add_object(name, part);
         }
         if let Some(refusal) = refusal {
-            record["error"] = Json::from(refusal.to_string());
+            record.add("error", &refusal.to_string());
         }
-        if self.ecs { ecs(record) } else { record }.to_string()
+        let record = record.into_text();
+        if self.ecs { ecs(&record) } else { record }
     }
 
     /// Whether the request contained this value, in readable or hashed form.
     #[must_use]
     pub fn mentions(&self, value: &str, hasher: &Hasher) -> bool {
-        let request = self.request.to_string();
+        let request = self.request.clone().into_text();
         request.contains(value) || request.contains(&hasher.text(value))
     }
 }
 
 /// Converts a record to the Elastic Common Schema. The member `holdfast` contains what the schema has no place for.
-fn ecs(record: Json) -> Json {
-    let at = |pointer: &str| record.pointer(pointer).cloned().unwrap_or_default();
-    let failed = record.get("error").is_some();
-    let changes = !matches!(
-        at("/request/operation").as_str(),
-        Some("read" | "list" | "scan")
-    );
-    let mut shown = json!({
-        "time": at("/time"),
-        "@timestamp": at("/time"),
-        "ecs": { "version": "8.11" },
-        "event": {
-            "id": at("/request/id"),
-            "kind": "event",
-            "category": ["iam"],
-            "type": [if changes { "change" } else { "access" }],
-            "action": at("/request/operation"),
-            "dataset": "holdfast.audit",
-            "outcome": match (failed, at("/type") == "response") {
-                (true, _) => "failure",
-                (false, true) => "success",
-                (false, false) => "unknown",
-            },
+fn ecs(text: &str) -> String {
+    let record: Described = serde_json::from_str(text).expect("the record was just printed");
+    let (request, failed) = (&record.request, record.error.is_some());
+    let changes = !matches!(request.operation.as_str(), "read" | "list" | "scan");
+    let event = json!({
+        "id": request.id,
+        "kind": "event",
+        "category": ["iam"],
+        "type": [if changes { "change" } else { "access" }],
+        "action": request.operation,
+        "dataset": "holdfast.audit",
+        "outcome": match (failed, record.kind == "response") {
+            (true, _) => "failure",
+            (false, true) => "success",
+            (false, false) => "unknown",
         },
-        "user": { "id": at("/auth/entity_id"), "name": at("/auth/display_name") },
-        "source": { "ip": at("/request/remote_address"), "port": at("/request/remote_port") },
-        "url": { "path": at("/request/path") },
     });
-    if failed {
-        shown["error"] = json!({ "message": at("/error") });
+    let mut shown = Members::with_capacity(text.len() + PART_BYTES);
+    shown.add("time", &record.time);
+    shown.add("@timestamp", &record.time);
+    shown.add("ecs", &json!({ "version": "8.11" }));
+    shown.add("event", &event);
+    shown.add(
+        "user",
+        &json!({ "id": record.auth["entity_id"], "name": record.auth["display_name"] }),
+    );
+    shown.add(
+        "source",
+        &json!({ "ip": request.remote_address, "port": request.remote_port }),
+    );
+    shown.add("url", &json!({ "path": request.path }));
+    if let Some(message) = &record.error {
+        shown.add("error", &json!({ "message": message }));
     }
-    shown["holdfast"] = record;
+    let whole: &RawValue = serde_json::from_str(text).expect("the record was just printed");
+    shown.add("holdfast", whole);
+    shown.into_text()
+}
+
+/// What the schema takes from a record. The data is skipped, because it may be nested more deeply than the parser allows.
+#[derive(Deserialize)]
+struct Described {
+    time: String,
+    #[serde(rename = "type")]
+    kind: String,
+    #[serde(default)]
+    auth: Json,
+    request: DescribedRequest,
+    error: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct DescribedRequest {
+    id: Option<String>,
+    operation: String,
+    path: Option<String>,
+    remote_address: Option<String>,
+    remote_port: Option<u16>,
+}
+
+fn namespace(namespace: &Namespace) -> Members {
+    let mut shown = Members::with_capacity(16);
+    if namespace.path.is_empty() {
+        shown.add("id", "root");
+    } else {
+        shown.add("id", &namespace.id.to_string());
+        shown.add("path", &namespace.path);
+    }
     shown
+}
+
+/// Adds a value unless it is null, or a hash that a sealed node left out.
+fn add_value(members: &mut Members, name: &str, value: &Json) {
+    if !value.is_null() && value != "" {
+        members.add(name, value);
+    }
 }
 
 const fn operation(operation: Operation) -> &'static str {
@@ -377,37 +443,18 @@ fn headers(subject: &Subject<'_>, hasher: &Hasher) -> Map<String, Json> {
     shown
 }
 
-fn auth(caller: &Caller, hasher: &Hasher) -> Json {
-    json!({
-        "client_token": hasher.text(&caller.token),
-        "accessor": hasher.present(&caller.accessor),
-        "display_name": caller.display_name,
-        "policies": caller.policies,
-        "entity_id": caller.entity_id,
-    })
-}
-
 /// A response with this data.
-fn response(reply: &Reply, hasher: &Hasher, data: Json) -> Map<String, Json> {
-    let mut shown_reply = Map::new();
-    let mut add = |name: &str, value: Json| {
-        if !value.is_null() {
-            shown_reply.insert(name.to_owned(), value);
-        }
-    };
-    add(
-        "auth",
-        reply
-            .auth
-            .as_ref()
-            .map_or(Json::Null, |auth| new_token(auth, hasher)),
-    );
+fn response(reply: &Reply, hasher: &Hasher, data: &Json) -> Members {
+    let mut shown_reply = Members::with_capacity(PART_BYTES);
+    if let Some(auth) = &reply.auth {
+        shown_reply.add("auth", &new_token(auth, hasher));
+    }
     if let Some(lease) = reply
         .lease
         .as_ref()
         .filter(|lease| !lease.lease_id.is_empty())
     {
-        add("secret", json!({ "lease_id": lease.lease_id }));
+        shown_reply.add("secret", &json!({ "lease_id": lease.lease_id }));
     }
     if let Some(wrap) = &reply.wrap {
         let info = json!({
@@ -416,13 +463,15 @@ fn response(reply: &Reply, hasher: &Hasher, data: Json) -> Map<String, Json> {
             "ttl": wrap.ttl_s,
             "wrapped_accessor": hasher.present(&wrap.wrapped_accessor),
         });
-        add("wrap_info", info);
+        shown_reply.add("wrap_info", &info);
     }
-    add("data", data);
+    if !data.is_null() {
+        shown_reply.add("data", data);
+    }
     if !reply.warnings.is_empty() {
         // They can contain names of unknown parameters.
         let warnings = reply.warnings.iter().map(|text| hasher.text(text));
-        add("warnings", warnings.collect());
+        shown_reply.add("warnings", &warnings.collect::<Vec<_>>());
     }
     shown_reply
 }
@@ -456,7 +505,7 @@ mod tests {
             "request": { "operation": "read", "path": "kv/a", "remote_address": "10.0.0.1" },
             "error": "permission denied",
         });
-        let shown = ecs(record.clone());
+        let shown: Json = serde_json::from_str(&ecs(&record.to_string())).unwrap();
         assert_eq!(
             (&shown["@timestamp"], &shown["url"]["path"]),
             (&json!("t"), &json!("kv/a"))

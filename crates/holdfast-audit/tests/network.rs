@@ -46,7 +46,7 @@ async fn record(devices: &[Arc<Device>], number: u64) {
     let record = json!({ "time": "2026-01-02T03:04:05Z", "number": number }).to_string();
     let records = devices
         .iter()
-        .map(|device| (Arc::clone(device), record.clone()));
+        .map(|device| (Arc::clone(device), vec![record.clone()]));
     write(records.collect(), false).await.unwrap();
 }
 
@@ -148,7 +148,7 @@ async fn syslog_datagrams_that_are_too_long_are_shortened() {
     let options = [("address", "log"), ("socket_type", "unix")];
     let devices = device(dir.path(), "syslog", &options);
     let long = json!({ "time": "2026-01-02T03:04:05Z", "data": "x".repeat(1 << 20) });
-    let records = vec![(Arc::clone(&devices[0]), long.to_string())];
+    let records = vec![(Arc::clone(&devices[0]), vec![long.to_string()])];
     write(records, false).await.unwrap();
     let mut bytes = vec![0; 1 << 20];
     for seq in 1..=2 {

@@ -7,7 +7,7 @@ use holdfast_barrier::{CommitError, Freshness, Name};
 use holdfast_contract::{LastRead, Refusal, SecretRead};
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -23,12 +23,14 @@ const WRITTEN_AT_ONCE: usize = 100;
 
 /// The last reads since the last write, by the name of the record for the time.
 #[derive(Default)]
-pub(crate) struct ReadTimes(Mutex<BTreeMap<Name, SecretRead>>);
+pub(crate) struct ReadTimes(Mutex<HashMap<Name, SecretRead>>);
 
 impl ReadTimes {
     pub(crate) fn add(&self, read: SecretRead) {
         let mut reads = self.0.lock();
-        if reads.len() < SECRETS_MAX || reads.contains_key(&read.time) {
+        if let Some(known) = reads.get_mut(&read.time) {
+            *known = read;
+        } else if reads.len() < SECRETS_MAX {
             reads.insert(read.time.clone(), read);
         }
     }
@@ -54,7 +56,9 @@ impl ReadTimes {
     /// Fails when some could not be written. They are not repeated.
     pub(crate) async fn write_read_times(&self, base: &Base) -> Result<(), Refusal> {
         let reads = std::mem::take(&mut *self.0.lock());
-        let reads: Vec<SecretRead> = reads.into_values().collect();
+        let mut reads: Vec<SecretRead> = reads.into_values().collect();
+        // A simulation must form the same transactions in every run.
+        reads.sort_unstable_by(|one, other| one.time.cmp(&other.time));
         let mut result = Ok(());
         for batch in reads.chunks(WRITTEN_AT_ONCE) {
             result = result.and(write_batch(base, batch).await);

@@ -2,6 +2,7 @@
 //!
 //! - The record of a request is durable before its first lookup, commit or refusal; otherwise the
 //!   request fails and changes nothing. The record of the response is durable before it is sent.
+//!   If the response is all that is left to do, both records are written together.
 //! - Every transaction reads the settings, so no change commits on a node that does not know a new
 //!   device yet.
 //! - Operators can disable a device, seal the cluster, transfer leadership and read metrics even if
@@ -58,6 +59,26 @@ struct Copy {
     device: Arc<Device>,
     hasher: Hasher,
     record: Record,
+    /// The line of the request, if it waits for that of the response.
+    unwritten: Option<String>,
+}
+
+/// When the record of a request must be durable.
+#[derive(Clone, Copy)]
+pub(super) enum Recorded<'a> {
+    /// Before the request goes on. Holds the error, if it is refused.
+    First(Option<&'a Refusal>),
+    /// Before the response is sent, because the request has no other effect.
+    WithResponse,
+}
+
+impl<'a> Recorded<'a> {
+    const fn refusal(self) -> Option<&'a Refusal> {
+        match self {
+            Self::First(refusal) => refusal,
+            Self::WithResponse => None,
+        }
+    }
 }
 
 impl Trail {
@@ -80,14 +101,14 @@ impl Core {
         trail: &mut Trail,
         txn: &mut Txn,
         seen: &Seen<'_>,
-        refusal: Option<&Refusal>,
+        when: Recorded<'_>,
     ) -> Result<(), Refusal> {
         trail.writes |= txn.has_writes();
         if trail.generation != seen.audit.generation {
-            self.record_request(trail, txn, seen, refusal).await?;
+            Box::pin(self.record_request(trail, txn, seen, when)).await?;
         }
-        if seen.request.path.as_str().starts_with("sys/audit/") && refusal.is_none() {
-            self.check_new_devices(trail, txn, seen).await?;
+        if seen.request.path.as_str().starts_with("sys/audit/") && when.refusal().is_none() {
+            Box::pin(self.check_new_devices(trail, txn, seen)).await?;
         }
         Ok(())
     }
@@ -97,7 +118,7 @@ impl Core {
         trail: &mut Trail,
         txn: &mut Txn,
         seen: &Seen<'_>,
-        refusal: Option<&Refusal>,
+        when: Recorded<'_>,
     ) -> Result<(), Refusal> {
         trail.generation = seen.audit.generation;
         trail.namespace = Arc::clone(&seen.namespace);
@@ -121,13 +142,20 @@ impl Core {
                         device: Arc::clone(device),
                         hasher,
                         record,
+                        unwritten: None,
                     }
                 });
                 trail.copies = copies.collect();
                 let now_ms = self.barrier().environment().wall_ms();
+                if matches!(when, Recorded::WithResponse) {
+                    for copy in &mut trail.copies {
+                        copy.unwritten = Some(copy.record.request_line(None, now_ms));
+                    }
+                    return Ok(());
+                }
                 let line = |copy: &Copy| {
-                    let line = copy.record.request_line(refusal, now_ms);
-                    (Arc::clone(&copy.device), line)
+                    let line = copy.record.request_line(when.refusal(), now_ms);
+                    (Arc::clone(&copy.device), vec![line])
                 };
                 write(trail.copies.iter().map(line).collect(), false).await
             }
@@ -222,12 +250,13 @@ impl Core {
                 device: Arc::clone(device),
                 record: Record::new(&subject, &hasher, device.entry()),
                 hasher,
+                unwritten: None,
             });
         }
         let now_ms = self.barrier().environment().wall_ms();
         let line = |copy: &Copy| {
             let line = copy.record.request_line(None, now_ms);
-            (Arc::clone(&copy.device), line)
+            (Arc::clone(&copy.device), vec![line])
         };
         if write(trail.copies.iter().map(line).collect(), false)
             .await
@@ -244,16 +273,20 @@ impl Core {
     /// instead.
     pub(super) async fn audit_response(
         &self,
-        trail: Trail,
+        mut trail: Trail,
         result: Result<Reply, Refusal>,
     ) -> Result<Reply, Refusal> {
+        if trail.copies.is_empty() {
+            return result;
+        }
         let now_ms = self.barrier().environment().wall_ms();
-        let line = |copy: &Copy| {
+        let lines = |copy: &mut Copy| {
             let line = copy.record.response_line(&result, &copy.hasher, now_ms);
-            (Arc::clone(&copy.device), line)
+            let lines = copy.unwritten.take().into_iter().chain([line]);
+            (Arc::clone(&copy.device), lines.collect())
         };
-        let lines = trail.copies.iter().map(line).collect();
-        let Err(why) = write(lines, false).await else {
+        let lines = trail.copies.iter_mut().map(lines).collect();
+        let Err(why) = Box::pin(write(lines, false)).await else {
             return result;
         };
         if trail.exempt {
@@ -264,7 +297,7 @@ impl Core {
             return result;
         }
         match result {
-            Ok(reply) => self.revoke_issued(&trail, &reply).await,
+            Ok(reply) => Box::pin(self.revoke_issued(&trail, &reply)).await,
             // It already says that the change may stand.
             Err(Refusal::Commit(unknown @ CommitError::Unknown(_))) => return Err(unknown.into()),
             Err(_) => return Err(Refusal::Unavailable(why.to_string())),

@@ -28,6 +28,17 @@ pub(super) struct Evaluated {
     pub(super) mount_type: &'static str,
 }
 
+impl Evaluated {
+    /// Whether nothing but the response follows the commit. A token or a lease would be revoked if
+    /// the response were withheld.
+    pub(super) fn only_responds(&self) -> bool {
+        let reply = &self.reply;
+        let has_lease = (reply.lease.as_ref()).is_some_and(|lease| !lease.lease_id.is_empty());
+        let has_credential = has_lease || reply.auth.is_some() || reply.wrap.is_some();
+        matches!(self.next, Next::Nothing) && !reply.again && !has_credential
+    }
+}
+
 /// The step after the commit.
 pub(super) enum Next {
     Nothing,

@@ -1,7 +1,7 @@
 //! Processes a request.
 //!
 //! ```text
-//! run    before_routing → step → after_commit → audit the response
+//! run    before_routing → step → after_commit → audit the response → after_audit
 //!                          ↑ │
 //!                          └─┘ Retry: needs fresher state, needs a lookup, or conflicted
 //!
@@ -20,6 +20,9 @@
 //!   while the node connects, so the request is evaluated once more just before each change there.
 //! - The use of a token with limited uses is committed before the response is sent, even if the
 //!   request fails.
+//!
+//! The future of a request is as large as its largest branch, and is moved and wiped for every
+//! request. So rare branches are boxed.
 
 mod actions;
 mod audit;
@@ -32,7 +35,7 @@ use crate::base::request::Request;
 use crate::base::transactions::Attempts;
 use crate::core::Core;
 use actions::NodeRoute;
-use audit::Trail;
+use audit::{Recorded, Trail};
 use evaluate::{Evaluated, Evaluation, Next, Seen, Stop, first_freshness};
 use holdfast_audit::Settings;
 use holdfast_barrier::{CommitError, Freshness, Txn};
@@ -40,7 +43,7 @@ use holdfast_contract::{Effect, Incoming, Kind, MountEntry, Refusal, Reply, Work
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
 use holdfast_types::{NamespaceId, hyphenated};
 use std::sync::Arc;
-use steps::{RateState, Then, Totals};
+use steps::{Disclosed, RateState, Then, Totals};
 use tokio::time::Instant;
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
@@ -67,6 +70,7 @@ pub struct Answer {
 struct State {
     attempts: Attempts,
     trail: Trail,
+    disclosed: Disclosed,
     /// Whether the local state suffices if there is no leader. See [`NodeRoute::shows_the_node`].
     works_without_leader: bool,
     /// The kind of the request's mount.
@@ -134,6 +138,7 @@ impl Core {
         let mut state = State {
             attempts: first_attempt(&request),
             trail: Trail::new(&request_id),
+            disclosed: Disclosed::default(),
             works_without_leader: false,
             kind: None,
             is_login: false,
@@ -146,6 +151,9 @@ impl Core {
         let listed = self.in_flight.add(&request_id, &request, now_ms);
         let result = self.run(&request, &mut state).await;
         let result = self.audit_response(state.trail, result).await;
+        if result.is_ok() {
+            steps::after_audit(self, state.disclosed);
+        }
         drop(listed);
         self.base.metrics.observe(&Counted {
             operation: request.operation,
@@ -177,7 +185,7 @@ impl Core {
         steps::before_routing(self, request, &mut state.rate)?;
         let node_route = NodeRoute::of(request);
         if let Some(route) = &node_route
-            && let Some(reply) = self.act_without_token(request, route, state).await?
+            && let Some(reply) = Box::pin(self.act_without_token(request, route, state)).await?
         {
             return Ok(reply);
         }
@@ -193,14 +201,20 @@ impl Core {
             let evaluated = loop {
                 match self.step(request, state).await? {
                     Outcome::Committed(evaluated) => break evaluated,
-                    Outcome::Retry(why) => self.prepare(why, request, &mut state.attempts).await?,
+                    Outcome::Retry(why) => {
+                        Box::pin(self.prepare(why, request, &mut state.attempts)).await?
+                    }
                 }
             };
             state.mount_type = evaluated.mount_type;
-            match steps::after_commit(self, request, evaluated, &mut totals).await? {
+            match steps::after_commit(self, request, evaluated, &mut totals, &mut state.disclosed)
+                .await?
+            {
                 Then::Respond(reply) => return Ok(reply),
                 Then::NextPart(made) => progress = made,
-                Then::CarryOut(approved) => return self.carry_out(&approved, state).await,
+                Then::CarryOut(approved) => {
+                    return Box::pin(self.carry_out(&approved, state)).await;
+                }
             }
         }
     }
@@ -234,7 +248,7 @@ impl Core {
                     drop(lookups.take_waiting());
                     return retry(Retry::Stale(Freshness::Linearizable));
                 }
-                self.audit_request(&mut state.trail, &mut txn, &seen, None)
+                self.audit_request(&mut state.trail, &mut txn, &seen, Recorded::First(None))
                     .await?;
                 return retry(Retry::Lookup(seen.namespace.id, seen.mount));
             }
@@ -244,7 +258,11 @@ impl Core {
         if has_leader && needs_linearizable(&result, &txn, seen.effect, request.freshness) {
             return retry(Retry::Stale(Freshness::Linearizable));
         }
-        self.audit_request(&mut state.trail, &mut txn, &seen, result.as_ref().err())
+        let recorded = match &result {
+            Ok(done) if done.only_responds() && !txn.has_writes() => Recorded::WithResponse,
+            result => Recorded::First(result.as_ref().err()),
+        };
+        self.audit_request(&mut state.trail, &mut txn, &seen, recorded)
             .await?;
         if let Err(refusal) = &mut result {
             steps::after_refusal(&mut txn, &seen, refusal)?;

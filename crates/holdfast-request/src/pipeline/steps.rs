@@ -15,7 +15,8 @@ use crate::features::{
 use holdfast_access::{Acl, ControlGroup, tokens};
 use holdfast_barrier::Txn;
 use holdfast_contract::{
-    Call, Context, FollowUp, Guard, Matched, Operation, Progress, Refusal, Reply, Route, mounts,
+    Call, Context, FollowUp, Guard, Matched, Operation, Progress, Refusal, Reply, Route,
+    SecretRead, mounts,
 };
 use holdfast_identity::Codes;
 use holdfast_types::{CanonPath, NamespaceId};
@@ -244,17 +245,18 @@ pub(super) enum Then {
 }
 
 /// Does what cannot be part of a transaction: node actions, creating and revoking secrets in other
-/// systems, subscribing to events, and recording reads.
+/// systems, and subscribing to events.
 pub(super) async fn after_commit(
     core: &Core,
     request: &Request,
     evaluated: Evaluated,
     totals: &mut Totals,
+    disclosed: &mut Disclosed,
 ) -> Result<Then, Refusal> {
     let (mut reply, namespace) = (evaluated.reply, evaluated.namespace);
     match evaluated.next {
         Next::RevokeLeases(revoked) if totals.failure.is_none() => {
-            totals.failure = leases::revoke_now(&core.base, namespace.id, revoked)
+            totals.failure = Box::pin(leases::revoke_now(&core.base, namespace.id, revoked))
                 .await
                 .err();
         }
@@ -265,19 +267,18 @@ pub(super) async fn after_commit(
             return acted.await.map(Then::Respond);
         }
         Next::CreateLease(id) => {
-            leases::create_lease(&core.base, &namespace, id, request, &mut reply).await?;
+            Box::pin(leases::create_lease(
+                &core.base, &namespace, id, request, &mut reply,
+            ))
+            .await?;
         }
         Next::CarryOut(approved) => return Ok(Then::CarryOut(approved)),
         Next::Subscribe(wanted) => {
             reply.notices = Some(events::subscribe(&core.feed, wanted, request, &namespace)?);
         }
     }
-    for read in std::mem::take(&mut reply.reads) {
-        core.read_times.add(read);
-    }
-    for access in evaluated.accesses {
-        core.accesses.add(access);
-    }
+    disclosed.reads.append(&mut reply.reads);
+    disclosed.accesses.extend(evaluated.accesses);
     if let Some((name, part)) = reply.sum {
         totals.sum += part;
         let data = reply.data.get_or_insert_default();
@@ -287,6 +288,23 @@ pub(super) async fn after_commit(
         return Ok(Then::NextPart(reply.progress));
     }
     totals.failure.take().map_or(Ok(Then::Respond(reply)), Err)
+}
+
+/// The secrets that a response gives to the caller.
+#[derive(Default)]
+pub(super) struct Disclosed {
+    reads: Vec<SecretRead>,
+    accesses: Vec<Access>,
+}
+
+/// Records the reads of a response that was audited and will be sent.
+pub(super) fn after_audit(core: &Core, disclosed: Disclosed) {
+    for read in disclosed.reads {
+        core.read_times.add(read);
+    }
+    for access in disclosed.accesses {
+        core.accesses.add(access);
+    }
 }
 
 /// Revokes the token and the lease of a response that is withheld, because it was not audited.

@@ -261,6 +261,35 @@ async fn nothing_commits_without_a_record() {
 }
 
 #[tokio::test]
+async fn read_writes_both_records_at_once_and_leaves_no_trace_without_them() {
+    let audited = Audited::open().await;
+    let (node, root) = (&audited.node, audited.root());
+    let mount = json!({ "type": "kv", "options": { "version": "2" } });
+    node.post(root, "sys/mounts/secret", mount).await;
+    let body = json!({ "data": { "k": 1 } });
+    node.post(root, "secret/data/a", body).await;
+    let is_known_as_read = async || {
+        node.0.write_read_times().await.unwrap();
+        let shown = node.data(root, "secret/metadata/a").await;
+        shown.contains_key("last_read_time")
+    };
+    set(&audited.file, Some(Fault::Full));
+    let refused = expect_refusal(node.read(root, "secret/data/a").await);
+    assert!(matches!(refused, Refusal::Unavailable(_)), "{refused}");
+    set(&audited.file, None);
+    assert!(!is_known_as_read().await);
+
+    let before = audited.records().len();
+    set(&audited.file, Some(Fault::FullAfterOne));
+    node.data(root, "secret/data/a").await;
+    set(&audited.file, None);
+    let records = audited.records().into_iter().skip(before);
+    let kinds: Vec<Json> = records.map(|record| record["type"].clone()).collect();
+    assert_eq!(kinds, ["request", "response"]);
+    assert!(is_known_as_read().await);
+}
+
+#[tokio::test]
 async fn optional_device_refuses_nothing() {
     let audited = Audited::open().await;
     let (node, root) = (&audited.node, audited.root());

@@ -392,3 +392,13 @@ pub(crate) async fn metrics(cluster: &TestCluster) -> String {
     let data = cluster.data("sys/metrics").await;
     data["text"].as_str().unwrap().to_owned()
 }
+
+/// Every request allocates, moves and wipes its future. Box a new branch that is large and rare.
+#[test]
+fn future_of_a_request_is_small() {
+    fn size<'a, F>(_: fn(&'a holdfast_request::Core, holdfast_contract::Incoming) -> F) -> usize {
+        size_of::<F>()
+    }
+    let bytes = size(holdfast_request::Core::handle);
+    assert!(bytes <= 6 << 10, "{bytes} bytes");
+}
