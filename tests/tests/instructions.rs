@@ -1,7 +1,7 @@
 //! Counts the processor's instructions for a read and a write, because times differ between machines and runs. A program of its
 //! own, because other tests would slow it down too much.
 
-use holdfast_tests::{Cluster, Http, are_installed, until};
+use holdfast_tests::{Cluster, Http, Response, are_installed, until};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -59,13 +59,20 @@ async fn requests_need_no_more_instructions_than_recorded() {
     root.post("sys/mounts/secret", mount).await.expect(204);
     let process = cluster.nodes[0].pid();
     let mut counts = BTreeMap::new();
+    control(process, &["-i", "on"]);
     for (kind, method) in [("write", "POST"), ("read", "GET")] {
+        // Valgrind translates code when it first runs, which on a busy machine takes longer than a request may.
+        until("the first request", slow, || async {
+            let response = request(&root, method, "first").await;
+            (response.status == 200).then_some(()).ok_or(response.text)
+        })
+        .await;
         send(&root, method).await;
-        control(process, &["-i", "on"]);
+        control(process, &["-z"]);
         send(&root, method).await;
-        control(process, &["-i", "off"]);
         control(process, &["-d", kind]);
     }
+    control(process, &["-i", "off"]);
     cluster.node(1).stop();
     for (number, kind) in ["write", "read"].iter().enumerate() {
         let file = output.with_file_name(format!("calls.{}", number + 1));
@@ -90,11 +97,16 @@ async fn requests_need_no_more_instructions_than_recorded() {
 /// Sends requests one after the other, so that equal versions do equal work.
 async fn send(root: &Http, method: &str) {
     for number in 0..REQUESTS {
-        let body = json!({ "data": { "v": "x".repeat(256) } });
-        let body = (method == "POST").then_some(body);
-        let path = format!("secret/data/app/{}", number % 10);
-        root.send(method, &path, body).await.expect(200);
+        let name = (number % 10).to_string();
+        request(root, method, &name).await.expect(200);
     }
+}
+
+async fn request(root: &Http, method: &str, name: &str) -> Response {
+    let body = json!({ "data": { "v": "x".repeat(256) } });
+    let body = (method == "POST").then_some(body);
+    root.send(method, &format!("secret/data/app/{name}"), body)
+        .await
 }
 
 fn control(process: u32, arguments: &[&str]) {
@@ -133,6 +145,11 @@ fn parts(kind: &str, file: &Path) -> BTreeMap<String, u64> {
         counts
             .entry(format!("{kind} {part}"))
             .or_insert(count / REQUESTS as u64);
+    }
+    // A request runs within the function that serves it.
+    let request = counts.get(&format!("{kind} request")).copied();
+    if let (Some(http), Some(request)) = (counts.get_mut(&format!("{kind} http")), request) {
+        *http = http.checked_sub(request).expect("a part of it");
     }
     counts
 }

@@ -5,6 +5,7 @@ use crate::connection::Running;
 use crate::events::Afterwards;
 use crate::limits::Limits;
 use crate::slots::{Slot, SlotPool, Source};
+use crate::to_its_end::ToItsEnd;
 use futures::future::BoxFuture;
 use holdfast_barrier::{CommitError, Freshness};
 use holdfast_contract::{Incoming, Operation, Refusal};
@@ -207,15 +208,14 @@ impl Dispatch {
         // Dropped when the answer was passed on or cannot be any more.
         let waits = Arc::new(());
         incoming.client.waits = Some(Arc::downgrade(&waits));
-        // A task of its own: a client that leaves cannot stop a change halfway, and a panic ends only this request.
-        let task = tokio::spawn(async move {
+        let request = ToItsEnd::new(async move {
             let answer = pipeline.handle(incoming).await;
             drop(occupied);
             answer
         });
-        match timeout(time, task).await {
-            Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(_)) => Err(Refusal::Internal("the request's task ended early")),
+        match timeout(time, request).await {
+            Ok(Some(answer)) => Ok(answer),
+            Ok(None) => Err(Refusal::Internal("the request's task ended early")),
             Err(_) => Err(CommitError::Unknown("the request took too long".to_owned()).into()),
         }
     }

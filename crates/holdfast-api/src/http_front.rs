@@ -13,6 +13,7 @@ use http::header::{CONNECTION, CONTENT_LENGTH};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, Version};
 use serde_json::Map;
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -83,12 +84,18 @@ impl HttpFront {
         incoming.client.is_head = parts.method == Method::HEAD;
         incoming.client.wrap_ttl = headers::wrap_ttl(&parts.headers)?;
         let Action::Do(operation) = action else {
-            let answer = help::answer(&self.dispatch, incoming, &origin).await;
+            let answer = Box::pin(help::answer(&self.dispatch, incoming, &origin)).await;
             return Ok(render::response(answer).map(Body::from));
         };
         incoming.operation = operation;
         if let Some(login) = InlineLogin::of(&parts.headers)? {
-            let done = inline_auth::log_in(&self.dispatch, login, &mut incoming, &origin).await;
+            let done = Box::pin(inline_auth::log_in(
+                &self.dispatch,
+                login,
+                &mut incoming,
+                &origin,
+            ))
+            .await;
             if let Err(refusal) = done {
                 let mut response = render::refusal(refusal).map(Body::from);
                 let failed = HeaderValue::from_static("true");
@@ -165,10 +172,19 @@ impl From<Refusal> for Unserved {
 
 /// A random UUID for a request. It is only for logs, so it may be zero when the system gives no random bytes.
 pub(crate) fn request_id() -> String {
-    let mut bytes = [0; 16];
-    if getrandom::fill(&mut bytes).is_err() {
-        bytes = [0; 16];
+    thread_local! {
+        /// Random bytes for the next ids, so that most cost no system call.
+        static UNUSED: RefCell<Vec<[u8; 16]>> = const { RefCell::new(Vec::new()) };
     }
+    let bytes = UNUSED.with_borrow_mut(|unused| {
+        if unused.is_empty() {
+            unused.resize(32, [0; 16]);
+            if getrandom::fill(unused.as_flattened_mut()).is_err() {
+                unused.clear();
+            }
+        }
+        unused.pop().unwrap_or_default()
+    });
     holdfast_types::uuid_v4(bytes)
 }
 
@@ -178,8 +194,9 @@ mod tests {
 
     #[test]
     fn request_ids_are_random_uuids() {
-        let (one, two) = (request_id(), request_id());
-        assert_ne!(one, two);
+        let many: std::collections::BTreeSet<String> = (0..100).map(|_| request_id()).collect();
+        assert_eq!(many.len(), 100);
+        let one = request_id();
         let parts: Vec<usize> = one.split('-').map(str::len).collect();
         assert_eq!(parts, [8, 4, 4, 4, 12]);
         assert_eq!(one.as_bytes()[14], b'4');

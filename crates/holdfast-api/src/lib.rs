@@ -37,6 +37,7 @@ mod router;
 mod slots;
 mod status;
 mod tls;
+mod to_its_end;
 mod transfer;
 mod ui;
 mod unsent;

@@ -42,9 +42,9 @@ impl Router {
         let headers = request.headers();
         let kind = headers.get(CONTENT_TYPE).map(http::HeaderValue::as_bytes);
         if kind.is_some_and(|kind| kind.starts_with(b"application/grpc")) {
-            self.grpc.answer(request, origin).await
+            Box::pin(self.grpc.answer(request, origin)).await
         } else if ui::is_page(request.uri().path()) {
-            let mut response = ui::answer(&self.http, request, origin).await;
+            let mut response = Box::pin(ui::answer(&self.http, request, origin)).await;
             if let Some(custom) = self.pipeline.ui_headers() {
                 ui::append_headers(response.headers_mut(), &custom);
             }
