@@ -21,6 +21,7 @@
 #[cfg(not(target_os = "linux"))]
 compile_error!("Holdfast supports only Linux; see docs/install.md");
 
+mod free_lists;
 mod hardening;
 mod pages;
 mod secret_box;
