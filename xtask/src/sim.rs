@@ -24,7 +24,8 @@ const SEEDS_TWICE: &str = "40..50";
 const MUTANT_SEEDS: &str = "0..200";
 /// The seeded bugs. The product's source does not contain them.
 const MUTANTS: &str = "xtask/mutants.patch";
-const LIMIT: Duration = Duration::from_mins(15);
+/// Only against a hang: in CI, simulations get what the system tests leave of the processors.
+const LIMIT: Duration = Duration::from_mins(40);
 /// xtask is compiled with the same flags as the simulator, so it can check its own.
 const NOT_DETERMINISTIC: &str =
     "determinism requires `--cfg tokio_unstable`: add it to RUSTFLAGS, or unset RUSTFLAGS";

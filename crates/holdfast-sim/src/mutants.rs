@@ -22,6 +22,7 @@ pub(crate) fn activate(name: &str, options: Options) -> Result<(&'static Mutant,
     mutant.activate();
     let options = Options {
         lying_disks: name == "lying-disks",
+        early_seal: name == "seal-keeps-key",
         ..options
     };
     Ok((mutant, options))

@@ -15,7 +15,7 @@ use holdfast_check::{
 };
 use holdfast_machine::Role;
 use holdfast_store::memory::IgnoredSyncs;
-use holdfast_workload::{Finished, Plan, Rng, SetupError, Workload};
+use holdfast_workload::{Finished, Plan, Rng, SetupError, Workload, seal};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,6 +40,9 @@ pub struct Options {
     pub detail: Detail,
     /// Disks acknowledge syncs without syncing. This is a control: `durability` must detect the lost writes.
     pub lying_disks: bool,
+    /// The cluster is sealed before the faults begin. This is a control for `sealed`, which can judge only a seal
+    /// that comes seconds after the last unseal request; among random faults, few do.
+    pub early_seal: bool,
 }
 
 impl Default for Options {
@@ -48,6 +51,7 @@ impl Default for Options {
             fault_duration: Duration::from_secs(20),
             detail: Detail::Hash,
             lying_disks: false,
+            early_seal: false,
         }
     }
 }
@@ -201,7 +205,7 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
     let (mut healed_ns, mut load_until_ns, mut canaries) = (None, None, Vec::new());
     let mut recovery = match start(&cluster, &rng).await {
         Ok(workload) => {
-            healed_ns = Some(run_faults(&cluster, &mut faults, options.fault_duration).await);
+            healed_ns = Some(run_faults(&cluster, &mut faults, options).await);
             load_until_ns = Some(trace.now_ns());
             let finished = workload.stop().await;
             let recovery = recover(&cluster, &finished, &mut faults).await;
@@ -329,13 +333,24 @@ async fn start(cluster: &Cluster, rng: &Rng) -> Result<Workload, String> {
     started.await.map_err(|why: SetupError| why.to_string())
 }
 
+/// See [`Options::early_seal`].
+async fn seal_after_a_pause(cluster: &Cluster) {
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    seal(cluster, &cluster.recorder, 1).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    unseal_all(cluster).await;
+}
+
 /// Injects faults while the clients run, and heals them. Returns the time of healing.
-async fn run_faults(cluster: &Cluster, faults: &mut Faults, duration: Duration) -> u64 {
+async fn run_faults(cluster: &Cluster, faults: &mut Faults, options: Options) -> u64 {
+    if options.early_seal {
+        seal_after_a_pause(cluster).await;
+    }
     // A time without faults, to compare throughput with.
     tokio::time::sleep(Duration::from_secs(2)).await;
     tokio::spawn(operator::run(cluster.clone()));
     let leases = tokio::spawn(accounts::run(cluster.clone()));
-    let until = Instant::now() + duration;
+    let until = Instant::now() + options.fault_duration;
     while Instant::now() < until {
         faults.step().await;
         supervise(cluster, faults).await;

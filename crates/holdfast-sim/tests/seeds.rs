@@ -8,6 +8,7 @@ fn short(seed: u64, lying_disks: bool) -> Outcome {
         fault_duration: Duration::from_secs(6),
         detail: Detail::All,
         lying_disks,
+        early_seal: false,
     };
     run(seed, options)
 }
