@@ -18,7 +18,7 @@ use pb::propose_response::Result as Answered;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Longest wait of a batch until this node has applied it. After that, each proposal waits by itself.
+/// Timeout for the local apply of a whole batch. After it, each proposal waits for its own index.
 const APPLY_WAIT: Duration = Duration::from_millis(10);
 
 /// The result of one attempt.

@@ -6,7 +6,7 @@ use rocksdb::{
     DBCompressionType, DBRecoveryMode, DataBlockIndexType, LogLevel,
 };
 
-/// Number of flushed files at which RocksDB compacts the log by itself.
+/// Number of level 0 files that triggers an automatic compaction of the log.
 const LOG_FILES: i32 = 64;
 /// The same for the state, unless the disk is filling up.
 pub(super) const STATE_FILES: i32 = 4;
