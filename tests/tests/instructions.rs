@@ -1,5 +1,5 @@
-//! Counts the processor's instructions for a read and a write, because times differ between machines and runs. A program of its
-//! own, because other tests would slow it down too much.
+//! Counts instructions, allocations and syncs for a read and a write, because times differ between machines and runs. A
+//! program of its own, because other tests would slow it down too much.
 
 use holdfast_tests::{Cluster, Http, Response, are_installed, until};
 use serde_json::json;
@@ -27,6 +27,8 @@ const PARTS: [(&str, &str); 4] = [
     ("apply", "holdfast_store::state::store::StateStore::apply"),
     ("log", "holdfast_store::log::committer::Committer::write"),
 ];
+/// The functions whose calls are counted, for ten requests. Calls of the node's background work count too.
+const CALLS: [(&str, &str); 2] = [("allocations", "__rust_alloc"), ("syncs", "fdatasync")];
 
 #[tokio::test]
 async fn requests_need_no_more_instructions_than_recorded() {
@@ -38,6 +40,8 @@ async fn requests_need_no_more_instructions_than_recorded() {
     let arguments = [
         "--tool=callgrind",
         "--instr-atstart=no",
+        // Valgrind runs one thread at a time. By default, a busy one can keep the others waiting for seconds.
+        "--fair-sched=yes",
         &format!("--callgrind-out-file={}", output.display()),
     ];
     cluster.node(1).launcher = [VALGRIND]
@@ -77,6 +81,11 @@ async fn requests_need_no_more_instructions_than_recorded() {
     for (number, kind) in ["write", "read"].iter().enumerate() {
         let file = output.with_file_name(format!("calls.{}", number + 1));
         counts.extend(parts(kind, &file));
+        let profile = std::fs::read_to_string(&file).expect("a profile");
+        for (what, function) in CALLS {
+            let count = calls(&profile, function) * 10 / REQUESTS as u64;
+            counts.insert(format!("{kind} {what}"), count);
+        }
     }
     let found: String = counts
         .iter()
@@ -88,7 +97,7 @@ async fn requests_need_no_more_instructions_than_recorded() {
         let count = counts.get(part).copied().unwrap_or(u64::MAX);
         assert!(
             count <= expected + expected * PERCENT_MAX / 100,
-            "`{part}` needs {count} instructions instead of {expected}. If the change is worth it, replace the \
+            "`{part}` needs {count} instead of {expected}. If the change is worth it, replace the \
              numbers in benches/instructions.txt:\n{found}"
         );
     }
@@ -152,4 +161,22 @@ fn parts(kind: &str, file: &Path) -> BTreeMap<String, u64> {
         *http = http.checked_sub(request).expect("a part of it");
     }
     counts
+}
+
+/// How often the functions were called whose names end like this. A profile gives a name only with the first use of its
+/// number, and the number of calls after the function that is called.
+fn calls(profile: &str, function: &str) -> u64 {
+    let (mut numbers, mut called, mut sum) = (Vec::new(), "", 0);
+    for (key, value) in profile.lines().filter_map(|line| line.split_once('=')) {
+        let (first, rest) = value.split_once(' ').unwrap_or((value, ""));
+        match key {
+            "fn" | "cfn" => {
+                numbers.extend(rest.ends_with(function).then_some(first));
+                called = first;
+            }
+            "calls" if numbers.contains(&called) => sum += first.parse::<u64>().expect("a number"),
+            _ => {}
+        }
+    }
+    sum
 }

@@ -16,6 +16,7 @@ mod barrier;
 mod cache;
 mod ceremony;
 mod changes;
+mod derived;
 mod encrypted_text;
 mod ended;
 mod environment;

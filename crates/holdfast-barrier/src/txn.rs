@@ -1,6 +1,7 @@
 //! One request's transaction: what it read, what it writes.
 
 use crate::cache::Cached;
+use crate::derived::Reads;
 use crate::environment::Entropy;
 use crate::keys::{KeyPath, namespace_prefix};
 use crate::listing::PAGE;
@@ -96,7 +97,7 @@ pub enum CommitError {
     Txn(#[from] TxnError),
 }
 
-struct Pending {
+pub(crate) struct Pending {
     class: Class,
     namespace: NamespaceId,
     /// Index at which the replaced row was written, 0 = absent.
@@ -115,8 +116,10 @@ pub struct Txn {
     pub(crate) keys: Arc<OpenKeys>,
     /// The keys of namespaces that were used.
     pub(crate) namespaces: BTreeMap<NamespaceId, Arc<NamespaceKeys>>,
-    asserts: BTreeMap<Key, u64>,
-    writes: BTreeMap<Key, Pending>,
+    pub(crate) asserts: Reads,
+    /// What the values of [`Txn::derive`] were computed from.
+    pub(crate) derived: Vec<Arc<Reads>>,
+    pub(crate) writes: BTreeMap<Key, Pending>,
     /// Writes of system rows, which are not encrypted.
     pub(crate) system: Vec<Write>,
     linearizable: bool,
@@ -153,6 +156,7 @@ impl Txn {
             keys,
             namespaces: BTreeMap::new(),
             asserts: BTreeMap::new(),
+            derived: Vec::new(),
             writes: BTreeMap::new(),
             system: Vec::new(),
             linearizable,
@@ -182,11 +186,6 @@ impl Txn {
     pub fn outcome_of(&self, id: TxnId) -> Result<Option<Outcome>, TxnError> {
         let found = holdfast_machine::outcome_of(&*self.view, id)?;
         Ok(found.map(|(_, outcome)| outcome))
-    }
-
-    /// The rows that it read and does not write, with the indexes at which they were written.
-    pub(crate) fn into_asserts(self) -> impl Iterator<Item = (Key, u64)> {
-        self.asserts.into_iter()
     }
 
     /// How old the view was at most when this began, milliseconds; `None` when the node could not tell.
@@ -573,11 +572,7 @@ impl Txn {
         if self.writes.is_empty() && system.is_empty() {
             return Ok(None);
         }
-        let mut asserts: Vec<(Key, u64)> = self
-            .asserts
-            .iter()
-            .map(|(key, written_at)| (key.clone(), *written_at))
-            .collect();
+        let mut asserts = self.commit_asserts()?;
         // A manual seal must stop every write that was evaluated before it. A rotation writes the row itself.
         let epoch = SystemKey::SealEpoch.to_bytes();
         if !system.iter().any(|write| write.key() == epoch) {

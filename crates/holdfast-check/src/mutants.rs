@@ -15,7 +15,7 @@ pub struct Mutant {
 }
 
 /// All seeded bugs.
-pub static MUTANTS: [Mutant; 20] = [
+pub static MUTANTS: [Mutant; 22] = [
     // A leader acknowledges a write as soon as it is in its own log.
     mutant("ack-before-quorum", "durability"),
     // The log reports entries as durable before they are synced.
@@ -40,6 +40,10 @@ pub static MUTANTS: [Mutant; 20] = [
     mutant("unwrap-not-awaited", "single-use"),
     // A write is applied although the token, policy or mount that allowed it has changed.
     mutant("rights-unasserted", "revocation"),
+    // The cached policies of a caller are used although one of them has changed.
+    mutant("policies-cached", "policies"),
+    // A write asserts neither the policies that allowed it nor their revision.
+    mutant("policies-unasserted", "policies"),
     // The root key is stored in plaintext.
     mutant("key-in-clear", "canaries"),
     // The segments of a record's name are stored in plaintext.

@@ -107,6 +107,11 @@ pub(crate) async fn blocking<T: Send + 'static>(
     result.await.map_err(|_| Unfinished)
 }
 
+/// Drops a value on a thread that may block, without waiting for that.
+pub(crate) fn drop_blocking(value: impl Send + 'static) {
+    current().blocking(Box::new(move || drop(value)));
+}
+
 /// Fills the buffer with entropy of the current host.
 pub(crate) fn fill(buffer: &mut [u8]) {
     current().fill(buffer);

@@ -4,6 +4,7 @@
 //! vote is on disk. The committed index is written without a sync.
 
 use crate::codec;
+use crate::host;
 use crate::raft_types::{Entry, LogId, TypeConfig, Vote};
 use bytes::Bytes;
 use futures::Stream;
@@ -29,15 +30,20 @@ impl LogAdapter {
         Self { log }
     }
 
-    fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
+    async fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
         if from >= to {
             return Ok(Vec::new());
         }
-        let stored = self
-            .log
-            .read(from, to, max_bytes)
-            .map_err(io::Error::other)?;
+        // A follower that is far behind must not delay the heartbeats of the others.
+        let stored = if self.log.is_only_on_disk(from) {
+            let log = Arc::clone(&self.log);
+            let read = host::blocking(move || log.read(from, to, max_bytes));
+            read.await.map_err(io::Error::other)?
+        } else {
+            self.log.read(from, to, max_bytes)
+        };
         stored
+            .map_err(io::Error::other)?
             .into_iter()
             .map(|(index, bytes)| decode(index, bytes))
             .collect()
@@ -78,7 +84,7 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
     {
         let (from, to) = bounds(&range);
         let chunks = futures::stream::unfold((self.clone(), from), move |(log, from)| async move {
-            match log.read(from, to, APPEND_BYTES_MAX) {
+            match log.read(from, to, APPEND_BYTES_MAX).await {
                 Ok(entries) => {
                     let next = entries.last()?.index() + 1;
                     Some((Ok(entries), (log, next)))
@@ -100,11 +106,11 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (from, to) = bounds(&range);
-        self.read(from, to, usize::MAX)
+        self.read(from, to, usize::MAX).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start, end, APPEND_BYTES_MAX)
+        self.read(start, end, APPEND_BYTES_MAX).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -128,7 +134,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             .map_err(io::Error::other)?;
         let last = match bounds.last {
             Some(index) => {
-                let mut entries = self.read(index, index + 1, usize::MAX)?;
+                let mut entries = self.read(index, index + 1, usize::MAX).await?;
                 let entry = entries
                     .pop()
                     .ok_or_else(|| io::Error::other("the last entry is missing"))?;

@@ -230,13 +230,16 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let sending = snapshot_out::send(&self.link, self.target, &vote, &snapshot.snapshot);
-        tokio::select! {
+        let sent = tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = sending => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => Err(rpc_error(error).into()),
             },
-        }
+        };
+        // If there is a newer snapshot by now, this removes the files.
+        crate::host::drop_blocking(snapshot.snapshot);
+        sent
     }
 
     async fn transfer_leader(

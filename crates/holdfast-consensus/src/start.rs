@@ -416,7 +416,8 @@ async fn stop_on_storage_fault(inner: Arc<Inner>) {
     }
 }
 
-/// Elects the only voter at once: there is no other leader whose lease it would have to wait for.
+/// Elects the only voter at once: there is no other leader whose lease it would have to wait for. Returns when it has
+/// applied its log, whose last entries may have been acknowledged although the stored committed id is older.
 pub(crate) async fn elect_sole_voter(inner: &Inner) {
     let Ok(raft) = inner.raft() else {
         return;
@@ -440,6 +441,10 @@ pub(crate) async fn elect_sole_voter(inner: &Inner) {
             return;
         }
     }
+    let last = inner.log.bounds().last.unwrap_or(0);
+    let left = until.saturating_duration_since(Instant::now());
+    // Linearizable reads wait by themselves if this takes too long.
+    let _behind = inner.applied.reach(last, left).await;
 }
 
 async fn run_reads(inner: Arc<Inner>, rounds: Rounds) {

@@ -68,9 +68,8 @@ pub(crate) fn policy(input: &[u8]) {
         metadata: vec![("team".to_owned(), "*".to_owned())],
         ..Identity::default()
     };
-    let acl = |policy: Policy| {
-        Acl::of_caller(vec![(String::new(), Arc::new(policy))], Some(&identity), 0)
-    };
+    let acl =
+        |policy: Policy| Acl::of_caller(vec![("".into(), Arc::new(policy))], Some(&identity), 0);
     let outline = policy.outline();
     let (given, formatted) = (
         acl(policy),

@@ -76,6 +76,21 @@ impl Batch {
         }
     }
 
+    /// The same, decoded.
+    pub(crate) fn row(&self, table: &impl Table, key: &[u8]) -> Result<Option<Row>, StorageFault> {
+        let row = self.get(table, key)?;
+        row.as_deref().map(Row::decode).transpose()
+    }
+
+    /// Like [`Batch::get`], without a copy, for a row that is then put again.
+    pub(crate) fn take(
+        &mut self,
+        table: &impl Table,
+        key: &[u8],
+    ) -> Result<Option<Vec<u8>>, StorageFault> {
+        self.changes.remove(key).map_or_else(|| table.get(key), Ok)
+    }
+
     /// The index at which the row of `key` was last written, after this batch; 0 if there is none.
     pub(crate) fn written_at(&self, table: &impl Table, key: &[u8]) -> Result<u64, StorageFault> {
         match self.changes.get(key) {

@@ -248,7 +248,7 @@ pub enum Outcome {
     },
     /// A row has changed since it was read. Nothing was applied. Evaluate the transaction again.
     Conflict {
-        /// Key of the first such row.
+        /// Key of the first such row; from format 5 on, its first 32 bytes.
         key: Key,
     },
     /// The transaction is invalid or exceeds a limit. Nothing was applied.

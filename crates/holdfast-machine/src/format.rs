@@ -13,9 +13,11 @@ use std::fmt;
 const FIRST: u32 = 1;
 /// Rows that are written from then on are hashed faster; see `digest.rs`.
 pub(crate) const FASTER_DIGEST: u32 = 2;
-/// Formats from 3 on differ in the fields that records may contain; see `Stored::APPENDED` in
+/// From then on there is a ring of outcomes and a revision; see `dedupe` and `revision.rs`.
+pub(crate) const RING_AND_REVISION: u32 = 5;
+/// Formats from 3 on also differ in the fields that records may contain; see `Stored::APPENDED` in
 /// `holdfast-barrier`.
-const NEWEST: u32 = 4;
+const NEWEST: u32 = 5;
 
 /// The formats that a version of the software supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

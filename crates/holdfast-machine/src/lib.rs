@@ -16,6 +16,7 @@ mod format;
 mod machine;
 mod recovery;
 mod replica;
+mod revision;
 mod row;
 mod scalars;
 #[cfg(feature = "testing")]
@@ -24,7 +25,7 @@ mod validate;
 
 pub use batch::{Batch, Table};
 pub use command::{Command, Delete, Found, Key, Malformed, Outcome, Put, Transaction, Write};
-pub use dedupe::outcome_of;
+pub use dedupe::{OutcomeIndex, outcome_of};
 pub use digest::{Digest, recompute};
 pub use disk::{DiskRoom, DiskSpace, VoterDisk, full_disks};
 pub use format::{Formats, UnsupportedFormat, cluster_format};
@@ -35,6 +36,7 @@ pub use replica::{
     PeerHandler, Position, ProposeError, Replica, ReplicaStatus, Role, StorageFault, StoredBytes,
     Unavailable, View,
 };
+pub use revision::{REVISION, is_revised};
 pub use row::{Row, Space, SystemKey};
 pub use scalars::{CHECKPOINTS_KEPT, CheckpointMark};
 pub use validate::VALUE_BYTES_MAX;

@@ -10,10 +10,11 @@
 
 use crate::batch::{Batch, Table};
 use crate::command::{Command, Malformed, Outcome, Transaction, Write};
-use crate::dedupe::{self, Recent};
+use crate::dedupe::{OutcomeIndex, Outcomes, Remembered};
 use crate::digest::Digest;
-use crate::format::FASTER_DIGEST;
+use crate::format::{FASTER_DIGEST, RING_AND_REVISION};
 use crate::replica::StorageFault;
+use crate::revision::{REVISION, is_revised};
 use crate::row::{Row, SystemKey, earlier_seal, encode_row, split_row};
 use crate::scalars::{CheckpointMark, Scalars};
 use crate::validate;
@@ -23,21 +24,27 @@ use holdfast_types::limits::DEDUPE_ENTRIES;
 /// What the machine keeps in memory. The rows are in the table.
 pub struct Machine {
     scalars: Scalars,
-    recent: Recent,
+    outcomes: Outcomes,
+    /// Whether the row [`REVISION`] exists. It is created together with the ring of outcomes.
+    has_revision: bool,
 }
 
 impl Machine {
     /// Loads the scalars from a table. An empty table gives those of a new cluster.
     ///
     /// # Errors
-    /// If the disk fails or the scalars are corrupt.
+    /// If the disk fails, or the scalars or the outcomes are corrupt.
     pub fn load(table: &impl Table) -> Result<Self, StorageFault> {
         let scalars = match table.get(&Scalars::key())? {
             Some(row) => Scalars::decode(split_row(&row)?.1)?,
             None => Scalars::new(Digest::empty()),
         };
-        let recent = Recent::default();
-        Ok(Self { scalars, recent })
+        let has_revision = table.get(REVISION)?.is_some();
+        Ok(Self {
+            outcomes: Outcomes::load(table, has_revision, scalars.txn_count)?,
+            scalars,
+            has_revision,
+        })
     }
 
     /// Applies the entry at `index` and adds its changes to `batch`. Entries must be applied in order.
@@ -107,6 +114,12 @@ impl Machine {
         &self.scalars.checkpoints
     }
 
+    /// What views of this machine's rows need to find outcomes.
+    #[must_use]
+    pub const fn outcomes(&self) -> &OutcomeIndex {
+        &self.outcomes.index
+    }
+
     fn transact(
         &mut self,
         table: &impl Table,
@@ -114,36 +127,57 @@ impl Machine {
         index: u64,
         txn: &Transaction<impl AsRef<[u8]>>,
     ) -> Result<Outcome, StorageFault> {
-        let count = self.scalars.txn_count;
-        if self.recent.may_have(txn.txn_id, count)
-            && let Some(outcome) = dedupe::find_outcome(table, batch, txn.txn_id)?
-        {
+        let id = txn.txn_id;
+        if let Some(outcome) = self.outcomes.find(table, batch, id)? {
             return Ok(outcome);
         }
-        let evicted = match self.recent.oldest() {
-            None => dedupe::find_evicted(table, batch, count)?,
-            oldest => oldest,
-        };
-        let outcome = match check(table, batch, index, txn)? {
+        let outcome = match check(table, batch, index, txn, self.has_revision)? {
             Check::Refused(outcome) => outcome,
             Check::Passed(replaced) => {
                 for (write, old) in txn.writes.iter().zip(replaced) {
                     self.write(batch, index, write, old.as_deref());
                 }
-                if self.scalars.digest.fast_after() == 0
-                    && txn
-                        .raises_format()
-                        .is_some_and(|format| format >= FASTER_DIGEST)
-                {
-                    self.scalars.digest.set_fast_after(index);
+                if let Some(format) = txn.raises_format() {
+                    self.raise_format(table, batch, index, format)?;
                 }
                 Outcome::Applied { index }
             }
         };
-        dedupe::store_outcome(batch, index, count, txn.txn_id, &outcome, evicted);
-        self.recent.add(txn.txn_id);
+        let number = self.scalars.txn_count;
         self.scalars.txn_count += 1;
-        Ok(outcome)
+        let new = Remembered { id, index, outcome };
+        self.outcomes.store(table, batch, number, new)
+    }
+
+    fn raise_format(
+        &mut self,
+        table: &impl Table,
+        batch: &mut Batch,
+        index: u64,
+        format: u32,
+    ) -> Result<(), StorageFault> {
+        if format >= FASTER_DIGEST && self.scalars.digest.fast_after() == 0 {
+            self.scalars.digest.set_fast_after(index);
+        }
+        if format >= RING_AND_REVISION {
+            self.begin_revisions(table, batch, index)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn begin_revisions(
+        &mut self,
+        table: &impl Table,
+        batch: &mut Batch,
+        index: u64,
+    ) -> Result<(), StorageFault> {
+        if !self.has_revision {
+            self.outcomes
+                .migrate(table, batch, self.scalars.txn_count)?;
+            batch.put(REVISION.to_vec(), encode_row(index, &[]));
+            self.has_revision = true;
+        }
+        Ok(())
     }
 
     fn write(
@@ -155,6 +189,9 @@ impl Machine {
     ) {
         if let Some(old) = old {
             self.scalars.digest.subtract(write.key(), old);
+        }
+        if self.has_revision && is_revised(write.key()) {
+            batch.put(REVISION.to_vec(), encode_row(index, &[]));
         }
         match write {
             Write::Put(put) => {
@@ -180,8 +217,9 @@ fn check(
     batch: &Batch,
     index: u64,
     txn: &Transaction<impl AsRef<[u8]>>,
+    has_revision: bool,
 ) -> Result<Check, StorageFault> {
-    if let Err(malformed) = validate::check(txn) {
+    if let Err(malformed) = validate::check(txn, has_revision) {
         return Ok(Check::Refused(Outcome::Malformed(malformed)));
     }
     if !is_in_window(index, txn.txn_id) {
@@ -219,8 +257,8 @@ fn hides_seal(value: &[u8], old: Option<&[u8]>) -> Result<bool, StorageFault> {
 }
 
 /// Whether the transaction's outcome would still be remembered if it had been applied before `index`. It can only
-/// have been applied after the index of its view, and each entry evicts at most one outcome, so outcomes are kept for
-/// at least `DEDUPE_ENTRIES` entries.
+/// have been applied after the index of its view, and each entry has at most one transaction, so outcomes are kept
+/// for at least `DEDUPE_ENTRIES` entries.
 fn is_in_window(index: u64, txn_id: TxnId) -> bool {
     let age = index.checked_sub(txn_id.view_index());
     age.is_some_and(|age| (1..=DEDUPE_ENTRIES).contains(&age))

@@ -3,6 +3,7 @@
 //! `holdfast-consensus` implements it. The module `testing` has an in-memory implementation.
 
 use crate::command::{Command, Key, Outcome, Transaction};
+use crate::dedupe::OutcomeIndex;
 use crate::disk::DiskSpace;
 use crate::recovery::RecoveryPlan;
 use crate::row::Row;
@@ -55,6 +56,9 @@ pub trait View: Send + Sync {
     fn format(&self) -> Result<u32, StorageFault> {
         crate::format::cluster_format(self)
     }
+
+    /// That of the machine whose rows these are, for [`crate::outcome_of`]. `None` for a backup, which has no outcomes.
+    fn outcomes(&self) -> Option<&OutcomeIndex>;
 
     /// The rows whose keys begin with `prefix`, starting at `from` (inclusive), in key order, at most `limit`.
     ///

@@ -14,12 +14,14 @@ pub enum Space {
     Record = 1,
     /// Unencrypted system rows: `2 ‖ name`, see [`SystemKey`].
     System = 2,
-    /// Deduplication: transaction id to outcome.
+    /// Deduplication up to format 4: transaction id to outcome.
     Dedupe = 3,
-    /// Deduplication: ring slot to transaction id.
+    /// Deduplication up to format 4: slot to transaction id.
     DedupeRing = 4,
-    /// The machine's scalars: clock, transaction count, digest, checkpoints.
+    /// The machine's scalars: clock, transaction count, digest, checkpoints. Also [`crate::REVISION`].
     Machine = 5,
+    /// Deduplication from format 5 on: slot to outcomes.
+    Outcomes = 6,
 }
 
 /// Keys of the system rows.

@@ -1,6 +1,7 @@
 //! Checks of a transaction that do not depend on the state.
 
 use crate::command::{Malformed, Transaction, Write};
+use crate::revision::REVISION;
 use crate::row::{Space, SystemKey, earlier_seal};
 use holdfast_types::limits::{
     KEY_BYTES_MAX, RECORD_PLAINTEXT_BYTES_MAX, TXN_ASSERTS_MAX, TXN_BYTES_MAX, TXN_WRITES_MAX,
@@ -17,15 +18,19 @@ const _: () = assert!(
     "the largest row fits a transaction"
 );
 
-/// Checks keys, counts, sizes and record headers.
+/// Checks keys, counts, sizes and record headers. `has_revision` says whether [`REVISION`] may be asserted.
 ///
 /// # Errors
 /// The first rule that is violated.
-pub(crate) fn check(txn: &Transaction<impl AsRef<[u8]>>) -> Result<(), Malformed> {
+pub(crate) fn check(
+    txn: &Transaction<impl AsRef<[u8]>>,
+    has_revision: bool,
+) -> Result<(), Malformed> {
     if txn.asserts.len() > TXN_ASSERTS_MAX || txn.writes.len() > TXN_WRITES_MAX {
         return Err(Malformed::Rows);
     }
     let asserted = txn.asserts.iter().map(|(key, _)| key.as_ref());
+    let asserted = asserted.filter(|key| !has_revision || *key != REVISION);
     let written = txn.writes.iter().map(Write::key);
     let mut keys: Vec<&[u8]> = asserted.chain(written).collect();
     // The first fault in the order of the keys is the stored outcome, so duplicates count only

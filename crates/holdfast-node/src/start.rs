@@ -106,9 +106,9 @@ struct Started {
 const TRANSFER_WAIT: Duration = Duration::from_secs(2);
 /// Longest time to wait for the port of a former process that is still stopping.
 const FORMER_PROCESS_WAIT: Duration = Duration::from_secs(20);
-/// Worker threads for consensus and the peer transport. They only pass messages: waiting for the disk has threads of
-/// its own.
-const RAFT_THREADS: usize = 2;
+/// Consensus and the peer transport get a second thread from this many processors on. They only pass messages, and on
+/// a small machine two threads mostly wake each other.
+const PROCESSORS_FOR_TWO_RAFT_THREADS: usize = 8;
 /// Longest time for work on these threads to finish after consensus has stopped.
 const RAFT_THREADS_WAIT: Duration = Duration::from_secs(10);
 
@@ -117,8 +117,9 @@ struct RaftThreads(Option<Runtime>);
 
 impl RaftThreads {
     fn start() -> Result<Self, StartError> {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let runtime = Builder::new_multi_thread()
-            .worker_threads(RAFT_THREADS)
+            .worker_threads((1 + processors / PROCESSORS_FOR_TWO_RAFT_THREADS).min(2))
             .thread_name("raft")
             .enable_all()
             .build();

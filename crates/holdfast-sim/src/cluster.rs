@@ -35,6 +35,8 @@ pub(crate) struct Cluster {
     pub(crate) members: Arc<Members>,
     /// Records client operations.
     pub(crate) recorder: Recorder,
+    /// The deletions of policies so far.
+    pub(crate) policies: Arc<Mutex<Vec<crate::policies::Deletion>>>,
     /// What went wrong, with the checker that reports it.
     findings: Arc<Mutex<Vec<(&'static str, String)>>>,
     /// Indexes of the faults that had an observable effect.
@@ -80,6 +82,7 @@ impl Cluster {
             members: Arc::new(Members::of(1..=size)),
             nodes: Arc::new(Mutex::new(nodes.collect())),
             recorder,
+            policies: Arc::default(),
             findings: Arc::default(),
             effective_faults: Arc::default(),
             keys: Arc::default(),

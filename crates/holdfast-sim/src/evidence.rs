@@ -110,7 +110,14 @@ pub(crate) fn check(
     answers.extend(unexpected.map(|one| format!("node {} answered {}", one.node, one.describe())));
     let reported = |checker| cluster.reported(checker);
     let (asked, size) = (history.operations.len(), current.len());
+    let (deletions, ignored) = crate::policies::check(cluster);
     for (checker, checked, summary, violations) in [
+        (
+            "policies",
+            deletions,
+            "no deleted policy was applied",
+            ignored,
+        ),
         ("answers", asked, "every response was documented", answers),
         (
             "processes",

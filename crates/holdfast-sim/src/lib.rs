@@ -30,6 +30,7 @@ mod network;
 mod node;
 mod operator;
 mod panics;
+mod policies;
 mod quorum;
 mod request;
 mod run;

@@ -8,6 +8,7 @@ use crate::invariants::{InvariantChecker, InvariantViolation};
 use crate::members;
 use crate::operator;
 use crate::panics;
+use crate::policies;
 use crate::trace::{Detail, Trace};
 use holdfast_check::{
     Action, History, Outcome as OperationOutcome, Restore, Ruling, SingleUse, Verdict, eras,
@@ -298,6 +299,7 @@ fn exercised(cluster: &Cluster, history: &History) -> BTreeMap<&'static str, u64
         *counts.entry(name).or_default() += 1;
     }
     counts.insert("abandoned-account", accounts::abandoned());
+    counts.insert("policy-deletion", policies::check(cluster).0 as u64);
     counts.extend(cluster.operator.counts());
     counts
 }
@@ -350,6 +352,7 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, options: Options) ->
     tokio::time::sleep(Duration::from_secs(2)).await;
     tokio::spawn(operator::run(cluster.clone()));
     let leases = tokio::spawn(accounts::run(cluster.clone()));
+    let policies = tokio::spawn(policies::run(cluster.clone()));
     let until = Instant::now() + options.fault_duration;
     while Instant::now() < until {
         faults.step().await;
@@ -372,6 +375,7 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, options: Options) ->
         unseal_all(cluster).await;
     }
     leases.abort();
+    policies.abort();
     healed_ns
 }
 

@@ -10,12 +10,15 @@
 //! - A directory `a/b/` is also checked as `a/b`, and the more specific result applies. Only a strictly more specific
 //!   grant overrides a denial; a trailing slash does not make a pattern more specific.
 
-use crate::policy::{Capability, CapabilitySet, Inputs, Policy, PolicyName, Rule, StoredPolicy};
+mod load;
+
+pub use load::{acl_of, acl_of_caller, acl_with};
+
+use crate::policy::{Capability, CapabilitySet, Inputs, Policy, Rule};
 use crate::policy::{Constraints, ControlGroup, Missing, Rank, Substitution, fold};
-use holdfast_barrier::Txn;
 use holdfast_contract::pattern::matches;
-use holdfast_contract::{Caller, Fields, Identity, Refusal, Route};
-use holdfast_types::{CanonPath, NamespaceId};
+use holdfast_contract::{Fields, Identity, Route};
+use holdfast_types::CanonPath;
 use serde_json::{Map, Value as Json, json};
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -27,7 +30,7 @@ use std::sync::Arc;
 pub struct Acl {
     root: bool,
     /// Policies with their names. A policy with variable rules occurs twice.
-    policies: Vec<(String, Arc<Policy>)>,
+    policies: Vec<(Arc<str>, Arc<Policy>)>,
     /// Whether any rule denies; only then are paths also compared in lower case.
     denials: bool,
     /// The path of the request's namespace within the namespace of the policies, with a trailing slash; empty if they
@@ -157,7 +160,7 @@ impl<'a> DecidingRules<'a> {
 impl Acl {
     /// The combined rights of some policies, given with their names.
     #[must_use]
-    pub fn new(policies: Vec<(String, Arc<Policy>)>) -> Self {
+    pub fn new(policies: Vec<(Arc<str>, Arc<Policy>)>) -> Self {
         let denials = policies.iter().any(|(_, policy)| policy.has_denials());
         Self {
             root: false,
@@ -170,14 +173,14 @@ impl Acl {
     /// The rights that policies give to one caller at one moment, in milliseconds since the Unix epoch.
     #[must_use]
     pub fn of_caller(
-        mut policies: Vec<(String, Arc<Policy>)>,
+        mut policies: Vec<(Arc<str>, Arc<Policy>)>,
         identity: Option<&Identity>,
         now_ms: u64,
     ) -> Self {
         let values = Substitution::for_policies(identity);
-        let resolved = |(name, policy): &(String, Arc<Policy>)| {
+        let resolved = |(name, policy): &(Arc<str>, Arc<Policy>)| {
             let resolved = policy.resolve(&values, now_ms)?;
-            Some((name.clone(), Arc::new(resolved)))
+            Some((Arc::clone(name), Arc::new(resolved)))
         };
         let more: Vec<_> = policies.iter().filter_map(resolved).collect();
         policies.extend(more);
@@ -500,7 +503,7 @@ impl Acl {
     fn rules(&self) -> impl Iterator<Item = (&str, &Rule)> {
         self.policies
             .iter()
-            .flat_map(|(name, policy)| policy.rules().iter().map(|rule| (name.as_str(), rule)))
+            .flat_map(|(name, policy)| policy.rules().iter().map(|rule| (&**name, rule)))
     }
 
     /// A path as the policies see it.
@@ -557,63 +560,6 @@ impl Acl {
         }
         best
     }
-}
-
-/// The rights of a caller in a namespace, which is the caller's own one or below it.
-///
-/// # Errors
-/// [`Refusal::Denied`] in other namespaces; otherwise as [`acl_of`].
-pub fn acl_of_caller(txn: &mut Txn, caller: &Caller, namespace_path: &str) -> Result<Acl, Refusal> {
-    let prefix = namespace_path.strip_prefix(caller.home.path.as_str());
-    let prefix = prefix.ok_or(Refusal::Denied)?;
-    let identity = caller.identity.as_deref();
-    let acl = acl_of(txn, caller.home.id, &caller.policies, identity)?;
-    Ok(acl.below(prefix))
-}
-
-/// The rights that the policies with these names give to a caller. Names of missing policies grant nothing.
-///
-/// # Errors
-/// When the state cannot be read, or a stored policy cannot be parsed: it might contain a denial.
-pub fn acl_of(
-    txn: &mut Txn,
-    namespace: NamespaceId,
-    names: &[String],
-    identity: Option<&Identity>,
-) -> Result<Acl, Refusal> {
-    acl_with(txn, namespace, names, identity, None)
-}
-
-/// Like [`acl_of`], as if the caller also had the given policy. It replaces a stored one with the same name.
-///
-/// # Errors
-/// As [`acl_of`].
-pub fn acl_with(
-    txn: &mut Txn,
-    namespace: NamespaceId,
-    names: &[String],
-    identity: Option<&Identity>,
-    given: Option<(PolicyName, Arc<Policy>)>,
-) -> Result<Acl, Refusal> {
-    if names.iter().any(|name| name == "root") {
-        return Ok(Acl::root());
-    }
-    let mut policies = Vec::with_capacity(names.len());
-    for name in names {
-        let Ok(name) = PolicyName::parse(name) else {
-            continue;
-        };
-        if given.as_ref().is_some_and(|(given, _)| *given == name) {
-            continue;
-        }
-        if let Some(stored) = crate::policy::load(txn, namespace, &name)? {
-            let policy = StoredPolicy::policy(&stored)
-                .ok_or(Refusal::Internal("stored policy cannot be parsed"))?;
-            policies.push((name.into(), Arc::clone(policy)));
-        }
-    }
-    policies.extend(given.map(|(name, policy)| (name.into(), policy)));
-    Ok(Acl::of_caller(policies, identity, txn.now_ms()))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ fn acl(texts: &[&str]) -> Acl {
 
 fn caller_acl(texts: &[&str], identity: Option<&Identity>) -> Acl {
     let named = (0..).zip(texts);
-    let parsed = named.map(|(i, text)| (format!("p{i}"), Arc::new(parse(text).unwrap())));
+    let parsed = named.map(|(i, text)| (format!("p{i}").into(), Arc::new(parse(text).unwrap())));
     Acl::of_caller(parsed.collect(), identity, 0)
 }
 

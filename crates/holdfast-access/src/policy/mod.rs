@@ -33,5 +33,5 @@ pub(crate) use grammar::{fold, parse_moment_ms};
 pub(crate) use key_filter::check as check_key_filters;
 pub(crate) use lint::lint_literals;
 pub(crate) use pattern::Rank;
-pub(crate) use store::write_default;
+pub(crate) use store::{load_all, write_default};
 pub(crate) use template::{Substitution, Template};

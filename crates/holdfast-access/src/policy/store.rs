@@ -92,9 +92,42 @@ pub fn load(
     name: &PolicyName,
 ) -> Result<Option<Arc<StoredPolicy>>, TxnError> {
     let stored = txn.load::<StoredPolicy>(&name_of(namespace, name))?;
+    Ok(in_force(name.as_str(), stored, txn.now_ms()))
+}
+
+/// A policy with its normalized name.
+type Named<T> = (Arc<str>, T);
+
+/// Like [`load`] for each of a caller's names, leaving out those without a policy. Callers with the same names share the
+/// result until any policy changes; whether a policy has ended is checked each time.
+pub(crate) fn load_all(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    names: &[String],
+) -> Result<Vec<Named<Arc<StoredPolicy>>>, TxnError> {
+    let all = txn.derive(namespace, names, |txn| {
+        let mut all: Vec<Named<Option<Arc<StoredPolicy>>>> = Vec::with_capacity(names.len());
+        for name in names.iter().filter_map(|name| PolicyName::parse(name).ok()) {
+            all.push((name.as_str().into(), txn.load(&name_of(namespace, &name))?));
+        }
+        let stored = all.iter().filter_map(|(_, stored)| stored.as_ref());
+        let bytes = stored.map(|stored| stored.text.len()).sum();
+        Ok((all, bytes))
+    })?;
     let now_ms = txn.now_ms();
+    let found = all.iter().filter_map(|(name, stored)| {
+        Some((Arc::clone(name), in_force(name, stored.clone(), now_ms)?))
+    });
+    Ok(found.collect())
+}
+
+fn in_force(
+    name: &str,
+    stored: Option<Arc<StoredPolicy>>,
+    now_ms: u64,
+) -> Option<Arc<StoredPolicy>> {
     let stored = stored.filter(|stored| stored.ends_ms.is_none_or(|end_ms| end_ms > now_ms));
-    Ok(stored.or_else(|| (name.as_str() == CEILING).then(initial_ceiling)))
+    stored.or_else(|| (name == CEILING).then(initial_ceiling))
 }
 
 /// `default-ceiling` before its first write, so that existing namespaces need no migration.

@@ -317,7 +317,7 @@ impl Barrier {
         let entropy = &mut Entropy(self.environment());
         if let Some(wrapped) = carried::wrap(&snapshot.header, &data, entropy) {
             writes.push(put(SystemKey::Carried, 0, wrapped));
-            asserts.extend(txn.into_asserts());
+            asserts.extend(txn.read_set(|_| true));
         } else {
             tracing::warn!(
                 "snapshot has no key for carried data; member records are not carried over"

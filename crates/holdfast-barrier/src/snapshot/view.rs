@@ -7,7 +7,7 @@ use crate::open::OpenKeys;
 use crate::seal::SealConfig;
 use crate::txn::Txn;
 use holdfast_crypto::Keyring;
-use holdfast_machine::{Key, Position, Row, StorageFault, SystemKey, View};
+use holdfast_machine::{Key, OutcomeIndex, Position, Row, StorageFault, SystemKey, View};
 use parking_lot::Mutex;
 use std::fs::File;
 use std::io::BufReader;
@@ -97,6 +97,10 @@ impl Inner {
 }
 
 impl View for OpenSnapshot {
+    fn outcomes(&self) -> Option<&OutcomeIndex> {
+        None
+    }
+
     fn position(&self) -> Position {
         Position {
             index: self.0.header.index,

@@ -47,6 +47,45 @@ async fn concurrent_proposals_share_a_message_and_have_their_own_outcomes() {
     cluster.down().await;
 }
 
+/// Without batches, each request takes more than one call, whatever the machine.
+#[tokio::test]
+async fn many_clients_need_few_calls_and_syncs() {
+    const CLIENTS: u64 = 96;
+    const ROUNDS: u64 = 10;
+    let cluster = Cluster::memory(3).stable().up().await;
+    let leader = cluster.leader().await;
+    for follower in others(&cluster, &[leader]) {
+        let knows = async || cluster.node(follower).inner.peers.accepts_batches(leader);
+        eventually("the leader answers a ping", knows).await;
+    }
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&calls);
+    cluster.memory_net().filter(move |packet| {
+        counted.fetch_add(usize::from(!packet.answer), Ordering::Relaxed);
+        Verdict::Deliver
+    });
+    let synced = |id| cluster.node(id).inner.log.batches().durable;
+    let syncs = || (1..=3).map(synced).sum::<u64>();
+    let (shared, requests, before) = (&cluster, CLIENTS * ROUNDS, syncs());
+    for writes in [true, false] {
+        let client = |client: u64| async move {
+            for number in (0..ROUNDS).map(|round| round * CLIENTS + client) {
+                let (node, name) = (shared.node(client % 3 + 1), number.to_string());
+                match writes {
+                    true => drop(node.propose(put(&name, number, 0), SOON).await.unwrap()),
+                    false => assert_eq!(shared.get(client % 3 + 1, &name).await, Ok(Some(number))),
+                }
+            }
+        };
+        join_all((0..CLIENTS).map(client)).await;
+        let calls = calls.swap(0, Ordering::Relaxed) as u64;
+        assert!(calls < requests / 2, "{calls} calls, writes: {writes}");
+    }
+    let syncs = syncs() - before;
+    assert!(syncs < requests / 3, "{syncs} syncs");
+    cluster.down().await;
+}
+
 #[tokio::test]
 async fn batch_with_a_malformed_command_is_refused_as_a_whole() {
     let cluster = Cluster::memory(1).up().await;

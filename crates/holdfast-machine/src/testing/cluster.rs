@@ -3,6 +3,7 @@
 use super::table::MemoryTable;
 use crate::batch::{Batch, Table as _};
 use crate::command::{Command, Key, Outcome, Transaction};
+use crate::dedupe::OutcomeIndex;
 use crate::format::{Formats, cluster_format};
 use crate::machine::Machine;
 use crate::replica::{PeerHandler, Position, StorageFault, View};
@@ -19,6 +20,7 @@ pub(super) struct MemoryView {
     pub(super) position: Position,
     /// Scans of values fail.
     pub(super) keys_only: bool,
+    pub(super) outcomes: OutcomeIndex,
 }
 
 impl View for MemoryView {
@@ -31,6 +33,10 @@ impl View for MemoryView {
             .get(key)?
             .map(|row| Row::decode(&row))
             .transpose()
+    }
+
+    fn outcomes(&self) -> Option<&OutcomeIndex> {
+        Some(&self.outcomes)
     }
 
     /// The newest, as in a new cluster, unless a test has written the row.
@@ -107,6 +113,10 @@ impl Cluster {
         command.stamp(self.now_ms);
         let index = self.head.position.index + 1;
         let mut batch = Batch::new();
+        // As in a new cluster.
+        self.machine
+            .begin_revisions(&*self.head.table, &mut batch, index)?;
+        self.head.outcomes = self.machine.outcomes().clone();
         let outcome = self
             .machine
             .apply(&*self.head.table, &mut batch, index, &command)?;

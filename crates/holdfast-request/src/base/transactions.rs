@@ -12,6 +12,9 @@ use tokio::time::Instant;
 
 /// Timeout of reads and commits. After it, the client receives an error and should retry.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
+/// Minimum time that must be left of the timeout of a commit to evaluate a request again after a write
+/// conflict. A commit that runs out of time has an unknown outcome, but a refusal can be retried.
+const RETRY_TIME_MIN: Duration = Duration::from_secs(1);
 /// Maximum backoff in milliseconds after a write conflict, multiplied by the number of attempts.
 const BACKOFF_MS_MAX: u64 = 4;
 /// Maximum number of calls to external systems and slow computations per request. One request can
@@ -42,6 +45,15 @@ impl Attempts {
 
     pub(crate) fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// Whether no further attempt may begin.
+    pub(crate) fn are_used_up(&self) -> bool {
+        let needed = match self.conflicts {
+            0 => Duration::ZERO,
+            _ => RETRY_TIME_MIN,
+        };
+        self.conflicts == TXN_ATTEMPTS_MAX || self.left() <= needed
     }
 }
 

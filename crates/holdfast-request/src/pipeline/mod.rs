@@ -40,7 +40,6 @@ use evaluate::{Evaluated, Evaluation, Next, Seen, Stop, first_freshness};
 use holdfast_audit::Settings;
 use holdfast_barrier::{CommitError, Freshness, Txn};
 use holdfast_contract::{Effect, Incoming, Kind, MountEntry, Refusal, Reply, Work};
-use holdfast_types::limits::TXN_ATTEMPTS_MAX;
 use holdfast_types::{NamespaceId, hyphenated};
 use std::sync::Arc;
 use steps::{Disclosed, RateState, Then, Totals};
@@ -285,7 +284,7 @@ impl Core {
     /// state stands in.
     async fn begin(&self, state: &mut State) -> Result<(Txn, bool), Refusal> {
         let attempts = &state.attempts;
-        if attempts.conflicts == TXN_ATTEMPTS_MAX || Instant::now() >= attempts.deadline {
+        if attempts.are_used_up() {
             let text = "too many conflicts with concurrent writes; try again";
             return Err(Refusal::Unavailable(text.to_owned()));
         }

@@ -7,7 +7,10 @@ use holdfast_machine::StorageFault;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// How long the committed id waits for the next batch. A busy node then neither wakes the thread nor writes for it alone.
+const LINGER: Duration = Duration::from_millis(10);
 
 struct CommitterThread(Option<JoinHandle<()>>);
 
@@ -31,7 +34,7 @@ fn run(mut committer: Committer) {
         queue: Arc::clone(&queue),
         faults: Arc::clone(committer.faults()),
     };
-    while let Some(ops) = queue.take() {
+    while let Some(ops) = queue.take(LINGER) {
         let begun = Instant::now();
         let written = committer.write(&ops);
         committer.answer(ops, &written, begun.elapsed());
@@ -53,7 +56,7 @@ impl Drop for Guard {
         }
         let fault = StorageFault("the log's committer panicked".to_owned());
         let fault = self.faults.raise(fault);
-        while let Some(ops) = self.queue.take() {
+        while let Some(ops) = self.queue.take(LINGER) {
             for op in ops {
                 if let Op::Append { done, .. } | Op::Vote { done, .. } | Op::EraseJournal { done } =
                     op

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::task::Waker;
 #[cfg(feature = "testing")]
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 /// One operation on the log.
 pub(crate) enum Op {
@@ -59,6 +60,8 @@ pub(crate) struct Inner {
     ops: VecDeque<Op>,
     bytes: usize,
     closed: bool,
+    /// The committer's thread wakes by itself soon, so what may be lost need not wake it.
+    lingers: bool,
     /// Waker of a committer that runs as a task.
     waiting: Option<Waker>,
 }
@@ -83,6 +86,7 @@ impl Queue {
                 ops: VecDeque::new(),
                 bytes: 0,
                 closed: false,
+                lingers: false,
                 waiting: None,
             }),
             filled: Condvar::new(),
@@ -114,7 +118,11 @@ impl Queue {
         }
         let op = make(&mut inner.tail)?;
         inner.bytes += op.bytes();
+        let can_wait = inner.lingers && !op.must_be_durable();
         inner.ops.push_back(op);
+        if can_wait {
+            return Ok(());
+        }
         let waiting = inner.waiting.take();
         drop(inner);
         self.filled.notify_one();
@@ -122,9 +130,15 @@ impl Queue {
         Ok(())
     }
 
-    /// The next operations, at least one. `None` once the queue is closed and empty.
-    pub(crate) fn take(&self) -> Option<Vec<Op>> {
+    /// The next operations, at least one. `None` once the queue is closed and empty. Those that may be lost wait for up
+    /// to `linger` from now, to go with one that may not.
+    pub(crate) fn take(&self, linger: Duration) -> Option<Vec<Op>> {
         let mut inner = self.inner.lock();
+        if !inner.closed && !inner.ops.iter().any(Op::must_be_durable) {
+            inner.lingers = true;
+            self.filled.wait_for(&mut inner, linger);
+            inner.lingers = false;
+        }
         while inner.ops.is_empty() {
             if inner.closed {
                 return None;
@@ -178,4 +192,30 @@ impl Queue {
 
 pub(crate) fn closed() -> StorageFault {
     StorageFault("the log is closed".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn push(queue: &Queue, op: Op) {
+        queue.push(|_| Ok(op)).unwrap();
+    }
+
+    #[test]
+    fn committed_id_waits_for_the_next_batch_but_not_forever() {
+        let queue = Queue::new(Tail::new(None, 0, 100), 1000, true);
+        let taken = |linger| queue.take(linger).unwrap().len();
+        push(&queue, Op::Committed { committed: None });
+        assert_eq!(taken(Duration::from_millis(1)), 1);
+        std::thread::scope(|scope| {
+            let committer = scope.spawn(|| taken(Duration::from_mins(1)));
+            while !queue.lock().lingers && !committer.is_finished() {
+                std::thread::yield_now();
+            }
+            push(&queue, Op::Committed { committed: None });
+            push(&queue, Op::Truncate { from: 0 });
+            assert_eq!(committer.join().unwrap(), 2);
+        });
+    }
 }

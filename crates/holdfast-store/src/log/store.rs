@@ -214,6 +214,13 @@ impl LogStore {
         }
     }
 
+    /// Whether [`LogStore::read`] would have to wait for the disk for this entry.
+    #[must_use]
+    pub fn is_only_on_disk(&self, index: u64) -> bool {
+        let source = self.queue.lock().tail.locate(index, u64::MAX, 0);
+        matches!(source, Source::Disk { .. })
+    }
+
     fn read_disk(
         &self,
         from: u64,

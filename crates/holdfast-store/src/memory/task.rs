@@ -105,7 +105,7 @@ impl CommitterHandle for Task {
             if state.incarnation.is_over() {
                 break;
             }
-            let Some(ops) = queue.take() else {
+            let Some(ops) = queue.take(Duration::ZERO) else {
                 break;
             };
             state.stage = Stage::Taken(ops);

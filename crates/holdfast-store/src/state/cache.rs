@@ -8,7 +8,7 @@
 //! Only reads add rows. Most rows that are written, such as the versions of a secret that nobody reads, would only displace
 //! others.
 
-use holdfast_machine::{Batch, Key, Space};
+use holdfast_machine::{Batch, Key, REVISION, Space};
 use parking_lot::RwLock;
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
@@ -115,7 +115,8 @@ impl RowCache {
 
 /// The other rows are the machine's own. It reads each of them once.
 fn is_cached(key: &[u8]) -> bool {
-    matches!(key.first(), Some(&space) if space == Space::Record as u8 || space == Space::System as u8)
+    let is_in = |space: Space| key.first() == Some(&(space as u8));
+    is_in(Space::Record) || is_in(Space::System) || key == REVISION
 }
 
 #[cfg(test)]

@@ -23,6 +23,8 @@ pub struct StateStore {
     pub(super) faults: Arc<Faults>,
     pub(super) applier: Mutex<Applier>,
     pub(super) published: RwLock<StateView>,
+    /// Those of the published view. The applier's lock can be held while the disk is slow.
+    checkpoints: Mutex<Vec<CheckpointMark>>,
     pub(super) snapshots: Arc<SnapshotDir>,
 }
 
@@ -39,6 +41,7 @@ impl StateStore {
             disk: Arc::clone(disk),
             root: root.to_owned(),
             faults: Arc::clone(faults),
+            checkpoints: Mutex::new(applier.machine.checkpoints().to_vec()),
             applier: Mutex::new(applier),
             published: RwLock::new(published),
             snapshots: Arc::new(snapshots),
@@ -63,6 +66,8 @@ impl StateStore {
 
     pub(super) fn publish(&self, applier: &Applier) {
         let view = view_of(applier, &self.faults);
+        let marks = applier.machine.checkpoints();
+        marks.clone_into(&mut self.checkpoints.lock());
         let before = std::mem::replace(&mut *self.published.write(), view);
         drop(before); // without the lock: dropping the last view of an old generation removes its directory
     }
@@ -91,10 +96,10 @@ impl StateStore {
         self.applier.lock().machine.digest().clone()
     }
 
-    /// The latest checkpoints, oldest first, for comparison with other nodes. Waits while a batch is being applied.
+    /// The latest checkpoints, oldest first, for comparison with other nodes.
     #[must_use]
     pub fn checkpoints(&self) -> Vec<CheckpointMark> {
-        self.applier.lock().machine.checkpoints().to_vec()
+        self.checkpoints.lock().clone()
     }
 
     /// Removes deleted and replaced rows whose keys begin with one of the prefixes from the state's files, and removes
@@ -201,5 +206,6 @@ pub(crate) fn view_of(applier: &Applier, faults: &Arc<Faults>) -> StateView {
         pinned: Arc::new(Pinned::take(&applier.generation)),
         applied: Arc::new(applier.applied.clone()),
         faults: Arc::clone(faults),
+        outcomes: applier.machine.outcomes().clone(),
     }
 }

@@ -3,7 +3,7 @@
 use super::apply::Applied;
 use super::generation::Pinned;
 use crate::fault::Faults;
-use holdfast_machine::{Key, Position, Row, StorageFault, View};
+use holdfast_machine::{Key, OutcomeIndex, Position, Row, StorageFault, View};
 use std::sync::Arc;
 
 /// A consistent view of the state, cheap to create and to clone. It stays valid after a snapshot replaces the state.
@@ -12,6 +12,7 @@ pub struct StateView {
     pub(crate) pinned: Arc<Pinned>,
     pub(crate) applied: Arc<Applied>,
     pub(crate) faults: Arc<Faults>,
+    pub(crate) outcomes: OutcomeIndex,
 }
 
 impl StateView {
@@ -48,6 +49,10 @@ impl View for StateView {
 
     fn get(&self, key: &[u8]) -> Result<Option<Row>, StorageFault> {
         self.read(key, Row::decode)
+    }
+
+    fn outcomes(&self) -> Option<&OutcomeIndex> {
+        Some(&self.outcomes)
     }
 
     fn written_at(&self, key: &[u8]) -> Result<u64, StorageFault> {

@@ -597,7 +597,7 @@ fn policy_on(
     let Some(policy) = stored.as_deref().and_then(StoredPolicy::policy) else {
         return Ok(None);
     };
-    let acl = Acl::new(vec![(name.to_owned(), Arc::new(policy.outline()))]).with_names(names);
+    let acl = Acl::new(vec![(name.into(), Arc::new(policy.outline()))]).with_names(names);
     let rules = acl.rules_on(path);
     let rules: Vec<Json> = rules.into_iter().map(shown_rule).collect();
     Ok((!rules.is_empty())

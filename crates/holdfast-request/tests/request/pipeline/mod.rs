@@ -4,5 +4,6 @@ mod authorization;
 pub(crate) mod consistency;
 mod full_disks;
 mod idempotency;
+mod revision;
 pub(crate) mod tenants;
 mod vault_behavior;

@@ -188,7 +188,8 @@ impl Policies {
                     let policy = |name: &String| {
                         let changed = changed.filter(|(changed, _)| changed == name);
                         let policy = changed.map(|(_, policy)| policy);
-                        Some((name.clone(), Arc::clone(policy.or(self.before.get(name))?)))
+                        let policy = Arc::clone(policy.or(self.before.get(name))?);
+                        Some((name.as_str().into(), policy))
                     };
                     let identity = Identity {
                         id: entity.to_owned(),
