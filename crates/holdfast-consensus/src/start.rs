@@ -443,7 +443,7 @@ pub(crate) async fn elect_sole_voter(inner: &Inner) {
     }
     let last = inner.log.bounds().last.unwrap_or(0);
     let left = until.saturating_duration_since(Instant::now());
-    // Linearizable reads wait by themselves if this takes too long.
+    // After a timeout, linearizable reads still wait for their read index.
     let _behind = inner.applied.reach(last, left).await;
 }
 

@@ -60,7 +60,7 @@ pub(crate) struct Inner {
     ops: VecDeque<Op>,
     bytes: usize,
     closed: bool,
-    /// The committer's thread wakes by itself soon, so what may be lost need not wake it.
+    /// The committer is in a timed wait, so operations that need no sync do not notify it.
     lingers: bool,
     /// Waker of a committer that runs as a task.
     waiting: Option<Waker>,
