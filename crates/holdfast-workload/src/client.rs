@@ -192,7 +192,7 @@ impl<'a> Client<'a> {
         let session = self.session;
         let action = Action::Get { key, consistency };
         self.run(node, action, Kind::Read, request, |response| {
-            let seen = session.read_secret(response)?;
+            let seen = session.read_secret(response, consistency)?;
             session.keys.saw(key, seen.version?);
             Some(seen)
         })
@@ -216,7 +216,7 @@ impl<'a> Client<'a> {
             consistency,
         };
         self.run(node, action, Kind::Read, request, |response| {
-            let seen = session.read_secret(response)?;
+            let seen = session.read_secret(response, consistency)?;
             // A deleted version has no metadata to compare.
             let asked = seen.value.is_none() || seen.version == Some(version);
             asked.then_some(seen)

@@ -166,6 +166,13 @@ impl Response {
         texts.any(|text| text.contains(words))
     }
 
+    /// Whether a 404 is a valid result of reading a secret. It then has no error message, unless the state is older than
+    /// the mount, as on a new node that replays the log. The checker of stale reads decides whether it may be that old.
+    pub(crate) fn is_valid_miss(&self, consistency: Consistency) -> bool {
+        let may_lag = consistency != Consistency::Linearizable;
+        !self.says("") || may_lag && self.says("no handler for route")
+    }
+
     /// A text in the body that is not empty.
     pub(crate) fn text(&self, pointer: &str) -> Option<String> {
         let text = self.body.pointer(pointer)?.as_str()?;
@@ -301,6 +308,19 @@ mod tests {
             let lost = if kind == Read { Unavailable } else { Unknown };
             assert_eq!(outcome(Exchange::Lost), lost, "{kind:?}");
         }
+    }
+
+    #[test]
+    fn only_a_read_that_may_lag_can_miss_the_mount() {
+        let valid = |errors: &[&str], consistency| {
+            let body = json!({ "errors": errors }).to_string();
+            Response::new(404, &HeaderMap::new(), body.as_bytes()).is_valid_miss(consistency)
+        };
+        let no_mount = ["no handler for route: route entry not found"];
+        assert!(valid(&[], Consistency::Linearizable));
+        assert!(valid(&no_mount, Consistency::Stale));
+        assert!(!valid(&no_mount, Consistency::Linearizable));
+        assert!(!valid(&["unsupported path"], Consistency::Stale));
     }
 
     #[test]

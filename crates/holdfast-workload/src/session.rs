@@ -6,7 +6,7 @@ use crate::exchange::{Nodes, Response, Secret};
 use crate::known::{Keys, Tokens, sample};
 use crate::plan::Plan;
 use crate::recorder::Recorder;
-use holdfast_check::Seen;
+use holdfast_check::{Consistency, Seen};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -101,14 +101,17 @@ impl Session {
     }
 
     /// The result of a read of a secret; `None` if the body is invalid.
-    pub(crate) fn read_secret(&self, response: &Response) -> Option<Seen> {
+    pub(crate) fn read_secret(
+        &self,
+        response: &Response,
+        consistency: Consistency,
+    ) -> Option<Seen> {
         let data = response.data();
         let version = data["metadata"]["version"].as_u64();
         if response.status == 404 {
-            // With metadata the version was deleted, without it the secret never existed. Neither comes with an error
-            // message.
+            // With metadata the version was deleted, without it the secret never existed.
             let version = Some(version.unwrap_or(0));
-            return (!response.says("")).then(|| Seen {
+            return response.is_valid_miss(consistency).then(|| Seen {
                 version,
                 ..response.seen()
             });
