@@ -35,13 +35,13 @@ struct Args {
     /// The program of Vault.
     #[arg(long, value_name = "PATH", default_value = "vault", value_parser = program)]
     vault: PathBuf,
-    /// Maximum number of secrets in the parts `growth` and `scale`.
+    /// Maximum number of secrets in the parts `growth` and `scale`. With 0, `growth` skips these steps.
     #[arg(long, value_name = "COUNT", default_value_t = 1_000_000)]
     secrets: u64,
-    /// Maximum number of leases in the part `growth`.
+    /// Maximum number of leases in the part `growth`; 0 skips these steps.
     #[arg(long, value_name = "COUNT", default_value_t = 100_000)]
     leases: u64,
-    /// Maximum number of mounts, and of policies, in the part `growth`.
+    /// Maximum number of mounts, and of policies, in the part `growth`; 0 skips these steps.
     #[arg(long, value_name = "COUNT", default_value_t = 10_000)]
     mounts: u64,
     /// Write the results as JSON to this file.

@@ -6,7 +6,7 @@ use crate::compare::largest_mib;
 use crate::failover::kill_leader;
 use crate::kv::Kv;
 use crate::report::{Latency, progress};
-use crate::scale::{send_all, serving};
+use crate::scale::{FILL_CLIENTS, send_all, serving};
 use crate::store::{Data, Kind, Loaded, Phase, Store as _};
 use anyhow::ensure;
 use holdfast_tests::{Cluster, Node};
@@ -44,7 +44,7 @@ pub(crate) async fn measure(
     span: Duration,
 ) -> anyhow::Result<Vec<Step>> {
     let mut steps = Vec::new();
-    for count in [secrets / 100, secrets / 10, secrets] {
+    for count in counts(secrets, &[100, 10, 1]) {
         let cluster = Cluster::ready_for_load(3).await;
         // So that every write drops a version in every step, without writing each secret eleven times.
         post(
@@ -63,17 +63,19 @@ pub(crate) async fn measure(
             .await?,
         );
     }
-    for count in [leases / 10, leases] {
+    for count in counts(leases, &[10, 1]) {
         let cluster = Cluster::ready_for_load(3).await;
         let login = service(&cluster).await?;
         let request = move |_| ("auth/approle/login".to_owned(), login.clone());
-        send_all(&cluster, 0..count, request).await?;
+        send_all(&cluster, FILL_CLIENTS, 0..count, request).await?;
         steps.push(step(cluster, ("leases", count), span, Data::STEADY).await?);
     }
-    for count in [mounts / 10, mounts] {
+    for count in counts(mounts, &[10, 1]) {
         let cluster = Cluster::ready_for_load(3).await;
         let mount = |n| (format!("sys/mounts/team-{n}"), json!({ "type": "kv" }));
-        send_all(&cluster, 0..count, mount).await?;
+        // New mounts of one namespace conflict with each other, so more clients would only add retries.
+        progress(&format!("creating {count} mounts"));
+        send_all(&cluster, 1, 0..count, mount).await?;
         let policy = |n| {
             let rules = format!("path \"team-{n}/*\" {{ capabilities = [\"read\"] }}");
             (
@@ -81,10 +83,16 @@ pub(crate) async fn measure(
                 json!({ "policy": rules }),
             )
         };
-        send_all(&cluster, 0..count, policy).await?;
+        send_all(&cluster, FILL_CLIENTS, 0..count, policy).await?;
         steps.push(step(cluster, ("mounts and policies", count), span, Data::STEADY).await?);
     }
     Ok(steps)
+}
+
+/// The sizes of the steps up to `largest`. There is none if it is 0.
+fn counts(largest: u64, divisors: &[u64]) -> Vec<u64> {
+    let counts = divisors.iter().map(|divisor| largest / divisor);
+    counts.filter(|count| *count > 0).collect()
 }
 
 /// Creates an AppRole role, and returns what logs in with it.

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-const CLIENTS: usize = 128;
+/// Clients that fill a cluster.
+pub(crate) const FILL_CLIENTS: usize = 128;
 /// For operations on the whole state.
 const LONG: Duration = Duration::from_secs(1800);
 
@@ -47,7 +48,7 @@ pub(crate) async fn measure(count: u64) -> anyhow::Result<WithSecrets> {
         secrets: count,
         ..WithSecrets::default()
     };
-    let (_, took) = timed(send_all(&cluster, 0..count, |n| {
+    let (_, took) = timed(send_all(&cluster, FILL_CLIENTS, 0..count, |n| {
         let path = format!("secret/app{}/{}", n / 1000, n % 1000);
         (path, json!({ "v": "a small secret" }))
     }))
@@ -89,6 +90,7 @@ pub(crate) async fn measure(count: u64) -> anyhow::Result<WithSecrets> {
 /// Sends a POST request for each number, spread over all running nodes. Repeats those that fail.
 pub(crate) async fn send_all(
     cluster: &Cluster,
+    clients: usize,
     numbers: std::ops::Range<u64>,
     request: impl Fn(u64) -> (String, Value) + Send + Sync + 'static,
 ) -> anyhow::Result<()> {
@@ -96,7 +98,7 @@ pub(crate) async fn send_all(
     let nodes: Vec<Http> = running.map(|node| cluster.root(node.id)).collect();
     let next = Arc::new(AtomicU64::new(numbers.start));
     let request = Arc::new(request);
-    let clients = (0..CLIENTS).map(|client| {
+    let clients = (0..clients).map(|client| {
         let node = nodes[client % nodes.len()].clone();
         let (next, request) = (Arc::clone(&next), Arc::clone(&request));
         tokio::spawn(async move {
