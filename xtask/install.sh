@@ -30,6 +30,11 @@ packages() {
   fi
 }
 
+# Downloads Debian packages into the current directory.
+download() {
+  apt-get download "$@" || { announce apt-get update && as_root apt-get update -q && apt-get download "$@"; }
+}
+
 # A Python environment with these packages.
 python_with() {
   if ! python3 -m venv --clear "$home"; then
@@ -92,6 +97,38 @@ shellcheck)
   command -v shellcheck >/dev/null || packages shellcheck
   command -v shellcheck
   ;;
+packaging)
+  command -v dpkg-deb >/dev/null || fail "packages can be made only on Debian or a system that is based on it"
+  command -v dpkg-shlibdeps >/dev/null || packages dpkg-dev
+  ;;
+image)
+  # The packages in the container image, not pinned, so that it has Debian's security updates. The licenses of GCC's
+  # libraries are in a package of their own.
+  gcc=$(dpkg-query --show --showformat '${source:Package}' "libstdc++6:$(dpkg --print-architecture)")
+  set -- base-files bash busybox ca-certificates "$gcc-base" libc6 libgcc-s1 libstdc++6 libtinfo6
+  home=$HOLDFAST_CACHE/image/$(apt-cache show --no-all-versions "$@" | cksum | tr ' ' -)
+  if [ ! -e "$home" ]; then
+    rm -rf "$HOLDFAST_CACHE/image"
+    mkdir -p "$home.partial"
+    cd "$home.partial"
+    download "$@"
+    mv "$home.partial" "$home"
+  fi
+  echo "$home"
+  ;;
+verification)
+  # For `cargo xtask dist --verify`, with the dependencies of Holdfast's package.
+  while read -r file package; do
+    [ -e "$file" ] || set -- "$@" "$package"
+  done <<END
+/bin/ip iproute2
+/bin/kill procps
+/usr/bin/systemd-analyze systemd
+/usr/bin/umoci umoci
+/usr/sbin/update-ca-certificates ca-certificates
+END
+  [ $# -eq 0 ] || packages "$@"
+  ;;
 servers)
   # Programs that tests start, with their packages.
   while read -r file package; do
@@ -99,6 +136,7 @@ servers)
   done <<END
 /usr/bin/jq jq
 /usr/sbin/slapd slapd
+/usr/bin/openssl openssl
 /usr/lib/postgresql postgresql
 /usr/sbin/mariadbd mariadb-server
 /usr/bin/redis-server redis-server
@@ -116,6 +154,7 @@ servers)
 /usr/sbin/ip iproute2
 /usr/bin/valgrind valgrind
 /usr/sbin/rsyslogd rsyslog
+/usr/sbin/haproxy haproxy
 /usr/bin/curl curl
 /usr/bin/openssl openssl
 END
@@ -147,8 +186,8 @@ oidc-provider)
   echo "$home"
   ;;
 kubernetes)
-  # The API server, its database, and a linter for the recipe of GitHub Actions.
-  conda kubernetes-server=1.34.3 etcd=3.4.16 actionlint=1.7.12
+  # The API server, its database, Helm, and a linter for the recipe of GitHub Actions.
+  conda kubernetes-server=1.34.3 etcd=3.4.16 actionlint=1.7.12 kubernetes-helm=4.2.0
   ;;
 vault)
   conda vault=2.0.1
@@ -181,8 +220,7 @@ etcd)
   if [ ! -e "$home/usr/bin/etcdctl" ]; then
     mkdir -p "$home"
     cd "$home"
-    apt-get download etcd-server etcd-client ||
-      { announce apt-get update && as_root apt-get update -q && apt-get download etcd-server etcd-client; }
+    download etcd-server etcd-client
     for package in *.deb; do
       dpkg-deb --extract "$package" .
       rm "$package"

@@ -5,7 +5,7 @@ vault {
   ca_cert = "/etc/holdfast/ca.pem"
 }
 
-# The auto-auth method: approle, aws, cert, device, jwt, kubernetes, ldap, token_file or userpass. Without this block, it uses the
+# The auto-auth method: approle, aws, azure, cert, device, gcp, jwt, kubernetes, ldap, token_file or userpass. Without this block, it uses the
 # identity that `holdfast device enroll` gave the machine.
 auto_auth {
   method "approle" {

@@ -1,8 +1,17 @@
-# Syncs secrets from Holdfast to Kubernetes Secrets, and restarts workloads when they change.
+# Generated from the chart in cluster-config/helm by `cargo xtask reference`. See docs/guides/kubernetes.md.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: holdfast-controller
+  namespace: "holdfast"
+---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: holdfastsecrets.holdfast.dev
+  annotations:
+    # Deleting the definition would delete all HoldfastSecrets, and their Secrets with them.
+    helm.sh/resource-policy: keep
 spec:
   group: holdfast.dev
   scope: Namespaced
@@ -88,12 +97,6 @@ spec:
               type: object
               x-kubernetes-preserve-unknown-fields: true
 ---
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: holdfast-controller
-  namespace: holdfast
----
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -105,16 +108,6 @@ rules:
   - apiGroups: [holdfast.dev]
     resources: [holdfastsecrets/status]
     verbs: [patch]
-  - apiGroups: [""]
-    resources: [secrets]
-    verbs: [get, create, update, delete]
-  # It reads each secret as the service account that the object names.
-  - apiGroups: [""]
-    resources: [serviceaccounts/token]
-    verbs: [create]
-  - apiGroups: [apps]
-    resources: [deployments, statefulsets, daemonsets]
-    verbs: [get, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -127,23 +120,27 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: holdfast-controller
-    namespace: holdfast
+    namespace: "holdfast"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: holdfast-controller
-  namespace: holdfast
+  namespace: "holdfast"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
-    verbs: [get, create, update]
+    verbs: [create]
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [holdfast-controller]
+    verbs: [get, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: holdfast-controller
-  namespace: holdfast
+  namespace: "holdfast"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -151,15 +148,15 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: holdfast-controller
-    namespace: holdfast
+    namespace: "holdfast"
 ---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: holdfast-controller
-  namespace: holdfast
+  namespace: "holdfast"
 spec:
-  # One replica is active, and the other is a standby.
+  # One replica is active, and the others are standbys.
   replicas: 2
   selector:
     matchLabels:
@@ -170,32 +167,49 @@ spec:
         app.kubernetes.io/name: holdfast-controller
     spec:
       serviceAccountName: holdfast-controller
+      # Variables for Services, such as HOLDFAST_PORT, would look like configuration.
+      enableServiceLinks: false
       securityContext:
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 10001
         runAsNonRoot: true
         runAsUser: 10001
-        runAsGroup: 10001
         seccompProfile:
           type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: holdfast-controller
       containers:
         - name: controller
-          image: holdfast:0.1.0
-          args: [kubernetes, controller]
-          env:
-            - name: HOLDFAST_ADDR
-              value: https://holdfast.holdfast.svc:8200
-            - name: HOLDFAST_CACERT
-              value: /etc/holdfast/ca.pem
+          image: "holdfast:0.1.0"
+          imagePullPolicy: IfNotPresent
           resources:
+            limits:
+              memory: 512Mi
             requests:
               cpu: 20m
               memory: 32Mi
-            limits:
-              memory: 512Mi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+          args:
+            - kubernetes
+            - controller
+            - "--auth-path=kubernetes"
+          env:
+            - name: HOLDFAST_ADDR
+              value: "https://holdfast.holdfast.svc:8200"
+            - name: HOLDFAST_CACERT
+              value: /etc/holdfast/ca.pem
           volumeMounts:
             - name: ca
               mountPath: /etc/holdfast
@@ -203,4 +217,4 @@ spec:
       volumes:
         - name: ca
           configMap:
-            name: holdfast-ca
+            name: "holdfast-ca"

@@ -1,8 +1,8 @@
-# A provider for the Secrets Store CSI driver, which must be installed too. It understands SecretProviderClasses for Vault.
+# Generated from the chart in cluster-config/helm by `cargo xtask reference`. See docs/guides/kubernetes.md.
 apiVersion: v1
 kind: Namespace
 metadata:
-  name: holdfast-csi
+  name: "holdfast-csi"
   labels:
     # The provider and the driver share a host directory.
     pod-security.kubernetes.io/enforce: privileged
@@ -11,17 +11,15 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: holdfast-csi
-  namespace: holdfast-csi
+  namespace: "holdfast-csi"
 ---
-# Not needed if the driver passes tokens: `tokenRequests` in its CSIDriver object.
+# The provider needs no rights if the driver passes tokens: `tokenRequests` in its CSIDriver object.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: holdfast-csi
 rules:
-  - apiGroups: [""]
-    resources: [serviceaccounts/token]
-    verbs: [create]
+  []
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -34,13 +32,13 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: holdfast-csi
-    namespace: holdfast-csi
+    namespace: "holdfast-csi"
 ---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: holdfast-csi
-  namespace: holdfast-csi
+  namespace: "holdfast-csi"
 spec:
   selector:
     matchLabels:
@@ -51,36 +49,41 @@ spec:
         app.kubernetes.io/name: holdfast-csi
     spec:
       serviceAccountName: holdfast-csi
+      # Variables for Services, such as HOLDFAST_PORT, would look like configuration.
+      enableServiceLinks: false
       tolerations:
         - operator: Exists
+      automountServiceAccountToken: false
+      securityContext:
+        # The directory belongs to root.
+        runAsUser: 0
+        seccompProfile:
+          type: RuntimeDefault
       containers:
         - name: provider
-          image: holdfast:0.1.0
-          # The first socket serves `provider: holdfast`, the second one `provider: vault`. Remove the second one if Vault's own
-          # provider is installed too.
-          args:
-            - kubernetes
-            - csi
-            - --socket=/providers/holdfast.sock
-            - --socket=/providers/vault.sock
-          env:
-            - name: HOLDFAST_ADDR
-              value: https://holdfast.holdfast.svc:8200
-            - name: HOLDFAST_CACERT
-              value: /etc/holdfast/ca.pem
+          image: "holdfast:0.1.0"
+          imagePullPolicy: IfNotPresent
           resources:
+            limits:
+              memory: 128Mi
             requests:
               cpu: 20m
               memory: 32Mi
-            limits:
-              memory: 128Mi
           securityContext:
-            # The directory belongs to root.
-            runAsUser: 0
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+          # The name of a socket is the `provider` of a SecretProviderClass.
+          args:
+            - kubernetes
+            - csi
+            - --socket=/providers/holdfast.sock
+          env:
+            - name: HOLDFAST_ADDR
+              value: "https://holdfast.holdfast.svc:8200"
+            - name: HOLDFAST_CACERT
+              value: /etc/holdfast/ca.pem
           volumeMounts:
             - name: providers
               mountPath: /providers
@@ -90,8 +93,8 @@ spec:
       volumes:
         - name: providers
           hostPath:
-            path: /etc/kubernetes/secrets-store-csi-providers
+            path: "/etc/kubernetes/secrets-store-csi-providers"
             type: DirectoryOrCreate
         - name: ca
           configMap:
-            name: holdfast-ca
+            name: "holdfast-ca"

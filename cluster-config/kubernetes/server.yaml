@@ -1,16 +1,27 @@
-# A Holdfast cluster of three nodes. docs/guides/kubernetes.md has the commands for the first start.
+# Generated from the chart in cluster-config/helm by `cargo xtask reference`. See docs/guides/kubernetes.md.
 apiVersion: v1
 kind: Namespace
 metadata:
-  name: holdfast
+  name: "holdfast"
   labels:
     pod-security.kubernetes.io/enforce: restricted
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: holdfast
+  namespace: "holdfast"
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: holdfast
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: holdfast
-  namespace: holdfast
+  namespace: "holdfast"
 ---
 # The auth method `kubernetes` validates tokens with the TokenReview API.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -24,15 +35,16 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: holdfast
-    namespace: holdfast
+    namespace: "holdfast"
 ---
 # The Service for clients. It routes to unsealed nodes only.
 apiVersion: v1
 kind: Service
 metadata:
   name: holdfast
-  namespace: holdfast
+  namespace: "holdfast"
 spec:
+  type: ClusterIP
   selector:
     app.kubernetes.io/name: holdfast
   ports:
@@ -44,7 +56,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: holdfast-nodes
-  namespace: holdfast
+  namespace: "holdfast"
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -57,22 +69,11 @@ spec:
       port: 8201
       protocol: UDP
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: holdfast
-  namespace: holdfast
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      app.kubernetes.io/name: holdfast
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: holdfast
-  namespace: holdfast
+  namespace: "holdfast"
 spec:
   serviceName: holdfast-nodes
   replicas: 3
@@ -87,14 +88,15 @@ spec:
         app.kubernetes.io/name: holdfast
     spec:
       serviceAccountName: holdfast
+      # Variables for Services, such as HOLDFAST_PORT, would look like configuration.
+      enableServiceLinks: false
       terminationGracePeriodSeconds: 60
       securityContext:
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 10001
         runAsNonRoot: true
         runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        # Otherwise Kubernetes makes the key files group-readable, and the node refuses them.
-        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       affinity:
@@ -113,7 +115,19 @@ spec:
               app.kubernetes.io/name: holdfast
       containers:
         - name: holdfast
-          image: holdfast:0.1.0
+          image: "holdfast:0.1.0"
+          imagePullPolicy: IfNotPresent
+          resources:
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: 250m
+              memory: 512Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
           # The first node creates the cluster. The others wait for an invitation in the Secret `holdfast-invitations`.
           args:
             - server
@@ -135,6 +149,10 @@ spec:
               value: /var/lib/holdfast/node/ca.pem
             - name: HOME
               value: /tmp
+            - name: HOLDFAST_LOG_LEVEL
+              value: info
+            - name: HOLDFAST_LOG_FORMAT
+              value: text
           ports:
             - name: https
               containerPort: 8200
@@ -143,7 +161,7 @@ spec:
               protocol: UDP
           # Nodes that wait for an invitation do not listen yet.
           startupProbe:
-            httpGet: &alive
+            httpGet:
               path: /v1/sys/health?sealedcode=200&uninitcode=200&standbycode=200&haunhealthycode=200
               port: https
               scheme: HTTPS
@@ -151,7 +169,10 @@ spec:
             failureThreshold: 17280
           # A sealed node passes the liveness probe, because it still replicates and votes.
           livenessProbe:
-            httpGet: *alive
+            httpGet:
+              path: /v1/sys/health?sealedcode=200&uninitcode=200&standbycode=200&haunhealthycode=200
+              port: https
+              scheme: HTTPS
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 12
@@ -162,17 +183,6 @@ spec:
               scheme: HTTPS
             periodSeconds: 3
             timeoutSeconds: 3
-          resources:
-            requests:
-              cpu: 250m
-              memory: 512Mi
-            limits:
-              memory: 2Gi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - name: data
               mountPath: /var/lib/holdfast

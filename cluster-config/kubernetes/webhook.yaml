@@ -1,41 +1,27 @@
-# Injects `holdfast agent` into pods with the annotation `holdfast.dev/agent-inject` or `vault.hashicorp.com/agent-inject`.
+# Generated from the chart in cluster-config/helm by `cargo xtask reference`. See docs/guides/kubernetes.md.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: holdfast-webhook
+  namespace: "holdfast"
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: holdfast-webhook
+---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: holdfast-webhook
-  namespace: holdfast
+  namespace: "holdfast"
 ---
 # The webhook stores its CA here.
 apiVersion: v1
 kind: Secret
 metadata:
   name: holdfast-webhook
-  namespace: holdfast
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: holdfast-webhook
-  namespace: holdfast
-rules:
-  - apiGroups: [""]
-    resources: [secrets]
-    resourceNames: [holdfast-webhook]
-    verbs: [get, update]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: holdfast-webhook
-  namespace: holdfast
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: Role
-  name: holdfast-webhook
-subjects:
-  - kind: ServiceAccount
-    name: holdfast-webhook
-    namespace: holdfast
+  namespace: "holdfast"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -58,13 +44,38 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: holdfast-webhook
-    namespace: holdfast
+    namespace: "holdfast"
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: holdfast-webhook
+  namespace: "holdfast"
+rules:
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [holdfast-webhook]
+    verbs: [get, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: holdfast-webhook
+  namespace: "holdfast"
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: holdfast-webhook
+subjects:
+  - kind: ServiceAccount
+    name: holdfast-webhook
+    namespace: "holdfast"
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: holdfast-webhook
-  namespace: holdfast
+  namespace: "holdfast"
 spec:
   selector:
     app.kubernetes.io/name: holdfast-webhook
@@ -72,22 +83,11 @@ spec:
     - port: 443
       targetPort: https
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: holdfast-webhook
-  namespace: holdfast
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      app.kubernetes.io/name: holdfast-webhook
----
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: holdfast-webhook
-  namespace: holdfast
+  namespace: "holdfast"
 spec:
   replicas: 2
   selector:
@@ -99,24 +99,46 @@ spec:
         app.kubernetes.io/name: holdfast-webhook
     spec:
       serviceAccountName: holdfast-webhook
+      # Variables for Services, such as HOLDFAST_PORT, would look like configuration.
+      enableServiceLinks: false
       securityContext:
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 10001
         runAsNonRoot: true
         runAsUser: 10001
-        runAsGroup: 10001
         seccompProfile:
           type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: holdfast-webhook
       containers:
         - name: webhook
-          image: holdfast:0.1.0
+          image: "holdfast:0.1.0"
+          imagePullPolicy: IfNotPresent
+          resources:
+            limits:
+              memory: 256Mi
+            requests:
+              cpu: 20m
+              memory: 32Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
           args:
             - kubernetes
             - webhook
-            - --image=holdfast:0.1.0
-          env:
-            - name: HOLDFAST_ADDR
-              value: https://holdfast.holdfast.svc:8200
-            - name: HOLDFAST_CACERT
-              value: /etc/holdfast/ca.pem
+            - --name=holdfast-webhook
+            - "--image=holdfast:0.1.0"
+            - "--auth-path=kubernetes"
           ports:
             - name: https
               containerPort: 8443
@@ -125,17 +147,11 @@ spec:
               path: /healthz
               port: https
               scheme: HTTPS
-          resources:
-            requests:
-              cpu: 20m
-              memory: 32Mi
-            limits:
-              memory: 256Mi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
+          env:
+            - name: HOLDFAST_ADDR
+              value: "https://holdfast.holdfast.svc:8200"
+            - name: HOLDFAST_CACERT
+              value: /etc/holdfast/ca.pem
           volumeMounts:
             - name: ca
               mountPath: /etc/holdfast
@@ -143,7 +159,7 @@ spec:
       volumes:
         - name: ca
           configMap:
-            name: holdfast-ca
+            name: "holdfast-ca"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
@@ -154,14 +170,21 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: None
     timeoutSeconds: 10
-    # While the webhook is down, pods that ask for secrets do not start. `Ignore` starts them without secrets.
     failurePolicy: Fail
+    namespaceSelector:
+      matchLabels:
+        holdfast.dev/inject: enabled
+      matchExpressions:
+        - key: kubernetes.io/metadata.name
+          operator: NotIn
+          values: [kube-system, kube-public, kube-node-lease]
     # Other pods do not depend on the webhook.
     matchConditions:
       - name: asks-for-the-agent
         expression: >-
           has(object.metadata.annotations) &&
-          object.metadata.annotations.exists(name, name.endsWith('/agent-inject'))
+          ('holdfast.dev/agent-inject' in object.metadata.annotations ||
+          'vault.hashicorp.com/agent-inject' in object.metadata.annotations)
     rules:
       - apiGroups: [""]
         apiVersions: [v1]
@@ -172,5 +195,5 @@ webhooks:
     clientConfig:
       service:
         name: holdfast-webhook
-        namespace: holdfast
+        namespace: "holdfast"
         path: /mutate

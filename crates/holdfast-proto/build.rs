@@ -11,7 +11,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = Path::new(ROOT);
     println!("cargo:rerun-if-changed={}", root.display());
     let mut files = Vec::new();
-    for folder in ["envoy", "holdfast/peer/v1", "holdfast/v1", "secrets_store"] {
+    for folder in [
+        "dbplugin",
+        "envoy",
+        "holdfast/peer/v1",
+        "holdfast/v1",
+        "secrets_store",
+    ] {
         collect(&root.join(folder), &mut files)?;
     }
     files.sort();
@@ -25,6 +31,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             ".v1alpha1.MountRequest",
             ".v1alpha1.MountResponse",
             ".envoy.service.secret.v3",
+            ".dbplugin.v5",
         ])
         .compile_fds(descriptors)?;
     Ok(())

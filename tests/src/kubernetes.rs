@@ -24,6 +24,7 @@ pub struct Kubernetes {
     pub port: u16,
     /// Its certificate (PEM).
     pub ca_pem: String,
+    programs: PathBuf,
     dir: TempDir,
 }
 
@@ -55,6 +56,7 @@ impl Kubernetes {
             http: http.build().expect("an HTTP client"),
             port,
             ca_pem,
+            programs,
             dir,
         };
         until("the API server", Duration::from_secs(60), || async {
@@ -111,6 +113,56 @@ impl Kubernetes {
         let (status, answer) = sent.expect("an answer");
         assert!(status < 300, "{method} {path}: {status} {answer}");
         answer
+    }
+
+    /// Asks the API server to admit a pod without storing it. Returns the admitted pod, or the refusal.
+    ///
+    /// # Errors
+    /// If it is refused.
+    ///
+    /// # Panics
+    /// If there is no answer.
+    pub async fn admit(&self, namespace: &str, pod: &Value) -> Result<Value, String> {
+        let path = format!("/api/v1/namespaces/{namespace}/pods?dryRun=All");
+        let sent = self.try_send("POST", &path, Some(("application/json", pod)));
+        match sent.await.expect("an answer") {
+            (201, admitted) => Ok(admitted),
+            (_, refusal) => Err(refusal["message"].to_string()),
+        }
+    }
+
+    /// Creates a namespace with these service accounts.
+    pub async fn add_namespace(&self, name: &str, accounts: &[&str]) {
+        let metadata = json!({ "name": name });
+        let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata });
+        self.apply(&namespace).await;
+        for account in accounts {
+            let metadata = json!({ "name": account, "namespace": name });
+            let kind = "ServiceAccount";
+            let account = json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata });
+            self.apply(&account).await;
+        }
+    }
+
+    /// Helm, as the administrator of this cluster.
+    ///
+    /// # Panics
+    /// If its configuration cannot be written.
+    #[must_use]
+    pub fn helm(&self) -> tokio::process::Command {
+        let server = json!({ "server": self.url(), "certificate-authority": "api.pem" });
+        let config = json!({
+            "apiVersion": "v1", "kind": "Config", "current-context": "test",
+            "clusters": [{ "name": "test", "cluster": server }],
+            "users": [{ "name": "test", "user": { "token": ADMIN } }],
+            "contexts": [{ "name": "test", "context": { "cluster": "test", "user": "test" } }],
+        });
+        let file = self.dir.path().join("kubeconfig");
+        std::fs::write(&file, config.to_string()).expect("a file");
+        let mut command = tokio::process::Command::new(self.programs.join("helm"));
+        command.env_clear().env("KUBECONFIG", file);
+        command.env("HOME", self.dir.path());
+        command
     }
 
     /// Creates an object or changes it, as `kubectl apply` does. Waits until its kind is known.

@@ -96,6 +96,21 @@ impl Node {
                 command
             }
         };
+        // A mount without a key must find neither the user's cloud credentials nor a metadata service.
+        for (name, _) in std::env::vars_os() {
+            let prefixes = ["AWS_", "AZURE_", "IDENTITY_", "MSI_"];
+            let text = name.to_string_lossy();
+            if prefixes.iter().any(|prefix| text.starts_with(prefix)) {
+                command.env_remove(&name);
+            }
+        }
+        command.env("AZURE_TOKEN_CREDENTIALS", "EnvironmentCredential");
+        command.env("AWS_EC2_METADATA_DISABLED", "true");
+        command.env("AWS_CONFIG_FILE", "/dev/null");
+        command.env("AWS_SHARED_CREDENTIALS_FILE", "/dev/null");
+        command.env_remove("GOOGLE_APPLICATION_CREDENTIALS");
+        command.env("CLOUDSDK_CONFIG", "/dev/null");
+        command.env("NO_GCE_CHECK", "true");
         let process = command
             .args(["server", "--die-with-parent", "--config"])
             .arg(&self.config)

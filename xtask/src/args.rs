@@ -13,6 +13,11 @@ Usage: cargo xtask <COMMAND>
   up [ARGS]            Run an unsealed three-node dev cluster until Ctrl-C; ARGS are passed to
                        `holdfast dev`
   build [--release]    Build the `holdfast` binary
+  dist                 Make a tarball, a Debian package, a container image, an SBOM and checksums
+                       from a release build, and print their directory
+      --binary PATH      package this binary instead
+      --fast             compress less
+      --verify           install each artifact in a chroot and run a cluster from it; needs root
   test                 Same as `ci`
   ci                   Run all checks and tests
       --only STEP        run only this step (can be repeated)

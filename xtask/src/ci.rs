@@ -16,7 +16,7 @@ use crate::child::{Progress, duration};
 use crate::install::{install, install_clients};
 use crate::places::Places;
 use crate::tests_run::{self, Count};
-use crate::{cargo, chaos, sim, tidy};
+use crate::{cargo, chaos, dist, sim, tidy};
 
 /// A name, a description, and a function that returns a note for the summary.
 type Step = (
@@ -26,16 +26,18 @@ type Step = (
 );
 
 /// Steps run in this order: fast ones first.
-const STEPS: [Step; 15] = [
+const STEPS: [Step; 17] = [
     ("setup", "install missing build requirements", Ci::setup),
     ("fmt", "check the formatting", Ci::fmt),
     ("tidy", "check the repository's conventions", Ci::tidy),
     ("shell", "run shellcheck on scripts", Ci::shell),
+    ("go", "run gofmt and go vet on the Go modules", Ci::go),
     ("rocksdb", "build RocksDB", Ci::rocksdb),
     ("clippy", "run clippy on all targets", Ci::clippy),
     ("deny", "check bans, licenses, sources", Ci::deny),
     ("binary", "check the server as users build it", Ci::binary),
     ("unit", "run unit, model and documentation tests", Ci::unit),
+    ("packages", "make and install the packages", Ci::packages),
     ("simbuild", "build the simulator", Ci::simbuild),
     ("system", "run system tests on real clusters", Ci::system),
     ("chaos", "run fault-injection scenarios", Ci::chaos),
@@ -50,7 +52,15 @@ const WAITING: [&str; 2] = ["system", "chaos"];
 const COMPUTING: [&str; 3] = ["sim", "mutants", "docs"];
 
 /// The scripts that shellcheck checks.
-const SCRIPTS: [&str; 1] = ["fuzz/instrument.sh"];
+const SCRIPTS: [&str; 4] = [
+    "fuzz/instrument.sh",
+    "packaging/deb/postinst",
+    "packaging/deb/postrm",
+    "packaging/deb/prerm",
+];
+
+/// The Go modules of the tests.
+const GO_MODULES: [&str; 2] = ["tests/clients/go", "tests/plugins/database"];
 
 /// No later step can run without these.
 const PREREQUISITES: [&str; 2] = ["setup", "rocksdb"];
@@ -225,6 +235,28 @@ impl Ci {
         check(progress, "shell", &mut command)
     }
 
+    fn go(&mut self, progress: &mut Progress) -> Result<String> {
+        let go = match install(&self.places, "go", progress) {
+            Err(error) if std::env::var_os("CI").is_none() => {
+                return Ok(format!("skipped: {error}"));
+            }
+            installed => installed?,
+        };
+        for module in GO_MODULES {
+            let directory = self.places.root.join(module);
+            let mut gofmt = Command::new(PathBuf::from(&go).with_file_name("gofmt"));
+            gofmt.current_dir(&directory).args(["-l", "."]);
+            let outcome = progress.run("gofmt", cargo::LIMIT, &mut gofmt)?;
+            outcome.require_success()?;
+            let is_formatted = !outcome.output.lines().any(|line| line.ends_with(".go"));
+            ensure!(is_formatted, "not formatted; run `gofmt -w {module}`");
+            let mut vet = Command::new(&go);
+            vet.current_dir(&directory);
+            check(progress, "go-vet", vet.args(["vet", "-mod=readonly", "."]))?;
+        }
+        Ok(String::new())
+    }
+
     fn rocksdb(&mut self, _: &mut Progress) -> Result<String> {
         cargo::ready(&self.places)?;
         Ok(String::new())
@@ -322,6 +354,11 @@ impl Ci {
         let copy = built.with_extension("ci");
         std::fs::copy(built, &copy).context("cannot copy the simulator")?;
         Ok(self.simulator.insert(copy))
+    }
+
+    fn packages(&mut self, progress: &mut Progress) -> Result<String> {
+        let server = self.program("holdfast", progress)?;
+        dist::ci(&self.places, &server, progress)
     }
 
     fn simbuild(&mut self, _: &mut Progress) -> Result<String> {

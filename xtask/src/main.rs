@@ -14,19 +14,21 @@ mod cargo;
 mod chaos;
 mod child;
 mod ci;
+mod dist;
 mod install;
 mod places;
 mod rocksdb;
 mod sim;
 mod tests_run;
 mod tidy;
+mod up;
 
 use std::env;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use args::{Args, USAGE};
-use places::{Places, folder};
+use places::Places;
 
 fn main() -> ExitCode {
     let mut words = env::args().skip(1);
@@ -46,7 +48,7 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
         "sim" => return sim::run(places, args),
         "chaos" => return chaos::run(places, args),
         "bench" => return bench::run(places, args),
-        "up" => return up(places, args),
+        "up" => return up::run(places, args),
         "help" | "--help" | "-h" => println!("{USAGE}"),
         _ if args.flag("--help") || args.flag("-h") => println!("{USAGE}"),
         "build" => {
@@ -54,6 +56,7 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
             args.finish()?;
             println!("{}", cargo::build_server(places, release)?.display());
         }
+        "dist" => dist::run(places, args)?,
         "rocksdb" => {
             args.finish()?;
             cargo::ready(places)?;
@@ -66,14 +69,4 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
         step => ci::run(places, args.only(step))?,
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Builds the server and becomes `holdfast dev`, with a cluster that stays for the next time.
-fn up(places: &Places, args: Args) -> Result<ExitCode> {
-    let binary = cargo::build_server(places, false)?;
-    let state = folder("XDG_STATE_HOME").or_else(|| Some(env::home_dir()?.join(".local/state")));
-    let state = state.context("HOME is not set")?.join("holdfast/dev");
-    let mut dev = Command::new(binary);
-    dev.args(["dev", "--nodes", "3", "--data-dir"]).arg(state);
-    child::exec(dev.args(args.rest()))
 }

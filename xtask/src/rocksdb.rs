@@ -10,11 +10,10 @@ use std::env;
 use std::fmt::Write;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
 
 use crate::cargo;
 use crate::child::Progress;
@@ -119,15 +118,7 @@ fn build(places: &Places, features: &str, work: &Path, archive: &Path) -> Result
 
 /// Where cargo keeps the crate's source; downloads it if needed.
 fn crate_source(places: &Places) -> Result<PathBuf> {
-    let output = cargo::plain(places)
-        .args(["metadata", "--locked", "--format-version", "1"])
-        // It can download crates. Without a terminal, its progress would be hundreds of lines.
-        .env("CARGO_TERM_PROGRESS_WHEN", "auto")
-        .stderr(Stdio::inherit())
-        .output()
-        .context("cannot run cargo metadata")?;
-    let metadata: Value =
-        serde_json::from_slice(&output.stdout).context("cargo metadata failed")?;
+    let metadata = cargo::metadata(places)?;
     let mut packages = metadata["packages"].as_array().into_iter().flatten();
     packages
         .find(|package| package["name"] == SYS_CRATE)

@@ -85,6 +85,13 @@ pub(crate) fn nextest(
             None => command.env_remove(name),
         };
     }
+    // For the commands that tests start. The nodes of test clusters get it in any case.
+    command.env("AWS_EC2_METADATA_DISABLED", "true");
+    command.env_remove("GOOGLE_APPLICATION_CREDENTIALS");
+    command.env("CLOUDSDK_CONFIG", "/dev/null");
+    command.env("NO_GCE_CHECK", "true");
+    command.env("AZURE_TOKEN_CREDENTIALS", "EnvironmentCredential");
+    command.env_remove("AZURE_CLIENT_SECRET");
     let not = if system_tests { "" } else { "not " };
     command
         .current_dir(&places.root)
@@ -129,7 +136,14 @@ pub(crate) fn update_reference(places: &Places) -> Result<()> {
     let mut command = cargo::ready(places)?;
     command.args("test --locked --workspace --tests reference_is_current".split(' '));
     command.env("HOLDFAST_UPDATE_DOCS", "1");
-    Progress::start(places, "reference").finish("reference", cargo::LIMIT, &mut command)
+    let mut progress = Progress::start(places, "reference");
+    match install(places, "kubernetes", &mut progress) {
+        Ok(programs) => {
+            command.env("HOLDFAST_KUBERNETES", programs);
+        }
+        Err(error) => eprintln!("  – skipping the Kubernetes manifests, which need Helm: {error}"),
+    }
+    progress.finish("reference", cargo::LIMIT, &mut command)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use crate::config::{AutoAuth, Config, Exec};
 use crate::connection::Connection;
 use crate::device::{self, Device};
 use crate::envoy;
-use crate::error::Error;
+use crate::error::{Error, chain};
 use crate::login::{Login, LoginSender};
 use crate::proxy::Proxy;
 use crate::signals::Signals;
@@ -17,8 +17,12 @@ use rustix::process::Signal;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+
+/// Maximum time that the agent waits for the revocation of its token at shutdown.
+const REVOKE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Removes a file when the agent ends.
 struct Removed(PathBuf);
@@ -42,6 +46,7 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
     let (connection, device) = identified(&mut config, connection)?;
     let mut signals = Signals::listen()?;
     let _pid_file = config.pid_file.take().map(pid_file).transpose()?;
+    let revoke_grace = config.auto_auth.as_ref().and_then(|auth| auth.revoke_grace);
     let (sender, login) = Login::channel();
     let keeper = keeper(&mut config, &connection, sender)?;
     let mut tasks: JoinSet<Result<u8, Error>> = JoinSet::new();
@@ -49,7 +54,7 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
     if let Some(proxy) = proxy {
         tasks.spawn(async move { proxy.serve().await.map(|()| 0) });
     }
-    let sources = Sources::with_threshold(login, Some(config.interval), config.threshold);
+    let sources = Sources::with_threshold(login.clone(), Some(config.interval), config.threshold);
     let exec = config.exec.take();
     if config.exits_after_auth && exec.is_none() {
         return tokio::select! {
@@ -88,8 +93,7 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
     });
     let ended = tokio::select! {
         code = &mut command => {
-            // Removes the files of sockets.
-            tasks.shutdown().await;
+            shut_down(&mut tasks, &login, revoke_grace).await;
             return code;
         }
         Some(ended) = tasks.join_next() => ended,
@@ -99,6 +103,30 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
         drop(timeout(STOP_TIME, command).await);
     }
     ended.unwrap_or_else(|_| Err(Error::invalid("an agent task failed")))
+}
+
+/// Stops the tasks, which removes the files of sockets. With a grace period, the application can use
+/// its secrets and the proxy for that time, and then the token is revoked with its leases.
+async fn shut_down(
+    tasks: &mut JoinSet<Result<u8, Error>>,
+    login: &Login,
+    revoke_grace: Option<Duration>,
+) {
+    if let Some(grace) = revoke_grace {
+        tracing::info!(?grace, "waiting before the token is revoked");
+        sleep(grace).await;
+    }
+    // Before the revocation, or the agent would log in again.
+    tasks.shutdown().await;
+    let Some(client) = revoke_grace.and_then(|_| login.client_now()) else {
+        return;
+    };
+    let revoked = timeout(REVOKE_TIME_MAX, client.token_auth().revoke_self()).await;
+    match revoked {
+        Ok(Ok(())) => tracing::info!("token revoked"),
+        Ok(Err(error)) => tracing::warn!(error = chain(&error), "cannot revoke the token"),
+        Err(_) => tracing::warn!(error = "timeout", "cannot revoke the token"),
+    }
 }
 
 /// Completes the connection. Without a login in the configuration, and without a token, the agent logs in as this machine.

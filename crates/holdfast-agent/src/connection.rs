@@ -32,6 +32,10 @@ pub struct Connection {
     pub headers: Vec<(String, String)>,
     /// Token to use if the configuration does not say how to log in.
     pub token: Option<Token>,
+    /// Timeout of one attempt of the agent's own requests.
+    pub timeout: Option<Duration>,
+    /// How often such a request is repeated.
+    pub retries: Option<u32>,
 }
 
 impl Connection {
@@ -71,6 +75,12 @@ impl Connection {
         }
         if let Some(name) = &self.server_name {
             builder = builder.tls_server_name(name);
+        }
+        if let Some(timeout) = self.timeout.filter(|timeout| !timeout.is_zero()) {
+            builder = builder.timeout(timeout);
+        }
+        if let Some(retries) = self.retries {
+            builder = builder.attempts(retries.saturating_add(1));
         }
         if let Some(ttl) = wrap_ttl {
             builder = builder.wrap_ttl(format!("{}s", ttl.as_secs().max(1)));

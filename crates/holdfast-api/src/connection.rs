@@ -1,8 +1,10 @@
-//! One connection: TLS handshake, HTTP/1.1 or HTTP/2, requests until either side ends it or it has been idle too long.
+//! One connection: PROXY header, TLS handshake, HTTP/1.1 or HTTP/2, requests until either side ends it or it has been idle
+//! too long.
 
-use crate::dispatch::{Origin, too_many};
+use crate::dispatch::{Origin, Pipeline, too_many};
 use crate::events::Afterwards;
 use crate::limits::Limits;
+use crate::proxies::{Peer, Proxies, TrustedProxies};
 use crate::render;
 use crate::router::Router;
 use crate::slots::{Slot, SlotPool};
@@ -10,6 +12,7 @@ use crate::tls::LiveTls;
 use crate::unsent::{Receiver, Unsent};
 use axum::body::Body;
 use holdfast_contract::Refusal;
+use holdfast_request::Load;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::service::service_fn;
@@ -18,14 +21,13 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 /// Interval of the pings on an HTTP/2 connection, and how long the client may take to answer one.
@@ -43,17 +45,59 @@ pub(crate) struct Shared {
     pub(crate) unsent: Arc<Unsent>,
     /// Places of the requests in memory.
     pub(crate) requests: Arc<SlotPool>,
+    pub(crate) connections: Arc<SlotPool>,
+    pub(crate) proxies: Proxies,
+    pub(crate) load: Load,
     pub(crate) limits: Limits,
 }
 
 impl Shared {
+    pub(crate) fn new(
+        pipeline: Arc<dyn Pipeline>,
+        tls: Option<Arc<LiveTls>>,
+        limits: Limits,
+        proxies: TrustedProxies,
+    ) -> Self {
+        let load = pipeline.load();
+        load.set_limits(limits.connections, limits.requests);
+        Self {
+            tls,
+            router: Router::new(pipeline, &limits),
+            unsent: Arc::new(Unsent::new(&limits)),
+            requests: SlotPool::shared(limits.open_requests),
+            connections: SlotPool::new(limits.connections, limits.connections_per_source),
+            proxies: Proxies::new(proxies),
+            load,
+            limits,
+        }
+    }
+
+    /// Takes the slot of a connection. `None` when all that the peer may have are in use.
+    pub(crate) fn connection_slot(&self, peer: Peer) -> Option<Arc<Slot>> {
+        let slot = self.connections.take(self.proxies.source(peer));
+        if slot.is_none() {
+            self.load.turn_away();
+        }
+        slot
+    }
+
     /// Decides by its head whether a request is kept: a client can send thousands of heads at once, and each takes far more
-    /// memory than its bytes on the way.
-    fn admit(&self, request: &Request<Incoming>, origin: &Origin) -> Result<Arc<Slot>, Refusal> {
+    /// memory than its bytes on the way. Sets the origin to the client that a trusted proxy names.
+    fn admit(
+        &self,
+        request: &Request<Incoming>,
+        peer: Peer,
+        origin: &mut Origin,
+    ) -> Result<Arc<Slot>, Refusal> {
         // For HTTP/1, this limit holds while they are read.
         if request.headers().len() > self.limits.headers {
             let text = format!("the request has more than {} headers", self.limits.headers);
             return Err(Refusal::Invalid(text));
+        }
+        if let Some(client) = self.proxies.forwarded_client(request, peer)? {
+            origin.remote = client;
+            // These are the proxy's. With them, each of its clients could log in as the proxy.
+            origin.certificates = Arc::default();
         }
         // Requests that lost their places are in memory until their tasks run.
         if self.requests.holders() > self.limits.open_requests * 3 / 2 {
@@ -65,7 +109,7 @@ impl Shared {
 
 /// The client at the other end of a connection.
 pub(crate) struct Client {
-    pub(crate) remote: SocketAddr,
+    pub(crate) peer: Peer,
     pub(crate) slot: Arc<Slot>,
     /// Closed when the listener stops.
     pub(crate) stopping: watch::Receiver<()>,
@@ -76,10 +120,16 @@ pub(crate) struct Client {
 type Ended = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
 /// Serves a connection until it ends. Failures are logged at debug level only, since any client can cause them.
-pub(crate) async fn serve(stream: TcpStream, client: Client, shared: Arc<Shared>) {
-    let remote = client.remote;
+pub(crate) async fn serve(mut stream: TcpStream, mut client: Client, shared: Arc<Shared>) {
+    let deadline = Instant::now() + shared.limits.first_request_time;
+    let identified = identify(&mut stream, &mut client, &shared, deadline).await;
+    let remote = client.peer.address;
+    if let Err(error) = identified {
+        tracing::debug!(%remote, %error, "connection failed");
+        return;
+    }
     tokio::select! {
-        ended = handshake(stream, &client, &shared) => if let Err(error) = ended {
+        ended = handshake(stream, &client, &shared, deadline) => if let Err(error) = ended {
             tracing::debug!(%remote, %error, "connection failed");
         },
         () = client.slot.revoked() => {
@@ -91,15 +141,50 @@ pub(crate) async fn serve(stream: TcpStream, client: Client, shared: Arc<Shared>
     afterwards.run().await;
 }
 
-async fn handshake(stream: TcpStream, client: &Client, shared: &Arc<Shared>) -> Ended {
+/// Replaces a trusted proxy with the client that its PROXY header names.
+async fn identify(
+    stream: &mut TcpStream,
+    client: &mut Client,
+    shared: &Shared,
+    deadline: Instant,
+) -> Ended {
+    let mut stopping = client.stopping.clone();
+    let stopped = async {
+        let _closed = stopping.changed().await;
+        sleep(shared.limits.last_request_time).await;
+    };
+    let header = timeout_at(deadline, shared.proxies.read_header(stream, client.peer));
+    let peer = tokio::select! {
+        peer = header => peer??,
+        () = client.slot.revoked() => return Err("idle at the connection limit".into()),
+        () = stopped => return Err("the listener is stopping".into()),
+    };
+    let is_other = peer.address != client.peer.address;
+    client.peer = peer;
+    if is_other {
+        // Released first, so that a full pool need not evict another connection.
+        client.slot.revoke();
+        client.slot = shared
+            .connection_slot(peer)
+            .ok_or("connection limit reached")?;
+    }
+    Ok(())
+}
+
+async fn handshake(
+    stream: TcpStream,
+    client: &Client,
+    shared: &Arc<Shared>,
+    deadline: Instant,
+) -> Ended {
     stream.set_nodelay(true)?;
-    let activity = Arc::new(Activity::new(&shared.limits));
+    let activity = Arc::new(Activity::new(&shared.limits, deadline));
     let builder = builder(&shared.limits);
     let Some(tls) = &shared.tls else {
         return requests(stream, &builder, client, Arc::default(), shared, &activity).await;
     };
     let handshake = TlsAcceptor::from(tls.current()).accept(stream);
-    let stream = timeout(shared.limits.first_request_time, handshake).await??;
+    let stream = timeout_at(deadline, handshake).await??;
     let session = stream.get_ref().1;
     let builder = match session.alpn_protocol() {
         Some(b"h2") => builder.http2_only(),
@@ -141,7 +226,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let origin = Origin {
-        remote: client.remote,
+        remote: client.peer.address,
         certificates,
         tls: shared.tls.is_some(),
         connection: Arc::clone(&client.slot),
@@ -152,7 +237,7 @@ where
         body: Arc::default(),
     };
     let service = service_fn(|request: Request<Incoming>| {
-        let origin = Origin {
+        let mut origin = Origin {
             running: Some(Arc::new(Running::begin(activity))),
             ..origin.clone()
         };
@@ -160,8 +245,9 @@ where
         let receiver = Receiver::of(&origin);
         let stopping = client.stopping.clone();
         let is_http1 = request.version() < Version::HTTP_2;
+        let place = shared.admit(&request, client.peer, &mut origin);
         // In a box of its own, so that a refused request takes little memory until its answer is sent.
-        let answer = shared.admit(&request, &origin).map(|place| {
+        let answer = place.map(|place| {
             let shared = Arc::clone(&shared);
             let origin = Origin {
                 place: Some(Arc::clone(&place)),
@@ -223,12 +309,12 @@ struct ActivityState {
 }
 
 impl Activity {
-    fn new(limits: &Limits) -> Self {
+    fn new(limits: &Limits, first_request_due: Instant) -> Self {
         Self {
             idle_time: limits.idle_time,
             state: Mutex::new(ActivityState {
                 running: 0,
-                due: Instant::now() + limits.first_request_time,
+                due: first_request_due,
             }),
         }
     }

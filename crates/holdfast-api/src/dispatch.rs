@@ -114,6 +114,7 @@ pub(crate) fn too_many() -> Refusal {
 /// Where a request came from, and what it occupies until it is answered.
 #[derive(Clone)]
 pub(crate) struct Origin {
+    /// The client's address. Behind a trusted proxy, it is the one that the proxy names.
     pub(crate) remote: SocketAddr,
     /// See [`holdfast_contract::Client::certificates`].
     pub(crate) certificates: Arc<[Vec<u8>]>,

@@ -6,7 +6,8 @@
 //!                                   └─────── grpc ───────┘
 //! ```
 //! All input is parsed and limited here ([`Limits`]) and nowhere else. One table (`status`) maps errors to HTTP and
-//! gRPC codes. Error texts name the field that is wrong and never repeat its value.
+//! gRPC codes. Error texts name the field that is wrong and never repeat its value. Behind a load balancer, `proxies`
+//! finds the client's address before a request is admitted.
 //!
 //! # Limits against clients without a token
 //! - Connections, small bodies and waiting reads take slots (`slots`). When none is free, a new client takes the one
@@ -32,6 +33,7 @@ mod inline_auth;
 mod json_limits;
 mod limits;
 mod listener;
+mod proxies;
 mod render;
 mod router;
 mod slots;
@@ -46,5 +48,6 @@ mod verb;
 pub use dispatch::Pipeline;
 pub use limits::Limits;
 pub use listener::{BindError, Listener, ListenerOptions, Security};
+pub use proxies::{ForwardedFor, ProxyProtocol, TrustedProxies};
 pub use render::response;
 pub use tls::{LiveTls, TlsError, TlsFiles};

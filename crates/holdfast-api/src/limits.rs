@@ -9,8 +9,9 @@ pub struct Limits {
     /// Maximum number of open connections. At the limit, a new connection replaces the one that has
     /// been idle longest.
     pub connections: usize,
-    /// Maximum number of connections per IPv4 address or IPv6 /64 network. Clients behind a proxy
-    /// or NAT share one address.
+    /// Maximum number of connections per IPv4 address or IPv6 /64 network. Clients behind NAT or
+    /// an untrusted proxy share one address. The limit does not apply to trusted proxies, but to
+    /// each client that a PROXY header names.
     pub connections_per_source: usize,
     /// Maximum number of requests in memory, at most half of them from one source. At the limit,
     /// the request that has waited longest, for example for its body, is rejected with 503.
@@ -56,8 +57,8 @@ pub struct Limits {
     pub response_bytes_total: usize,
     /// Maximum duration of a request, from its headers to its response.
     pub request_time: Duration,
-    /// Maximum time from a new connection to the headers of its first request, including the TLS
-    /// handshake.
+    /// Maximum time from a new connection to the headers of its first request, including the PROXY
+    /// header and the TLS handshake.
     pub first_request_time: Duration,
     /// Maximum idle time between requests. It exceeds the 90 s idle timeout of common clients, so
     /// that the server does not close a connection that a client is about to use.

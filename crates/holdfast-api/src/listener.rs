@@ -4,16 +4,14 @@ use crate::connection::{self, Client, Shared};
 use crate::dispatch::Pipeline;
 use crate::events::Afterwards;
 use crate::limits::Limits;
-use crate::router::Router;
-use crate::slots::{SlotPool, Source};
+use crate::proxies::{Peer, TrustedProxies};
 use crate::tls::{LiveTls, TlsError, TlsFiles};
-use crate::unsent::Unsent;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep, timeout};
@@ -22,6 +20,8 @@ use tokio::time::{Instant, interval, sleep, timeout};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Interval at which connections are checked for responses that were not received in time.
 const UNSENT_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of connections that wait in the kernel to be accepted, as with `TcpListener::bind`.
+const BACKLOG: u32 = 128;
 /// Error numbers for too many open files, in the system and in this process.
 const ENFILE: i32 = 23;
 const EMFILE: i32 = 24;
@@ -38,12 +38,14 @@ pub enum Security {
 /// Options of a listener.
 #[derive(Clone, Debug)]
 pub struct ListenerOptions {
-    /// Where to listen; port 0 takes a free one.
+    /// Where to listen; port 0 takes a free one. `[::]` accepts IPv4 too.
     pub addr: SocketAddr,
     /// How connections are protected.
     pub security: Security,
     /// Limits against overload and abuse.
     pub limits: Limits,
+    /// The proxies that may name the client's address.
+    pub proxies: TrustedProxies,
 }
 
 /// Why a listener could not be created.
@@ -73,6 +75,7 @@ pub struct Listener {
     local_addr: SocketAddr,
     tls: Option<Arc<LiveTls>>,
     limits: Limits,
+    proxies: TrustedProxies,
 }
 
 impl Listener {
@@ -91,13 +94,14 @@ impl Listener {
             Security::PlainLoopback => None,
         };
         let refused = |source| BindError::Address { addr, source };
-        let socket = TcpListener::bind(addr).await.map_err(refused)?;
+        let socket = listen(addr).map_err(refused)?;
         let local_addr = socket.local_addr().map_err(refused)?;
         Ok(Self {
             socket,
             local_addr,
             tls,
             limits: options.limits,
+            proxies: options.proxies,
         })
     }
 
@@ -116,22 +120,8 @@ impl Listener {
     /// Serves until `shutdown` completes. Then it accepts no more connections, lets requests finish for
     /// [`Limits::drain_time`], and closes the connections that are left.
     pub async fn serve<P: Pipeline>(self, pipeline: Arc<P>, shutdown: impl Future<Output = ()>) {
-        let Self {
-            socket,
-            tls,
-            limits,
-            ..
-        } = self;
-        let slots = SlotPool::new(limits.connections, limits.connections_per_source);
-        let load = pipeline.load();
-        load.set_limits(limits.connections, limits.requests);
-        let shared = Arc::new(Shared {
-            tls,
-            router: Router::new(pipeline, &limits),
-            unsent: Arc::new(Unsent::new(&limits)),
-            requests: SlotPool::shared(limits.open_requests),
-            limits,
-        });
+        let socket = self.socket;
+        let shared = Arc::new(Shared::new(pipeline, self.tls, self.limits, self.proxies));
         let (stop, stopping) = watch::channel(());
         let mut connections = JoinSet::new();
         let mut shutdown = pin!(shutdown);
@@ -152,24 +142,27 @@ impl Listener {
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
                     if matches!(error.raw_os_error(), Some(ENFILE | EMFILE)) {
-                        slots.revoke_longest_idle();
+                        shared.connections.revoke_longest_idle();
                     }
                     sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
             };
-            let Some(slot) = slots.take(Source::of(remote.ip())) else {
-                load.turn_away();
+            let peer = Peer::new(remote);
+            if !shared.proxies.accepts(peer) {
+                continue;
+            }
+            let Some(slot) = shared.connection_slot(peer) else {
                 tracing::debug!(%remote, "connection rejected: connection limit reached");
                 continue;
             };
             let client = Client {
-                remote,
+                peer,
                 slot,
                 stopping: stopping.clone(),
                 afterwards: Afterwards::default(),
             };
-            let (busy, shared) = (load.connection(), Arc::clone(&shared));
+            let (busy, shared) = (shared.load.connection(), Arc::clone(&shared));
             connections.spawn(async move {
                 connection::serve(stream, client, shared).await;
                 drop(busy);
@@ -185,4 +178,18 @@ impl Listener {
         }
         connections.shutdown().await;
     }
+}
+
+fn listen(addr: SocketAddr) -> std::io::Result<TcpListener> {
+    let socket = if addr.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        let socket = TcpSocket::new_v6()?;
+        // The default depends on the sysctl `net.ipv6.bindv6only`.
+        rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+        socket
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(addr)?;
+    socket.listen(BACKLOG)
 }

@@ -12,17 +12,20 @@ use tokio::sync::Notify;
 
 /// Where a client connects from: an IPv4 address or an IPv6 /64 network, all of which one host can use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Source(IpAddr);
+pub(crate) struct Source(Option<IpAddr>);
 
 impl Source {
+    /// A trusted proxy. It connects for many clients, so only the total limit applies to it.
+    pub(crate) const PROXY: Self = Self(None);
+
     pub(crate) const fn of(address: IpAddr) -> Self {
-        Self(match address.to_canonical() {
+        Self(Some(match address.to_canonical() {
             IpAddr::V6(address) => {
                 let network = address.to_bits() >> 64 << 64;
                 IpAddr::V6(Ipv6Addr::from_bits(network))
             }
             address @ IpAddr::V4(_) => address,
-        })
+        }))
     }
 }
 
@@ -75,7 +78,10 @@ impl SlotPool {
     /// Takes a free slot, or the one that has been idle longest. `None` when all are in use.
     pub(crate) fn take(self: &Arc<Self>, source: Source) -> Option<Arc<Slot>> {
         let mut state = self.state.lock();
-        let own = state.sources.get(&source);
+        let own = state
+            .sources
+            .get(&source)
+            .filter(|_| source != Source::PROXY);
         if let Some(own) = own.filter(|own| own.taken >= self.per_source) {
             let (_, longest) = *own.idle.first()?;
             state.revoke(longest);

@@ -20,6 +20,16 @@ pub struct TlsFiles {
     pub key_file: PathBuf,
 }
 
+impl TlsFiles {
+    /// Reads the files as a listener does.
+    ///
+    /// # Errors
+    /// When they cannot be used.
+    pub fn check(&self) -> Result<(), TlsError> {
+        load(self).map(drop)
+    }
+}
+
 /// Why TLS cannot be set up. Each error names the file.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {

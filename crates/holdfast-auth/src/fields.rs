@@ -26,7 +26,7 @@ const LOGIN_FIELDS_LEN: usize = TOKEN_FIELDS.len() + 1;
 pub(crate) const LOGIN_FIELDS: [Field; LOGIN_FIELDS_LEN] = join(TOKEN_FIELDS, [ALIAS_METADATA]);
 
 const NO_ROTATION: &str =
-    "Credentials of auth methods are not rotated on a schedule. Call `config/rotate-root`.";
+    "Credentials of auth methods are not rotated on a schedule. Call `rotate-root` regularly.";
 /// Vault's schedule for rotating a method's own credentials.
 pub(crate) const ROTATION_FIELDS: [Field; 5] = [
     Field::refused("rotation_period", FieldKind::Duration, "0", NO_ROTATION).public(),

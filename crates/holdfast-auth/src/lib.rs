@@ -5,9 +5,11 @@
 
 mod approle;
 mod aws;
+mod azure;
 mod cert;
 mod device;
 mod fields;
+mod gcp;
 mod github;
 mod jwt;
 mod kubernetes;
@@ -31,6 +33,8 @@ pub static KINDS: &[&Kind] = &[
     &ldap::LDAP,
     &aws::AWS,
     &github::GITHUB,
+    &azure::AZURE,
+    &gcp::GCP,
 ];
 
 /// Maximum size of a role name or user name of an auth method in bytes.

@@ -79,7 +79,7 @@ impl Document {
         let has_copy = slot.read(STALE_MAX, |_| Some(())).is_some();
         if last.as_ref().is_none_or(|last| last.is_over(has_copy)) {
             let for_missing = slot.read(FRESH, |_| Some(())).is_some();
-            let fetched = self.fetch().await;
+            let fetched = self.fetch(has_copy).await;
             let failure = fetched.as_ref().err().cloned();
             if let Ok(json) = fetched {
                 *slot.copy.lock() = Some(Copy {
@@ -99,11 +99,14 @@ impl Document {
         }
     }
 
-    async fn fetch(&self) -> Result<Json, Error> {
-        let request = Request::get(&self.url)
+    async fn fetch(&self, has_copy: bool) -> Result<Json, Error> {
+        let mut request = Request::get(&self.url)
             .trust(&self.ca_pem)
             .timeout(TIMEOUT)
             .follow_redirects();
+        if has_copy {
+            request = request.without_retries();
+        }
         request.send().await?.successful()?.json()
     }
 

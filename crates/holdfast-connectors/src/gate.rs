@@ -2,9 +2,9 @@
 //!
 //! Connecting and logging in can take many seconds, during which the client's token may be revoked.
 //! So `outbound::connect` returns a connection only after [`pass`], and every HTTP request with an
-//! unsafe method calls it too. The task that runs the work can then authorize the change again: see
-//! [`until_change`]. A connector that waits a long time between connecting and making a change
-//! passes the gate again.
+//! unsafe method calls it too, before each attempt. The task that runs the work can then authorize
+//! the change again: see [`until_change`]. A connector that waits a long time between connecting and
+//! making a change passes the gate again.
 
 use std::cell::Cell;
 use std::future::poll_fn;

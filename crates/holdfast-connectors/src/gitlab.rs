@@ -1,4 +1,4 @@
-//! Masked variables of GitLab CI/CD.
+//! Variables of GitLab CI/CD. They are masked in job logs wherever GitLab can mask them.
 
 use crate::http::{self, Request, Response};
 use crate::not_found;
@@ -9,7 +9,8 @@ use serde_json::{Value as Json, json};
 use url::form_urlencoded::byte_serialize;
 use zeroize::Zeroizing;
 
-/// Minimum length in bytes of a secret that is synced to GitLab, which masks no shorter value.
+/// Minimum length in characters of a secret that is synced to GitLab without `allow_unmasked`. GitLab masks no
+/// shorter value.
 const MASKED_MIN: usize = 8;
 
 /// The variables of a project or group. Has no `Debug`, because it contains a token.
@@ -23,6 +24,10 @@ pub struct Variables {
     pub scope: String,
     /// Only pipelines of protected branches and tags see them.
     pub is_protected: bool,
+    /// Values that GitLab cannot mask are written unmasked. Otherwise they are refused.
+    pub allows_unmasked: bool,
+    /// `env_var` or `file`. If empty, a variable keeps its type, and a new one gets GitLab's default.
+    pub variable_type: String,
     /// Trusted CA certificates; empty for those of the operating system.
     pub ca_pem: String,
 }
@@ -45,6 +50,11 @@ impl Variables {
         let request = request.header(token, self.token.as_str());
         request.optional_json(body).send().await
     }
+}
+
+/// GitLab's rule for raw variables is Ruby's `\S{8,}`, in which only ASCII characters are white space.
+fn can_be_masked(value: &str) -> bool {
+    value.chars().count() >= MASKED_MIN && !value.contains([' ', '\t', '\n', '\x0b', '\x0c', '\r'])
 }
 
 impl Secrets for Variables {
@@ -76,15 +86,19 @@ impl Secrets for Variables {
         value: &Zeroizing<String>,
         is_new: bool,
     ) -> Result<Content, Error> {
-        if value.len() < MASKED_MIN || value.contains(char::is_whitespace) {
-            let text =
-                "GitLab masks only values of at least 8 characters without spaces and line breaks";
+        let is_masked = can_be_masked(value);
+        if !is_masked && !self.allows_unmasked {
+            let text = "GitLab masks only values of at least 8 characters without spaces and line breaks; \
+                        set allow_unmasked=true on the destination to sync others unmasked";
             return Err(Error::Value(text));
         }
-        let body = json!({
-            "key": name, "value": value.as_str(), "masked": true, "raw": true,
+        let mut body = json!({
+            "key": name, "value": value.as_str(), "masked": is_masked, "raw": true,
             "protected": self.is_protected, "environment_scope": self.scope,
         });
+        if !self.variable_type.is_empty() {
+            body["variable_type"] = json!(self.variable_type);
+        }
         let (method, path) = if is_new {
             (Method::POST, "")
         } else {

@@ -5,11 +5,13 @@
 
 use crate::documents::Document;
 use crate::http::Error;
+use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_keys::{PemKind, pem_block, pem_normalized};
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk};
-use jsonwebtoken::{Algorithm, DecodingKey, crypto, decode_header};
+use jsonwebtoken::{Algorithm, DecodingKey, crypto};
+use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -32,9 +34,13 @@ const RSA: &[Algorithm] = &[
     Algorithm::PS512,
 ];
 
+const ES512: &str = "ES512";
+/// Length of a coordinate of P-521 in bytes.
+const P521_BYTES: usize = 66;
+
 /// The names of all supported algorithms.
-pub const ALGORITHMS: [&str; 9] = [
-    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA",
+pub const ALGORITHMS: [&str; 10] = [
+    "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", ES512, "EdDSA",
 ];
 
 /// The keys that may have signed a token.
@@ -46,9 +52,18 @@ pub enum Keys {
     Set(Document),
 }
 
-struct Key {
-    key: DecodingKey,
-    algorithms: &'static [Algorithm],
+enum Key {
+    /// A key with the algorithms that it allows.
+    Usual(DecodingKey, &'static [Algorithm]),
+    /// An uncompressed point, for ES512, which `jsonwebtoken` lacks.
+    P521(Vec<u8>),
+}
+
+#[derive(Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+    crit: Option<Vec<String>>,
 }
 
 /// The claims of a token that one of the keys has signed; `None` if the token is invalid. An empty list of algorithms
@@ -83,7 +98,7 @@ pub fn check_public_keys(texts: &[String]) -> Result<(), String> {
             .map_err(|why| format!("entry {number}: {why}"))?;
         if from_pem(text).is_none() {
             return Err(format!(
-                "entry {number} must be an RSA, P-256, P-384 or Ed25519 key"
+                "entry {number} must be an RSA, P-256, P-384, P-521 or Ed25519 key"
             ));
         }
     }
@@ -105,7 +120,7 @@ pub fn claims_without_verification(token: &str) -> Option<Claims> {
 struct Parts<'a> {
     signed: &'a str,
     signature: &'a str,
-    algorithm: Algorithm,
+    algorithm: String,
     key_id: Option<String>,
     claims: Claims,
 }
@@ -114,9 +129,10 @@ impl<'a> Parts<'a> {
     fn of(token: &'a str, algorithms: &[String]) -> Option<Self> {
         let claims = claims_without_verification(token)?;
         let (signed, signature) = token.rsplit_once('.')?;
-        let header = decode_header(token).ok()?;
-        let name = format!("{:?}", header.alg);
-        let allowed = algorithms.is_empty() || algorithms.contains(&name);
+        let (header, _) = signed.split_once('.')?;
+        let header: Header = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(header).ok()?).ok()?;
+        let allowed = ALGORITHMS.contains(&header.alg.as_str())
+            && (algorithms.is_empty() || algorithms.contains(&header.alg));
         // No extension is supported, and one marked as critical may change the meaning.
         (allowed && header.crit.is_none()).then_some(Self {
             signed,
@@ -128,12 +144,20 @@ impl<'a> Parts<'a> {
     }
 
     fn claims(&self, key: &Key) -> Option<Claims> {
-        if !key.algorithms.contains(&self.algorithm) {
-            return None;
-        }
         let signed = self.signed.as_bytes();
-        let valid = crypto::verify(self.signature, signed, &key.key, self.algorithm);
-        valid.unwrap_or(false).then(|| self.claims.clone())
+        let is_valid = match key {
+            Key::Usual(key, algorithms) => {
+                let algorithm: Algorithm = self.algorithm.parse().ok()?;
+                algorithms.contains(&algorithm)
+                    && crypto::verify(self.signature, signed, key, algorithm).unwrap_or(false)
+            }
+            Key::P521(point) => {
+                let signature = URL_SAFE_NO_PAD.decode(self.signature).ok()?;
+                let key = UnparsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, point);
+                self.algorithm == ES512 && key.verify(signed, &signature).is_ok()
+            }
+        };
+        is_valid.then(|| self.claims.clone())
     }
 
     fn claims_by_set(&self, set: &Json) -> Option<Claims> {
@@ -148,10 +172,13 @@ impl<'a> Parts<'a> {
 }
 
 fn from_jwk(json: &Json) -> Option<Key> {
-    let jwk: Jwk = serde_json::from_value(json.clone()).ok()?;
     if json.get("use").is_some_and(|purpose| purpose != "sig") {
         return None;
     }
+    if json["kty"] == "EC" && json["crv"] == "P-521" {
+        return from_p521_jwk(json);
+    }
+    let jwk: Jwk = serde_json::from_value(json.clone()).ok()?;
     let possible = match &jwk.algorithm {
         AlgorithmParameters::RSA(_) => RSA,
         AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
@@ -173,17 +200,28 @@ fn from_jwk(json: &Json) -> Option<Key> {
         }
     };
     let key = DecodingKey::from_jwk(&jwk).ok()?;
-    Some(Key { key, algorithms })
+    Some(Key::Usual(key, algorithms))
+}
+
+fn from_p521_jwk(json: &Json) -> Option<Key> {
+    if !json["alg"].is_null() && json["alg"] != ES512 {
+        return None;
+    }
+    let mut point = vec![4];
+    for name in ["x", "y"] {
+        let coordinate = URL_SAFE_NO_PAD.decode(json[name].as_str()?).ok()?;
+        // Half of all coordinates begin with a zero byte, which some issuers leave out.
+        let zeros = P521_BYTES.checked_sub(coordinate.len())?;
+        point.extend(std::iter::repeat_n(0, zeros).chain(coordinate));
+    }
+    Some(Key::P521(point))
 }
 
 fn from_pem(text: &str) -> Option<Key> {
     let text = pem_normalized(text);
     let pem = Pem::iter_from_buffer(text.as_bytes()).next()?.ok()?;
     match pem.label.as_str() {
-        "RSA PUBLIC KEY" => Some(Key {
-            key: DecodingKey::from_rsa_der(&pem.contents),
-            algorithms: RSA,
-        }),
+        "RSA PUBLIC KEY" => Some(Key::Usual(DecodingKey::from_rsa_der(&pem.contents), RSA)),
         "PUBLIC KEY" => {
             let (_, info) = SubjectPublicKeyInfo::from_der(&pem.contents).ok()?;
             from_info(&info)
@@ -203,15 +241,18 @@ fn from_info(info: &SubjectPublicKeyInfo<'_>) -> Option<Key> {
             ("1.2.840.113549.1.1.1", _) => (DecodingKey::from_rsa_der(bits), RSA),
             ("1.2.840.10045.2.1", 65) => (DecodingKey::from_ec_der(bits), &[Algorithm::ES256]),
             ("1.2.840.10045.2.1", 97) => (DecodingKey::from_ec_der(bits), &[Algorithm::ES384]),
+            ("1.2.840.10045.2.1", 133) => return Some(Key::P521(bits.to_vec())),
             ("1.3.101.112", 32) => (DecodingKey::from_ed_der(bits), &[Algorithm::EdDSA]),
             _ => return None,
         };
-    Some(Key { key, algorithms })
+    Some(Key::Usual(key, algorithms))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aws_lc_rs::rand::SystemRandom;
+    use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair};
     use jsonwebtoken::{EncodingKey, Header, encode};
     use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
     use serde_json::json;
@@ -241,6 +282,34 @@ mod tests {
             assert!(verified(&token, &[other.clone(), own.clone()]).await);
             assert!(!verified(&token, &[other]).await);
             assert!(!verified(&token.replace('.', ".e"), &[own]).await);
+        }
+    }
+
+    #[tokio::test]
+    async fn es512_verifies_with_a_pem_key_and_with_a_key_set() {
+        let generate = || KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).unwrap();
+        let key = generate();
+        let signer =
+            EcdsaKeyPair::from_pkcs8(&ECDSA_P521_SHA512_FIXED_SIGNING, &key.serialize_der());
+        let signer = signer.unwrap();
+        let token = |algorithm: &str| {
+            let header = URL_SAFE_NO_PAD.encode(json!({ "alg": algorithm }).to_string());
+            let signed = format!("{header}.{}", URL_SAFE_NO_PAD.encode("{}"));
+            let signature = signer.sign(&SystemRandom::new(), signed.as_bytes());
+            format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature.unwrap()))
+        };
+        let (valid, own) = (token(ES512), [key.public_key_pem()]);
+        assert!(verified(&valid, &own).await);
+        assert!(!verified(&valid, &[generate().public_key_pem()]).await);
+        assert!(!verified(&token("ES256"), &own).await);
+        assert!(Parts::of(&valid, &["RS256".to_owned()]).is_none());
+        let (x, y) = key.public_key_raw()[1..].split_at(P521_BYTES);
+        let [x, y] = [x, y].map(|bytes| URL_SAFE_NO_PAD.encode(bytes));
+        let parts = Parts::of(&valid, &[]).unwrap();
+        for (algorithm, is_valid) in [(ES512, true), ("ECDH-ES", false)] {
+            let jwk = json!({ "kty": "EC", "crv": "P-521", "alg": algorithm, "x": x, "y": y });
+            let claims = parts.claims_by_set(&json!({ "keys": [jwk] }));
+            assert_eq!(claims.is_some(), is_valid);
         }
     }
 

@@ -25,3 +25,4 @@ pub mod rabbitmq;
 pub mod seal;
 pub mod secret_store;
 mod tls;
+pub mod workspace;

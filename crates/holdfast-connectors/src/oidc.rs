@@ -3,10 +3,14 @@
 use crate::documents::Document;
 use crate::http::{Error, Request, Response};
 use crate::jwt::{self, Claims, Keys};
+use crate::outbound;
 use serde::Deserialize;
 use serde_json::Value as Json;
 use url::form_urlencoded::byte_serialize;
 use zeroize::Zeroizing;
+
+/// Maximum length of an unexpected OIDC issuer in an error message, in characters.
+const ISSUER_CHARS_MAX: usize = 200;
 
 /// A provider, and this server's registration there.
 #[derive(Clone, PartialEq, Eq)]
@@ -71,6 +75,8 @@ pub enum Granted {
     Pending(&'static str),
     /// The code is invalid, or the user refused.
     Refused,
+    /// The provider does not accept the client ID or secret, or the client may not use this flow.
+    InvalidClient,
 }
 
 /// The start of a device flow.
@@ -101,10 +107,30 @@ impl Provider {
         };
         let parse = |json: &Json| serde_json::from_value::<Metadata>(json.clone()).ok();
         let found = document.find(parse).await?;
-        let found = found.filter(|found| found.issuer == self.issuer);
-        found.ok_or_else(|| Error::Malformed {
-            host: base.to_owned(),
-        })
+        let host = base.to_owned();
+        match found {
+            Some(found) if found.issuer == self.issuer => Ok(found),
+            Some(found) => {
+                let why = self.other_issuer(&found.issuer);
+                Err(Error::Failed { host, why })
+            }
+            None => Err(Error::Malformed { host }),
+        }
+    }
+
+    /// Issuers are compared exactly (OpenID Connect Discovery 1.0, section 4.3), and tokens name the provider's.
+    fn other_issuer(&self, named: &str) -> String {
+        let start = "the issuer in its metadata does not match oidc_discovery_url";
+        if named.trim_end_matches('/') == self.issuer.trim_end_matches('/') {
+            let with = if named.ends_with('/') {
+                "with"
+            } else {
+                "without"
+            };
+            return format!("{start}; write the URL {with} a slash at the end");
+        }
+        let named: String = named.chars().take(ISSUER_CHARS_MAX).collect();
+        format!("{start}: {}", outbound::quote(format!("it is {named:?}")))
     }
 
     /// The provider's keys.
@@ -149,16 +175,15 @@ impl Provider {
                 ("device_code", code),
             ],
         };
-        let answer = self
-            .post(&metadata, &metadata.token_endpoint, fields)
-            .await?;
-        if (400..500).contains(&answer.status) {
-            let why = answer.json::<Json>().unwrap_or_default();
-            return Ok(match why["error"].as_str() {
-                Some("authorization_pending") => Granted::Pending("authorization_pending"),
-                Some("slow_down") => Granted::Pending("slow_down"),
-                _ => Granted::Refused,
-            });
+        let in_body = metadata.needs_secret_in_body();
+        let mut request = self.post(&metadata.token_endpoint, fields, in_body);
+        if matches!(grant, Grant::Device(_)) {
+            // The client polls again by itself, and some providers send `slow_down` with status 429.
+            request = request.without_retries();
+        }
+        let answer = request.send().await?;
+        if let Some(granted) = not_granted(&answer) {
+            return Ok(granted);
         }
         let tokens: Tokens = answer.successful()?.json()?;
         let Some(id_token) = tokens.id_token else {
@@ -197,20 +222,27 @@ impl Provider {
         let Some(url) = &metadata.device_authorization_endpoint else {
             return Ok(None);
         };
-        let answer = self.post(&metadata, url, &[("scope", scope)]).await?;
-        answer.successful()?.json().map(Some)
+        let (fields, in_body) = ([("scope", scope)], metadata.needs_secret_in_body());
+        let mut answer = self.post(url, &fields, in_body).send().await?;
+        // Google documents the client ID only in the body of this request.
+        if matches!(answer.status, 400 | 401) && !in_body && !self.client_secret.is_empty() {
+            answer = self.post(url, &fields, true).send().await?;
+        }
+        let mut found: Json = answer.successful()?.json()?;
+        // Google's name for it predates RFC 8628. Some providers send both.
+        if let Some(fields) = found.as_object_mut()
+            && let Some(page) = fields.remove("verification_url")
+        {
+            fields.entry("verification_uri").or_insert(page);
+        }
+        let device = serde_json::from_value(found).map_err(|_| Error::Malformed {
+            host: self.issuer.clone(),
+        });
+        device.map(Some)
     }
 
-    /// Sends a form as this client.
-    async fn post(
-        &self,
-        metadata: &Metadata,
-        url: &str,
-        fields: &[(&str, &str)],
-    ) -> Result<Response, Error> {
-        let methods = &metadata.token_endpoint_auth_methods_supported;
-        let supports = |method: &str| methods.iter().flatten().any(|other| other == method);
-        let in_body = supports("client_secret_post") && !supports("client_secret_basic");
+    /// A form from this client.
+    fn post(&self, url: &str, fields: &[(&str, &str)], in_body: bool) -> Request {
         let mut fields = fields.to_vec();
         let mut request = Request::post(url).trust(&self.ca_pem);
         if self.client_secret.is_empty() || in_body {
@@ -222,7 +254,32 @@ impl Provider {
             let encode = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
             request = request.basic(&encode(&self.client_id), &encode(&self.client_secret));
         }
-        request.form(&fields).send().await
+        request.form(&fields)
+    }
+}
+
+impl Metadata {
+    fn needs_secret_in_body(&self) -> bool {
+        let methods = &self.token_endpoint_auth_methods_supported;
+        let supports = |method: &str| methods.iter().flatten().any(|other| other == method);
+        supports("client_secret_post") && !supports("client_secret_basic")
+    }
+}
+
+/// What an error of the token endpoint means (RFC 6749, section 5.2). `None` for success, and for a failure of the provider.
+fn not_granted(answer: &Response) -> Option<Granted> {
+    if !(400..500).contains(&answer.status) {
+        return None;
+    }
+    let why = answer.json::<Json>().unwrap_or_default();
+    match (why["error"].as_str(), answer.status) {
+        (Some("authorization_pending"), _) => Some(Granted::Pending("authorization_pending")),
+        (Some("slow_down"), _) => Some(Granted::Pending("slow_down")),
+        (Some("invalid_client" | "unauthorized_client"), _) | (None, 401) => {
+            Some(Granted::InvalidClient)
+        }
+        (_, 429) => None,
+        _ => Some(Granted::Refused),
     }
 }
 

@@ -5,7 +5,7 @@
 
 use crate::github::Repository;
 use crate::gitlab::Variables;
-use crate::google::{Project, ServiceAccount};
+use crate::google::{Project, SecretOptions, ServiceAccount};
 use crate::kubernetes::Namespace;
 use crate::{aws, azure, http, kubernetes};
 use futures::future::join_all;
@@ -33,10 +33,12 @@ pub enum SecretStore {
         account: Arc<ServiceAccount>,
         /// The id of the project.
         project: String,
+        /// How secrets are written.
+        options: SecretOptions,
     },
     /// Secrets of GitHub Actions.
     GitHub(Repository),
-    /// Masked variables of GitLab CI/CD.
+    /// Variables of GitLab CI/CD.
     GitLab(Variables),
     /// Kubernetes Secrets.
     Kubernetes(Namespace),
@@ -180,8 +182,15 @@ impl SecretStore {
                 Ok(secrets) => act_all(&secrets, actions).await,
                 Err(why) => refused(why),
             },
-            Self::Google { account, project } => match account.client().await {
-                Ok(client) => act_all(&Project::new(client, project), actions).await,
+            Self::Google {
+                account,
+                project,
+                options,
+            } => match account.client().await {
+                Ok(client) => {
+                    let secrets = Project::new(client, project).with_options(options);
+                    act_all(&secrets, actions).await
+                }
                 Err(why) => refused(why),
             },
         }

@@ -14,6 +14,7 @@ use crate::peers::Peers;
 use crate::propose_batch::{Attempt, Queued};
 use crate::raft_types::{Metrics, Raft};
 use crate::recovery_record::RecoveryRecord;
+use crate::role_log::LastTransfer;
 use crate::timing::{Snapshots, Timing};
 use crate::trace::TraceLinks;
 use crate::unknown_peers::UnknownPeers;
@@ -62,6 +63,7 @@ pub(crate) struct Inner {
     /// Peers accepted although they are not members as far as this node knows.
     pub(crate) unknown_peers: UnknownPeers,
     pub(crate) copied_keys: CopiedKeys,
+    pub(crate) last_transfer: LastTransfer,
     pub(crate) version: String,
     /// The formats of the state that this version supports.
     pub(crate) formats: Formats,

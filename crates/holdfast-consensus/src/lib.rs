@@ -57,6 +57,7 @@ mod records;
 mod recovery;
 mod recovery_record;
 mod replica;
+mod role_log;
 mod server;
 mod snapshot_in;
 mod snapshot_out;

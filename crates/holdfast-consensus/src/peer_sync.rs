@@ -25,6 +25,8 @@ const RESOLVE_WAIT: Duration = Duration::from_secs(2);
 #[derive(Default)]
 struct Resolver {
     names: BTreeMap<String, (Instant, SocketAddr)>,
+    /// This node's address, unless it has a name. It then reaches only addresses of the same family.
+    own: Option<SocketAddr>,
 }
 
 impl Resolver {
@@ -40,7 +42,9 @@ impl Resolver {
         }
         let found = tokio::time::timeout(RESOLVE_WAIT, tokio::net::lookup_host(name)).await;
         let found = found.ok().and_then(Result::ok);
-        let found = found.and_then(|mut all| all.next());
+        let own = self.own;
+        let differs = |other: &SocketAddr| own.is_some_and(|own| own.is_ipv4() != other.is_ipv4());
+        let found = found.and_then(|all| all.min_by_key(differs));
         // If the name cannot be resolved now, the old address is kept.
         let address = found.or(known.map(|(_, address)| address))?;
         self.names
@@ -91,7 +95,10 @@ pub(crate) fn read_known_stores(inner: &Inner) -> bool {
 
 /// Runs until aborted.
 pub(crate) async fn run(inner: Arc<Inner>) {
-    let mut resolver = Resolver::default();
+    let mut resolver = Resolver {
+        own: inner.own_info.peer_addr.parse().ok(),
+        ..Resolver::default()
+    };
     let mut current = None;
     let mut ping_tasks = PingTasks::default();
     let mut records_read_at = None;

@@ -122,7 +122,10 @@ impl Server {
                 let voted = raft.pre_vote(request).await.map_err(stopped)?;
                 Ok(Answer::Vote(codec::vote_response(&voted)))
             }
-            Ask::Transfer(request) => transfer(&raft, &request).await,
+            Ask::Transfer(request) => {
+                inner.last_transfer.note_request(&request);
+                transfer(&raft, &request).await
+            }
             Ask::Propose(request) => {
                 let results = propose_batch::serve(inner, &raft, &[request]).await;
                 let result = results.and_then(|mut results| results.pop());

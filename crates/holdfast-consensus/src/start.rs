@@ -21,6 +21,7 @@ use crate::propose_batch::{self, Attempt, Queued};
 use crate::quorum_gate::QuorumGate;
 use crate::raft_types::{Metrics, Raft, TypeConfig};
 use crate::reconcile::reconcile;
+use crate::role_log::{self, LastTransfer};
 use crate::server::Server;
 use crate::state_adapter::StateAdapter;
 use crate::stored_members::StoredMembers;
@@ -176,6 +177,7 @@ impl Consensus {
         let quarantine = options.stores.quarantine.clone();
         let (check_after, erase_every) = (options.digest_check_after, options.erase_every);
         let (inner, queues, mut tasks) = serve_peers(options);
+        role_log::start(&inner, &mut tasks);
         if let Some(quarantine) = quarantine {
             let text = quarantine::with_remedy(&quarantine.to_string(), inner.node());
             inner.set_phase(Phase::Quarantined(text));
@@ -325,6 +327,7 @@ fn assemble(options: Options) -> (Arc<Inner>, Queues) {
         membership_lock: tokio::sync::Mutex::default(),
         unknown_peers: UnknownPeers::default(),
         copied_keys: CopiedKeys::default(),
+        last_transfer: LastTransfer::default(),
         version: options.version,
         formats: options.formats,
         host: options.host,

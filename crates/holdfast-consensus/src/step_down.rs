@@ -66,6 +66,7 @@ pub(crate) async fn hand_over(
         tokio::time::sleep(RETRY_PAUSE).await;
     };
     tracing::info!(to = target, "transferring leadership");
+    inner.last_transfer.note(leadership(raft).term);
     let stopped = |_| Unavailable::Stopped("Raft has stopped".to_owned());
     raft.trigger()
         .transfer_leader(target)

@@ -63,21 +63,29 @@ pub fn decode(
             let mut params = params.iter();
             !params.any(|(known, text)| name == known && value.as_str() == Some(text))
         });
-    }
-    if route.body == Body::Declared && !body.is_empty() {
-        let shorten = |name: &String| name.chars().take(64).collect();
-        let mut names: Vec<String> = body.keys().take(UNKNOWN_NAMES_MAX).map(shorten).collect();
-        if body.len() > names.len() {
-            names.push(format!("and {} more", body.len() - names.len()));
-        }
-        warnings.push(format!(
-            "Endpoint ignored these unrecognized parameters: [{}]",
-            names.join(" ")
-        ));
+        warnings.extend(ignored_warning(&body));
     }
     let mut fields = Fields::new(values, body);
     fields.written = written;
     Ok((fields, warnings))
+}
+
+/// The warning about members of a body that are not used; `None` if there are none.
+#[must_use]
+pub fn ignored_warning(members: &Map<String, Json>) -> Option<String> {
+    if members.is_empty() {
+        return None;
+    }
+    let shorten = |name: &String| name.chars().take(64).collect();
+    let named = members.keys().take(UNKNOWN_NAMES_MAX);
+    let mut names: Vec<String> = named.map(shorten).collect();
+    if members.len() > names.len() {
+        names.push(format!("and {} more", members.len() - names.len()));
+    }
+    Some(format!(
+        "Endpoint ignored these unrecognized parameters: [{}]",
+        names.join(" ")
+    ))
 }
 
 /// See [`Fields::written`]. Clients that send several names of a field leave the unused ones empty.

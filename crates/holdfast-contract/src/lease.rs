@@ -131,6 +131,11 @@ impl Lease {
         serde_json::from_str(&self.data).map_err(|_| Refusal::Internal("invalid lease data"))
     }
 
+    /// Replaces the kind's own data with the result of [`NewLease::into_data`].
+    pub fn set_data(&mut self, data: String) {
+        self.data = data;
+    }
+
     /// Seconds left, rounded up.
     #[must_use]
     pub const fn seconds_left(&self, now_ms: u64) -> u64 {

@@ -28,7 +28,7 @@ mod settings;
 
 pub use call::{BINARY_BODIES, BINARY_BODY, Call, Client, Fields, Incoming, InlineAuth, network};
 pub use context::{Caller, Context, Object};
-pub use decode::{AUTHORIZATION, decode, ignore_refused, normal_name, value_of};
+pub use decode::{AUTHORIZATION, decode, ignore_refused, ignored_warning, normal_name, value_of};
 pub use events::{Event, Events, MountEvent, News, Notice, Notices, Subscription};
 pub use field::{Field, FieldKind, Place, Sensitivity, Support, Value, join};
 pub use holdfast_keys::{KeyModules, NoModules};

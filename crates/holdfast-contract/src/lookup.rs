@@ -41,6 +41,13 @@ pub trait Lookup: Any + Clone + PartialEq + Send + Sync {
         0
     }
 
+    /// For a question that creates the secret of a pending lease: the lease's new data, if the answer
+    /// has something that a revocation needs, such as a name that the other system chose. The
+    /// pipeline stores it also if the lease never becomes active.
+    fn lease_data(&self, _answer: &Self::Answer) -> Option<String> {
+        None
+    }
+
     /// Finds the answer. The pipeline sets a deadline.
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>>;
 }
@@ -101,6 +108,7 @@ struct Once(&'static str);
 pub struct Answered {
     question: Box<dyn Any + Send>,
     answer: Result<Arc<dyn Any + Send + Sync>, LookupError>,
+    lease_data: Option<String>,
 }
 
 impl Answered {
@@ -110,6 +118,7 @@ impl Answered {
         Self {
             question,
             answer: Err(why),
+            lease_data: None,
         }
     }
 }
@@ -136,9 +145,12 @@ impl Waiting {
             system: question.system(),
             run: Box::pin(async move {
                 let answer = asked.run().await;
+                let found = answer.as_ref().ok();
+                let lease_data = found.and_then(|found| asked.lease_data(found));
                 Answered {
                     answer: answer.map(|answer| Arc::new(answer) as Arc<dyn Any + Send + Sync>),
                     question: Box::new(asked),
+                    lease_data,
                 }
             }),
             question: Box::new(question.clone()),
@@ -230,6 +242,7 @@ impl Lookups {
         self.answered.push(Answered {
             question: Box::new(Once(name)),
             answer: Ok(Arc::clone(&value) as _),
+            lease_data: None,
         });
         value
     }
@@ -260,6 +273,13 @@ impl Lookups {
     /// again. Otherwise it ends: the client may not request the change any more, or the request now means another one.
     pub fn pause(&mut self, waiting: Waiting) {
         self.paused = Some(waiting);
+    }
+
+    /// The [`Lookup::lease_data`] of the first answer that has any.
+    #[must_use]
+    pub fn lease_data(&self) -> Option<String> {
+        let mut answers = self.answered.iter();
+        answers.find_map(|answered| answered.lease_data.clone())
     }
 
     /// The number of questions that were answered or abandoned.

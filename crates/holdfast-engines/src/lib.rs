@@ -25,7 +25,7 @@ mod tools;
 mod totp;
 mod transit;
 
-pub use database::database_plugins;
+pub use database::{database_plugins, plugin_catalog};
 pub use managed::MANAGED_KEYS;
 pub use tools::SYS_TOOLS;
 

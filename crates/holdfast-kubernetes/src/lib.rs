@@ -35,6 +35,11 @@ fn chain(error: &dyn std::error::Error) -> String {
         }
         cause = next.source();
     }
+    one_line(&text)
+}
+
+/// Makes a text that others have chosen fit for a log.
+fn one_line(text: &str) -> String {
     let text = text.chars().filter(|c| !c.is_control());
     text.take(ERROR_CHARS_MAX).collect()
 }

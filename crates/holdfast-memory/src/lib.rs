@@ -21,6 +21,7 @@
 #[cfg(not(target_os = "linux"))]
 compile_error!("Holdfast supports only Linux; see docs/install.md");
 
+mod child;
 mod free_lists;
 mod hardening;
 mod pages;
@@ -30,6 +31,7 @@ mod secret_bytes;
 mod slab;
 mod zeroizing_allocator;
 
+pub use child::confine_child;
 pub use hardening::{
     DeathSignal, Hardening, harden_launcher, harden_process, keep_new_files_private,
     parent_death_signal, raise_nofile_limit,

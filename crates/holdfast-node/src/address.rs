@@ -3,7 +3,7 @@
 use crate::config::Member;
 use crate::node_dir::SetupError;
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
 use std::str::FromStr;
 
 /// Default port of the API.
@@ -19,7 +19,7 @@ pub struct NodeAddress {
 
 /// The text is not the address of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("must be HOST or HOST:PORT, such as 10.0.0.1 or node1.example.com:8200")]
+#[error("must be HOST or HOST:PORT, such as 10.0.0.1, [fd00::1]:8200 or node1.example.com:8200")]
 pub struct InvalidAddress;
 
 impl FromStr for NodeAddress {
@@ -29,6 +29,10 @@ impl FromStr for NodeAddress {
         let text = text.trim().trim_end_matches('/');
         let text = text.strip_prefix("https://").unwrap_or(text);
         if let Ok(ip) = text.parse::<IpAddr>() {
+            return Ok(Self::new(ip.to_string(), PORT));
+        }
+        let in_brackets = text.strip_prefix('[').and_then(|ip| ip.strip_suffix(']'));
+        if let Some(Ok(ip)) = in_brackets.map(str::parse::<Ipv6Addr>) {
             return Ok(Self::new(ip.to_string(), PORT));
         }
         if let Ok(address) = text.parse::<SocketAddr>() {
@@ -129,9 +133,25 @@ impl NodeAddress {
         match self.host.parse::<IpAddr>() {
             Ok(ip) if UdpSocket::bind((ip, 0)).is_ok() => ip,
             Ok(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
+            Err(_) if is_dual_stack() || self.has_only_ipv6() => Ipv6Addr::UNSPECIFIED.into(),
             _ => Ipv4Addr::UNSPECIFIED.into(),
         }
     }
+
+    fn has_only_ipv6(&self) -> bool {
+        let found = (self.host(), self.port).to_socket_addrs();
+        found.is_ok_and(|mut all| all.all(|address| address.is_ipv6()))
+    }
+}
+
+/// Whether a socket on `[::]` also serves IPv4. It does not without IPv6, or with the sysctl `net.ipv6.bindv6only`.
+fn is_dual_stack() -> bool {
+    let Ok(socket) = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)) else {
+        return false;
+    };
+    // Sends nothing.
+    let ipv4 = Ipv4Addr::LOCALHOST.to_ipv6_mapped();
+    socket.connect((ipv4, PORT)).is_ok()
 }
 
 #[cfg(test)]
@@ -148,6 +168,7 @@ mod tests {
                 "n1.example:444",
             ),
             ("::1", "https://[::1]:8200", "[::1]:8201"),
+            ("[fd00::5]", "https://[fd00::5]:8200", "[fd00::5]:8201"),
             ("[::1]:9000", "https://[::1]:9000", "[::1]:9001"),
         ] {
             let address: NodeAddress = text.parse().unwrap();
@@ -157,7 +178,7 @@ mod tests {
             );
         }
         for bad in [
-            "", ":8200", "a b", "a:x", "a:0", "a:65535", "http://a", "a/b",
+            "", ":8200", "a b", "a:x", "a:0", "a:65535", "http://a", "a/b", "[a]", "[::1",
         ] {
             assert_eq!(bad.parse::<NodeAddress>(), Err(InvalidAddress), "{bad}");
         }

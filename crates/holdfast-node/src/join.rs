@@ -7,7 +7,7 @@
 
 use crate::address::NodeAddress;
 use crate::config::{Member, TimingPreset};
-use crate::node_dir::{NewNode, NodeDir, SetupError, certificate_file, erase};
+use crate::node_dir::{NewNode, NodeDir, SetupError, certificate_file, check_flags, erase, merged};
 use crate::start::Ended;
 use holdfast_client::{CallError, Client, Request};
 use holdfast_consensus::Consensus;
@@ -44,6 +44,9 @@ struct Joining {
     api_authorities: String,
     address: String,
     region: String,
+    /// See [`JoinOptions::tls_names`].
+    #[serde(default)]
+    tls_names: Vec<String>,
 }
 
 /// How to join a cluster.
@@ -56,6 +59,8 @@ pub struct JoinOptions {
     pub address: Option<NodeAddress>,
     /// Region of this node.
     pub region: String,
+    /// Further names for this node's certificate. It gets those that the invitation does not grant when it is unsealed.
+    pub tls_names: Vec<String>,
     /// Who else may have issued the certificate of the member's API (PEM); can be empty. They are trusted only for the requests
     /// with which this node joins. The other nodes always need a certificate of the authority in the invitation.
     pub api_authorities: String,
@@ -122,6 +127,7 @@ impl NodeDir {
 
     /// Verifies the cluster and writes `joining.json`.
     async fn begin(&self, options: JoinOptions) -> Result<Joining, SetupError> {
+        check_flags(&options.tls_names)?;
         let via = options.via.url();
         let token = Invitation::parse(&options.token).ok_or(SetupError::Token)?;
         // The answer is verified below. Nothing secret is sent before.
@@ -153,6 +159,7 @@ impl NodeDir {
             ca_pem,
             address: address.to_string(),
             region: options.region,
+            tls_names: options.tls_names,
             api_authorities: options.api_authorities,
         };
         let text = serde_json::to_vec(&joining).expect("strings can be represented in JSON");
@@ -240,13 +247,18 @@ fn read_identity(
     let mut members = members.map_err(|_| SetupError::Answer("members"))?;
     members.retain(|member| member.id != id);
     members.push(Member { id, ..own });
+    // Earlier releases answer without these names and the home region.
+    let invited = Option::<Vec<String>>::deserialize(&answer["tls_names"]);
+    let invited = invited.map_err(|_| SetupError::Answer("tls_names"))?;
     Ok(NewNode {
         id,
         cluster: text("cluster")?,
         timing: TimingPreset::deserialize(&answer["timing"])
             .map_err(|_| SetupError::Answer("timing"))?,
+        home_region: text("home_region").unwrap_or_default(),
         members,
         address,
+        tls_names: merged(&invited.unwrap_or_default(), &joining.tls_names),
         invitation: Some(invitation),
         ca_pem: joining.ca_pem.clone(),
         cert_pem: text("certificate")?,

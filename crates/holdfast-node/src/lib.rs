@@ -2,27 +2,34 @@
 
 mod address;
 mod assembly;
+mod certificates;
 mod config;
 mod join;
 mod monitor;
 mod node_dir;
+mod preflight;
 mod process;
 mod reload;
 mod seals;
+mod standing;
 mod start;
 mod telemetry;
 mod traces;
 mod upkeep;
+mod volume;
 
 pub use address::{InvalidAddress, NodeAddress};
 pub use assembly::Assembly;
 pub use config::{
     ApiSection, AuditSection, ClusterSection, Config, ConfigError, Level, LogFormat, LogSection,
-    Member, NodeSection, PeerSection, SnapshotSection, TelemetrySection, TimingPreset, TlsChoice,
-    TlsFiles, TlsWord,
+    Member, NodeSection, PeerSection, ProxyProtocolBehavior, SnapshotSection, TelemetrySection,
+    TimingPreset, TlsChoice, TlsFiles, TlsWord,
 };
+pub use config::{key_of_variable, variables_in_use};
 pub use join::JoinOptions;
 pub use node_dir::{NodeDir, SetupError};
+pub use preflight::Preflight;
 pub use reload::reload_config;
 pub use start::{Ended, StartError, run};
 pub use telemetry::{start_logging, start_telemetry};
+pub use volume::remove_group_access;

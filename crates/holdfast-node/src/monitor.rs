@@ -1,32 +1,65 @@
 //! Sends the log to the clients of `sys/monitor`, each at its own level.
 
 use crate::telemetry::Levels;
-use holdfast_request::Parts;
+use holdfast_machine::BoxFuture;
+use holdfast_request::LogReader;
 use holdfast_types::rfc3339_sortable;
 use serde_json::{Map, Value as Json};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::broadcast::{self, error::RecvError};
-use tokio::sync::mpsc;
-use tracing::field::Field;
+use tracing::field::{Field, Visit};
+use tracing::span::{Attributes, Id};
 use tracing::{Event, Level};
 use tracing_subscriber::layer::Context;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 /// Maximum number of clients of `sys/monitor` per node.
 const MONITORS_MAX: usize = 16;
-/// Maximum duration of one `sys/monitor` stream. The next request checks the token again.
-const STREAM_TIME_MAX: Duration = Duration::from_secs(90);
-/// Messages that wait for a slow client. It is told how many more it has missed.
-const WAITING: usize = 512;
+/// Maximum number of log messages that wait for a slow client of `sys/monitor`. It is told how many
+/// more it has missed.
+const WAITING_MAX: usize = 512;
+
+type Channel = (Level, broadcast::Sender<Arc<Message>>);
 
 /// Replaces the filter of the layer, which is off while nobody listens.
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
-static MESSAGES: OnceLock<broadcast::Sender<Message>> = OnceLock::new();
+/// One channel for each level, so that a client does not miss messages because of those that it
+/// did not ask for.
+static CHANNELS: LazyLock<[Channel; 5]> = LazyLock::new(|| {
+    [
+        Level::ERROR,
+        Level::WARN,
+        Level::INFO,
+        Level::DEBUG,
+        Level::TRACE,
+    ]
+    .map(|level| (level, broadcast::Sender::new(WAITING_MAX)))
+});
 /// The levels of the current clients.
 static WANTED: Mutex<Vec<Level>> = Mutex::new(Vec::new());
 
-#[derive(Clone)]
+/// The fields of a message or a span.
+#[derive(Default)]
+struct Fields(Vec<(&'static str, String)>);
+
+impl Fields {
+    fn take(&mut self, name: &str) -> Option<String> {
+        let at = self.0.iter().position(|(own, _)| *own == name)?;
+        Some(self.0.remove(at).1)
+    }
+}
+
+impl Visit for Fields {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.0.push((field.name(), value.to_owned()));
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
+        self.0.push((field.name(), format!("{value:?}")));
+    }
+}
+
 struct Message {
     time: String,
     level: Level,
@@ -36,7 +69,7 @@ struct Message {
 }
 
 impl Message {
-    fn new(level: Level, target: &'static str, text: String) -> Self {
+    fn new(level: Level, target: &'static str, text: String, fields: Fields) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now_ms = u64::try_from(now.unwrap_or_default().as_millis());
         Self {
@@ -44,8 +77,14 @@ impl Message {
             level,
             target,
             text,
-            fields: Vec::new(),
+            fields: fields.0,
         }
+    }
+
+    /// A message about one stream, which is not in the log.
+    fn notice(text: &str, name: &'static str, value: String) -> Self {
+        let fields = Fields(vec![(name, value)]);
+        Self::new(Level::WARN, module_path!(), text.to_owned(), fields)
     }
 
     /// In the layouts of Vault's log.
@@ -61,10 +100,14 @@ impl Message {
             let members = members.map(|(name, value)| (name.to_owned(), Json::from(value)));
             return format!("{}\n", Json::Object(Map::from_iter(members)));
         }
-        let fields = self.fields.iter();
-        let fields: String = fields
-            .map(|(name, text)| format!(" {name}={text}"))
-            .collect();
+        let field = |(name, text): &(&str, String)| {
+            if text.is_empty() || text.contains([' ', '"', '=']) {
+                format!(" {name}={text:?}")
+            } else {
+                format!(" {name}={text}")
+            }
+        };
+        let fields: String = self.fields.iter().map(field).collect();
         let (time, level, target, text) = (&self.time, self.level, self.target, &self.text);
         let line = format!("{time} [{level}] {target}: {text}{fields}");
         // A value from another system must not forge a line or control the terminal.
@@ -72,19 +115,38 @@ impl Message {
     }
 }
 
-struct Broadcast(broadcast::Sender<Message>);
+/// The id of a request, which its span keeps for the messages within it.
+struct RequestId(String);
+
+struct Broadcast;
 
 impl Layer<Registry> for Broadcast {
-    fn on_event(&self, event: &Event<'_>, _: Context<'_, Registry>) {
-        let about = event.metadata();
-        let mut message = Message::new(*about.level(), about.target(), String::new());
-        event.record(
-            &mut |field: &Field, value: &dyn std::fmt::Debug| match field.name() {
-                "message" => message.text = format!("{value:?}"),
-                name => message.fields.push((name, format!("{value:?}"))),
-            },
-        );
-        let _nobody_listens = self.0.send(message);
+    fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, Registry>) {
+        let Some(span) = context.span(id).filter(|span| span.name() == "request") else {
+            return;
+        };
+        let mut fields = Fields::default();
+        attributes.record(&mut fields);
+        if let Some(request) = fields.take("id") {
+            span.extensions_mut().replace(RequestId(request));
+        }
+    }
+
+    fn on_event(&self, event: &Event<'_>, context: Context<'_, Registry>) {
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        for span in context.event_scope(event).into_iter().flatten() {
+            let extensions = span.extensions();
+            if let Some(RequestId(request)) = extensions.get::<RequestId>() {
+                fields.0.push(("request_id", request.clone()));
+                break;
+            }
+        }
+        let (about, text) = (event.metadata(), fields.take("message").unwrap_or_default());
+        let message = Arc::new(Message::new(*about.level(), about.target(), text, fields));
+        for (_, channel) in CHANNELS.iter().filter(|(level, _)| message.level <= *level) {
+            let _nobody_listens = channel.send(Arc::clone(&message));
+        }
     }
 }
 
@@ -92,8 +154,7 @@ impl Layer<Registry> for Broadcast {
 pub(crate) fn layer() -> impl Layer<Registry> + Send + Sync {
     let (filter, handle) = reload::Layer::new(EnvFilter::new("off"));
     let _already_set = FILTER.set(handle);
-    let sender = MESSAGES.get_or_init(|| broadcast::Sender::new(WAITING));
-    Broadcast(sender.clone()).with_filter(filter)
+    Broadcast.with_filter(filter)
 }
 
 /// Keeps the filter open for a client's level.
@@ -135,37 +196,40 @@ impl Drop for Listening {
     }
 }
 
-/// The lines of the log from now on; `None` if there are too many clients, or there is no log.
-pub(crate) fn lines(level: Level, is_json: bool) -> Option<Parts> {
-    let mut messages = MESSAGES.get()?.subscribe();
-    let listening = Listening::begin(level)?;
-    let (sender, parts) = mpsc::channel(WAITING);
-    tokio::spawn(async move {
-        let forward = async {
-            loop {
-                let message = match messages.recv().await {
-                    Ok(message) if message.level <= level => message,
-                    Ok(_) => continue,
-                    Err(RecvError::Lagged(count)) => {
-                        let text = format!("the client is too slow and missed {count} messages");
-                        Message::new(Level::WARN, module_path!(), text)
-                    }
-                    Err(RecvError::Closed) => return,
-                };
-                if sender.send(message.line(is_json).into()).await.is_err() {
-                    return;
+struct Reader {
+    messages: broadcast::Receiver<Arc<Message>>,
+    is_json: bool,
+    _listening: Listening,
+}
+
+impl LogReader for Reader {
+    fn next_line(&mut self) -> BoxFuture<'_, String> {
+        Box::pin(async move {
+            match self.messages.recv().await {
+                Ok(message) => message.line(self.is_json),
+                Err(RecvError::Lagged(count)) => {
+                    let text = "the client is too slow, messages dropped";
+                    Message::notice(text, "count", count.to_string()).line(self.is_json)
                 }
+                // The senders are static.
+                Err(RecvError::Closed) => std::future::pending().await,
             }
-        };
-        tokio::select! {
-            _ = tokio::time::timeout(STREAM_TIME_MAX, forward) => {}
-            () = sender.closed() => {}
-        }
-        drop(listening);
-        // An empty part ends the body.
-        let _client_may_be_gone = sender.try_send(Vec::new().into());
-    });
-    Some(parts)
+        })
+    }
+
+    fn last_line(&self, reason: &str) -> String {
+        Message::notice("log stream ended", "reason", reason.to_owned()).line(self.is_json)
+    }
+}
+
+/// The lines of the log from now on; `None` if there are too many clients.
+pub(crate) fn reader(level: Level, is_json: bool) -> Option<Box<dyn LogReader>> {
+    let (_, channel) = CHANNELS.iter().find(|(own, _)| *own == level)?;
+    Some(Box::new(Reader {
+        messages: channel.subscribe(),
+        is_json,
+        _listening: Listening::begin(level)?,
+    }))
 }
 
 #[cfg(test)]
@@ -173,19 +237,34 @@ mod tests {
     use super::*;
     use tracing_subscriber::layer::SubscriberExt as _;
 
+    /// One test, because the filter belongs to the process.
     #[tokio::test]
-    async fn each_client_gets_the_messages_of_its_level() {
+    async fn each_client_gets_the_messages_of_its_level_within_the_limits() {
         let _log = tracing::subscriber::set_default(Registry::default().with(layer()));
-        let mut verbose = lines(Level::DEBUG, false).unwrap();
-        let mut brief = lines(Level::WARN, true).unwrap();
-        tracing::debug!(target: "hyper", "library");
-        tracing::debug!(count = 2, "two\nlines");
-        tracing::warn!("second");
-        let line = verbose.recv().await.unwrap();
-        let end = b" [DEBUG] holdfast_node::monitor::tests: two lines count=2\n";
+        let mut verbose = reader(Level::TRACE, false).unwrap();
+        let mut brief = reader(Level::WARN, true).unwrap();
+        tracing::info!(target: "hyper", "library");
+        tracing::info!(target: "tokio_postgres::query", "library");
+        tracing::debug!(count = 2, why = "a b", "two\nlines");
+        let request = tracing::error_span!("request", id = "r-1");
+        request.in_scope(|| tracing::warn!(why = "a b", "second"));
+        let line = verbose.next_line().await;
+        let end = " [DEBUG] holdfast_node::monitor::tests: two lines count=2 why=\"a b\"\n";
         assert!(line.ends_with(end), "{line:?}");
-        let line: Json = serde_json::from_slice(&brief.recv().await.unwrap()).unwrap();
+
+        for _ in 0..WAITING_MAX + 2 {
+            tracing::debug!("flood");
+        }
+        assert!(verbose.next_line().await.ends_with("dropped count=3\n"));
+        let line: Json = serde_json::from_str(&brief.next_line().await).unwrap();
         assert_eq!(line["@level"], "warn");
         assert_eq!(line["@message"], "second");
+        assert_eq!(line["why"], "a b");
+        assert_eq!(line["request_id"], "r-1");
+
+        let others: Vec<_> = std::iter::from_fn(|| reader(Level::INFO, false)).collect();
+        assert_eq!(others.len(), MONITORS_MAX - 2);
+        drop((others, verbose, brief));
+        assert!(Listening::wanted().is_empty());
     }
 }

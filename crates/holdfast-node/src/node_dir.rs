@@ -16,18 +16,22 @@ use crate::address::NodeAddress;
 use crate::config::{
     ApiSection, AuditSection, ClusterSection, Config, ConfigError, LogSection, Member, MembersFile,
     NodeSection, PeerSection, SnapshotSection, TelemetrySection, TimingPreset, TlsChoice, TlsFiles,
+    variables_in_use,
 };
 use holdfast_client::{BuildError, CallError};
-use holdfast_request::{CERTIFICATE_LIFETIME, certificate_names};
+use holdfast_request::{CERTIFICATE_LIFETIME, certificate_names, check_tls_names};
 use holdfast_transport::{
     AuthorityError, CertificateRequest, ClusterAuthority, NodeKey, replace_secret_file,
 };
 use holdfast_types::NodeId;
+use serde::Deserialize;
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind, Write};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use toml::Spanned;
+use zeroize::Zeroizing;
 
 /// Name of a cluster that is created without a configuration. Its authority distinguishes it from others.
 const CLUSTER_NAME: &str = "holdfast";
@@ -73,6 +77,9 @@ pub enum SetupError {
         /// The cause.
         source: io::Error,
     },
+    /// A further name for the certificate cannot be used.
+    #[error("--tls-name: {0}")]
+    TlsName(String),
     /// The text is not an invitation.
     #[error("--token: not an invitation; `holdfast cluster invite` creates one")]
     Token,
@@ -105,9 +112,11 @@ pub(crate) struct NewNode {
     pub(crate) id: u64,
     pub(crate) cluster: String,
     pub(crate) timing: TimingPreset,
+    pub(crate) home_region: String,
     /// All members, including this node.
     pub(crate) members: Vec<Member>,
     pub(crate) address: NodeAddress,
+    pub(crate) tls_names: Vec<String>,
     pub(crate) invitation: Option<String>,
     pub(crate) ca_pem: String,
     pub(crate) cert_pem: String,
@@ -167,13 +176,19 @@ impl NodeDir {
     ///
     /// # Errors
     /// When a file cannot be written, or the directory has data already.
-    pub fn create_cluster(&self, address: &NodeAddress, region: &str) -> Result<(), SetupError> {
+    pub fn create_cluster(
+        &self,
+        address: &NodeAddress,
+        region: &str,
+        tls_names: &[String],
+    ) -> Result<(), SetupError> {
+        check_flags(tls_names)?;
         self.prepare()?;
         address.check_ports()?;
         let authority = ClusterAuthority::generate(CLUSTER_NAME)?;
         let key = NodeKey::generate()?;
         let request = CertificateRequest::parse(&key.request()?)?;
-        let names = certificate_names(address.host());
+        let names = certificate_names(address.host(), tls_names);
         let id = NodeId(1);
         let cert_pem = authority.certify_node(&request, id, &names, CERTIFICATE_LIFETIME)?;
         self.write_secret("ca.key", authority.key_pem().as_bytes())?;
@@ -181,8 +196,10 @@ impl NodeDir {
             id: id.0,
             cluster: CLUSTER_NAME.to_owned(),
             timing: TimingPreset::Lan,
+            home_region: String::new(),
             members: vec![address.member(id.0, region)],
             address: address.clone(),
+            tls_names: tls_names.to_vec(),
             invitation: None,
             ca_pem: authority.cert_pem().to_owned(),
             cert_pem,
@@ -206,10 +223,38 @@ impl NodeDir {
         self.write_secret("members.toml", members_text(&members).as_bytes())
     }
 
+    /// Adds names to `peer.tls_names` in the configuration file. The rest of the file stays as the operator wrote it.
+    ///
+    /// # Errors
+    /// When a name or the configuration is invalid, or the file cannot be changed.
+    pub fn add_tls_names(&self, names: &[String]) -> Result<(), SetupError> {
+        let Some(mut config) = self.config()? else {
+            return Ok(());
+        };
+        check_flags(names)?;
+        let all = merged(&config.peer.tls_names, names);
+        if all == config.peer.tls_names {
+            return Ok(());
+        }
+        config.peer.tls_names = all;
+        config.check()?;
+        let file = self.file("holdfast.toml");
+        let text = self.at(&file, holdfast_text::read(&file))?;
+        let text = with_tls_names(&text, &config.peer.tls_names).ok_or_else(|| {
+            let file = file.display();
+            SetupError::TlsName(format!("cannot edit {file}; set peer.tls_names there"))
+        })?;
+        self.write_secret("holdfast.toml", text.as_bytes())
+    }
+
     /// Creates the directory, and refuses one that has data of a node.
     pub(crate) fn prepare(&self) -> Result<(), SetupError> {
         if self.file("data/store-id").exists() {
             return Err(SetupError::NoConfiguration(self.0.clone()));
+        }
+        let elsewhere = crate::config::data_dir_from_environment().map(|dir| self.0.join(dir));
+        if let Some(dir) = elsewhere.filter(|dir| dir.join("store-id").exists()) {
+            return Err(SetupError::NoConfiguration(dir));
         }
         if !self.0.exists() {
             self.at(&self.0, std::fs::create_dir_all(&self.0))?;
@@ -229,7 +274,10 @@ impl NodeDir {
         let mode = Permissions::from_mode(0o644);
         self.at(&ca_file, std::fs::set_permissions(&ca_file, mode))?;
         self.write_secret("members.toml", members_text(&node.members).as_bytes())?;
-        let config = configuration(node);
+        let mut config = configuration(node);
+        // The certificate names the loopback addresses, and one of them is the CLI's default.
+        let listen = config.api.listen.ip();
+        config.api.loopback = !listen.is_unspecified() && !listen.is_loopback();
         self.write_secret("holdfast.toml", config.to_toml().as_bytes())
     }
 
@@ -245,18 +293,22 @@ impl NodeDir {
     pub fn reset(&self) -> Result<(), SetupError> {
         // The configuration first: without it, the rest is not used.
         for name in ["holdfast.toml", "members.toml", "data"] {
-            let path = self.file(name);
-            let removed = if path.is_dir() {
-                std::fs::remove_dir_all(&path)
-            } else {
-                std::fs::remove_file(&path)
-            };
-            match removed {
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                removed => self.at(&path, removed)?,
-            }
+            self.remove(name)?;
         }
         Ok(())
+    }
+
+    fn remove(&self, name: &str) -> Result<(), SetupError> {
+        let path = self.file(name);
+        let removed = if path.is_dir() {
+            std::fs::remove_dir_all(&path)
+        } else {
+            std::fs::remove_file(&path)
+        };
+        match removed {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => self.at(&path, removed),
+        }
     }
 
     pub(crate) fn at<T>(&self, path: &Path, done: io::Result<T>) -> Result<T, SetupError> {
@@ -267,9 +319,56 @@ impl NodeDir {
     }
 }
 
+/// Checks the names of `--tls-name`, before anything is created with them.
+pub(crate) fn check_flags(tls_names: &[String]) -> Result<(), SetupError> {
+    // The variable would hide the names, and its own must not be written to the file.
+    const VARIABLE: &str = "HOLDFAST_PEER_TLS_NAMES";
+    if !tls_names.is_empty() && variables_in_use().iter().any(|name| name == VARIABLE) {
+        let text = format!("{VARIABLE} overrides peer.tls_names; add the names there");
+        return Err(SetupError::TlsName(text));
+    }
+    check_tls_names(tls_names, CLUSTER_NAME).map_err(SetupError::TlsName)
+}
+
+/// The known names, followed by those of `more` that are new.
+pub(crate) fn merged(known: &[String], more: &[String]) -> Vec<String> {
+    let mut all = known.to_vec();
+    for name in more {
+        if !all.contains(name) {
+            all.push(name.clone());
+        }
+    }
+    all
+}
+
+/// The text of a configuration with another `peer.tls_names`. `None` if its layout does not allow the edit.
+fn with_tls_names(text: &str, names: &[String]) -> Option<Zeroizing<String>> {
+    #[derive(Deserialize)]
+    struct Sections {
+        peer: Peer,
+    }
+    #[derive(Deserialize)]
+    struct Peer {
+        ca_file: Spanned<String>,
+        tls_names: Option<Spanned<Vec<String>>>,
+    }
+    let peer = |text: &str| toml::from_str::<Sections>(text).ok().map(|all| all.peer);
+    let (old, value) = (peer(text)?, toml::Value::from(names.to_vec()));
+    let mut edited = Zeroizing::new(text.to_owned());
+    if let Some(known) = old.tls_names {
+        edited.replace_range(known.span(), &value.to_string());
+    } else {
+        let before = text.get(..old.ca_file.span().start)?;
+        let line = before.rfind('\n').map_or(0, |end| end + 1);
+        edited.insert_str(line, &format!("tls_names = {value}\n"));
+    }
+    let written = peer(&edited)?.tls_names?.into_inner();
+    (written == names).then_some(edited)
+}
+
 /// The content of `node.pem`. Key and certificate are in one file, so that they are always replaced together.
-pub(crate) fn certificate_file(key: &NodeKey, cert_pem: &str) -> zeroize::Zeroizing<String> {
-    zeroize::Zeroizing::new([key.to_pem().as_str(), cert_pem].concat())
+pub(crate) fn certificate_file(key: &NodeKey, cert_pem: &str) -> Zeroizing<String> {
+    Zeroizing::new([key.to_pem().as_str(), cert_pem].concat())
 }
 
 /// The content of `members.toml`.
@@ -300,7 +399,7 @@ fn configuration(node: &NewNode) -> Config {
         cluster: ClusterSection {
             name: node.cluster.clone(),
             timing: node.timing,
-            home_region: String::new(),
+            home_region: node.home_region.clone(),
             unseal_from_peers: false,
             members: Vec::new(),
             members_file: Some("members.toml".into()),
@@ -312,14 +411,16 @@ fn configuration(node: &NewNode) -> Config {
             cert_file: bundle(),
             key_file: bundle(),
             certificate_lifetime: Some(format!("{}d", CERTIFICATE_LIFETIME.as_secs() / 86_400)),
+            tls_names: node.tls_names.clone(),
+            discard_restored_ca: false,
         },
-        api: ApiSection {
-            listen: SocketAddr::new(listen, node.address.port()),
-            tls: TlsChoice::Files(TlsFiles {
+        api: ApiSection::new(
+            SocketAddr::new(listen, node.address.port()),
+            TlsChoice::Files(TlsFiles {
                 cert_file: bundle(),
                 key_file: bundle(),
             }),
-        },
+        ),
         log: LogSection::default(),
         audit: AuditSection {
             directory: Some("audit".into()),
@@ -329,8 +430,11 @@ fn configuration(node: &NewNode) -> Config {
             directory: Some("backups".into()),
         },
         joining: None,
+        ignored_variables: Vec::new(),
+        file: None,
         telemetry: TelemetrySection::default(),
         outbound: Default::default(),
+        plugins: Default::default(),
         namespaces: Default::default(),
         compatibility: Default::default(),
         seals: Vec::new(),
@@ -347,7 +451,7 @@ mod tests {
         let dir = NodeDir::new(parent.path().join("node"));
         assert!(dir.config().unwrap().is_none());
         let address: NodeAddress = "127.0.0.1:9200".parse().unwrap();
-        dir.create_cluster(&address, "north").unwrap();
+        dir.create_cluster(&address, "north", &[]).unwrap();
         let config = dir.config().unwrap().unwrap();
         config.check().unwrap();
         let member = config.member().unwrap();
@@ -364,9 +468,32 @@ mod tests {
         std::fs::create_dir(dir.file("data")).unwrap();
         std::fs::write(dir.file("data/store-id"), "x").unwrap();
         std::fs::remove_file(dir.file("holdfast.toml")).unwrap();
-        let again = dir.create_cluster(&address, "");
+        let again = dir.create_cluster(&address, "", &[]);
         assert!(matches!(again, Err(SetupError::NoConfiguration(_))));
         dir.reset().unwrap();
-        dir.create_cluster(&address, "").unwrap();
+        dir.create_cluster(&address, "", &[]).unwrap();
+    }
+
+    #[test]
+    fn later_names_are_added_and_the_rest_of_the_file_stays() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = NodeDir::new(parent.path().join("node"));
+        let address: NodeAddress = "127.0.0.1:9210".parse().unwrap();
+        dir.create_cluster(&address, "", &[]).unwrap();
+        let file = dir.file("holdfast.toml");
+        let text = || std::fs::read_to_string(&file).unwrap();
+        // Earlier releases refuse these keys.
+        for key in ["tls_names", "discard_restored_ca", "loopback"] {
+            assert!(!text().contains(key), "{key}");
+        }
+        std::fs::write(&file, format!("# ours\n{}", text())).unwrap();
+        for name in ["vault.example", "10.0.0.9", "vault.example"] {
+            dir.add_tls_names(&[name.to_owned()]).unwrap();
+        }
+        let refused = dir.add_tls_names(&["node-2.holdfast".to_owned()]);
+        assert!(matches!(refused, Err(SetupError::TlsName(_))));
+        let names = dir.config().unwrap().unwrap().peer.tls_names;
+        assert_eq!(names, ["vault.example", "10.0.0.9"]);
+        assert!(text().starts_with("# ours\n"));
     }
 }

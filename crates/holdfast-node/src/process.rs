@@ -2,7 +2,7 @@
 
 use crate::config::{Config, LogFormat, TlsChoice};
 use crate::{monitor, telemetry};
-use holdfast_request::{Parts, Process};
+use holdfast_request::{LogReader, Process};
 use serde_json::{Map, Value as Json, json};
 use std::path::PathBuf;
 use tracing::Level;
@@ -35,6 +35,7 @@ impl Process for OwnProcess {
         };
         let storage =
             json!({ "type": "raft", "redirect_addr": api_addr, "cluster_addr": peer_addr });
+        let plugins = config.plugins.directory.clone().unwrap_or_default();
         let shown = [
             ("api_addr", json!(api_addr)),
             ("cluster_addr", json!(peer_addr)),
@@ -46,7 +47,7 @@ impl Process for OwnProcess {
             ("listeners", json!([{ "type": "tcp", "config": listener }])),
             ("log_format", json!(format)),
             ("log_level", json!(config.log.level)),
-            ("plugin_directory", json!("")),
+            ("plugin_directory", json!(plugins.to_string_lossy())),
             ("raw_storage_endpoint", json!(false)),
             ("seals", seals.collect()),
             ("storage", storage),
@@ -66,7 +67,7 @@ impl Process for OwnProcess {
         telemetry::set_logger(logger, level);
     }
 
-    fn monitor(&self, level: Level, is_json: bool) -> Option<Parts> {
-        monitor::lines(level, is_json)
+    fn monitor(&self, level: Level, is_json: bool) -> Option<Box<dyn LogReader>> {
+        monitor::reader(level, is_json)
     }
 }

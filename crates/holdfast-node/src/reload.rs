@@ -1,7 +1,7 @@
 //! Applies the settings of the configuration file that can change while a node runs.
 
 use crate::config::Config;
-use crate::telemetry::set_log_level;
+use crate::telemetry::{log_variables, set_log_level};
 use std::path::Path;
 
 /// Reads the configuration file again and applies its log level. An invalid file changes nothing.
@@ -17,6 +17,7 @@ pub fn reload_config(file: &Path, started: &Config) {
     };
     set_log_level(config.log.level);
     tracing::info!(log_level = ?config.log.level, "configuration reloaded");
+    log_variables(&config);
     let sections = changed_sections(started, config).join(", ");
     if !sections.is_empty() {
         tracing::warn!(sections, "changed settings need a restart");
@@ -24,7 +25,7 @@ pub fn reload_config(file: &Path, started: &Config) {
 }
 
 /// A syntax error quotes its line, which can contain the credentials of a seal.
-fn without_excerpt(error: &str) -> String {
+pub(crate) fn without_excerpt(error: &str) -> String {
     let is_excerpt = |line: &&str| {
         line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit())
             .starts_with('|')
@@ -35,6 +36,8 @@ fn without_excerpt(error: &str) -> String {
 
 fn changed_sections(started: &Config, mut config: Config) -> Vec<String> {
     config.log.level = started.log.level;
+    // The running node follows this key.
+    config.peer.tls_names.clone_from(&started.peer.tls_names);
     if config.cluster.members_file.is_some() {
         // The node itself keeps that file up to date.
         config.cluster.members.clone_from(&started.cluster.members);

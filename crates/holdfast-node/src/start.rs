@@ -4,8 +4,10 @@
 //! on the caller's runtime. So heavy requests cannot delay heartbeats and cost the node its leadership.
 
 use crate::assembly::Assembly;
-use crate::config::{Config, ConfigError, TimingPreset, TlsChoice, TlsFiles};
+use crate::certificates::{Renewal, api_files};
+use crate::config::{Config, ConfigError, TimingPreset};
 use crate::join;
+use crate::standing::Standing;
 use crate::traces::{LINKS, follow_client};
 use crate::upkeep::Upkeep;
 use holdfast_api::{BindError as ApiBindError, Limits, Listener, ListenerOptions, Security};
@@ -25,7 +27,7 @@ use holdfast_transport::{
 use holdfast_types::NodeId;
 use std::future::Future;
 use std::io::ErrorKind;
-use std::net::UdpSocket;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -98,8 +100,7 @@ pub enum Ended {
 struct Started {
     node: Assembly,
     transport: Arc<QuicTransport>,
-    /// When its certificate expires, seconds since the Unix epoch.
-    expires_at: i64,
+    identity: Identity,
 }
 
 /// Longest time to transfer leadership before a requested stop.
@@ -164,6 +165,7 @@ pub async fn run(
     reload: Arc<Notify>,
 ) -> Result<Ended, StartError> {
     config.check()?;
+    config.outbound.install_proxy().map_err(ConfigError::from)?;
     // Open until the databases are closed. Otherwise a new process could start in an emptied directory while this one still
     // writes files there.
     let port = open_peer_port(&config).await?;
@@ -202,15 +204,16 @@ async fn run_with(
     reload: Arc<Notify>,
 ) -> Result<Ended, StartError> {
     let listener = Listener::bind(listener_options(&config)).await?;
-    let tls = listener.tls();
     let started = start_node(raft_threads, config.clone(), port).await?;
     tracing::info!(node = config.node.id, api = %listener.local_addr(), "started");
     let joining = config.joining.clone();
     let Started {
         node,
         transport,
-        expires_at,
+        identity,
     } = started;
+    let mut listeners = loopback_listeners(&config).await;
+    listeners.push(listener);
     let mut background = JoinSet::new();
     let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
     background.spawn(async move {
@@ -225,21 +228,20 @@ async fn run_with(
             core.supervise("probe", || core.run_probe(leads)).await;
         });
     }
+    let tls = listeners.iter().filter_map(Listener::tls).collect();
     let upkeep = Upkeep {
+        renewal: Renewal::new(&config, &node.core, &transport, tls, identity),
+        standing: Standing::new(&config),
         config,
         core: Arc::clone(&node.core),
         consensus: node.consensus.clone(),
         transport,
-        tls,
-        expires_at,
     };
+    upkeep.prepare().await;
     background.spawn(upkeep.run(reload));
 
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let serving = tokio::spawn(listener.serve(Arc::clone(&node.core), async move {
-        // An error means that the sender was dropped, which also ends the listener.
-        let _stop = stopped.await;
-    }));
+    let serving = tokio::spawn(serve(listeners, Arc::clone(&node.core), stopped));
     let ended = tokio::select! {
         () = asked => Ended::Asked,
         why = node.consensus.fatal() => Ended::Fatal(why),
@@ -248,6 +250,50 @@ async fn run_with(
     background.shutdown().await;
     shut_down(&ended, node, stop, serving).await;
     Ok(ended)
+}
+
+/// The listeners of `api.loopback`. The node runs without one that is not available: the machine may lack the address, or
+/// another node on it may have the port.
+async fn loopback_listeners(config: &Config) -> Vec<Listener> {
+    let mut listeners = Vec::new();
+    let own = config.api.listen;
+    if !config.api.loopback || own.ip().is_unspecified() {
+        return listeners;
+    }
+    let ips: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    for ip in ips.into_iter().filter(|ip| *ip != own.ip()) {
+        let options = ListenerOptions {
+            addr: SocketAddr::new(ip, own.port()),
+            ..listener_options(config)
+        };
+        match Listener::bind(options).await {
+            Ok(listener) => listeners.push(listener),
+            Err(ApiBindError::Address { addr, source }) => {
+                tracing::info!(%addr, error = %source, "not listening on this loopback address");
+            }
+            Err(error) => tracing::warn!(%ip, %error, "cannot listen on this loopback address"),
+        }
+    }
+    listeners
+}
+
+async fn serve(
+    listeners: Vec<Listener>,
+    core: Arc<Core>,
+    stopped: tokio::sync::oneshot::Receiver<()>,
+) {
+    let (stop, stopping) = tokio::sync::watch::channel(());
+    let mut serving = JoinSet::new();
+    for listener in listeners {
+        let mut stopping = stopping.clone();
+        serving.spawn(listener.serve(Arc::clone(&core), async move {
+            let _dropped = stopping.changed().await;
+        }));
+    }
+    // An error means that the sender was dropped, which also ends the listeners.
+    let _stop = stopped.await;
+    drop(stop);
+    serving.join_all().await;
 }
 
 async fn become_member(joining: Option<&Path>, consensus: &Consensus) -> Ended {
@@ -276,6 +322,7 @@ async fn shut_down(
         Ended::NotAdded(why) => tracing::warn!(why, "the cluster did not add this node"),
         Ended::NotInvited => tracing::error!("the invitation has expired, shutting down"),
     }
+    node.core.end_log_streams();
     let _already_ended = stop.send(());
     if serving.await.is_err() {
         tracing::error!("API listener did not stop cleanly");
@@ -284,20 +331,12 @@ async fn shut_down(
 }
 
 fn listener_options(config: &Config) -> ListenerOptions {
-    let security = match &config.api.tls {
-        TlsChoice::Word(_) => Security::PlainLoopback,
-        TlsChoice::Files(TlsFiles {
-            cert_file,
-            key_file,
-        }) => Security::Tls(holdfast_api::TlsFiles {
-            cert_file: cert_file.clone(),
-            key_file: key_file.clone(),
-        }),
-    };
+    let security = api_files(config).map_or(Security::PlainLoopback, Security::Tls);
     ListenerOptions {
         addr: config.api.listen,
         security,
         limits: Limits::default(),
+        proxies: config.api.proxies(),
     }
 }
 
@@ -324,11 +363,11 @@ async fn start_node(
         namespaces: config.namespaces,
     };
     let outbound = config.outbound.clone();
+    let plugin_directory = config.plugins.directory.clone();
     let audit_directories = config.audit.allowed_directories.clone();
     let process = crate::process::OwnProcess(config.clone());
     let unseal_from_peers = config.cluster.unseal_from_peers;
-    let (consensus, transport, expires_at) =
-        raft_threads.run(start_consensus(config, port)).await?;
+    let (consensus, transport, identity) = raft_threads.run(start_consensus(config, port)).await?;
     let host: Arc<dyn Host> = Arc::new(SystemHost);
     let environment = Arc::new(SystemEnvironment);
     let core = |barrier: Arc<Barrier>| {
@@ -336,6 +375,7 @@ async fn start_node(
         let core = Core::new(barrier, info).with_modules(modules);
         core.with_settings(settings, outbound)
             .with_audit_directories(audit_directories)
+            .with_plugins(plugin_directory)
             .with_process(process)
             .with_traces(follow_client)
     };
@@ -346,7 +386,7 @@ async fn start_node(
     Ok(Started {
         node,
         transport,
-        expires_at,
+        identity,
     })
 }
 
@@ -363,7 +403,7 @@ fn links(config: &Config) -> TraceLinks {
 async fn start_consensus(
     config: Config,
     port: UdpSocket,
-) -> Result<(Consensus, Arc<QuicTransport>, i64), StartError> {
+) -> Result<(Consensus, Arc<QuicTransport>, Identity), StartError> {
     let identity = load_identity(&config)?;
     let stores = open_stores(&config.node.data_dir).await?;
     let transport =
@@ -387,7 +427,7 @@ async fn start_consensus(
     options.traces = links(&config);
     env!("CARGO_PKG_VERSION").clone_into(&mut options.version);
     let consensus = Consensus::start(options).await?;
-    Ok((consensus, transport, identity.expires_at()))
+    Ok((consensus, transport, identity))
 }
 
 async fn open_stores(dir: &Path) -> Result<Stores, StartError> {
@@ -429,7 +469,6 @@ fn members(config: &Config) -> Vec<Member> {
 }
 
 pub(crate) fn load_identity(config: &Config) -> Result<Identity, StartError> {
-    use std::os::unix::fs::PermissionsExt;
     let read = |key: &'static str, path: &PathBuf| {
         holdfast_text::read_pem(path).map_err(|source| StartError::File {
             key,
@@ -441,10 +480,7 @@ pub(crate) fn load_identity(config: &Config) -> Result<Identity, StartError> {
     let ca = read("peer.ca_file", &config.peer.ca_file)?;
     let cert = read("peer.cert_file", &config.peer.cert_file)?;
     let key = read("peer.key_file", key_file)?;
-    let mode = std::fs::metadata(key_file)
-        .map(|meta| meta.permissions().mode())
-        .unwrap_or_default();
-    if mode & 0o077 != 0 {
+    if std::fs::metadata(key_file).is_ok_and(|file| !holdfast_text::is_private(&file)) {
         return Err(StartError::KeyFileOpen(key_file.clone()));
     }
     let (id, name) = (config.node_id(), &config.cluster.name);
@@ -464,10 +500,9 @@ mod tests {
     use super::*;
     use crate::config::{
         ApiSection, AuditSection, ClusterSection, LogSection, NodeSection, PeerSection,
-        SnapshotSection, TelemetrySection, TlsWord,
+        SnapshotSection, TelemetrySection, TlsChoice, TlsWord,
     };
     use holdfast_transport::{ClusterAuthority, write_secret_file};
-    use std::net::SocketAddr;
     use std::sync::mpsc;
 
     const REQUEST_THREADS: usize = 2;
@@ -507,20 +542,25 @@ mod tests {
                 listen: None,
                 ca_key_file: None,
                 certificate_lifetime: None,
+                tls_names: Vec::new(),
+                discard_restored_ca: false,
                 ca_file: file("ca.pem", authority.cert_pem()),
                 cert_file: file("node.pem", &issued.cert_pem),
                 key_file: file("node.key", &issued.key_pem),
             },
-            api: ApiSection {
-                listen: SocketAddr::from(([127, 0, 0, 1], 0)),
-                tls: TlsChoice::Word(TlsWord::Off),
-            },
+            api: ApiSection::new(
+                SocketAddr::from(([127, 0, 0, 1], 0)),
+                TlsChoice::Word(TlsWord::Off),
+            ),
             log: LogSection::default(),
             audit: AuditSection::default(),
             joining: None,
+            ignored_variables: Vec::new(),
+            file: None,
             snapshots: SnapshotSection::default(),
             telemetry: TelemetrySection::default(),
             outbound: Default::default(),
+            plugins: Default::default(),
             namespaces: Default::default(),
             compatibility: Default::default(),
             seals: Vec::new(),

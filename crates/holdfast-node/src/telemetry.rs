@@ -2,7 +2,7 @@
 //!
 //! The messages of a request contain its id, as the audit records do.
 
-use crate::config::{Config, Level, LogFormat, LogSection};
+use crate::config::{Config, Level, LogFormat, LogSection, variables_in_use};
 use crate::{monitor, traces};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use tracing_subscriber::filter::EnvFilter;
@@ -135,6 +135,21 @@ pub fn start_telemetry(config: &Config) {
     let _already_set = subscriber.try_init();
     if let Some(error) = failure {
         tracing::error!(%error, "trace exporter failed to start");
+    }
+    log_variables(config);
+}
+
+/// Tells an operator why a change of the file may have no effect.
+pub(crate) fn log_variables(config: &Config) {
+    for advice in &config.ignored_variables {
+        tracing::warn!(advice, "environment variable ignored");
+    }
+    let variables = variables_in_use().join(", ");
+    if !variables.is_empty() {
+        tracing::info!(
+            variables,
+            "environment variables override the configuration file"
+        );
     }
 }
 

@@ -1,29 +1,22 @@
-//! What a node does for itself every second: renews its certificate, uses new certificate files, moves the authority's key
-//! into the cluster's state, and keeps the file with the members up to date.
+//! What a node does for itself every second: keeps its certificates current, moves the authority's key into the cluster's
+//! state, keeps the file with the members up to date, and notices its removal.
 
-use crate::config::{Config, Member, TimingPreset, TlsChoice};
-use crate::node_dir::{certificate_file, erase, members_text};
-use crate::start::load_identity;
-use holdfast_api::LiveTls;
+use crate::certificates::Renewal;
+use crate::config::{Config, Member, TimingPreset};
+use crate::node_dir::{erase, members_text};
+use crate::standing::Standing;
 use holdfast_consensus::Consensus;
 use holdfast_machine::{Replica as _, Role};
-use holdfast_request::{Authority, Certificates, Core};
-use holdfast_transport::{
-    Identity, NodeKey, PeerState, QuicTransport, Transport as _, certificate_expires_at,
-    replace_secret_file,
-};
+use holdfast_request::{Authority, ClusterSettings, Core};
+use holdfast_transport::{QuicTransport, Transport as _, replace_secret_file};
 use std::collections::BTreeSet;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Rounds in which most peers must refuse this node before it counts as removed. A restarting peer refuses everybody for a
-/// moment.
-const REFUSED_ROUNDS: u32 = 10;
 
 /// The parts of a node that need upkeep.
 pub(crate) struct Upkeep {
@@ -31,27 +24,38 @@ pub(crate) struct Upkeep {
     pub(crate) core: Arc<Core>,
     pub(crate) consensus: Consensus,
     pub(crate) transport: Arc<QuicTransport>,
-    /// `None` for plain HTTP.
-    pub(crate) tls: Option<Arc<LiveTls>>,
-    /// When the node's certificate expires, seconds since the Unix epoch.
-    pub(crate) expires_at: i64,
+    pub(crate) renewal: Renewal,
+    pub(crate) standing: Standing,
 }
 
-/// Identifies the content of a file: inode, time of the last change, size.
-type Stamp = Option<(u64, i64, i64, u64)>;
-
-fn stamp(path: &Path) -> Stamp {
-    let found = std::fs::metadata(path).ok()?;
-    Some((found.ino(), found.mtime(), found.mtime_nsec(), found.size()))
+const fn timing_name(timing: TimingPreset) -> &'static str {
+    match timing {
+        TimingPreset::Lan => "lan",
+        TimingPreset::Wan => "wan",
+    }
 }
 
 impl Upkeep {
+    /// Tells the pipeline what it must know before the first request.
+    pub(crate) async fn prepare(&self) {
+        let cluster = &self.config.cluster;
+        self.core.set_cluster_settings(ClusterSettings {
+            timing: timing_name(cluster.timing).to_owned(),
+            home_region: cluster.home_region.clone(),
+            discard_restored_ca: self.config.peer.discard_restored_ca,
+        });
+        self.consensus.report_removal(self.standing.removal());
+        // `move_authority_key` reports a file that cannot be read.
+        if let Some(file) = &self.config.peer.ca_key_file
+            && let Ok(authority) = self.read_authority(file)
+        {
+            self.core.offer_authority(authority).await;
+        }
+    }
+
     /// Runs until dropped.
     pub(crate) async fn run(mut self, reload: Arc<Notify>) {
-        self.report_certificates();
-        let mut files = self.stamps();
         let mut members = self.config.cluster.members.clone();
-        let mut refused_rounds = 0;
         let mut failures = BTreeSet::new();
         loop {
             self.wait_for_round(&reload).await;
@@ -59,31 +63,15 @@ impl Upkeep {
                 self.restore_members().await,
                 self.move_authority_key().await,
                 self.record_version().await,
-                self.renew(),
             ];
-            let now = self.stamps();
-            if now != files {
-                files = now;
-                results.push(self.reload());
-            }
+            results.extend(self.renewal.round());
             results.push(self.save_members(&mut members));
+            results.push(self.observe_peers());
             let failed: BTreeSet<String> = results.into_iter().filter_map(Result::err).collect();
             for failure in failed.difference(&failures) {
                 tracing::warn!(error = %failure, "node maintenance failed, will retry");
             }
             failures = failed;
-            refused_rounds = if self.is_refused() {
-                refused_rounds + 1
-            } else {
-                0
-            };
-            let is_removed = refused_rounds >= REFUSED_ROUNDS;
-            let remedy = is_removed.then(|| self.remedy_for_removal());
-            self.consensus.report_removal(remedy);
-            if is_removed && !self.core.barrier().is_sealed() {
-                tracing::warn!("discarding the keys of a removed node");
-                self.core.barrier().forget_keys();
-            }
         }
     }
 
@@ -96,104 +84,10 @@ impl Upkeep {
                 () = reload.notified() => {}
             }
             self.core.reopen_audit_files();
-            if let Err(error) = self.reload() {
+            if let Err(error) = self.renewal.reload() {
                 tracing::error!(error, "certificates not reloaded");
             }
         }
-    }
-
-    /// The files with certificates and keys.
-    fn stamps(&self) -> Vec<Stamp> {
-        let peer = &self.config.peer;
-        let mut files = vec![&peer.ca_file, &peer.cert_file, &peer.key_file];
-        if let TlsChoice::Files(tls) = &self.config.api.tls {
-            files.extend([&tls.cert_file, &tls.key_file]);
-        }
-        files.into_iter().map(|file| stamp(file)).collect()
-    }
-
-    /// Tells operators when the certificates expire.
-    fn report_certificates(&self) {
-        let api = match &self.config.api.tls {
-            TlsChoice::Files(files) => holdfast_text::read_pem(&files.cert_file).ok(),
-            TlsChoice::Word(_) => None,
-        };
-        self.core.set_certificates(Certificates {
-            peer: Some(self.expires_at),
-            api: api.and_then(|pem| certificate_expires_at(&pem)),
-        });
-    }
-
-    /// Uses the current certificate files for new connections.
-    fn reload(&mut self) -> Result<(), String> {
-        let identity: Identity = load_identity(&self.config).map_err(|error| error.to_string())?;
-        let renewed = self.transport.renew(&identity);
-        renewed.map_err(|error| error.to_string())?;
-        self.expires_at = identity.expires_at();
-        if let (Some(live), TlsChoice::Files(files)) = (&self.tls, &self.config.api.tls) {
-            let reloaded = live.reload(&holdfast_api::TlsFiles {
-                cert_file: files.cert_file.clone(),
-                key_file: files.key_file.clone(),
-            });
-            reloaded.map_err(|error| error.to_string())?;
-        }
-        self.report_certificates();
-        tracing::info!("using new certificates");
-        Ok(())
-    }
-
-    /// Writes a new certificate when a third of the old one's lifetime has passed. Only unsealed nodes can.
-    fn renew(&self) -> Result<(), String> {
-        let Some(lifetime) = self.config.certificate_lifetime() else {
-            return Ok(());
-        };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX);
-        let seconds = i64::try_from(lifetime.as_secs()).unwrap_or(i64::MAX);
-        let left = self.expires_at.saturating_sub(now);
-        // A certificate that is valid for too long is from before the setting was changed.
-        let is_fresh = left > seconds / 3 * 2 && left <= seconds;
-        if is_fresh {
-            return Ok(());
-        }
-        if self.core.barrier().is_sealed() {
-            let is_urgent = left < seconds / 6;
-            let text = "the certificate expires soon: unseal this node, so that it can renew it";
-            return if is_urgent {
-                Err(text.to_owned())
-            } else {
-                Ok(())
-            };
-        }
-        let text = |error: &dyn std::error::Error| format!("cannot renew the certificate: {error}");
-        let key = NodeKey::generate().map_err(|error| text(&error))?;
-        let request = key.request().map_err(|error| text(&error))?;
-        let member = self.config.member();
-        let host = member.and_then(|member| member.api_addr.parse().ok());
-        let host = host.map(|address: crate::address::NodeAddress| address.host().to_owned());
-        let issued = self.core.certify_node(
-            &request,
-            self.config.node_id(),
-            host.as_deref().unwrap_or("localhost"),
-            lifetime,
-        );
-        let certificate = issued.map_err(|error| text(&error))?.ok_or(
-            "cannot renew the certificate: the cluster does not have the key of its authority; set peer.ca_key_file on one node",
-        )?;
-        let bundle = certificate_file(&key, &certificate);
-        let ca =
-            holdfast_text::read_pem(&self.config.peer.ca_file).map_err(|error| text(&error))?;
-        // After another cluster's snapshot was restored, the state contains that cluster's authority.
-        Identity::load(
-            &ca,
-            bundle.as_bytes(),
-            bundle.as_bytes(),
-            self.config.node_id(),
-            &self.config.cluster.name,
-        )
-        .map_err(|error| text(&error))?;
-        let written = replace_secret_file(&self.config.peer.cert_file, bundle.as_bytes());
-        written.map_err(|error| text(&error))
     }
 
     /// Completes the restore of a snapshot.
@@ -223,26 +117,25 @@ impl Upkeep {
         if self.core.barrier().is_sealed() || !file.exists() {
             return Ok(());
         }
-        let read = |path: &Path| {
-            let text = holdfast_text::read(path);
-            text.map_err(|error| format!("cannot read {}: {error}", path.display()))
-        };
-        let key_pem = read(file)?;
-        let timing = match self.config.cluster.timing {
-            TimingPreset::Lan => "lan",
-            TimingPreset::Wan => "wan",
-        };
-        let authority = Authority {
-            cluster: self.config.cluster.name.clone(),
-            timing: timing.to_owned(),
-            cert_pem: read(&self.config.peer.ca_file)?.to_string(),
-            key_pem: key_pem.to_string(),
-        };
+        let authority = self.read_authority(file)?;
         let stored = self.core.store_authority(&authority).await;
         stored.map_err(|error| format!("cannot store the certificate authority: {error}"))?;
         erase(file).map_err(|error| format!("cannot erase {}: {error}", file.display()))?;
         tracing::info!("cluster CA key moved into the encrypted state");
         Ok(())
+    }
+
+    fn read_authority(&self, key_file: &Path) -> Result<Authority, String> {
+        let read = |path: &Path| {
+            let text = holdfast_text::read(path);
+            text.map_err(|error| format!("cannot read {}: {error}", path.display()))
+        };
+        Ok(Authority {
+            cluster: self.config.cluster.name.clone(),
+            timing: timing_name(self.config.cluster.timing).to_owned(),
+            cert_pem: read(&self.config.peer.ca_file)?.to_string(),
+            key_pem: read(key_file)?.to_string(),
+        })
     }
 
     /// Writes the members, if they have changed. A node that loses its store then still knows whom to ask whether it may
@@ -280,32 +173,21 @@ impl Upkeep {
         Ok(())
     }
 
-    fn remedy_for_removal(&self) -> String {
-        let config = &self.config;
-        // The directory of a node with this file contains everything of the node.
-        let files = config.cluster.members_file.as_deref();
-        let dir = files.and_then(Path::parent);
-        format!(
-            "this node was removed; to use the machine again, empty {} and join with a new invitation (`holdfast cluster invite`)",
-            dir.unwrap_or(&config.node.data_dir).display()
-        )
-    }
-
-    /// Whether most peers refuse this node because it is not a member, and it is not about to become one.
-    fn is_refused(&self) -> bool {
-        if self
-            .config
-            .joining
-            .as_ref()
-            .is_some_and(|file| file.exists())
-        {
-            return false;
-        }
+    fn observe_peers(&mut self) -> Result<(), String> {
         let peers = self.transport.status();
-        let refused = peers.iter().filter(|peer| {
-            let error = peer.last_error.as_deref().unwrap_or_default();
-            peer.state != PeerState::Connected && error.contains("not a member")
-        });
-        refused.count() * 2 > peers.len()
+        if self.config.joining.as_deref().is_some_and(Path::exists) {
+            self.standing.observe_joining(&peers);
+            return Ok(());
+        }
+        let leads = self.consensus.raft_status().role == Role::Leader;
+        let observed = self.standing.observe(&peers, leads);
+        let remedy = self.standing.removal();
+        let is_removed = remedy.is_some();
+        self.consensus.report_removal(remedy);
+        if is_removed && !self.core.barrier().is_sealed() {
+            tracing::warn!("discarding the keys of a removed node");
+            self.core.barrier().forget_keys();
+        }
+        observed
     }
 }

@@ -22,3 +22,8 @@ pub mod secrets_store {
 pub mod envoy {
     tonic::include_proto!("envoy.service.secret.v3");
 }
+
+/// The messages of Vault's database plugins.
+pub mod dbplugin {
+    tonic::include_proto!("dbplugin.v5");
+}

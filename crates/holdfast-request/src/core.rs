@@ -4,8 +4,8 @@ use crate::background::read_times::ReadTimes;
 use crate::background::{failures, leader};
 use crate::base::load::Load;
 use crate::base::{Base, NodeInfo};
-use crate::cluster::members::{self, Authority, Observed, authority, carried};
-use crate::cluster::own_state::{Certificates, OwnState};
+use crate::cluster::members::{self, Authority, Observed, authority, carried, restored_ca};
+use crate::cluster::own_state::{Certificates, ClusterSettings, OwnState};
 use crate::cluster::snapshots::{Snapshots, restored};
 use crate::features::anomalies::Accesses;
 use crate::features::audit_search;
@@ -18,6 +18,7 @@ use crate::sys::ui_headers::UiHeaders;
 use crate::sys::{self, versions};
 use crate::telemetry::in_flight::InFlight;
 use crate::telemetry::inventory::Inventory;
+use crate::telemetry::log_stream::LogStreams;
 use crate::telemetry::probe::Probes;
 use futures::future::BoxFuture;
 use holdfast_audit::Devices;
@@ -39,6 +40,7 @@ pub struct Core {
     pub(crate) in_flight: InFlight,
     pub(crate) inventory: Inventory,
     pub(crate) limiter: Limiter,
+    pub(crate) log_streams: Arc<LogStreams>,
     pub(crate) observed: Observed,
     pub(crate) own_state: OwnState,
     pub(crate) probes: Probes,
@@ -74,6 +76,7 @@ impl Core {
             in_flight: InFlight::default(),
             inventory: Inventory::default(),
             limiter: Limiter::default(),
+            log_streams: LogStreams::new(Arc::clone(&barrier)),
             observed: Observed::default(),
             own_state: OwnState::default(),
             probes: Probes::default(),
@@ -97,6 +100,13 @@ impl Core {
     pub fn with_settings(mut self, settings: NodeSettings, outbound: Rules) -> Self {
         self.base.settings = settings;
         self.base.outbound = Arc::new(outbound);
+        self
+    }
+
+    /// Lets the root namespace run the registered plugins in this directory.
+    #[must_use]
+    pub fn with_plugins(mut self, directory: Option<PathBuf>) -> Self {
+        self.base.plugins = crate::base::outbound::plugins(&self.base.barrier, directory);
         self
     }
 
@@ -161,14 +171,37 @@ impl Core {
         self.own_state.set_certificates(certificates);
     }
 
+    /// Ends the streams of `sys/monitor`, for which a listener that stops would wait in vain.
+    pub fn end_log_streams(&self) {
+        self.log_streams.stop();
+    }
+
     /// Closes audit files that were rotated, and creates new ones.
     pub fn reopen_audit_files(&self) {
         self.devices.reopen();
     }
 
+    /// Reports the settings that new nodes inherit. Only the first call has an effect.
+    pub fn set_cluster_settings(&self, settings: ClusterSettings) {
+        let _already_set = self.own_state.settings.set(settings);
+    }
+
+    /// Has the cluster CA stored before any response says that this node is unsealed.
+    pub async fn offer_authority(&self, authority: Authority) {
+        *self.own_state.offered_authority.lock().await = Some(authority);
+    }
+
+    /// The cross-certificates that [`Core::certify_node`] appends after disaster recovery, in PEM.
+    pub fn cross_certificates(&self) -> Result<String, Refusal> {
+        restored_ca::cross_certificates(&self.base)
+    }
+
     /// Stores the cluster CA that this node trusts, unless it is stored already.
     pub async fn store_authority(&self, authority: &Authority) -> Result<(), Refusal> {
-        authority::store_authority(&self.base, authority).await
+        authority::store_authority(&self.base, &self.own_state, authority).await?;
+        // An offer that is left would later undo a replacement of the CA.
+        *self.own_state.offered_authority.lock().await = None;
+        Ok(())
     }
 
     /// Issues a certificate for this node, also without a leader. `None` without the CA's key.
@@ -176,15 +209,15 @@ impl Core {
         &self,
         request_pem: &str,
         node: NodeId,
-        api_host: &str,
+        names: &[String],
         validity: Duration,
     ) -> Result<Option<String>, Refusal> {
-        authority::certify_node(&self.base, request_pem, node, api_host, validity)
+        authority::certify_node(&self.base, request_pem, node, names, validity)
     }
 
     /// After a restore, restores the cluster's membership data.
     pub async fn restore_members(&self, trusted_pem: &str) -> Result<(), Refusal> {
-        carried::restore_members(&self.base, trusted_pem).await
+        carried::restore_members(&self.base, &self.own_state, trusted_pem).await
     }
 }
 

@@ -6,6 +6,8 @@
 
 mod decode;
 mod file;
+mod private;
 
 pub use decode::{DecodeError, LineEnds, decode};
 pub use file::{BYTES_MAX, read, read_bytes, read_pem, read_with};
+pub use private::is_private;

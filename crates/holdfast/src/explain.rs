@@ -7,13 +7,16 @@ use crate::output::quoted;
 use crate::session::Session;
 use holdfast_client::Request;
 
+const DENIED: &str = "answered 403: permission denied";
+const LOGIN_REFUSED: &str = "The login was refused: check the path, the credentials, the role and what the role is bound to. Your own token plays no part in it.";
+
 /// Adds the cause to a refusal for which the server gives only a general reason.
 pub(crate) async fn refusal(session: &Session, failure: Failure) -> Failure {
     // `import` also reports refusals of the source, of which this cluster knows nothing.
-    if failure.text.contains("at the source: ") {
+    if failure.text.contains("at the source: ") || failure.text.ends_with(LOGIN_REFUSED) {
         return failure;
     }
-    let hint = if failure.text.contains("answered 403: permission denied") {
+    let hint = if failure.text.contains(DENIED) {
         why_denied(session).await
     } else if lacks_leader(&failure.text) {
         match why_no_leader(session).await {
@@ -30,11 +33,13 @@ pub(crate) async fn refusal(session: &Session, failure: Failure) -> Failure {
 /// How every text about a path that does not exist begins.
 pub(crate) const NOTHING_AT: &str = "there is nothing at ";
 /// Types of auth methods and secrets engines, which are enabled at a path of this name by default.
-const METHODS: [&str; 10] = [
+const METHODS: [&str; 12] = [
     "approle",
     "aws",
+    "azure",
     "cert",
     "device",
+    "gcp",
     "github",
     "jwt",
     "kubernetes",
@@ -56,8 +61,26 @@ const ENGINES: [&str; 11] = [
     "transit",
 ];
 
-/// Names what does not exist, if the server only said that something does not.
+/// Whether a path is `auth/MOUNT/login`, or that with a user name.
+fn is_login(path: &str) -> bool {
+    let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
+    match segments[..] {
+        [
+            "auth",
+            ..,
+            "role" | "roles" | "users" | "groups" | "certs",
+            "login",
+        ] => false,
+        ["auth", _, .., "login"] | ["auth", _, .., "login", _] => true,
+        _ => false,
+    }
+}
+
+/// Explains what only the path can: a refused login, or what does not exist if the server only said that something does not.
 pub(crate) async fn missing(session: &Session, failure: Failure, path: &str) -> Failure {
+    if failure.text.contains(DENIED) && is_login(path) {
+        return failure.with_hint(LOGIN_REFUSED);
+    }
     let says = |text: &str| failure.text.contains(&format!("answered 404: {text}"));
     if !(says("nothing there") || says("no handler for route") || says("unsupported path")) {
         return failure;
@@ -115,6 +138,20 @@ async fn why_no_leader(session: &Session) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn logins_are_recognized_by_their_path() {
+        for (path, expected) in [
+            ("auth/kubernetes/login", true),
+            ("/auth/eu/kubernetes/login/", true),
+            ("auth/userpass/login/alice", true),
+            ("auth/kubernetes/role/login", false),
+            ("auth/login/config", false),
+            ("secret/data/login", false),
+        ] {
+            assert_eq!(is_login(path), expected, "{path}");
+        }
+    }
 
     #[test]
     fn missing_mounts_are_named_with_their_command() {

@@ -46,5 +46,8 @@ fn main() -> ExitCode {
     } else {
         holdfast_memory::harden_process()
     };
+    holdfast_connectors::aws::enable_identity();
+    holdfast_connectors::azure::enable_identity();
+    holdfast_connectors::google::enable_identity();
     cmd::run(cli, &hardening)
 }

@@ -2,6 +2,7 @@
 
 use crate::server::{certificates, free_port};
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -39,12 +40,17 @@ impl Drop for Directory {
 impl Directory {
     /// `None` if OpenLDAP is not installed. The test is then skipped, but not in CI.
     pub fn start() -> Option<Self> {
+        Self::start_with(certificates)
+    }
+
+    /// With the certificates that a function like [`certificates`] writes.
+    pub fn start_with(certify: impl FnOnce(&Path) -> String) -> Option<Self> {
         if !holdfast_skip::are_installed(&[SLAPD]) {
             return None;
         }
         let files = tempfile::tempdir().unwrap();
         let dir = files.path().display().to_string();
-        let ca = certificates(files.path());
+        let ca = certify(files.path());
         let configuration = format!(
             "include /etc/ldap/schema/core.schema\n\
              include /etc/ldap/schema/cosine.schema\n\

@@ -5,7 +5,9 @@
 )]
 
 mod directory;
+mod home_made;
 mod server;
 
 pub use directory::Directory;
+pub use home_made::HomeMade;
 pub use server::{DatabaseServer, certificates, free_port, is_installed, is_root};

@@ -1,5 +1,6 @@
 //! A database server in a temporary directory, and its command-line client.
 
+use crate::HomeMade;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use std::fs::{File, Permissions};
 use std::net::{TcpListener, TcpStream};
@@ -60,7 +61,7 @@ pub fn is_root() -> bool {
     std::fs::metadata("/proc/self").unwrap().uid() == 0
 }
 
-fn run(mut command: Command) {
+pub(crate) fn run(mut command: Command) {
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{command:?}: {text}");
@@ -80,7 +81,7 @@ pub fn certificates(dir: &Path) -> String {
     authority.pem()
 }
 
-fn give_away(files: &Path) {
+pub(crate) fn give_away(files: &Path) {
     if is_root() {
         chown(files, Some(NOBODY), Some(NOBODY)).unwrap();
     }
@@ -110,6 +111,11 @@ impl DatabaseServer {
 
     /// PostgreSQL with TLS and the administrator `admin`, whose password is `canary-admin`. It logs all statements.
     pub fn postgres() -> Option<Self> {
+        Self::postgres_with(certificates, &[])
+    }
+
+    /// With the certificates that a function like [`certificates`] writes, and further settings.
+    pub fn postgres_with(certify: impl FnOnce(&Path) -> String, more: &[&str]) -> Option<Self> {
         let programs = postgres_programs().unwrap_or_else(|| "/usr/lib/postgresql".into());
         let server = programs.join("postgres");
         if !is_installed(&server) {
@@ -117,7 +123,7 @@ impl DatabaseServer {
         }
         let files = tempfile::tempdir().unwrap();
         let home = files.path().to_owned();
-        let ca = certificates(&home);
+        let ca = certify(&home);
         std::fs::write(home.join("password"), "canary-admin").unwrap();
         for file in ["", "server.key", "server.pem", "password"] {
             give_away(&home.join(file));
@@ -146,6 +152,9 @@ impl DatabaseServer {
             ] {
                 start.args(["-c", setting]);
             }
+            for setting in more {
+                start.args(["-c", *setting]);
+            }
             let file = |name: &str| home.join(name).display().to_string();
             start
                 .arg("-c")
@@ -159,6 +168,11 @@ impl DatabaseServer {
 
     /// MariaDB with the administrator `admin`, whose password is `canary-admin`.
     pub fn mariadb() -> Option<Self> {
+        Self::mariadb_with(None)
+    }
+
+    /// With a certificate, it accepts only TLS.
+    pub fn mariadb_with(tls: Option<HomeMade>) -> Option<Self> {
         let server = Path::new("/usr/sbin/mariadbd");
         if !is_installed(server) {
             return None;
@@ -178,9 +192,15 @@ impl DatabaseServer {
         ]);
         install.args(["--skip-test-db", "--innodb-flush-log-at-trx-commit=0"]);
         run(install);
-        Some(Self::start(files, String::new(), |port| {
+        let ca = tls.map(|kind| kind.write(&home)).unwrap_or_default();
+        Some(Self::start(files, ca, |port| {
             let mut start = command(server, &home);
             start.args(["--no-defaults", &data, "--bind-address=127.0.0.1"]);
+            if tls.is_some() {
+                start.arg(format!("--ssl-cert={}", home.join("server.pem").display()));
+                start.arg(format!("--ssl-key={}", home.join("server.key").display()));
+                start.arg("--require-secure-transport=ON");
+            }
             start.arg(format!("--port={port}"));
             start.arg(format!("--socket={}", home.join("socket").display()));
             start.arg(format!("--init-file={}", home.join("init.sql").display()));
@@ -200,6 +220,27 @@ impl DatabaseServer {
         Some(Self::start(files, String::new(), |port| {
             let mut start = command(server, &home);
             start.args(["--port", &port.to_string(), "--bind", "127.0.0.1"]);
+            start.args(["--save", "", "--requirepass", "canary-admin"]);
+            start
+        }))
+    }
+
+    /// Like [`Self::redis`], but it accepts only TLS.
+    pub fn redis_with(tls: HomeMade) -> Option<Self> {
+        let server = Path::new("/usr/bin/redis-server");
+        if !is_installed(server) {
+            return None;
+        }
+        let files = tempfile::tempdir().unwrap();
+        let home = files.path().to_owned();
+        let ca = tls.write(&home);
+        give_away(&home);
+        Some(Self::start(files, ca, |port| {
+            let mut start = command(server, &home);
+            start.args(["--port", "0", "--tls-port", &port.to_string()]);
+            start.args(["--bind", "127.0.0.1", "--tls-auth-clients", "no"]);
+            start.arg("--tls-cert-file").arg(home.join("server.pem"));
+            start.arg("--tls-key-file").arg(home.join("server.key"));
             start.args(["--save", "", "--requirepass", "canary-admin"]);
             start
         }))
@@ -246,7 +287,20 @@ impl DatabaseServer {
         answer(client.env("PGPASSWORD", password))
     }
 
-    /// The same for MariaDB.
+    /// Whether `psql` connects with this `sslmode`, trusting only `ca`.
+    pub fn psql_connects(&self, host: &str, sslmode: &str) -> bool {
+        let ca = self.files.path().join("ca.pem");
+        let address = format!(
+            "host={host} port={} user=admin dbname=postgres sslmode={sslmode} sslrootcert={}",
+            self.port,
+            ca.display()
+        );
+        let mut client = Command::new("psql");
+        client.args(["-X", "-d", &address, "-c", "SELECT 1"]);
+        answer(client.env("PGPASSWORD", "canary-admin")).is_ok()
+    }
+
+    /// Runs a statement in MariaDB. Returns its rows, or the error.
     pub fn mysql(&self, user: &str, password: &str, statement: &str) -> Result<String, String> {
         let mut client = Command::new("mariadb");
         client.args([

@@ -4,6 +4,9 @@
     reason = "helpers of tests fail the test that calls them"
 )]
 
+pub mod aws;
+pub mod azure;
+pub mod entra;
 pub mod google;
 pub mod https;
 pub mod microsoft;

@@ -1,5 +1,6 @@
-//! A double of Microsoft Graph and of Azure's role assignments.
+//! A double of Microsoft Entra ID, Microsoft Graph and Azure Resource Manager.
 
+use crate::entra;
 use crate::https::{Received, serve};
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,14 @@ pub struct Microsoft {
     pub members: Vec<String>,
     /// Ids of deleted objects that can be restored.
     pub bin: BTreeSet<String>,
+    /// What Resource Manager returns for a GET, by the path in lower case and without its query.
+    pub resources: BTreeMap<String, Json>,
+    /// Refuses this many new principals, as Graph does until it has replicated their application.
+    pub unreplicated: usize,
+    /// Refuses this many changes of secrets, as Graph does while another one is in progress.
+    pub conflicts: usize,
+    /// The number of access tokens that were granted.
+    pub tokens: usize,
     /// For new ids.
     count: usize,
 }
@@ -48,6 +57,10 @@ impl Microsoft {
             assignments: BTreeSet::new(),
             members: Vec::new(),
             bin: BTreeSet::new(),
+            resources: BTreeMap::new(),
+            unreplicated: 0,
+            conflicts: 0,
+            tokens: 0,
             count: 0,
         }
     }
@@ -65,7 +78,7 @@ impl Microsoft {
         own + self.assignments.len() + self.secrets("app").len()
     }
 
-    fn token(&self, body: &str) -> (u16, Json) {
+    fn token(&mut self, body: &str) -> (u16, Json) {
         let form: BTreeMap<_, _> = url::form_urlencoded::parse(body.as_bytes()).collect();
         let known = self
             .secrets("root")
@@ -82,7 +95,8 @@ impl Microsoft {
             "https://management.azure.com/.default" => "management",
             other => panic!("{other}"),
         };
-        (200, json!({ "access_token": token }))
+        self.tokens += 1;
+        (200, json!({ "access_token": token, "expires_in": 3599 }))
     }
 
     fn new_id(&mut self, kind: &str) -> String {
@@ -112,6 +126,42 @@ impl Microsoft {
         let name = body["passwordCredential"]["displayName"].as_str();
         secrets.push(secret(name.unwrap(), &text));
         secrets.last().unwrap().clone()
+    }
+
+    /// The temporary error of Graph for a POST, if one is due.
+    fn temporary_error(&mut self, path: &str) -> Option<(u16, Json)> {
+        let (left, status, code, message) = if path.ends_with("/servicePrincipals") {
+            let text = "When using this permission, the backing application of the service principal being created must in the local tenant";
+            (
+                &mut self.unreplicated,
+                403,
+                "Authorization_RequestDenied",
+                text,
+            )
+        } else if path.ends_with("Password") {
+            let text = "Error due to concurrent requests being made to the tenant. Please wait briefly and retry.";
+            (
+                &mut self.conflicts,
+                409,
+                "Directory_ConcurrencyViolation",
+                text,
+            )
+        } else {
+            return None;
+        };
+        *left = left.checked_sub(1)?;
+        Some((
+            status,
+            json!({ "error": { "code": code, "message": message } }),
+        ))
+    }
+
+    fn resource(&self, path: &str) -> (u16, Json) {
+        let (path, _) = path.split_once("?api-version=").unwrap();
+        match self.resources.get(&path.to_lowercase()) {
+            Some(found) => (200, found.clone()),
+            None => (404, json!({ "error": { "code": "ResourceNotFound" } })),
+        }
     }
 
     fn graph(&mut self, method: &str, path: &str, body: &Json) -> (u16, Json) {
@@ -201,19 +251,30 @@ impl Microsoft {
         }
     }
 
-    fn answer(&mut self, received: &Received) -> (u16, Json) {
+    fn answer(&mut self, url: &str, received: &Received) -> (u16, Json) {
         let (method, path) = received.line.split_once(' ').unwrap();
-        if path == "/tenant/oauth2/v2.0/token" {
-            return self.token(&received.body);
+        match path {
+            "/tenant/oauth2/v2.0/token" => return self.token(&received.body),
+            "/tenant/.well-known/openid-configuration" => {
+                let keys = format!("{url}/common/discovery/keys");
+                return (200, json!({ "issuer": entra::ISSUER, "jwks_uri": keys }));
+            }
+            "/common/discovery/keys" => return (200, entra::keys()),
+            _ => {}
         }
         let path = path.replace("%20", " ").replace("%27", "'");
         let body = serde_json::from_str(&received.body).unwrap_or_default();
         if path.starts_with("/v1.0/") {
             assert!(received.headers.contains("Bearer graph"));
-            self.graph(method, &path, &body)
+            let refused = self.temporary_error(&path);
+            refused.unwrap_or_else(|| self.graph(method, &path, &body))
         } else {
             assert!(received.headers.contains("Bearer management"));
-            self.management(method, &path, &body)
+            if path.contains("/Microsoft.Authorization/") {
+                self.management(method, &path, &body)
+            } else {
+                self.resource(&path)
+            }
         }
     }
 }
@@ -222,7 +283,7 @@ impl Microsoft {
 pub async fn start() -> (Shared, Json) {
     let microsoft = Arc::new(Mutex::new(Microsoft::new()));
     let shared = Arc::clone(&microsoft);
-    let double = serve(move |_, received| shared.lock().unwrap().answer(received)).await;
+    let double = serve(move |url, received| shared.lock().unwrap().answer(url, received)).await;
     let config = json!({
         "subscription_id": "sub", "tenant_id": "tenant", "client_id": "client-root",
         "client_secret": "canary-first", "endpoint": double.url, "ca_cert": double.ca_pem,

@@ -11,11 +11,18 @@ use std::sync::{Arc, Mutex};
 
 /// What all of them store.
 pub struct Stores {
+    /// The deleted secrets of Key Vault: their values, and the code of the error for a write.
+    recoverable: BTreeMap<String, (String, &'static str)>,
+    /// Whether the client lacks Key Vault's permission to recover secrets.
+    pub denies_recovery: bool,
     /// Values by name, with the number of the change.
     secrets: BTreeMap<String, (String, u32)>,
     changes: u32,
     /// The key pair of GitHub.
     key: SecretKey,
+    /// The last accepted request for each variable of GitLab.
+    pub gitlab_variables: BTreeMap<String, Json>,
+    pub google_versions: crate::google::Versions,
     /// Refuses all writes.
     pub is_broken: bool,
     /// Answers 404 to requests whose line begins with this, as to a token without access or at a wrong address.
@@ -26,12 +33,19 @@ pub type Shared = Arc<Mutex<Stores>>;
 
 type Answer = (u16, Json);
 
+const DELETED: &str = "ObjectIsDeletedButRecoverable";
+const BEING_RECOVERED: &str = "ObjectIsBeingRecovered";
+
 impl Stores {
     fn new() -> Self {
         Self {
+            recoverable: BTreeMap::new(),
+            denies_recovery: false,
             secrets: BTreeMap::new(),
             changes: 0,
             key: SecretKey::generate(&mut OsRng),
+            gitlab_variables: BTreeMap::new(),
+            google_versions: crate::google::Versions::default(),
             is_broken: false,
             hides: None,
         }
@@ -131,11 +145,16 @@ impl Stores {
                 json!({ "message": { "key": ["has already been taken"] } }),
             ),
             ("POST" | "PUT", _) => {
-                assert!(body["masked"] == true && body["protected"] == true);
-                self.set(
-                    body["key"].as_str().unwrap(),
-                    body["value"].as_str().unwrap(),
-                );
+                assert!(body["raw"] == true && body["protected"] == true);
+                let [key, value] = ["key", "value"].map(|field| body[field].as_str().unwrap());
+                // `Ci::Maskable::MASK_AND_RAW_REGEX` in GitLab's source.
+                let is_maskable = value.chars().count() >= 8
+                    && !value.contains(|c: char| " \t\n\x0b\x0c\r".contains(c));
+                if body["masked"] == true && !is_maskable {
+                    return (400, json!({ "message": { "value": ["is invalid"] } }));
+                }
+                self.gitlab_variables.insert(key.to_owned(), body.clone());
+                self.set(key, value);
                 (201, body.clone())
             }
             ("GET", _) => match self.get(name) {
@@ -151,9 +170,11 @@ impl Stores {
     }
 
     fn google(&mut self, method: &str, rest: &str, body: &Json) -> Answer {
+        if let Some(answer) = self.google_versions.answer(method, rest, body) {
+            return answer;
+        }
         let missing = (404, json!({ "error": { "message": "Secret not found" } }));
         if let Some(name) = rest.strip_prefix("?secretId=") {
-            assert!(body["replication"]["automatic"].is_object());
             let exists = self.get(name).is_some();
             return (if exists { 409 } else { 200 }, json!({}));
         }
@@ -177,17 +198,52 @@ impl Stores {
         (200, json!({}))
     }
 
+    /// Key Vault keeps a deleted secret and its name. Deleting and recovering take some time, here
+    /// until the next write.
+    fn write_over_deleted(&mut self, name: &str) -> Option<Answer> {
+        let (value, code) = self.recoverable.remove(name)?;
+        if code == BEING_RECOVERED {
+            self.set(name, &value);
+        } else {
+            self.recoverable.insert(name.to_owned(), (value, DELETED));
+        }
+        let error = json!({ "code": "Conflict", "message": "x", "innererror": { "code": code } });
+        Some((409, json!({ "error": error })))
+    }
+
+    fn recover(&mut self, name: &str) -> Answer {
+        if self.denies_recovery {
+            return (
+                403,
+                json!({ "error": { "code": "Forbidden", "message": "x" } }),
+            );
+        }
+        let (_, code) = self.recoverable.get_mut(name).unwrap();
+        assert_eq!(std::mem::replace(code, BEING_RECOVERED), DELETED);
+        (200, json!({}))
+    }
+
     fn azure(&mut self, method: &str, path: &str, body: &Json) -> Answer {
+        let path = path.strip_suffix("?api-version=7.4").unwrap();
+        if let Some(rest) = path.strip_prefix("/deletedsecrets/") {
+            assert_eq!(method, "POST");
+            return self.recover(rest.strip_suffix("/recover").unwrap());
+        }
         let name = path.strip_prefix("/secrets/").unwrap();
-        let name = name.strip_suffix("?api-version=7.4").unwrap();
-        match method {
-            "PUT" => self.set(name, body["value"].as_str().unwrap()),
-            "DELETE" => self.delete(name),
-            _ => {}
+        if method == "PUT" {
+            if let Some(conflict) = self.write_over_deleted(name) {
+                return conflict;
+            }
+            self.set(name, body["value"].as_str().unwrap());
+        } else if method == "DELETE"
+            && let Some((value, _)) = self.secrets.remove(name)
+        {
+            let deleted = (value, "ObjectIsBeingDeleted");
+            self.recoverable.insert(name.to_owned(), deleted);
+            return (200, json!({}));
         }
         match self.get(name) {
             Some(value) => (200, json!({ "value": value })),
-            None if method == "DELETE" => (200, json!({})),
             None => (
                 404,
                 json!({ "error": { "code": "SecretNotFound", "message": "x" } }),

@@ -176,6 +176,42 @@ async fn agent_restarts_its_command_when_a_secret_changes() {
 }
 
 #[tokio::test]
+async fn token_is_revoked_at_shutdown_only_on_request() {
+    let cluster = Cluster::ready(1).await;
+    let (root, dir) = (cluster.root(1), cluster.dir());
+    create_role(&root, dir).await;
+    for (revocation, status) in [
+        ("", 200),
+        ("revoke_on_shutdown = true revoke_grace = 0", 403),
+    ] {
+        let (config, sink) = (dir.join("agent.hcl"), dir.join(format!("token-{status}")));
+        let text = format!(
+            r#"auto_auth {{
+              method "approle" {{
+                config = {{
+                  role_id_file_path = "role-id" secret_id_file_path = "secret-id"
+                  remove_secret_id_file_after_reading = false
+                }}
+              }}
+              sink "file" {{ config = {{ path = "token-{status}" }} }}
+              {revocation}
+            }}"#
+        );
+        std::fs::write(&config, text).expect("a configuration");
+        let mut command = Command::new(binary());
+        command.args(["agent", "--config"]).arg(config);
+        command.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
+        command.current_dir(dir);
+        let mut agent = Process::start(command, &dir.join("agent.log"));
+        eventually("the token", || std::future::ready(sink.exists())).await;
+        agent.signal("TERM");
+        assert_eq!(agent.exit_code().await, Some(0));
+        let own = root.with_token(&read_to_string(&sink).expect("a token"));
+        own.get("auth/token/lookup-self").await.expect(status);
+    }
+}
+
+#[tokio::test]
 async fn change_is_written_without_waiting_for_the_interval() {
     let cluster = Cluster::ready(1).await;
     let root = cluster.root(1);

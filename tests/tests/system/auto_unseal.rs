@@ -274,8 +274,8 @@ pub(crate) async fn trusted_platform_module(dir: &Path) -> (Process, String) {
     (started, format!("swtpm:host=127.0.0.1,port={port}"))
 }
 
-/// Starts a double of AWS and creates a key. Returns the address and the section of the configuration.
-async fn cloud(moto: &Path) -> (Process, String, String) {
+/// Starts a double of AWS and creates a key. Returns the section of the configuration.
+async fn cloud(moto: &Path) -> (Process, String) {
     let port = free_tcp_port();
     let address = format!("http://127.0.0.1:{port}");
     let args = ["-H", "127.0.0.1", "-p", &port.to_string()];
@@ -302,7 +302,7 @@ async fn cloud(moto: &Path) -> (Process, String, String) {
     let section = format!(
         "[[seal]]\nname = \"aws\"\ntype = \"awskms\"\nkms_key_id = \"{created}\"\nregion = \"eu-west-1\"\nendpoint = \"{address}\"\n"
     );
-    (started, address, section)
+    (started, section)
 }
 
 #[tokio::test]
@@ -324,7 +324,8 @@ async fn modules_and_clouds_unseal_a_node() {
     let tpm_section = format!(
         "[[seal]]\nname = \"tpm-1\"\ntype = \"tpm\"\npcrs = \"sha256:7\"\ntcti = \"{tcti}\"\n"
     );
-    let (aws, metadata, aws_section) = cloud(&moto).await;
+    let (aws, aws_section) = cloud(&moto).await;
+    let metadata = holdfast_doubles::aws::start().await.url;
     let hsm_section = hardware_module(&dir);
     configure(&cluster, &[hsm_section, tpm_section, aws_section].concat());
     let settings = dir.join("hsm/softhsm2.conf").display().to_string();

@@ -66,6 +66,12 @@ async fn refused_command_names_one_cause() {
     missing(&["kv", "get", "nowhere/app"], "holdfast secrets enable");
     let user = ["write", "auth/userpass/users/a", "password=b"];
     missing(&user, "holdfast auth enable userpass");
+    let method = json!({ "type": "kubernetes" });
+    write(&root, "sys/auth/kubernetes", method).await;
+    let config = json!({ "kubernetes_host": "https://a.invalid", "disable_local_ca_jwt": true });
+    write(&root, "auth/kubernetes/config", config).await;
+    let pod = ["write", "auth/kubernetes/login", "role=a", "jwt=b"];
+    missing(&pod, "The login was refused");
     let login = errors(&run(&cluster, "", &["login", token]));
     assert!(login.contains("does not accept this token"), "{login}");
 }

@@ -2,10 +2,14 @@
 //! with the rights that its manifest gives it.
 
 use crate::envoy::over_socket;
+use crate::members::{Machine, initialize};
 use holdfast_proto::secrets_store::csi_driver_provider_client::CsiDriverProviderClient;
 use holdfast_proto::secrets_store::{MountRequest, MountResponse, VersionRequest};
-use holdfast_tests::{Cluster, Http, Kubernetes, binary, eventually, free_tcp_port, until};
+use holdfast_tests::{
+    Cluster, Http, Kubernetes, binary, eventually, free_tcp_port, must_succeed, until,
+};
 use serde_json::{Value, json};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -15,6 +19,8 @@ use tonic::Status;
 use tonic::codegen::http::Uri;
 
 const CANARY: &str = "pass-canary-1";
+const WAIT: Duration = Duration::from_secs(20);
+const JSON: &str = "application/json";
 const MERGE: &str = "application/merge-patch+json";
 
 /// A Kubernetes cluster with the manifests applied, and Holdfast beside it.
@@ -55,6 +61,9 @@ impl Fixture {
                 kubernetes.apply(&object).await;
             }
         }
+        kubernetes
+            .add_namespace("default", &["app", "default"])
+            .await;
         let ca_file = cluster.dir().join("api-ca.pem");
         std::fs::write(&ca_file, cluster.api_ca.as_deref().expect("TLS")).expect("a file");
         let root = cluster.root(1);
@@ -161,28 +170,45 @@ async fn csi_provider_delivers_files(fixture: &Fixture) {
         UnixStream::connect(&socket).await.is_ok()
     })
     .await;
-    let pod = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "csi" },
-        "spec": { "serviceAccountName": "app", "containers": [{ "name": "app", "image": "app" }] },
-    });
-    let pod = fixture.kubernetes.apply(&pod).await;
+    let kubernetes = &fixture.kubernetes;
+    for object in manifest("example-csi.yaml") {
+        kubernetes.apply(&object).await;
+    }
+    let pod = kubernetes
+        .get("/api/v1/namespaces/default/pods/app-csi")
+        .await;
     let attributes = |role: &str| {
         json!({
             "roleName": role,
             "objects": "- {objectName: password, secretPath: secret/data/app/db, secretKey: password, filePermission: 0400}\n\
                         - {objectName: port, secretPath: secret/data/app/db, secretKey: port}",
-            "csi.storage.k8s.io/pod.name": "csi", "csi.storage.k8s.io/pod.namespace": "default",
+            "csi.storage.k8s.io/pod.name": "app-csi", "csi.storage.k8s.io/pod.namespace": "default",
             "csi.storage.k8s.io/pod.uid": pod["metadata"]["uid"],
             "csi.storage.k8s.io/serviceAccount.name": "app",
         })
     };
-    // The provider makes a token if the driver passes none.
-    let made = mount(&socket, "a", attributes("app")).await.expect("files");
+    // With the rights of its manifest, the provider depends on the driver's token.
+    let refused = mount(&socket, "a", attributes("app")).await;
+    let refused = refused.err().expect("a refusal");
+    assert!(refused.message().contains("tokenRequests"), "{refused}");
+    let request = json!({ "spec": { "audiences": ["vault"] } });
+    let tokens = "/api/v1/namespaces/default/serviceaccounts/app/token";
+    let issued = kubernetes.send("POST", tokens, JSON, &request).await;
+    let token = issued["status"]["token"].as_str().expect("a token");
     let mut given = attributes("app");
-    let token = fixture.kubernetes.token("default", "app").await;
     given["csi.storage.k8s.io/serviceAccount.tokens"] =
-        json!(json!({ "": { "token": token } }).to_string());
+        json!(json!({ "vault": { "token": token } }).to_string());
     let passed = mount(&socket, "b", given).await.expect("files");
+
+    let role = "/apis/rbac.authorization.k8s.io/v1/clusterroles/holdfast-csi";
+    let rule =
+        json!({ "apiGroups": [""], "resources": ["serviceaccounts/token"], "verbs": ["create"] });
+    let rules = json!({ "rules": [rule] });
+    kubernetes.send("PATCH", role, MERGE, &rules).await;
+    let made = until("the right to create tokens", WAIT, || {
+        mount(&socket, "a", attributes("app"))
+    })
+    .await;
     for answer in [&made, &passed] {
         let files: Vec<_> = answer
             .files
@@ -204,10 +230,10 @@ async fn csi_provider_delivers_files(fixture: &Fixture) {
         .expect("a refusal");
     assert!(refused.message().contains("role other"), "{refused}");
     let log = fixture.log("csi");
-    assert!(!log.contains(CANARY) && !log.contains(&token), "{log}");
+    assert!(!log.contains(CANARY) && !log.contains(token), "{log}");
 }
 
-async fn webhook_adds_the_agent(fixture: &Fixture) {
+async fn start_webhook(fixture: &Fixture) -> Child {
     let kubernetes = &fixture.kubernetes;
     let port = free_tcp_port();
     // The API server finds the webhook through its Service, which leads to this machine.
@@ -222,62 +248,163 @@ async fn webhook_adds_the_agent(fixture: &Fixture) {
     kubernetes.send("PATCH", hook, patch, &operations).await;
     let listen = format!("127.0.0.1:{port}");
     let args = ["webhook", "--listen", &listen, "--image", "holdfast:1"];
-    let _webhook = fixture.component("holdfast", &args).await;
+    fixture.component("holdfast", &args).await
+}
 
-    let pod = |name: &str, annotations: Value| {
-        json!({
-            "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name, "annotations": annotations },
-            "spec": { "serviceAccountName": "app", "containers": [{ "name": "app", "image": "app" }] },
-        })
-    };
-    let wanted = json!({
-        "vault.hashicorp.com/agent-inject": "true", "vault.hashicorp.com/role": "app",
-        "vault.hashicorp.com/agent-inject-secret-db": "secret/data/app/db",
-    });
-    let collection = "/api/v1/namespaces/default/pods";
-    let made = until(
-        "the webhook to be trusted",
-        Duration::from_secs(20),
-        || async {
-            let trusted =
-                kubernetes.get(hook).await["webhooks"][0]["clientConfig"]["caBundle"].is_string();
-            if !trusted {
-                return Err(fixture.log("webhook"));
-            }
-            Ok(kubernetes
-                .send(
-                    "POST",
-                    collection,
-                    "application/json",
-                    &pod("injected", wanted.clone()),
-                )
-                .await)
-        },
-    )
+/// A pod that was written for Vault's injector, with further annotations.
+fn annotated_pod(more: &[(&str, &str)]) -> Value {
+    let mut annotations = json!({});
+    for (name, value) in [("agent-inject", "true"), ("role", "app")]
+        .iter()
+        .chain(more)
+    {
+        annotations[format!("vault.hashicorp.com/{name}")] = json!(value);
+    }
+    json!({
+        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "injected", "annotations": annotations },
+        "spec": { "serviceAccountName": "app", "containers": [{ "name": "app", "image": "app" }] },
+    })
+}
+
+fn names(list: &Value) -> Vec<&str> {
+    let items = list.as_array().into_iter().flatten();
+    items.filter_map(|item| item["name"].as_str()).collect()
+}
+
+async fn webhook_adds_the_agent(fixture: &Fixture) {
+    let kubernetes = &fixture.kubernetes;
+    let _webhook = start_webhook(fixture).await;
+    let opt_in = json!({ "metadata": { "labels": { "holdfast.dev/inject": "enabled" } } });
+    for namespace in ["kube-system", "other"] {
+        kubernetes.add_namespace(namespace, &["app"]).await;
+    }
+    for namespace in ["kube-system", "default"] {
+        let path = format!("/api/v1/namespaces/{namespace}");
+        kubernetes.send("PATCH", &path, MERGE, &opt_in).await;
+    }
+    let template = r#"{{ x }}[[ with secret "secret/data/app/db" ]][[ .Data.data.port ]][[ end ]]"#;
+    let rename = r#"[{"op": "replace", "path": "/name", "value": "renamed"}]"#;
+    let pod = annotated_pod(&[
+        ("agent-inject-template-db", template),
+        ("agent-template-left-delim-db", "[["),
+        ("agent-template-right-delim-db", "]]"),
+        ("agent-inject-token", "true"),
+        ("agent-json-patch", rename),
+        ("agent-share-process-namespace", "true"),
+    ]);
+    let made = until("the webhook to be used", WAIT, || async {
+        match kubernetes.admit("default", &pod).await {
+            Ok(made) if made["spec"]["initContainers"].is_array() => Ok(made),
+            other => Err((other, fixture.log("webhook"))),
+        }
+    })
     .await;
-    let names = |kind: &str| {
-        let containers = made["spec"][kind].as_array().expect("containers").iter();
-        containers
-            .map(|one| one["name"].as_str().expect("a name"))
-            .collect::<Vec<_>>()
+    let spec = &made["spec"];
+    assert_eq!(names(&spec["initContainers"]), ["holdfast-agent-init"]);
+    assert_eq!(names(&spec["containers"]), ["app", "renamed"]);
+    assert!(names(&spec["containers"][0]["volumeMounts"]).contains(&"holdfast-secrets"));
+    let status = &made["metadata"]["annotations"]["vault.hashicorp.com/agent-inject-status"];
+    assert_eq!(status, "injected");
+    init_container_writes_the_files(fixture, &made).await;
+
+    for namespace in ["kube-system", "other"] {
+        let left = kubernetes.admit(namespace, &pod).await.expect("a pod");
+        assert_eq!(names(&left["spec"]["containers"]), ["app"], "{namespace}");
+    }
+    let own = annotated_pod(&[
+        ("role", ""),
+        ("agent-configmap", "own"),
+        ("tls-secret", "own"),
+    ]);
+    kubernetes.admit("default", &own).await.expect("a pod");
+    let proxied = annotated_pod(&[
+        ("agent-inject-token", "true"),
+        ("proxy-address", "http://a"),
+    ]);
+    let refusal = kubernetes.admit("default", &proxied).await;
+    let refusal = refusal.expect_err("a refusal");
+    let log = fixture.log("webhook");
+    for text in [refusal, log] {
+        assert!(text.contains("annotation proxy-address"), "{text}");
+    }
+}
+
+/// Runs the agent as the admitted pod describes it, with one directory for all its volumes.
+async fn init_container_writes_the_files(fixture: &Fixture, pod: &Value) {
+    let dir = fixture.kubernetes.account_files("default", "app").await;
+    let secrets = dir.join("secrets");
+    std::fs::create_dir(&secrets).expect("a directory");
+    let here = |text: &Value| {
+        let text = text.as_str().expect("text");
+        let root = dir.to_str().expect("text");
+        let text = text.replace("/vault/secrets", &format!("{root}/secrets"));
+        let text = text.replace("/holdfast/token", root);
+        text.replace("/holdfast/config", root)
     };
-    assert_eq!(names("initContainers"), ["holdfast-agent-init"]);
-    assert_eq!(names("containers"), ["app", "holdfast-agent"]);
-    let mounts = made["spec"]["containers"][0]["volumeMounts"]
-        .as_array()
-        .expect("mounts");
-    assert!(
-        mounts
+    let annotations = &pod["metadata"]["annotations"];
+    for (file, annotation) in [("init.json", "agent-init-config"), ("ca.pem", "agent-ca")] {
+        let text = here(&annotations[format!("holdfast.dev/{annotation}")]);
+        std::fs::write(dir.join(file), text).expect("a file");
+    }
+    let container = &pod["spec"]["initContainers"][0];
+    let mut agent = Command::new(binary());
+    agent.env_clear().env("HOME", &dir);
+    agent.args(
+        container["args"]
+            .as_array()
+            .expect("arguments")
             .iter()
-            .any(|mount| mount["mountPath"] == "/vault/secrets")
+            .map(here),
     );
-    let configuration = made["metadata"]["annotations"]["holdfast.dev/agent-config"].as_str();
-    let configuration: Value =
-        serde_json::from_str(configuration.expect("a configuration")).expect("JSON");
-    assert_eq!(
-        configuration["template"][0]["destination"],
-        "/vault/secrets/db"
-    );
+    for variable in container["env"].as_array().expect("variables") {
+        if variable["value"].is_string() {
+            agent.env(here(&variable["name"]), here(&variable["value"]));
+        }
+    }
+    must_succeed(agent).await;
+    let read = |name: &str| std::fs::read_to_string(secrets.join(name)).expect("a file");
+    assert_eq!(read("db"), "{{ x }}5432");
+    let application = fixture.root.with_token(&read("token"));
+    application.get("secret/data/app/db").await.expect(200);
+}
+
+/// `name` is the Secret of the example's resource.
+async fn controller_follows_the_spec(fixture: &Fixture, name: &str) {
+    let kubernetes = &fixture.kubernetes;
+    let resource = "/apis/holdfast.dev/v1/namespaces/default/holdfastsecrets/app-db";
+    let secret = format!("/api/v1/namespaces/default/secrets/{name}");
+    let data = kubernetes.get(&secret).await["data"].clone();
+    for (spec, message, kind) in [
+        // This type needs other keys, so the Secret must stay.
+        (
+            json!({ "type": "kubernetes.io/tls" }),
+            "invalid data",
+            "Opaque",
+        ),
+        (json!({ "type": "example.com/db" }), "", "example.com/db"),
+        (
+            json!({ "serviceAccount": "default" }),
+            "controller.serviceAccounts",
+            "example.com/db",
+        ),
+    ] {
+        let patch = json!({ "spec": spec });
+        let changed = kubernetes.send("PATCH", resource, MERGE, &patch).await;
+        let condition = until("the new spec to be handled", WAIT, || async {
+            let condition = kubernetes.get(resource).await["status"]["conditions"][0].clone();
+            if condition["observedGeneration"] == changed["metadata"]["generation"] {
+                Ok(condition)
+            } else {
+                Err(condition)
+            }
+        })
+        .await;
+        let text = condition["message"].as_str().unwrap_or_default();
+        assert!(text.contains(message), "{condition}");
+        assert_eq!(condition["status"] == "True", message.is_empty());
+        let found = kubernetes.get(&secret).await;
+        assert!(found["type"] == kind && found["data"] == data, "{patch}");
+    }
 }
 
 async fn controller_syncs_secrets(fixture: &Fixture) {
@@ -294,7 +421,7 @@ async fn controller_syncs_secrets(fixture: &Fixture) {
     let resource = "/apis/holdfast.dev/v1/namespaces/default/holdfastsecrets/app-db";
     let synced = async |name: &str, password: &str| {
         let encoded = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, password);
-        until("the Secret", Duration::from_secs(20), || async {
+        until("the Secret", WAIT, || async {
             let secret = kubernetes.get(&format!("{secrets}/{name}")).await;
             if secret["data"] == json!({ "DB_PASSWORD": encoded }) {
                 return Ok(secret);
@@ -350,6 +477,7 @@ async fn controller_syncs_secrets(fixture: &Fixture) {
         kubernetes.get(&format!("{secrets}/app-db")).await.is_null()
     })
     .await;
+    controller_follows_the_spec(fixture, "renamed").await;
     let log = fixture.log("controller");
     assert!(!log.contains("canary"), "{log}");
 }
@@ -359,14 +487,31 @@ async fn secrets_reach_kubernetes() {
     let Some(fixture) = Fixture::start().await else {
         return;
     };
-    for account in ["app", "default"] {
-        let account = json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": { "name": account } });
-        fixture.kubernetes.apply(&account).await;
-    }
     // The controller's test changes the secret.
     csi_provider_delivers_files(&fixture).await;
     tokio::join!(
         webhook_adds_the_agent(&fixture),
         controller_syncs_secrets(&fixture),
     );
+}
+
+/// With `fsGroup`, kubelet gives the group access to every file of the volume.
+#[tokio::test]
+async fn node_starts_after_kubelet_made_its_files_group_writable() {
+    let parent = tempfile::tempdir().expect("a temporary directory");
+    let mut first = Machine::new(&parent, "node");
+    first.start(&[]);
+    let keys = initialize(&first).await;
+    let mut restarted = Machine::new(&parent, "node");
+    restarted.address.clone_from(&first.address);
+    drop(first);
+    let mut kubelet = Command::new("chmod");
+    kubelet.args(["-R", "g+rwX"]).arg(&restarted.dir);
+    must_succeed(kubelet).await;
+    restarted.start(&[]);
+    restarted.unseal(&keys.share).await;
+    for (name, mode) in [("data", 0o700), ("node.pem", 0o600)] {
+        let about = std::fs::metadata(restarted.dir.join(name)).expect("a file");
+        assert_eq!(about.permissions().mode() & 0o777, mode, "{name}");
+    }
 }

@@ -64,12 +64,30 @@ impl Machine {
         self.process = Some(Process(child.unwrap()));
     }
 
-    fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         self.process = None;
     }
 
     fn signal(&self, name: &str) {
         self.process.as_ref().unwrap().signal(name);
+    }
+
+    /// Replaces a text in the configuration.
+    pub(crate) fn configure(&self, old: &str, new: &str) {
+        let file = self.dir.join("holdfast.toml");
+        let config = std::fs::read_to_string(&file).unwrap();
+        assert!(config.contains(old), "{config}");
+        std::fs::write(&file, config.replace(old, new)).unwrap();
+    }
+
+    /// Waits until the log contains a text. Returns its line.
+    pub(crate) async fn await_log(&self, text: &str) -> String {
+        until(text, Duration::from_secs(20), || async {
+            let log = self.log();
+            let line = log.lines().find(|line| line.contains(text));
+            line.map(str::to_owned).ok_or_else(|| log.clone())
+        })
+        .await
     }
 
     fn log(&self) -> String {
@@ -308,9 +326,7 @@ async fn certificates_are_renewed_while_nodes_run() {
     await_voters(&one, &keys, &[&two]).await;
     for machine in [&mut one, &mut two] {
         machine.kill();
-        let file = machine.dir.join("holdfast.toml");
-        let config = std::fs::read_to_string(&file).unwrap();
-        std::fs::write(&file, config.replace("\"800d\"", "\"12s\"")).unwrap();
+        machine.configure("\"800d\"", "\"12s\"");
         machine.start(&[]);
     }
     for machine in [&one, &two] {
@@ -461,6 +477,54 @@ async fn joined_and_removed_node_says_what_is_next() {
     let unseal = holdfast(&two, &keys, &["operator", "unseal", "share"]);
     let refused = String::from_utf8_lossy(&unseal.stderr);
     assert!(refused.contains(&remedy), "{unseal:?}");
+    two.await_log("this node was removed from the cluster")
+        .await;
+
+    // It remembers, although no member is left to refuse it.
+    one.kill();
+    two.kill();
+    two.start(&[]);
+    let health = until("the node to answer", Duration::from_secs(20), || async {
+        two.http().try_send("GET", "sys/health", None).await
+    })
+    .await;
+    assert_eq!(health.body["removed_from_cluster"], true);
+    assert_eq!(health.body["role"], "removed");
+}
+
+#[tokio::test]
+async fn new_node_inherits_changed_settings_and_check_reports_a_difference() {
+    let parent = tempfile::tempdir().unwrap();
+    let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
+    let (lan, wan) = (
+        "timing = \"lan\"",
+        "timing = \"wan\"\nhome_region = \"north\"",
+    );
+    one.start(&[]);
+    let keys = initialize(&one).await;
+    one.kill();
+    one.configure(lan, wan);
+    one.start(&[]);
+    one.unseal(&keys.share).await;
+    two.start(&invite(&one, &keys, &["cluster", "invite"]));
+    await_voters(&one, &keys, &[&two]).await;
+    two.unseal(&keys.share).await;
+    let report = || {
+        let output = holdfast(&one, &keys, &["operator", "check", "--json"]);
+        serde_json::from_slice::<Value>(&output.stdout).unwrap()
+    };
+    let passed = report()["passed"].to_string();
+    assert!(passed.contains("cluster settings"), "{passed}");
+
+    two.kill();
+    two.configure(wan, lan);
+    two.start(&[]);
+    two.unseal(&keys.share).await;
+    await_write(&two, &keys).await;
+    let findings = report()["findings"].to_string();
+    for key in ["cluster.timing", "cluster.home_region"] {
+        assert!(findings.contains(key), "{findings}");
+    }
 }
 
 /// Gives a directory with all its files to a user.
@@ -626,4 +690,50 @@ async fn nodes_with_the_same_flags_form_a_cluster() {
     })
     .await;
     assert!(!one.dir.join("holdfast.toml").exists());
+}
+
+#[tokio::test]
+async fn node_waits_until_its_file_has_a_valid_invitation() {
+    let parent = tempfile::tempdir().unwrap();
+    let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
+    one.start(&[]);
+    let keys = initialize(&one).await;
+    let token = invite(&one, &keys, &["cluster", "invite"]).remove(3);
+    let file = two.dir.with_added_extension("token");
+    std::fs::write(&file, "none").unwrap();
+    let join = format!("{},{}", two.address, one.address);
+    let flags = ["--join", &join, "--token-file", file.to_str().unwrap()];
+    two.start(&flags.map(str::to_owned));
+    two.await_log("contains no invitation").await;
+    let invented = format!("{}AAAAAAAA{}", &token[..30], &token[38..]);
+    std::fs::write(&file, invented).unwrap();
+    two.await_log("contains a used or expired invitation").await;
+    std::fs::write(&file, token).unwrap();
+    await_voters(&one, &keys, &[&two]).await;
+}
+
+#[tokio::test]
+async fn waiting_service_leaves_a_join_by_hand_alone() {
+    let parent = tempfile::tempdir().unwrap();
+    let [mut one, mut service, mut by_hand] =
+        ["one", "two", "two"].map(|name| Machine::new(&parent, name));
+    by_hand.address.clone_from(&service.address);
+    one.start(&[]);
+    let keys = initialize(&one).await;
+    let file = service.dir.with_added_extension("token");
+    let flags = [
+        "--join",
+        &one.address,
+        "--token-file",
+        file.to_str().unwrap(),
+    ];
+    service.start(&flags.map(str::to_owned));
+    service.await_log("Waiting for an invitation").await;
+    by_hand.start(&invite(&one, &keys, &["cluster", "invite"]));
+    await_voters(&one, &keys, &[&by_hand]).await;
+    let id = node_id(&by_hand);
+    service.await_log("waiting for another process").await;
+    by_hand.kill();
+    service.unseal(&keys.share).await;
+    assert_eq!(node_id(&service), id);
 }

@@ -1,9 +1,14 @@
 //! Saves and restores a cluster's state with the client program.
 
-use holdfast_tests::{Cluster, Http, binary, eventually};
+use crate::import::Moto;
+use crate::members::{Keys, Machine, await_voters, holdfast, initialize, invite};
+use holdfast_tests::{Cluster, Http, are_installed, binary, eventually, until};
 use serde_json::{Value as Json, json};
 use std::path::Path;
 use std::process::{Command, Output};
+use std::time::Duration;
+
+const CURL: &str = "/usr/bin/curl";
 
 fn snapshot(cluster: &Cluster, node: usize, token: &str, args: &[&str]) -> Output {
     Command::new(binary())
@@ -12,6 +17,9 @@ fn snapshot(cluster: &Cluster, node: usize, token: &str, args: &[&str]) -> Outpu
         .arg("--json")
         .env("HOLDFAST_ADDR", &cluster.nodes[node - 1].api)
         .env("HOLDFAST_TOKEN", token)
+        .env("AWS_ACCESS_KEY_ID", "a")
+        .env("AWS_SECRET_ACCESS_KEY", "b")
+        .env("AWS_EC2_METADATA_DISABLED", "true")
         .output()
         .expect("holdfast operator snapshot")
 }
@@ -51,17 +59,18 @@ async fn create_operator(root: &Http) {
     root.post("auth/userpass/users/op", user).await.expect(204);
 }
 
-async fn log_in(client: &Http) -> Http {
+async fn operator_token(client: &Http) -> String {
     let body = json!({ "password": "a long password" });
     let answer = client
         .post("auth/userpass/login/op", body)
         .await
         .expect(200);
-    client.with_token(
-        answer.body["auth"]["client_token"]
-            .as_str()
-            .expect("a token"),
-    )
+    let token = answer.body["auth"]["client_token"].as_str();
+    token.expect("a token").to_owned()
+}
+
+async fn log_in(client: &Http) -> Http {
+    client.with_token(&operator_token(client).await)
 }
 
 #[tokio::test]
@@ -203,4 +212,212 @@ async fn scheduled_snapshots_are_saved_and_limited() {
         metrics.contains("holdfast_scheduled_snapshot_age_seconds "),
         "{metrics}"
     );
+}
+
+/// Waits until the node's API is verified with this CA alone, by rustls and by OpenSSL.
+async fn await_trust(machine: &Machine, ca_file: &Path) {
+    let base = format!("https://{}", machine.address);
+    let ca = std::fs::read_to_string(ca_file).expect("a CA");
+    until(
+        "the CA to verify the node",
+        Duration::from_secs(20),
+        || async {
+            let http = Http::trusting(&base, Some(&ca));
+            http.try_send("GET", "sys/seal-status", None).await
+        },
+    )
+    .await;
+    if are_installed(&[CURL]) {
+        let output = Command::new(CURL)
+            .args(["-sS", "--noproxy", "*", "--cacert", text(ca_file)])
+            .arg(format!("{base}/v1/sys/seal-status"))
+            .output();
+        let output = output.expect("curl");
+        assert!(output.status.success(), "{output:?}");
+    }
+}
+
+#[tokio::test]
+async fn clients_of_a_lost_cluster_verify_its_successors() {
+    let parent = tempfile::tempdir().expect("a directory");
+    let [mut lost, mut second, mut third, mut joined] =
+        ["lost", "second", "third", "joined"].map(|name| Machine::new(&parent, name));
+    lost.start(&[]);
+    let mut keys = initialize(&lost).await;
+    create_operator(&lost.http().with_token(&keys.root)).await;
+    let cas = [&lost, &second, &third].map(|machine| machine.dir.join("ca.pem"));
+    keys = recover(&mut lost, &mut second, keys).await;
+    for ca in &cas[..2] {
+        await_trust(&second, ca).await;
+    }
+    keys = recover(&mut second, &mut third, keys).await;
+    await_trust(&third, &cas[0]).await;
+    joined.start(&invite(&third, &keys, &["cluster", "invite"]));
+    await_voters(&third, &keys, &[&joined]).await;
+    joined.unseal(&keys.share).await;
+    // Key holders reach a node that is sealed after a restart, too.
+    third.kill();
+    third.start(&[]);
+    for ca in &cas {
+        await_trust(&third, ca).await;
+        await_trust(&joined, ca).await;
+    }
+    // The peers trust only the new CA.
+    let read = |file: &Path| std::fs::read_to_string(file).expect("a CA");
+    let trusted = read(&joined.dir.join("ca.pem"));
+    assert_eq!(trusted.matches("BEGIN CERTIFICATE").count(), 1);
+    assert_eq!(trusted, read(&cas[2]));
+    assert_ne!(trusted, read(&cas[0]));
+}
+
+/// Saves a snapshot, loses that cluster, and restores it into a new one.
+async fn recover(lost: &mut Machine, new: &mut Machine, keys: Keys) -> Keys {
+    let file = lost.dir.with_added_extension("snapshot");
+    let saved = holdfast(lost, &keys, &["operator", "snapshot", "save", text(&file)]);
+    assert!(saved.status.success(), "{saved:?}");
+    lost.kill();
+    new.start(&[]);
+    let new = &*new;
+    let args = ["operator", "snapshot", "restore", text(&file), "--yes"];
+    let restored = until("the restore", Duration::from_secs(30), || async {
+        let output = holdfast(new, &keys, &args);
+        if output.status.success() {
+            Ok(output)
+        } else {
+            Err(output)
+        }
+    })
+    .await;
+    let shown = String::from_utf8_lossy(&restored.stdout);
+    for command in ["operator resume", "operator snapshot schedule resume"] {
+        assert!(shown.contains(command), "{shown}");
+    }
+    new.unseal(&keys.share).await;
+    Keys {
+        root: operator_token(&new.http()).await,
+        share: keys.share,
+    }
+}
+
+/// Sends a PUT to S3 until it succeeds. moto checks neither the signature nor the checksum, but needs both.
+async fn put_to_s3(moto: &Moto, path: &str, body: &'static str) {
+    let http = reqwest::Client::builder().no_proxy().build();
+    let http = http.expect("an HTTP client");
+    let signature = "AWS4-HMAC-SHA256 Credential=a/20260101/us-east-1/s3/aws4_request";
+    until("moto to answer", Duration::from_secs(60), || async {
+        let request = http
+            .put(format!("{}/{path}", moto.endpoint))
+            .header("authorization", signature)
+            .header("content-type", "application/xml")
+            .header("content-md5", "v6W5vKDlaLNJyEtZlSeFcQ==")
+            .header("x-amz-bucket-object-lock-enabled", "true")
+            .body(body);
+        request.send().await?.error_for_status()
+    })
+    .await;
+}
+
+/// Runs a command of the schedule `hourly`, and waits for the snapshot that it causes. Returns the schedule's status.
+async fn next_snapshot(cluster: &Cluster, token: &str, command: &str) -> Json {
+    let status = || done(&snapshot(cluster, 1, token, &["schedule", "list"]))[0].clone();
+    let before = status()["last_snapshot_url"].clone();
+    done(&snapshot(
+        cluster,
+        1,
+        token,
+        &["schedule", command, "hourly"],
+    ));
+    until("the next snapshot", Duration::from_secs(30), || async {
+        let now = status();
+        if now["last_snapshot_url"] == before {
+            Err(now)
+        } else {
+            Ok(now)
+        }
+    })
+    .await
+}
+
+/// Schedules snapshots in a bucket with Object Lock, and locks the first. Returns its URL.
+async fn locked_snapshot(cluster: &Cluster, moto: &Moto) -> String {
+    put_to_s3(moto, "backups", "").await;
+    let settings = json!({
+        "interval": "1h",
+        "retain": 1,
+        "storage_type": "aws-s3",
+        "aws_s3_bucket": "backups",
+        "path_prefix": "prod",
+        "aws_s3_endpoint": moto.endpoint,
+        "aws_access_key_id": "a",
+        "aws_secret_access_key": "b",
+    });
+    let (root, path) = (cluster.root(1), "sys/storage/raft/snapshot-auto");
+    root.post(&format!("{path}/config/hourly"), settings)
+        .await
+        .expect(204);
+    let url = until("the first snapshot", Duration::from_secs(30), || async {
+        let status = root.get(&format!("{path}/status/hourly")).await;
+        match status.body["data"]["last_snapshot_url"].as_str() {
+            None | Some("") => Err(status.text.clone()),
+            Some(url) => Ok(url.to_owned()),
+        }
+    })
+    .await;
+    // moto does not apply a bucket's default retention to multipart uploads.
+    let retention = "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2099-01-01T00:00:00Z</RetainUntilDate></Retention>";
+    let object = url.trim_start_matches("s3://");
+    put_to_s3(moto, &format!("{object}?retention"), retention).await;
+    url
+}
+
+#[tokio::test]
+async fn snapshots_in_s3_are_listed_and_restored() {
+    let Some(moto) = Moto::start() else {
+        return;
+    };
+    let cluster = Cluster::ready(1).await;
+    let (root, token) = (cluster.root(1), &cluster.keys.root_token);
+    create_operator(&root).await;
+    put(&root, "app", "old").await;
+    let locked = locked_snapshot(&cluster, &moto).await;
+    put(&root, "app", "new").await;
+    let status = next_snapshot(&cluster, token, "run").await;
+    assert_eq!(status["last_snapshot_error"], "");
+    let warning = status["last_retention_warning"].to_string();
+    assert!(warning.contains("locked until 2099"), "{status}");
+    let listed = done(&snapshot(&cluster, 1, token, &["list"]));
+    assert_eq!(listed[0]["url"], locked.as_str(), "{listed}");
+    assert_eq!(listed[1]["url"], status["last_snapshot_url"], "{listed}");
+
+    // A new cluster has neither a schedule nor tokens.
+    let mut new = Cluster::uninitialized(1).await;
+    new.keys = cluster.keys.clone();
+    let endpoint = ["--endpoint", moto.endpoint.as_str()];
+    let in_s3 = |args: &[&str]| snapshot(&new, 1, "", &[args, &endpoint].concat());
+    assert_eq!(done(&in_s3(&["list", "s3://backups/prod/"])), listed);
+    let verified = done(&in_s3(&["verify", &locked]));
+    assert_eq!(verified["bytes"], listed[0]["bytes"]);
+    let missing = in_s3(&["restore", "s3://backups/none.snap", "--yes"]);
+    let missing = String::from_utf8_lossy(&missing.stderr);
+    assert!(missing.contains("NoSuchKey"), "{missing}");
+    eventually("the new cluster to accept the snapshot", || async {
+        in_s3(&["restore", &locked, "--yes"]).status.success()
+    })
+    .await;
+    new.unseal(1).await;
+    let token = operator_token(&new.http(1)).await;
+    let operator = new.http(1).with_token(&token);
+    assert_eq!(value(&operator, "app").await, json!("old"));
+
+    // The schedule resumes with its credentials, and retention deletes what is not locked.
+    operator
+        .post("sys/outbound/resume", json!({}))
+        .await
+        .expect(200);
+    next_snapshot(&new, &token, "resume").await;
+    let newest = next_snapshot(&new, &token, "run").await;
+    let listed = done(&snapshot(&new, 1, &token, &["list"]));
+    assert_eq!(listed.as_array().map(Vec::len), Some(3), "{listed}");
+    let newest = newest["last_snapshot_url"].to_string();
+    assert!(listed.to_string().contains(&newest), "{listed}");
 }

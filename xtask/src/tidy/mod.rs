@@ -15,7 +15,8 @@ use crate::sim;
 /// What the root of the repository can contain.
 const ROOT: &str = "\
     .cargo .ci .config .gitattributes .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml \
-    LICENSE README.md SECURITY.md benches chaos clippy.toml cluster-config crates deny.toml docs fuzz proto rustfmt.toml tests xtask";
+    LICENSE README.md SECURITY.md benches chaos clippy.toml cluster-config crates deny.toml docs fuzz packaging proto \
+    rustfmt.toml tests xtask";
 /// Most lines of a file, without inline tests.
 const LINES_MAX: usize = 800;
 const LIB_LINES_MAX: usize = 100;
@@ -180,6 +181,8 @@ fn check_line(path: &str, line: &str, near: &[&str]) -> Option<&'static str> {
 
 /// Whether a path starts with the folder. `secret/root/` and `https://host/home/` only contain it.
 fn names_folder(line: &str, folder: &str) -> bool {
+    // A directory in the containers of Vault's injector, not on a developer's machine.
+    let line = line.replace("\"/home/vault\"", "");
     line.match_indices(folder).any(|(at, _)| {
         let before = line[..at].chars().next_back();
         !before.is_some_and(|char| char.is_alphanumeric() || "_-.+*}/~>".contains(char))

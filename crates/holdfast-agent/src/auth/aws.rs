@@ -1,114 +1,110 @@
 //! Logs in with an identity of AWS: the cluster gets a signed request and sends it to AWS, which answers whose it is.
 
-use crate::config::AwsKeys;
 use crate::error::Error;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hmac::{Hmac, KeyInit as _, Mac as _};
+use holdfast_cloud::aws::signature::{self, Scope};
+use holdfast_cloud::aws::{Chain, Key, region};
 use serde_json::{Map, Value as Json, json};
-use sha2::{Digest as _, Sha256};
 use time::OffsetDateTime;
-use time::macros::format_description;
-use zeroize::Zeroizing;
 
 const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
+const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
 
-/// The fields of a login with the credentials in the environment, for `holdfast login`.
+/// The fields of a login with the AWS identity of this process, for `holdfast login`.
 ///
 /// # Errors
 /// When there are no credentials.
-pub fn aws_login(role: &str, region: &str, header_value: Option<&str>) -> Result<Json, Error> {
-    login(role, region, header_value, None)
-}
-
-/// The fields of a login.
-pub(super) fn login(
+pub async fn aws_login(
     role: &str,
     region: &str,
     header_value: Option<&str>,
-    keys: Option<&AwsKeys>,
 ) -> Result<Json, Error> {
-    let keys = keys.cloned().or_else(of_environment).ok_or_else(|| {
-        Error::invalid("there are no AWS credentials: set access_key and secret_key, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
-    })?;
-    let host = match region {
-        "us-east-1" => "sts.amazonaws.com".to_owned(),
-        region => format!("sts.{region}.amazonaws.com"),
+    login(&Chain::of_process(), role, region, header_value, None).await
+}
+
+/// The fields of a login. Without `key`, the chain has the credentials. The region `auto` stands
+/// for that of the chain's environment.
+pub(super) async fn login(
+    chain: &Chain,
+    role: &str,
+    region: &str,
+    header_value: Option<&str>,
+    key: Option<&Key>,
+) -> Result<Json, Error> {
+    let invalid = |why: holdfast_cloud::Error| Error::invalid(why.to_string());
+    let key = match key {
+        Some(key) => key.clone(),
+        None => chain.key().await.map_err(invalid)?,
     };
-    let format = format_description!("[year][month][day]T[hour][minute][second]Z");
-    let time = OffsetDateTime::now_utc().format(format);
-    let time = time.map_err(|_| Error::invalid("the system time is invalid"))?;
-    let mut headers = vec![
-        (
-            "content-type",
-            "application/x-www-form-urlencoded; charset=utf-8".to_owned(),
-        ),
-        ("host", host.clone()),
-        ("x-amz-date", time.clone()),
-    ];
-    if let Some(session) = &keys.session {
-        headers.push(("x-amz-security-token", session.to_string()));
+    let region = match region {
+        "auto" => chain.region().await.map_err(invalid)?,
+        given => Some(given.to_owned()),
+    };
+    let region = region.as_deref().unwrap_or(region::DEFAULT);
+    let host = match region {
+        region::DEFAULT => region::GLOBAL_STS.to_owned(),
+        other => region::host("sts", other),
+    };
+    let scope = Scope {
+        region,
+        service: "sts",
+        host: &host,
+        target: "",
+        time: OffsetDateTime::now_utc(),
+    };
+    let mut own = vec![("content-type", FORM.to_owned())];
+    own.extend(header_value.map(|value| ("x-vault-aws-iam-server-id", value.to_owned())));
+    let mut headers = Map::new();
+    headers.insert("host".to_owned(), json!([host]));
+    for (name, value) in signature::headers_with(&key, &scope, BODY, own) {
+        headers.insert(name.to_owned(), json!([value]));
     }
-    if let Some(value) = header_value {
-        headers.push(("x-vault-aws-iam-server-id", value.to_owned()));
-    }
-    headers.push((
-        "authorization",
-        authorization(&keys, region, &time, &headers),
-    ));
-    let headers = headers
-        .into_iter()
-        .map(|(name, value)| (name.to_owned(), json!([value])));
     Ok(json!({
         "role": role,
         "iam_http_request_method": "POST",
         "iam_request_url": STANDARD.encode(format!("https://{host}/")),
         "iam_request_body": STANDARD.encode(BODY),
-        "iam_request_headers": STANDARD.encode(Json::Object(headers.collect::<Map<_, _>>()).to_string()),
+        "iam_request_headers": STANDARD.encode(Json::Object(headers).to_string()),
     }))
 }
 
-fn of_environment() -> Option<AwsKeys> {
-    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    Some(AwsKeys {
-        id: variable("AWS_ACCESS_KEY_ID")?,
-        secret: Zeroizing::new(variable("AWS_SECRET_ACCESS_KEY")?),
-        session: variable("AWS_SESSION_TOKEN").map(Zeroizing::new),
-    })
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// AWS's signature, version 4. The headers are in the order of their names.
-fn authorization(keys: &AwsKeys, region: &str, time: &str, headers: &[(&str, String)]) -> String {
-    let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
-    let names = names.join(";");
-    let lines: String = headers
-        .iter()
-        .map(|(name, value)| format!("{name}:{value}\n"))
-        .collect();
-    let body = hex::encode(Sha256::digest(BODY));
-    let request = hex::encode(Sha256::digest(format!(
-        "POST\n/\n\n{lines}\n{names}\n{body}"
-    )));
-    let scope = format!(
-        "{}/{region}/sts/aws4_request",
-        time.get(..8).unwrap_or_default()
-    );
-    let first = Zeroizing::new(format!("AWS4{}", *keys.secret).into_bytes());
-    let key = scope.split('/').fold(first, |key, part| mac(&key, part));
-    let signature = hex::encode(
-        mac(
-            &key,
-            &format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{request}"),
-        )
-        .as_slice(),
-    );
-    format!(
-        "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
-        keys.id
-    )
-}
-
-fn mac(key: &[u8], text: &str) -> Zeroizing<Vec<u8>> {
-    let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of any length");
-    Zeroizing::new(mac.chain_update(text).finalize().into_bytes().to_vec())
+    #[tokio::test]
+    async fn login_is_signed_for_the_sts_of_its_region() {
+        let variables = [
+            ("AWS_ACCESS_KEY_ID", "AKIAENV"),
+            ("AWS_SECRET_ACCESS_KEY", "canary"),
+            ("AWS_REGION", "eu-west-2"),
+            ("AWS_EC2_METADATA_DISABLED", "true"),
+        ];
+        let chain = Chain::new(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        for (region, signed, host) in [
+            ("us-east-1", "us-east-1", "sts.amazonaws.com"),
+            (
+                "cn-north-1",
+                "cn-north-1",
+                "sts.cn-north-1.amazonaws.com.cn",
+            ),
+            ("auto", "eu-west-2", "sts.eu-west-2.amazonaws.com"),
+        ] {
+            let body = login(&chain, "web", region, Some("here"), None)
+                .await
+                .unwrap();
+            let decoded = |name: &str| {
+                let bytes = STANDARD.decode(body[name].as_str().unwrap());
+                String::from_utf8(bytes.unwrap()).unwrap()
+            };
+            assert_eq!(decoded("iam_request_url"), format!("https://{host}/"));
+            let headers = decoded("iam_request_headers");
+            let expected = format!(
+                "/{signed}/sts/aws4_request, SignedHeaders=content-type;host;x-amz-date;x-vault-aws-iam-server-id,"
+            );
+            assert!(headers.contains(&expected), "{headers}");
+            assert!(!headers.contains("canary"), "{headers}");
+        }
+    }
 }

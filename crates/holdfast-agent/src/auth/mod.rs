@@ -1,7 +1,9 @@
 //! Logs in, with credentials that are read from files at each login.
 
 pub(crate) mod aws;
+mod azure;
 mod envelope;
+pub(crate) mod gcp;
 mod keeper;
 mod sinks;
 
@@ -106,10 +108,8 @@ impl Authenticator {
                 removes,
             } => {
                 let jwt = remembered(path, *removes, &mut self.secret)?;
-                (
-                    "login".to_owned(),
-                    json!({ "role": role, "jwt": jwt.as_str() }),
-                )
+                let body = json!({ "role": role, "jwt": jwt.as_str() });
+                ("login".to_owned(), body)
             }
             Method::Password {
                 username,
@@ -117,10 +117,8 @@ impl Authenticator {
                 removes,
             } => {
                 let password = remembered(path, *removes, &mut self.secret)?;
-                (
-                    format!("login/{username}"),
-                    json!({ "password": password.as_str() }),
-                )
+                let body = json!({ "password": password.as_str() });
+                (format!("login/{username}"), body)
             }
             Method::Certificate { name, .. } => {
                 // The files may have changed.
@@ -130,13 +128,21 @@ impl Authenticator {
                     .map_or_else(|| json!({}), |name| json!({ "name": name }));
                 ("login".to_owned(), body)
             }
+            Method::Gcp(settings) => {
+                let chain = holdfast_cloud::google::Chain::of_process();
+                let login = Box::pin(gcp::login(chain, settings));
+                ("login".to_owned(), login.await?)
+            }
+            Method::Azure(role, token) => ("login".to_owned(), azure::login(role, token).await?),
             Method::Aws {
                 role,
                 region,
                 header_value,
                 keys,
             } => {
-                let body = aws::login(role, region, header_value.as_deref(), keys.as_ref())?;
+                let chain = holdfast_cloud::aws::Chain::of_process();
+                let header = header_value.as_deref();
+                let body = aws::login(&chain, role, region, header, keys.as_ref()).await?;
                 ("login".to_owned(), body)
             }
         };

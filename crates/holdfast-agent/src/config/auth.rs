@@ -17,6 +17,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_mins(5);
 /// Mode of a token file.
 const SINK_MODE: u32 = 0o640;
+/// Default of `revoke_grace`.
+const REVOKE_GRACE: Duration = Duration::from_secs(5);
 
 /// How the agent gets its token.
 pub(crate) struct AutoAuth {
@@ -30,6 +32,8 @@ pub(crate) struct AutoAuth {
     pub(crate) pause_max: Duration,
     pub(crate) exits_on_error: bool,
     pub(crate) sinks: Vec<Sink>,
+    /// If the token is revoked at shutdown: how long the agent keeps running before that.
+    pub(crate) revoke_grace: Option<Duration>,
     /// The identity of this machine, if that is how it logs in.
     pub(crate) device: Option<Device>,
 }
@@ -46,6 +50,7 @@ impl AutoAuth {
             pause_max: PAUSE_MAX,
             exits_on_error: false,
             sinks: Vec::new(),
+            revoke_grace: None,
             device: Some(device),
         }
     }
@@ -109,19 +114,14 @@ pub(crate) enum Method {
         role: String,
         region: String,
         header_value: Option<String>,
-        keys: Option<AwsKeys>,
+        keys: Option<holdfast_cloud::aws::Key>,
     },
+    Gcp(crate::auth::gcp::Settings),
+    /// The role, and the access token to log in with.
+    Azure(String, holdfast_cloud::azure::Wanted),
     TokenFile(PathBuf),
     /// A token that the user gave.
     Token(Token),
-}
-
-/// Credentials of AWS. They have no `Debug`.
-#[derive(Clone)]
-pub(crate) struct AwsKeys {
-    pub(crate) id: String,
-    pub(crate) secret: Zeroizing<String>,
-    pub(crate) session: Option<Zeroizing<String>>,
 }
 
 pub(super) fn read(root: &mut Block) -> Result<Option<AutoAuth>, ConfigError> {
@@ -153,7 +153,7 @@ pub(super) fn read(root: &mut Block) -> Result<Option<AutoAuth>, ConfigError> {
         Some(device) => device.mount().to_owned(),
         None => format!("auth/{kind}"),
     });
-    let mut auth = AutoAuth {
+    let auth = AutoAuth {
         method: match &device {
             Some(device) => {
                 config.map_or(Ok(()), Block::end)?;
@@ -173,18 +173,11 @@ pub(super) fn read(root: &mut Block) -> Result<Option<AutoAuth>, ConfigError> {
             .filter(|time| !time.is_zero())
             .unwrap_or(PAUSE_MAX),
         exits_on_error: method.flag("exit_on_err")?.unwrap_or(false),
-        sinks: Vec::new(),
+        sinks: sinks(&mut block)?,
+        revoke_grace: revoke_grace(&mut block)?,
         device,
     };
     method.end()?;
-    let mut sinks = block.labelled("sink")?;
-    for mut group in block.blocks("sinks")? {
-        sinks.extend(group.labelled("sink")?);
-        group.end()?;
-    }
-    for sink in sinks {
-        auth.sinks.push(self::sink(sink)?);
-    }
     block.without_effect(
         &["enable_reauth_on_new_credentials"],
         "new credentials are read at the next login",
@@ -248,10 +241,12 @@ fn credentials(method: &Block, kind: &str, config: Option<Block>) -> Result<Meth
             }
         }
         "aws" => aws(&mut config)?,
+        "azure" => super::azure::read(&mut config)?,
+        "gcp" => gcp(&mut config)?,
         "token_file" => Method::TokenFile(config.required("token_file_path")?.into()),
         _ => {
             return Err(method.invalid(
-                "the method must be approle, aws, cert, device, jwt, kubernetes, ldap, token_file or userpass",
+                "the method must be approle, aws, azure, cert, device, gcp, jwt, kubernetes, ldap, token_file or userpass",
             ));
         }
     };
@@ -285,10 +280,10 @@ fn aws(config: &mut Block) -> Result<Method, ConfigError> {
     let (id, secret) = (config.text("access_key")?, config.text("secret_key")?);
     let session = config.text("session_token")?.map(Zeroizing::new);
     let keys = match (id, secret) {
-        (Some(id), Some(secret)) => Some(AwsKeys {
+        (Some(id), Some(secret)) => Some(holdfast_cloud::aws::Key {
             id,
             secret: Zeroizing::new(secret),
-            session,
+            token: session.unwrap_or_default(),
         }),
         (None, None) => None,
         _ => return Err(config.invalid("access_key and secret_key belong together")),
@@ -301,6 +296,51 @@ fn aws(config: &mut Block) -> Result<Method, ConfigError> {
         header_value: config.text("header_value")?,
         keys,
     })
+}
+
+fn revoke_grace(block: &mut Block) -> Result<Option<Duration>, ConfigError> {
+    let revokes = block.flag("revoke_on_shutdown")?.unwrap_or(false);
+    let grace = block.time("revoke_grace")?;
+    if grace.is_some() && !revokes {
+        return Err(block.invalid("revoke_grace needs revoke_on_shutdown = true"));
+    }
+    Ok(revokes.then_some(grace.unwrap_or(REVOKE_GRACE)))
+}
+
+fn sinks(block: &mut Block) -> Result<Vec<Sink>, ConfigError> {
+    let mut all = block.labelled("sink")?;
+    for mut group in block.blocks("sinks")? {
+        all.extend(group.labelled("sink")?);
+        group.end()?;
+    }
+    all.into_iter().map(sink).collect()
+}
+
+fn gcp(config: &mut Block) -> Result<Method, ConfigError> {
+    let is_gce = match config.required("type")?.as_str() {
+        "gce" => true,
+        "iam" => false,
+        _ => return Err(config.invalid("type must be gce or iam")),
+    };
+    config.without_effect(&["project"], "the service account determines it");
+    let mut settings = crate::auth::gcp::Settings {
+        role: config.required("role")?,
+        is_gce,
+        credentials: None,
+        service_account: config.name("service_account")?,
+        lifetime: None,
+    };
+    if is_gce {
+        config.without_effect(&["credentials", "jwt_exp"], "the metadata server signs");
+        return Ok(Method::Gcp(settings));
+    }
+    settings.credentials = config.name("credentials")?.map(Zeroizing::new);
+    settings.lifetime = match config.number("jwt_exp")? {
+        None | Some(0) => None,
+        Some(minutes @ 1..=60) => Some(Duration::from_mins(minutes.unsigned_abs())),
+        Some(_) => return Err(config.invalid("jwt_exp must be 1 to 60 minutes")),
+    };
+    Ok(Method::Gcp(settings))
 }
 
 fn sink(labelled: Labelled) -> Result<Sink, ConfigError> {

@@ -1,6 +1,7 @@
 //! The configuration of the agent: files of Vault Agent and OpenBao Agent, in HCL or JSON.
 
 mod auth;
+mod azure;
 mod block;
 mod envoy;
 mod files;
@@ -18,7 +19,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-pub(crate) use auth::{AutoAuth, AwsKeys, Encryption, Method, Sink};
+pub(crate) use auth::{AutoAuth, Encryption, Method, Sink};
 pub(crate) use block::duration;
 pub(crate) use envoy::{Certificate, Envoy};
 pub(crate) use listener::{Address, Cache, Listener, TlsFiles};

@@ -206,7 +206,7 @@ fn unknown_and_unsupported_settings_are_reported() {
             "and dh_path",
         ),
         (
-            "auto_auth { method \"gcp\" { config { role = \"a\" } } }".to_owned(),
+            "auto_auth { method \"oci\" { config { role = \"a\" } } }".to_owned(),
             "the method must be",
         ),
         (

@@ -7,6 +7,7 @@
 mod bounds;
 mod denial;
 mod grpc;
+mod proxies;
 mod scripted;
 mod tls;
 mod vault_api;

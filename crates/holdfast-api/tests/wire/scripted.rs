@@ -1,7 +1,7 @@
 //! Starts a listener with a pipeline, for one test.
 
 use futures::future::BoxFuture;
-use holdfast_api::{Limits, Listener, ListenerOptions, Pipeline, Security};
+use holdfast_api::{Limits, Listener, ListenerOptions, Pipeline, Security, TrustedProxies};
 use holdfast_barrier::{Barrier, Freshness, SystemEnvironment};
 use holdfast_contract::{Incoming, Refusal, Reply};
 use holdfast_machine::testing::MemoryReplica;
@@ -107,14 +107,17 @@ pub(crate) async fn serve<P: Pipeline>(
     security: Security,
     limits: Limits,
 ) -> Served {
-    let addr = "127.0.0.1:0".parse().unwrap();
-    let listener = Listener::bind(ListenerOptions {
-        addr,
+    let options = ListenerOptions {
+        addr: "127.0.0.1:0".parse().unwrap(),
         security,
         limits,
-    })
-    .await
-    .unwrap();
+        proxies: TrustedProxies::default(),
+    };
+    serve_with(pipeline, options).await
+}
+
+pub(crate) async fn serve_with<P: Pipeline>(pipeline: Arc<P>, options: ListenerOptions) -> Served {
+    let listener = Listener::bind(options).await.unwrap();
     let addr = listener.local_addr();
     let (stop, stopping) = oneshot::channel::<()>();
     let task = tokio::spawn(async move {

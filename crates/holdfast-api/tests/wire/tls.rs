@@ -1,16 +1,18 @@
 //! TLS, and plain HTTP on loopback addresses.
 
 use crate::scripted::{Scripted, client, serve};
-use holdfast_api::{BindError, Limits, Listener, ListenerOptions, Security, TlsFiles};
+use holdfast_api::{
+    BindError, Limits, Listener, ListenerOptions, Security, TlsFiles, TrustedProxies,
+};
 use std::path::Path;
 use std::sync::Arc;
 
-struct Made {
-    files: TlsFiles,
-    cert_pem: String,
+pub(crate) struct Made {
+    pub(crate) files: TlsFiles,
+    pub(crate) cert_pem: String,
 }
 
-fn certificate(folder: &Path) -> Made {
+pub(crate) fn certificate(folder: &Path) -> Made {
     let made =
         rcgen::generate_simple_self_signed(vec!["localhost".to_owned(), "127.0.0.1".to_owned()])
             .unwrap();
@@ -29,6 +31,7 @@ async fn refused(addr: &str, security: Security) -> String {
         addr: addr.parse().unwrap(),
         security,
         limits: Limits::default(),
+        proxies: TrustedProxies::default(),
     };
     let Err(error) = Listener::bind(options).await else {
         panic!("it listens on {addr}")
@@ -91,6 +94,7 @@ async fn new_connections_use_a_renewed_certificate() {
         addr,
         security: Security::Tls(files.clone()),
         limits: Limits::default(),
+        proxies: TrustedProxies::default(),
     };
     let listener = Listener::bind(options).await.unwrap();
     let (url, tls) = (
@@ -123,6 +127,7 @@ async fn plain_http_requires_a_loopback_address() {
         addr,
         security: Security::PlainLoopback,
         limits: Limits::default(),
+        proxies: TrustedProxies::default(),
     };
     assert!(matches!(
         Listener::bind(options).await,

@@ -6,7 +6,7 @@ use crate::requests::texts;
 use crate::short;
 use crate::written::{FORMAT, Written};
 use holdfast_barrier::{Appended, Stored};
-use holdfast_connectors::aws::{Account, Key};
+use holdfast_connectors::aws::{Account, Key, region};
 use holdfast_connectors::http::is_protected;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, InertFields, Method, Object, Refusal, Reply, Route,
@@ -54,12 +54,15 @@ static CLIENT: [Field; 8 + unused::CLIENT.len()] = join(
     [
         text(
             "sts_endpoint",
-            "URL of AWS STS; by default that of the region or the global one.",
+            "URL to which logins are sent, such as a VPC endpoint of AWS STS; by default that of the region or the global one.",
         ),
-        text("sts_region", "Region of AWS STS."),
+        text(
+            "sts_region",
+            "Region of AWS STS, for which clients must sign.",
+        ),
         flag(
             "use_sts_region_from_client",
-            "Also accept requests that are signed for AWS STS in any other region.",
+            "Send each login to AWS STS in the region that it is signed for.",
         ),
         text(
             "iam_server_id_header_value",
@@ -113,8 +116,8 @@ pub(super) static ROUTES: &[Route] = &[
 /// The settings. Has no `Debug`, because it contains a secret.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Config {
-    sts_endpoint: String,
-    sts_region: String,
+    pub(super) sts_endpoint: String,
+    pub(super) sts_region: String,
     pub(super) iam_server_id_header_value: String,
     pub(super) allowed_sts_header_values: Vec<String>,
     pub(super) iam_alias: String,
@@ -190,9 +193,17 @@ impl Config {
 
     pub(super) fn endpoint(&self) -> String {
         match (self.sts_endpoint.as_str(), self.sts_region.as_str()) {
-            ("", "") => "https://sts.amazonaws.com/".to_owned(),
-            ("", region) => format!("https://sts.{region}.amazonaws.com/"),
+            ("", "") => format!("https://{}/", region::GLOBAL_STS),
+            ("", name) => format!("https://{}/", region::host("sts", name)),
             (endpoint, _) => endpoint.to_owned(),
+        }
+    }
+
+    /// The region of [`Self::endpoint`], unless `sts_endpoint` is set.
+    pub(super) fn region(&self) -> &str {
+        match self.sts_region.as_str() {
+            "" => region::DEFAULT,
+            name => name,
         }
     }
 

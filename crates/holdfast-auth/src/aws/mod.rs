@@ -3,6 +3,7 @@
 mod accounts;
 mod arn;
 mod config;
+mod endpoint;
 mod request;
 mod role;
 mod rotation;
@@ -16,7 +17,7 @@ use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method,
     Refusal, Reply, Route, TokenSettings, join,
 };
-use request::{Signer, WhoSigned};
+use request::{Signer, Verdict, WhoSigned};
 
 /// The kind.
 pub(crate) static AWS: Kind = Kind::new(
@@ -66,9 +67,8 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let refused = |text: &str| Refusal::Invalid(text.to_owned());
     let config = Config::load(ctx)?;
     let question = WhoSigned::parse(&call.fields, &config).map_err(refused)?;
-    let signer = ctx.lookup(&question)?;
-    let signer = signer.as_ref().as_ref();
-    let signer = signer.ok_or_else(|| refused("AWS does not accept the signed request"))?;
+    let verdict = ctx.lookup(&question)?;
+    let signer = signer(&verdict)?;
     let principal = arn::canonical(&signer.arn);
     let principal = principal.ok_or_else(|| refused("only users and roles of AWS can log in"))?;
     let name = match call.fields.text("role").unwrap_or_default() {
@@ -103,6 +103,18 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         proof: principal,
         ..Login::default()
     }))
+}
+
+fn signer(verdict: &Verdict) -> Result<&Signer, Refusal> {
+    let refused = "AWS does not accept the signed request";
+    match verdict {
+        Verdict::Signed(signer) => Ok(signer),
+        Verdict::Refused(None) => Err(Refusal::Invalid(refused.to_owned())),
+        Verdict::Refused(Some(code)) => Err(Refusal::Invalid(format!("{refused} ({code})"))),
+        Verdict::Throttled => Err(Refusal::RateLimited(
+            "AWS STS is throttling requests; try again later".to_owned(),
+        )),
+    }
 }
 
 fn metadata(config: &Config, signer: &Signer, principal: &str) -> Vec<(String, String)> {

@@ -4,15 +4,16 @@
 //! signature, and anything that would differ is refused. AWS answers with the name of the signer.
 
 use super::config::Config;
+use super::endpoint::{self, Endpoint};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_connectors::http::{Request, is_protected};
+use holdfast_connectors::aws::sts_error_code;
+use holdfast_connectors::http::Request;
 use holdfast_contract::{BoxFuture, Fields, Lookup, LookupError, Work};
-use http::HeaderName;
+use http::header::{HOST, HeaderName};
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 use std::collections::BTreeMap;
-use url::Url;
 
 /// The only requests that are sent. Clients differ in the order, and sign the bytes.
 const BODIES: [&str; 2] = [
@@ -39,9 +40,18 @@ const SERVER_ID: &str = "x-vault-aws-iam-server-id";
 /// A request to AWS that asks who signed it.
 #[derive(Clone, PartialEq)]
 pub(super) struct WhoSigned {
-    endpoint: String,
+    endpoint: Endpoint,
     headers: BTreeMap<String, String>,
     body: &'static str,
+}
+
+/// What STS says about a request.
+pub(super) enum Verdict {
+    Signed(Signer),
+    /// With the error code of AWS, if there is one.
+    Refused(Option<String>),
+    /// STS has not looked at the signature.
+    Throttled,
 }
 
 /// The signer, as AWS names it.
@@ -66,33 +76,51 @@ struct Response {
 }
 
 impl Lookup for WhoSigned {
-    /// `None` if AWS does not accept the signature.
-    type Answer = Option<Signer>;
+    type Answer = Verdict;
     const WORK: Work = Work::Network;
 
-    fn run(&self) -> BoxFuture<'_, Result<Option<Signer>, LookupError>> {
+    fn run(&self) -> BoxFuture<'_, Result<Verdict, LookupError>> {
         Box::pin(async {
             let kind = self.headers.get("content-type");
             let kind = kind.map_or("application/x-www-form-urlencoded", String::as_str);
             let mut request =
-                Request::post(&self.endpoint).body(kind, self.body.as_bytes().to_vec());
+                Request::post(&self.endpoint.url).body(kind, self.body.as_bytes().to_vec());
+            if let Some(host) = &self.endpoint.host {
+                request = request.header(HOST, host.as_str());
+            }
             for (name, value) in &self.headers {
                 let name = HeaderName::from_bytes(name.as_bytes());
                 let name = name.map_err(|_| failed("the signed request has an invalid header"))?;
                 request = request.header(name, value.as_str());
             }
-            let answer = request.send().await;
-            let answer = answer.map_err(|_| failed("AWS STS cannot be reached"))?;
-            match answer.status {
-                200 => {}
-                400..500 => return Ok(None),
-                _ => return Err(failed("AWS STS failed")),
+            let answer = request.send().await.map_err(|error| {
+                tracing::warn!(%error, "cannot reach aws sts for a login");
+                failed("AWS STS cannot be reached")
+            })?;
+            if answer.status != 200 {
+                return refusal(answer.status, sts_error_code(&answer.body));
             }
             let answer = answer.json::<Answer>();
             let answer = answer.map_err(|_| failed("AWS STS answered with unexpected data"))?;
             let response = answer.get_caller_identity_response;
-            Ok(Some(response.get_caller_identity_result))
+            Ok(Verdict::Signed(response.get_caller_identity_result))
         })
+    }
+}
+
+/// STS reports throttling with status 400. Its messages can repeat the client's session token, so
+/// only the code is logged.
+fn refusal(status: u16, code: Option<String>) -> Result<Verdict, LookupError> {
+    let name = code.as_deref().unwrap_or_default();
+    if status == 429 || name.starts_with("Throttl") || name == "RequestLimitExceeded" {
+        tracing::warn!(status, code = name, "aws sts throttled a login");
+        Ok(Verdict::Throttled)
+    } else if (400..500).contains(&status) {
+        tracing::info!(status, code = name, "aws sts refused a login");
+        Ok(Verdict::Refused(code))
+    } else {
+        tracing::warn!(status, code = name, "aws sts failed during a login");
+        Err(failed("AWS STS failed"))
     }
 }
 
@@ -108,28 +136,20 @@ impl WhoSigned {
             return Err("iam_http_request_method must be POST");
         }
         let url = decode(fields.text("iam_request_url")).ok_or("iam_request_url is invalid")?;
-        let endpoint = if config.use_sts_region_from_client && is_sts_of_aws(&url) {
-            url.clone()
-        } else {
-            config.endpoint()
-        };
-        if !is_protected(&endpoint) {
-            return Err("the sts_endpoint of this auth method must use HTTPS");
-        }
-        if !same_address(&url, &endpoint) {
-            return Err("iam_request_url must be the address of the configured STS endpoint");
-        }
         let body = decode(fields.text("iam_request_body")).ok_or("iam_request_body is invalid")?;
         let body = BODIES.into_iter().find(|known| *known == body);
         let body =
             body.ok_or("iam_request_body must be Action=GetCallerIdentity&Version=2011-06-15")?;
         let given = fields.json("iam_request_headers").and_then(headers);
         let given = given.ok_or("iam_request_headers is invalid, or has a header twice")?;
-        let signed = given
-            .get("authorization")
-            .and_then(|value| signed_headers(value));
-        let signed =
-            signed.ok_or("the Authorization header is not an AWS4-HMAC-SHA256 signature")?;
+        let invalid = "the Authorization header is not an AWS4-HMAC-SHA256 signature";
+        let authorization = given.get("authorization").ok_or(invalid)?;
+        let signed = parameter(authorization, "SignedHeaders=").ok_or(invalid)?;
+        let signed: Vec<&str> = signed.split(';').collect();
+        // KEY/DATE/REGION/sts/aws4_request
+        let scope = parameter(authorization, "Credential=").ok_or(invalid)?;
+        let region = scope.split('/').nth(2).unwrap_or_default();
+        let endpoint = endpoint::choose(config, &url, region)?;
         let is_signed = |name: &str| signed.contains(&name);
         if !is_signed("host") || !is_signed("x-amz-date") {
             return Err("the headers Host and X-Amz-Date must be signed");
@@ -140,6 +160,10 @@ impl WhoSigned {
         }
         let mut sent = BTreeMap::new();
         for (name, value) in &given {
+            // Even if they are allowed: the client's `Host` could name another service.
+            if SET_ANEW.contains(&name.as_str()) {
+                continue;
+            }
             let extra = config.allowed_sts_header_values.iter();
             let mut extra = extra.map(|name| name.to_ascii_lowercase());
             if SENT.contains(&name.as_str())
@@ -147,7 +171,7 @@ impl WhoSigned {
                 || extra.any(|other| other == *name)
             {
                 sent.insert(name.clone(), value.clone());
-            } else if is_signed(name) && !SET_ANEW.contains(&name.as_str()) {
+            } else if is_signed(name) {
                 return Err("a header is signed that is not allowed");
             }
         }
@@ -162,42 +186,6 @@ impl WhoSigned {
 fn decode(encoded: Option<&str>) -> Option<String> {
     let encoded = encoded.filter(|text| text.len() <= PART_BYTES_MAX)?;
     String::from_utf8(STANDARD.decode(encoded).ok()?).ok()
-}
-
-/// Whether a URL is the endpoint, in any notation.
-fn same_address(url: &str, endpoint: &str) -> bool {
-    let (Ok(url), Ok(endpoint)) = (Url::parse(url), Url::parse(endpoint)) else {
-        return false;
-    };
-    url == endpoint
-}
-
-/// Whether a URL is the global endpoint of STS or that of a region. Other names below
-/// `amazonaws.com` can belong to customers: `sts.s3.amazonaws.com` is a bucket.
-fn is_sts_of_aws(url: &str) -> bool {
-    let Some(rest) = url.strip_prefix("https://sts.") else {
-        return false;
-    };
-    let rest = rest.strip_suffix('/').unwrap_or(rest);
-    let Some((region, domain)) = rest.split_once('.') else {
-        return false;
-    };
-    let is_word = |part: &&str| !part.is_empty() && part.bytes().all(|c| c.is_ascii_lowercase());
-    let parts: Vec<&str> = region.split('-').collect();
-    match parts.split_last() {
-        Some((number, words @ [area, _, ..])) => {
-            let expected = if *area == "cn" {
-                "amazonaws.com.cn"
-            } else {
-                "amazonaws.com"
-            };
-            area.len() == 2
-                && words.iter().all(is_word)
-                && matches!(number.as_bytes(), [b'1'..=b'9'])
-                && domain == expected
-        }
-        _ => rest == "amazonaws.com",
-    }
 }
 
 /// The headers with lower-case names: an object, or its JSON text, possibly in base64. Each has one value.
@@ -228,35 +216,12 @@ fn headers(given: &Json) -> Option<BTreeMap<String, String>> {
     Some(headers)
 }
 
-/// The names of the signed headers.
-fn signed_headers(authorization: &str) -> Option<Vec<&str>> {
+/// The value of a parameter of the signature, such as `Credential=`, if it occurs once.
+fn parameter<'a>(authorization: &'a str, name: &str) -> Option<&'a str> {
     let parts = authorization.strip_prefix("AWS4-HMAC-SHA256 ")?.split(',');
-    let mut lists = parts.filter_map(|part| part.trim().strip_prefix("SignedHeaders="));
-    match (lists.next(), lists.next()) {
-        (Some(list), None) => Some(list.split(';').collect()),
+    let mut values = parts.filter_map(|part| part.trim().strip_prefix(name));
+    match (values.next(), values.next()) {
+        (Some(value), None) => Some(value),
         _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_sts_of_aws;
-
-    #[test]
-    fn clients_choose_only_among_the_endpoints_of_sts() {
-        for (url, expected) in [
-            ("https://sts.amazonaws.com/", true),
-            ("https://sts.eu-west-1.amazonaws.com", true),
-            ("https://sts.us-gov-east-1.amazonaws.com/", true),
-            ("https://sts.cn-north-1.amazonaws.com.cn/", true),
-            ("http://sts.eu-west-1.amazonaws.com/", false),
-            ("https://sts.s3.amazonaws.com/", false),
-            ("https://sts.s3-eu-west-1.amazonaws.com/", false),
-            ("https://sts.eu-west-1.amazonaws.com.example/", false),
-            ("https://sts.eu-west-1.amazonaws.com@example/", false),
-            ("https://sts.eu-west-1.amazonaws.com/?Action=x", false),
-        ] {
-            assert_eq!(is_sts_of_aws(url), expected, "{url}");
-        }
     }
 }

@@ -320,6 +320,7 @@ impl Ask {
             }
             let request = Request::post(server)
                 .body("application/ocsp-request", body.clone())
+                .without_retries()
                 .timeout(left.min(REQUEST_TIME_MAX))
                 .answer_bytes_max(ANSWER_BYTES_MAX);
             match request.send().await.and_then(|answer| answer.successful()) {

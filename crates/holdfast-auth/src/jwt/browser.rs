@@ -16,7 +16,7 @@ use super::claims::{self, Reason, check_bounds, check_times};
 use super::config::Config;
 use super::lookups::{Discover, Exchange, StartDevice};
 use super::role::{self, Mode, Role};
-use super::{ROLE, admit, now_s, refused, role_name};
+use super::{ROLE, admit, now_s, refused, role_name, workspace};
 use crate::fields::{flag, text};
 use crate::requests::log_refused;
 use base64::Engine;
@@ -442,6 +442,12 @@ fn accepted(
     let (claims, more, access_token) = match granted {
         Granted::Pending(text) => return Err(Refusal::Invalid((*text).to_owned())),
         Granted::Refused => return Err(refused(ctx, "the provider did not accept the code")),
+        Granted::InvalidClient => {
+            let why = "the identity provider does not accept this mount as a client; check \
+                       oidc_client_id and oidc_client_secret, and the flows that the client may use";
+            log_refused(ctx, why);
+            return Err(Refusal::Invalid(why.to_owned()));
+        }
         Granted::User {
             claims,
             more,
@@ -457,6 +463,7 @@ fn accepted(
     config
         .provider
         .add_groups(ctx, &mut all, role, access_token, ca_pem)?;
+    workspace::add_claims(ctx, config, role, &mut all)?;
     Ok(all)
 }
 

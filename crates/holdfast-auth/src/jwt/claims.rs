@@ -172,6 +172,17 @@ pub(super) struct User {
 }
 
 impl User {
+    /// The value of the role's `user_claim`, if it is a valid name.
+    pub(super) fn name_in<'a>(claims: &'a Claims, role: &Role) -> Option<&'a str> {
+        let found = if role.user_claim_json_pointer {
+            find(claims, &role.user_claim)
+        } else {
+            claims.get(&role.user_claim)
+        };
+        let name = found?.as_str()?;
+        (1..=NAME_BYTES_MAX).contains(&name.len()).then_some(name)
+    }
+
     /// `separator` is for providers that send all groups in one string.
     pub(super) fn of(
         claims: &Claims,
@@ -179,13 +190,8 @@ impl User {
         separator: Option<char>,
     ) -> Result<Self, Reason> {
         let claim = role.user_claim.as_str();
-        let found = if role.user_claim_json_pointer {
-            find(claims, claim)
-        } else {
-            claims.get(claim)
-        };
         let is_name = |name: &&str| !name.is_empty() && name.len() <= NAME_BYTES_MAX;
-        let name = found.and_then(Json::as_str).filter(is_name);
+        let name = Self::name_in(claims, role);
         let name = name.ok_or_else(|| format!("claim {claim} is no name of a user"))?;
         // `check_strictly` decides whether the claim may be missing.
         let groups = match role.groups_claim.as_str() {

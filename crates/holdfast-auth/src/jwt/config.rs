@@ -57,7 +57,7 @@ const OWN: [Field; 16] = [
     Field::new(
         "provider_config",
         FieldKind::Any,
-        "How the provider sends groups. `provider` is azure (optionally with fetch_groups), ibmisam or secureauth.",
+        "How the provider sends groups. `provider` is azure, gsuite, ibmisam or secureauth.",
     ),
     list(
         "jwt_validation_pubkeys",
@@ -114,14 +114,22 @@ pub(super) struct Config {
     jwks_pairs: Vec<KeySet>,
     pub(super) provider: ProviderConfig,
     written: Written,
+    /// The key file with which `provider` reads the directory of Google Workspace; empty if it does not.
+    pub(super) gsuite_service_account: String,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
-        members: &["jwks_pairs", "provider", "written"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 4,
+            members: &["jwks_pairs", "provider", "written"],
+        },
+        Appended {
+            format: 6,
+            members: &["gsuite_service_account"],
+        },
+    ];
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -266,6 +274,7 @@ impl Config {
             jwks_pairs: KeySet::parse_all(call.fields.json("jwks_pairs"))?,
             provider,
             written,
+            gsuite_service_account: String::new(),
         };
         config.check()?;
         Ok(config)
@@ -335,16 +344,17 @@ impl Config {
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut reply = Reply::none();
-    let provider = match ProviderConfig::parse(call.fields.json("provider_config")) {
+    let (provider, key) = match ProviderConfig::parse(call.fields.json("provider_config")) {
         Err(why) if ctx.settings.compatibility.ignore_unsupported_fields => {
             reply = reply.warn(format!("provider_config was ignored: {why}"));
-            ProviderConfig::default()
+            (ProviderConfig::default(), String::new())
         }
         parsed => parsed?,
     };
     let name = stored_name(ctx);
     let known = ctx.txn.load::<Config>(&name)?;
     let mut config = Config::of(call, provider, known.as_deref())?;
+    config.gsuite_service_account = key;
     config.written.fit_format(ctx)?;
     if let Some(why) = &*ctx.lookup(&Check(config.sources()))? {
         let text = if config.discovery_url.is_empty() {

@@ -6,6 +6,7 @@ use holdfast_connectors::oidc::{Device, Grant, Granted, Metadata, Provider};
 use holdfast_contract::{BoxFuture, Lookup, LookupError, Work};
 use serde::Deserialize;
 use serde_json::json;
+use std::fmt::Display;
 use zeroize::Zeroizing;
 
 /// Where the keys for tokens come from.
@@ -26,7 +27,7 @@ impl Source {
 }
 
 /// Only the log says why: anyone can ask for a login.
-fn unavailable(error: Error) -> LookupError {
+pub(super) fn unavailable(error: impl Display) -> LookupError {
     tracing::warn!(%error, "request to the identity provider failed");
     LookupError::Failed("the identity provider does not answer as expected".to_owned())
 }
@@ -146,6 +147,7 @@ impl Lookup for MemberObjects {
             let request = Request::post(&self.url)
                 .trust(&self.ca_pem)
                 .bearer(&self.access_token)
+                .idempotent()
                 .json(&json!({ "securityEnabledOnly": false }));
             let answer = request.send().await;
             let groups = answer.and_then(|answer| answer.successful()?.json::<Groups>());

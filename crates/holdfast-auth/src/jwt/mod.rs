@@ -10,6 +10,7 @@ mod config;
 mod lookups;
 mod provider;
 mod role;
+mod workspace;
 
 use crate::fields::public;
 use crate::requests::{display_name, log_refused};
@@ -123,6 +124,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     config
         .provider
         .add_groups(ctx, &mut claims, role, access_token, ca_pem)?;
+    workspace::add_claims(ctx, &config, role, &mut claims)?;
     admit(ctx, &config, name, role, &claims)
 }
 

@@ -3,6 +3,7 @@
 use super::claims::find;
 use super::lookups::MemberObjects;
 use super::role::Role;
+use super::workspace;
 use holdfast_connectors::http::is_protected;
 use holdfast_connectors::jwt::Claims;
 use holdfast_contract::{Context, Object, Refusal};
@@ -24,7 +25,8 @@ const RETIRED_HOSTS: [(&str, &str); 2] = [
 pub(super) struct ProviderConfig(String);
 
 impl ProviderConfig {
-    pub(super) fn parse(given: Option<&Json>) -> Result<Self, Refusal> {
+    /// Also returns the key for Google Workspace, which is never shown; empty if none is needed.
+    pub(super) fn parse(given: Option<&Json>) -> Result<(Self, String), Refusal> {
         let wrong = |text: &str| Refusal::field(FIELD, &format!("invalid {FIELD}: {text}"));
         let mut settings: Object = match given {
             None => Object::new(),
@@ -37,27 +39,19 @@ impl ProviderConfig {
             }
         };
         if settings.is_empty() {
-            return Ok(Self::default());
+            return Ok((Self::default(), String::new()));
         }
-        let fetches = is_set(&settings, "fetch_groups") || is_set(&settings, "fetch_user_info");
-        match settings.get("provider").and_then(Json::as_str) {
-            Some("gsuite") if fetches => {
-                return Err(wrong(
-                    "the Google Workspace directory is not supported; leave out fetch_groups and \
-                     fetch_user_info (compatibility.ignore_unsupported_fields in the node \
-                     configuration ignores the field instead)",
-                ));
-            }
-            Some("azure" | "gsuite" | "ibmisam" | "secureauth") => {}
+        let key = match settings.get("provider").and_then(Json::as_str) {
+            Some("gsuite") => workspace::check(&settings).map_err(|why| wrong(&why))?,
+            Some("azure" | "ibmisam" | "secureauth") => String::new(),
             _ => {
                 return Err(wrong(
                     "'provider' must be azure, gsuite, ibmisam or secureauth",
                 ));
             }
-        }
-        // A private key, which nothing here uses.
-        settings.remove("gsuite_service_account");
-        Ok(Self(Json::Object(settings).to_string()))
+        };
+        settings.remove(workspace::KEY);
+        Ok((Self(Json::Object(settings).to_string()), key))
     }
 
     pub(super) fn show(&self) -> Object {
@@ -126,7 +120,7 @@ impl ProviderConfig {
     }
 }
 
-fn is_set(settings: &Object, name: &str) -> bool {
+pub(super) fn is_set(settings: &Object, name: &str) -> bool {
     let value = settings.get(name);
     value.is_some_and(|value| *value == true || *value == "true")
 }
@@ -152,7 +146,7 @@ mod tests {
                 "_claim_names": { "groups": "src1" },
                 "_claim_sources": { "src1": { "endpoint": endpoint } },
             });
-            let config = ProviderConfig::parse(Some(settings)).unwrap();
+            let (config, _) = ProviderConfig::parse(Some(settings)).unwrap();
             let url = config.groups_url(claims.as_object().unwrap(), "groups");
             assert_eq!(url.as_deref(), expected, "{settings} {endpoint}");
         }

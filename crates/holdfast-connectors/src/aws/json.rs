@@ -1,6 +1,6 @@
 //! Services of AWS with JSON requests: KMS, whose keys encrypt, and Secrets Manager.
 
-use super::{Error, Key, signature};
+use super::{Error, Key, identity, region, signature};
 use crate::http::{self, Request};
 use reqwest::header::HeaderName;
 use serde_json::Value as Json;
@@ -28,6 +28,7 @@ pub(crate) const SECRETS_MANAGER: Service = Service {
 /// Where requests go.
 pub(crate) struct Api<'a> {
     pub(crate) service: Service,
+    /// Empty for the identity of the process.
     pub(crate) key: &'a Key,
     pub(crate) region: &'a str,
     /// The address; empty for that of the region.
@@ -40,8 +41,7 @@ pub(crate) fn endpoint(service: &Service, region: &str, given: &str) -> Result<U
     if region.is_empty() || region.len() > 32 || !region.bytes().all(is_letter) {
         return Err(Error::Settings("region must be one such as eu-west-1"));
     }
-    let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
-    let usual = format!("https://{}.{region}.amazonaws.com{suffix}", service.name);
+    let usual = format!("https://{}", region::host(service.name, region));
     let url = Url::parse(if given.is_empty() { &usual } else { given });
     url.ok()
         .filter(|url| http::is_protected(url.as_str()) && url.path() == "/")
@@ -54,6 +54,7 @@ impl Api<'_> {
     /// Sends a request, such as `Encrypt`.
     pub(crate) async fn call(&self, action: &'static str, body: &Json) -> Result<Json, Error> {
         let url = endpoint(&self.service, self.region, self.endpoint)?;
+        let key = identity::signing_key(self.key, self.service.name, &url).await?;
         let host = match (url.host_str().unwrap_or_default(), url.port()) {
             (host, None) => host.to_owned(),
             (host, Some(port)) => format!("{host}:{port}"),
@@ -67,8 +68,9 @@ impl Api<'_> {
             time: OffsetDateTime::from(SystemTime::now()),
         };
         let body = zeroize::Zeroizing::new(body.to_string());
-        let mut request = Request::post(url);
-        for (name, value) in signature::headers(self.key, &scope, &body) {
+        // Each action either changes nothing, has a `ClientRequestToken`, or sets a state.
+        let mut request = Request::post(url).idempotent();
+        for (name, value) in signature::headers(&key, &scope, &body) {
             request = request.header(HeaderName::from_static(name), value);
         }
         let body = body.as_bytes().to_vec();

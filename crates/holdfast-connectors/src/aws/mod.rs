@@ -2,19 +2,22 @@
 
 mod groups;
 mod iam;
+mod identity;
 pub(crate) mod json;
 pub mod s3;
 mod secrets;
-mod signature;
 mod sts;
 mod xml;
 
+pub use holdfast_cloud::aws::{Key, region};
 pub use iam::NewUser;
+pub use identity::enable_identity;
 pub use secrets::Secrets;
-pub use sts::{Session, SessionKind};
+pub use sts::{Session, SessionKind, sts_error_code};
 
 use crate::http::{self, Request};
 use crate::outbound;
+use holdfast_cloud::aws::signature;
 use reqwest::header::{ACCEPT, HeaderName};
 use std::time::{Duration, SystemTime};
 use time::OffsetDateTime;
@@ -28,21 +31,10 @@ const MESSAGE_MAX: usize = 300;
 /// Maximum length of an AWS error code in bytes that is shown to every caller.
 const CODE_MAX: usize = 60;
 
-/// An access key. Has no `Debug`, because it contains a secret.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Key {
-    /// Its id.
-    pub id: String,
-    /// The secret.
-    pub secret: Zeroizing<String>,
-    /// The token that belongs to temporary keys; empty for keys of users.
-    pub token: Zeroizing<String>,
-}
-
 /// An AWS account, and the key with which it is managed. Has no `Debug`, because it contains a secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Account {
-    /// The key.
+    /// The key; empty for the identity of the process.
     pub key: Key,
     /// The region; empty for `us-east-1`.
     pub region: String,
@@ -65,6 +57,8 @@ pub enum Task {
     Keys(String),
     /// Waits until AWS accepts the account's key, which takes some seconds after its creation.
     AwaitKey,
+    /// Checks that there are credentials for IAM, without a request to it.
+    FindCredentials,
     /// Creates an access key for a user, after deleting those that are not in `keep`. If there are still two, the most
     /// that AWS allows, the older one is deleted too.
     ReplaceKey {
@@ -105,6 +99,9 @@ pub enum Error {
     /// A region or an address is not valid.
     #[error("{0}")]
     Settings(&'static str),
+    /// There is no access key, and the identity of the process is not available.
+    #[error(transparent)]
+    Credentials(#[from] holdfast_cloud::Error),
     /// No answer.
     #[error(transparent)]
     Http(#[from] http::Error),
@@ -135,13 +132,12 @@ impl Error {
             let plain = text.chars().filter(|c| !c.is_control());
             plain.take(MESSAGE_MAX).collect::<String>()
         };
-        let is_word = code.len() <= CODE_MAX && code.chars().all(char::is_alphabetic);
         Self::Refused {
             action,
             status,
             code: match code {
                 "" => format!("status {status}"),
-                code if is_word => code.to_owned(),
+                code if is_word(code) => code.to_owned(),
                 code => outbound::quote(short(code)),
             },
             message: outbound::quote(short(message)),
@@ -166,6 +162,10 @@ impl Error {
             _ => false,
         }
     }
+}
+
+fn is_word(code: &str) -> bool {
+    code.len() <= CODE_MAX && code.chars().all(char::is_alphabetic)
 }
 
 #[derive(Clone, Copy)]
@@ -233,6 +233,11 @@ impl Account {
                 self.await_key().await?;
                 Vec::new()
             }
+            Task::FindCredentials => {
+                let (url, _) = self.endpoint(Service::Iam)?;
+                identity::signing_key(&self.key, "iam", &url).await?;
+                Vec::new()
+            }
             Task::ReplaceKey { user, keep } => vec![self.replace_key(user, keep).await?],
             Task::DeleteKey { user, id } => {
                 self.delete_key(user, id).await?;
@@ -257,7 +262,7 @@ impl Account {
     fn endpoint(&self, service: Service) -> Result<(Url, &str), Error> {
         let region: &str = match service {
             Service::Sts if !self.sts_region.is_empty() => &self.sts_region,
-            _ if self.region.is_empty() => "us-east-1",
+            _ if self.region.is_empty() => region::DEFAULT,
             _ => &self.region,
         };
         let is_letter =
@@ -265,23 +270,17 @@ impl Account {
         if region.len() > 32 || !region.bytes().all(is_letter) {
             return Err(Error::Settings("the region must be one such as eu-west-1"));
         }
-        // IAM is global, with one address for each partition.
-        let (host, region) = match service {
-            Service::Iam if region.starts_with("cn-") => {
-                ("iam.cn-north-1.amazonaws.com.cn".to_owned(), "cn-north-1")
-            }
-            Service::Iam if region.starts_with("us-gov-") => {
-                ("iam.us-gov.amazonaws.com".to_owned(), "us-gov-west-1")
-            }
-            Service::Iam => ("iam.amazonaws.com".to_owned(), "us-east-1"),
-            Service::Sts if region.starts_with("cn-") => {
-                (format!("sts.{region}.amazonaws.com.cn"), region)
-            }
-            Service::Sts => (format!("sts.{region}.amazonaws.com"), region),
-        };
         let given = match service {
             Service::Iam => &self.iam_endpoint,
             Service::Sts => &self.sts_endpoint,
+        };
+        let (host, region) = match service {
+            // Other clouds that offer this API have regions of their own.
+            Service::Iam if !given.is_empty() && !region::is_valid(region) => {
+                (String::new(), region)
+            }
+            Service::Iam => region::iam(region),
+            Service::Sts => (region::host("sts", region), region),
         };
         let url = match given.as_str() {
             "" => Url::parse(&format!("https://{host}")),
@@ -324,6 +323,7 @@ impl Account {
             Service::Iam => ("iam", "2010-05-08"),
             Service::Sts => ("sts", "2011-06-15"),
         };
+        let key = identity::signing_key(&self.key, name, &url).await?;
         let body = form(action, version, parameters);
         let host = match (url.host_str().unwrap_or_default(), url.port()) {
             (host, None) => host.to_owned(),
@@ -338,10 +338,12 @@ impl Account {
         };
         // The usual header of this crate would ask for JSON.
         let mut request = Request::post(url).header(ACCEPT, "*/*");
-        for (name, value) in signature::headers(&self.key, &scope, &body) {
+        for (name, value) in signature::headers(&key, &scope, &body) {
             request = request.header(HeaderName::from_static(name), value);
         }
         let kind = "application/x-www-form-urlencoded; charset=utf-8";
+        // `max_retries` is the only limit.
+        let request = request.without_retries();
         let answer = request.body(kind, body.into_bytes()).send().await?;
         let text = String::from_utf8_lossy(&answer.body).into_owned();
         let text = Zeroizing::new(text);
@@ -405,6 +407,14 @@ mod tests {
                 let (url, _) = account.endpoint(service).unwrap();
                 assert_eq!(url.as_str(), format!("https://{expected}/"));
             }
+        }
+        for (region, endpoint, signed) in [
+            ("eusc-de-east-1", "", "eusc-de-east-1"),
+            ("eu-west-1", "https://iam.example", "us-east-1"),
+            ("zone1", "https://iam.example", "zone1"),
+        ] {
+            let account = account(region, endpoint);
+            assert_eq!(account.endpoint(Service::Iam).unwrap().1, signed);
         }
         for (region, endpoint) in [
             ("evil.example/", ""),

@@ -4,15 +4,17 @@
 //! for one part only.
 
 use super::signature::{self, Scope};
-use super::{Error, Key, refused, xml};
+use super::{Error, Key, identity, refused, xml};
 use crate::http::{self, Request, Response};
-use data_encoding::HEXLOWER;
+use data_encoding::{BASE64, HEXLOWER};
+use md5::Md5;
 use reqwest::Method;
 use reqwest::header::{ACCEPT, ETAG, HeaderName, RANGE};
 use sha2::{Digest, Sha256};
 use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 use url::Url;
 
 /// Size of all parts but the last. With 10 000 parts, the most that S3 accepts, a file has up to 156 GiB.
@@ -28,7 +30,7 @@ const PAGES_MAX: usize = 200;
 /// A bucket, or a part of it. Has no `Debug`, because it contains a secret.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Bucket {
-    /// The key with which requests are signed.
+    /// The key with which requests are signed; empty for the identity of the process.
     pub key: Key,
     /// The region; empty for `us-east-1`.
     pub region: String,
@@ -42,6 +44,26 @@ pub struct Bucket {
     pub encryption: String,
     /// The key for `aws:kms`.
     pub kms_key: String,
+}
+
+/// A file in a listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Object {
+    /// Its whole name.
+    pub name: String,
+    /// Its size.
+    pub bytes: u64,
+    /// When it was written, as the storage says: RFC 3339, in UTC.
+    pub modified: String,
+}
+
+/// How Object Lock protects a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Lock {
+    /// Until somebody removes the legal hold.
+    LegalHold,
+    /// Until this time, in RFC 3339.
+    Until(String),
 }
 
 /// A file that is being sent.
@@ -131,12 +153,12 @@ impl Bucket {
         }
     }
 
-    /// The names of all files that begin with a prefix, in order.
+    /// All files that begin with a prefix, in the order of their names.
     ///
     /// # Errors
     /// When the storage refuses.
-    pub async fn list(&self, prefix: &str) -> Result<Vec<String>, Error> {
-        let mut names = Vec::new();
+    pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
+        let mut all = Vec::new();
         let mut next = String::new();
         for _ in 0..PAGES_MAX {
             let mut query = vec![("list-type", "2"), ("prefix", prefix)];
@@ -149,12 +171,12 @@ impl Bucket {
             call.query = &query;
             let answer = self.call(call).await?;
             let text = String::from_utf8_lossy(&answer.body).into_owned();
-            names.extend(xml::all(&text, "Key"));
+            all.extend(objects(&text).ok_or(Error::Unexpected("ListObjectsV2"))?);
             match xml::first(&text, "NextContinuationToken") {
                 Some(token) if !token.is_empty() => next = token,
                 _ => {
-                    names.sort_unstable();
-                    return Ok(names);
+                    all.sort_unstable_by(|one: &Object, other| one.name.cmp(&other.name));
+                    return Ok(all);
                 }
             }
         }
@@ -163,7 +185,30 @@ impl Bucket {
         ))
     }
 
-    /// Deletes a file. Succeeds if there is none.
+    /// How Object Lock protects a file now. S3 tells only callers with the permissions `s3:GetObjectRetention` and
+    /// `s3:GetObjectLegalHold`.
+    ///
+    /// # Errors
+    /// When the storage refuses.
+    pub async fn lock(&self, name: &str) -> Result<Option<Lock>, Error> {
+        let answer = match self.call(Call::new("HeadObject", Method::HEAD, name)).await {
+            Err(Error::Refused { status: 404, .. }) => return Ok(None),
+            answer => answer?,
+        };
+        let header = |name: &str| answer.headers.get(name).and_then(|text| text.to_str().ok());
+        if header("x-amz-object-lock-legal-hold") == Some("ON") {
+            return Ok(Some(Lock::LegalHold));
+        }
+        let Some(until) = header("x-amz-object-lock-retain-until-date") else {
+            return Ok(None);
+        };
+        let time = OffsetDateTime::parse(until, &Rfc3339);
+        let time = time.map_err(|_| Error::Unexpected("HeadObject"))?;
+        let is_locked = time > OffsetDateTime::from(SystemTime::now());
+        Ok(is_locked.then(|| Lock::Until(until.to_owned())))
+    }
+
+    /// Deletes a file. Succeeds if there is none. A bucket with versioning only hides the file, even if it is locked.
     ///
     /// # Errors
     /// When the storage refuses.
@@ -190,11 +235,7 @@ impl Bucket {
         }
         // A certificate for all buckets does not cover names with dots.
         let in_path = self.path_style || !self.endpoint.is_empty() || self.name.contains('.');
-        let domain = if region.starts_with("cn-") {
-            "amazonaws.com.cn"
-        } else {
-            "amazonaws.com"
-        };
+        let domain = super::region::domain(region);
         let address = match (self.endpoint.as_str(), in_path) {
             ("", true) => format!("https://s3.{region}.{domain}"),
             ("", false) => format!("https://{}.s3.{region}.{domain}", self.name),
@@ -204,6 +245,7 @@ impl Bucket {
             .ok()
             .filter(|url| http::is_protected(url.as_str()) && url.path() == "/")
             .ok_or(invalid)?;
+        let name = name.split('/').map(encoded).collect::<Vec<_>>().join("/");
         if in_path {
             url.set_path(&format!("/{}/{name}", self.name));
         } else {
@@ -212,7 +254,7 @@ impl Bucket {
         Ok(url)
     }
 
-    /// Sends a request, again after temporary errors. All requests can be repeated.
+    /// Sends a request, again after temporary errors. All requests can be repeated, also those without a response.
     async fn call(&self, call: Call<'_>) -> Result<Response, Error> {
         let mut wait = RETRY_WAIT;
         for _ in 1..ATTEMPTS {
@@ -227,6 +269,7 @@ impl Bucket {
 
     async fn call_once(&self, call: &Call<'_>) -> Result<Response, Error> {
         let mut url = self.url(call.name)?;
+        let key = identity::signing_key(&self.key, "s3", &url).await?;
         let query: Vec<String> = call
             .query
             .iter()
@@ -251,12 +294,13 @@ impl Bucket {
             headers: &call.headers,
             body: HEXLOWER.encode(&Sha256::digest(&call.body)),
         };
-        let headers = signed.headers(&self.key, &scope);
+        let headers = signed.headers(&key, &scope);
         if !query.is_empty() {
             url.set_query(Some(&query));
         }
         let mut request = Request::new(call.method.clone(), url)
             .header(ACCEPT, "*/*")
+            .without_retries()
             .timeout(PART_TIME)
             .answer_bytes_max(PART_BYTES + 1024);
         for (name, value) in headers {
@@ -290,6 +334,8 @@ impl Upload<'_> {
         let mut call = Call::new("UploadPart", Method::PUT, &self.name);
         let query = [("partNumber", number.as_str()), ("uploadId", &self.id)];
         call.query = &query;
+        // Buckets with Object Lock require a checksum, and this one is known to all storage with S3's interface.
+        call.headers = vec![("content-md5", BASE64.encode(&Md5::digest(&part)))];
         call.body = part;
         let answer = self.bucket.call(call).await?;
         let tag = answer.headers.get(ETAG).and_then(|tag| tag.to_str().ok());
@@ -337,6 +383,23 @@ impl Upload<'_> {
     }
 }
 
+/// The files on one page of a listing; `None` if it is malformed.
+fn objects(page: &str) -> Option<Vec<Object>> {
+    let [names, sizes, times] = ["Key", "Size", "LastModified"].map(|name| xml::all(page, name));
+    if sizes.len() != names.len() || times.len() != names.len() {
+        return None;
+    }
+    let all = names.into_iter().zip(sizes).zip(times);
+    all.map(|((name, size), modified)| {
+        Some(Object {
+            name,
+            bytes: size.parse().ok()?,
+            modified,
+        })
+    })
+    .collect()
+}
+
 /// Percent-encodes everything but the unreserved characters, as the signature requires.
 fn encoded(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
@@ -353,6 +416,79 @@ fn encoded(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::outbound::Asker;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    /// A bucket that answers one request, which ends with `end`, with these headers. The task returns the request.
+    async fn answering(
+        end: &'static str,
+        headers: &'static str,
+    ) -> (Bucket, tokio::task::JoinHandle<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let bucket = Bucket {
+            key: Key {
+                id: "a".to_owned(),
+                secret: "b".to_owned().into(),
+                ..Key::default()
+            },
+            name: "b".to_owned(),
+            endpoint: format!("http://{}", listener.local_addr().unwrap()),
+            ..Bucket::default()
+        };
+        let request = tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = Vec::new();
+            while !request.ends_with(end.as_bytes()) {
+                request.push(stream.read_u8().await.unwrap());
+            }
+            let answer = format!("HTTP/1.1 200 OK\r\n{headers}\r\ncontent-length: 0\r\n\r\n");
+            stream.write_all(answer.as_bytes()).await.unwrap();
+            String::from_utf8(request).unwrap()
+        });
+        (bucket, request)
+    }
+
+    #[tokio::test]
+    async fn parts_have_the_checksum_that_object_lock_requires() {
+        let (bucket, request) = answering("\r\n\r\nhello", "etag: \"1\"").await;
+        let mut upload = Upload {
+            bucket: &bucket,
+            name: "a b".to_owned(),
+            id: "1".to_owned(),
+            tags: Vec::new(),
+        };
+        let added = Asker::process().scope(Box::pin(upload.add(b"hello".to_vec())));
+        added.await.unwrap();
+        let request = request.await.unwrap();
+        for expected in [
+            "PUT /b/a%20b?",
+            "content-md5: XUFAKrxLKna5cZ2REBfFkg==",
+            "SignedHeaders=content-md5;",
+        ] {
+            assert!(request.contains(expected), "{request}");
+        }
+    }
+
+    #[tokio::test]
+    async fn lock_ends_with_its_retention_period() {
+        for (header, expected) in [
+            ("x-amz-object-lock-legal-hold: ON", Some(Lock::LegalHold)),
+            ("x-amz-object-lock-legal-hold: OFF", None),
+            (
+                "x-amz-object-lock-retain-until-date: 2999-01-01T00:00:00.000Z",
+                Some(Lock::Until("2999-01-01T00:00:00.000Z".to_owned())),
+            ),
+            (
+                "x-amz-object-lock-retain-until-date: 2001-01-01T00:00:00Z",
+                None,
+            ),
+        ] {
+            let (bucket, _request) = answering("\r\n\r\n", header).await;
+            let lock = Asker::process().scope(Box::pin(bucket.lock("a"))).await;
+            assert_eq!(lock, Ok(expected), "{header}");
+        }
+    }
 
     #[test]
     fn buckets_have_the_right_address() {

@@ -14,7 +14,7 @@ const PAGES_MAX: usize = 5000;
 /// The secrets of an account in one region. Has no `Debug`, because it contains a secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secrets {
-    /// The key that reads them.
+    /// The key that reads them; empty for the identity of the process.
     pub key: Key,
     /// The region.
     pub region: String,

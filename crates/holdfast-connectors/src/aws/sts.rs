@@ -1,7 +1,8 @@
 //! Temporary credentials.
 
 use super::iam::key;
-use super::{Account, Answer, Error, Parameters, Service, add_tags, parameters, xml};
+use super::{Account, Answer, Error, Parameters, Service, add_tags, is_word, parameters, xml};
+use serde_json::Value as Json;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -45,6 +46,17 @@ pub struct Session {
     pub mfa_code: Zeroizing<String>,
     /// Tags.
     pub tags: Vec<(String, String)>,
+}
+
+/// The code in an error response of STS, which is JSON if the request accepts it, and otherwise
+/// XML. `None` unless it is one word, which everyone may see.
+#[must_use]
+pub fn sts_error_code(body: &[u8]) -> Option<String> {
+    let code = match serde_json::from_slice::<Json>(body) {
+        Ok(answer) => answer["Error"]["Code"].as_str().map(str::to_owned),
+        Err(_) => xml::first(&String::from_utf8_lossy(body), "Code"),
+    };
+    code.filter(|code| !code.is_empty() && is_word(code))
 }
 
 impl Account {

@@ -1,12 +1,20 @@
 //! Microsoft Graph: applications with their secrets and principals, and groups.
 
-use super::{Client, escape, text};
-use crate::http::Error;
+use super::{Api, Client, Tenant, error_of, escape, is_unknown, text};
+use crate::http::{Error, Response};
 use crate::not_found;
+use parking_lot::Mutex;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 use zeroize::Zeroizing;
+
+type Lock = tokio::sync::Mutex<()>;
+
+/// The applications whose secrets this node is changing. Graph refuses concurrent changes of one application.
+static CHANGING: Mutex<BTreeMap<String, Weak<Lock>>> = Mutex::new(BTreeMap::new());
 
 /// An application.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -27,6 +35,43 @@ pub struct NewSecret {
     pub text: Zeroizing<String>,
 }
 
+impl Tenant {
+    /// Adds a secret to the tenant's own application. Also returns the id of the current one, if it can be identified.
+    ///
+    /// # Errors
+    /// When Microsoft refuses.
+    pub async fn add_own_secret(
+        &self,
+        name: &str,
+        ends_s: u64,
+    ) -> Result<(NewSecret, Option<String>), Error> {
+        let client = self.client(Api::Graph).await?;
+        let own = client.application_of_client(&self.client_id).await?.id;
+        // An interrupted rotation may have added one that nobody knows.
+        client.remove_secret(&own, name).await?;
+        let current = client.secret_id(&own, &self.client_secret).await?;
+        let new = client.add_secret(&own, name, ends_s).await?;
+        Ok((new, current))
+    }
+
+    /// Removes the secret with this id from the tenant's own application.
+    ///
+    /// # Errors
+    /// When Microsoft refuses.
+    pub async fn remove_own_secret(&self, key_id: &str) -> Result<(), Error> {
+        let client = self.client(Api::Graph).await?;
+        let own = client.application_of_client(&self.client_id).await?.id;
+        client.remove_secret_id(&own, key_id).await
+    }
+}
+
+/// Whether Graph refuses a principal because it has not replicated its application yet. Other responses with 403 are
+/// about missing permissions.
+fn lacks_application(answer: &Response) -> bool {
+    let message = text(&error_of(answer), "message");
+    is_unknown(answer) || answer.status == 403 && message.contains("local tenant")
+}
+
 impl Client<'_> {
     /// The application with an object id.
     ///
@@ -39,25 +84,22 @@ impl Client<'_> {
     }
 
     /// The application with a client id.
-    ///
-    /// # Errors
-    /// As [`Self::application`].
-    pub async fn application_of_client(&self, client_id: &str) -> Result<Application, Error> {
+    async fn application_of_client(&self, client_id: &str) -> Result<Application, Error> {
         let path = format!("/v1.0/applications(appId='{}')", escape(client_id));
         let answer = self.call(Method::GET, &path, None).await?;
         answer.accepted()?.json()
     }
 
-    /// Creates an application with a principal, unless it exists. Returns it with the principal's id.
+    /// Creates an application, unless it exists.
     ///
     /// # Errors
     /// When Microsoft refuses.
-    pub async fn create_principal(
+    pub async fn create_application(
         &self,
         name: &str,
         audience: &str,
         tags: &[String],
-    ) -> Result<(Application, String), Error> {
+    ) -> Result<Application, Error> {
         let known = self.find("/v1.0/applications", "displayName", name).await?;
         let application = match known.into_iter().next() {
             Some(known) => known,
@@ -74,13 +116,24 @@ impl Client<'_> {
                 answer.accepted()?.json()?
             }
         };
-        let application: Application =
-            serde_json::from_value(application).map_err(|_| self.malformed())?;
-        let new = json!({ "appId": application.app_id });
+        serde_json::from_value(application).map_err(|_| self.malformed())
+    }
+
+    /// Creates the principal of an application, and returns its id. The inner error means that Graph does not know the
+    /// application yet, and that another call may succeed.
+    ///
+    /// # Errors
+    /// When Microsoft refuses for another reason.
+    pub async fn create_principal(&self, app_id: &str) -> Result<Result<String, Error>, Error> {
+        let new = json!({ "appId": app_id });
         let path = "/v1.0/servicePrincipals";
-        let principal = self.call_until_known(&[400, 404], Method::POST, path, &new);
-        let id = text(&principal.await?.json()?, "id");
-        Ok((application, id))
+        let answer = self.call_while(lacks_application, Method::POST, path, Some(&new));
+        let answer = answer.await?;
+        let is_early = lacks_application(&answer);
+        match answer.accepted() {
+            Err(why) if is_early => Ok(Err(why)),
+            answer => Ok(Ok(text(&answer?.json()?, "id"))),
+        }
     }
 
     /// Deletes the applications with this name and their principals. `for_good` also empties the recycle bin. Returns false
@@ -115,6 +168,17 @@ impl Client<'_> {
         Ok(())
     }
 
+    /// The lock for changes of an application's secrets. Clients with other credentials cannot hold it.
+    fn lock_of(&self, id: &str) -> Arc<Lock> {
+        let key = json!([self.base, self.tenant.id, self.tenant.client_id, id]).to_string();
+        let mut changing = CHANGING.lock();
+        changing.retain(|_, lock| lock.strong_count() > 0);
+        let lock = changing.get(&key).and_then(Weak::upgrade);
+        let lock = lock.unwrap_or_default();
+        changing.insert(key, Arc::downgrade(&lock));
+        lock
+    }
+
     /// Adds a secret to an application, which may be new.
     ///
     /// # Errors
@@ -123,8 +187,15 @@ impl Client<'_> {
         let ends = holdfast_types::rfc3339(ends_s.saturating_mul(1000));
         let new = json!({ "passwordCredential": { "displayName": name, "endDateTime": ends } });
         let path = format!("/v1.0/applications/{}/addPassword", escape(id));
-        let made = self.call_until_known(&[404], Method::POST, &path, &new);
-        let made: Json = made.await?.json()?;
+        let lock = self.lock_of(id);
+        let _changing = lock.lock().await;
+        let made = self.call_while(
+            |answer| answer.status == 404,
+            Method::POST,
+            &path,
+            Some(&new),
+        );
+        let made: Json = made.await?.accepted()?.json()?;
         let secret = Zeroizing::new(text(&made, "secretText"));
         if secret.is_empty() {
             return Err(self.malformed());
@@ -149,10 +220,7 @@ impl Client<'_> {
     }
 
     /// The id of a secret, if Microsoft shows it for only one. It shows the first three characters.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
-    pub async fn secret_id(&self, id: &str, secret: &str) -> Result<Option<String>, Error> {
+    async fn secret_id(&self, id: &str, secret: &str) -> Result<Option<String>, Error> {
         let hint: String = secret.chars().take(3).collect();
         let mut found = self.secrets(id, |secret| secret["hint"] == hint).await?;
         Ok(found.pop().filter(|_| found.is_empty()))
@@ -175,12 +243,11 @@ impl Client<'_> {
     }
 
     /// Removes a secret by its id.
-    ///
-    /// # Errors
-    /// When Microsoft refuses.
-    pub async fn remove_secret_id(&self, id: &str, key_id: &str) -> Result<(), Error> {
+    async fn remove_secret_id(&self, id: &str, key_id: &str) -> Result<(), Error> {
         let path = format!("/v1.0/applications/{}/removePassword", escape(id));
         let body = json!({ "keyId": key_id });
+        let lock = self.lock_of(id);
+        let _changing = lock.lock().await;
         let answer = self.call(Method::POST, &path, Some(&body)).await?;
         answer.accepted().map(drop)
     }
@@ -207,7 +274,7 @@ impl Client<'_> {
         let path = format!("/v1.0/groups/{}/members/$ref", escape(group));
         let graph = self.tenant.cloud.graph;
         let body = json!({ "@odata.id": format!("{graph}/v1.0/directoryObjects/{principal}") });
-        let added = self.call_until_known(&[400, 404], Method::POST, &path, &body);
-        added.await.map(drop)
+        let added = self.call_while(is_unknown, Method::POST, &path, Some(&body));
+        added.await?.accepted().map(drop)
     }
 }

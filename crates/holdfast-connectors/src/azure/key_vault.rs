@@ -1,12 +1,14 @@
-//! Secrets in Azure Key Vault.
+//! Secrets and keys in Azure Key Vault.
 
-use super::{Api, Client, Tenant, escape};
+use super::{Client, KNOWN_WITHIN, Tenant, error_of, escape, pause, text};
 use crate::http::Error;
 use crate::not_found;
 use crate::secret_store::{self, Content, Secrets};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
-use url::{Position, Url};
+use std::time::Instant;
 use zeroize::Zeroizing;
 
 const VERSION: &str = "api-version=7.4";
@@ -20,10 +22,7 @@ impl Tenant {
     /// # Errors
     /// When Microsoft does not answer, or refuses the secret.
     pub async fn key_vault<'a>(&'a self, vault: &'a str) -> Result<Client<'a>, Error> {
-        Ok(Client {
-            base: vault.trim_end_matches('/'),
-            ..self.client(Api::Vault).await?
-        })
+        self.client_for(self.cloud.vault, vault).await
     }
 }
 
@@ -46,20 +45,12 @@ impl Client<'_> {
                 let (_, name) = secret["id"].as_str()?.rsplit_once('/')?;
                 Some((name.to_owned(), secret["attributes"]["enabled"] != false))
             }));
-            match page["nextLink"].as_str().filter(|link| !link.is_empty()) {
-                Some(link) => next = self.own_path(link).ok_or_else(|| self.malformed())?,
+            match self.next_page(&page)? {
+                Some(path) => next = path,
                 None => return Ok(names),
             }
         }
         Err(self.malformed())
-    }
-
-    /// The path of a link to this vault. Only the vault itself gets the token. Azure adds the port to links.
-    fn own_path(&self, link: &str) -> Option<String> {
-        let (own, link) = (Url::parse(self.base).ok()?, Url::parse(link).ok()?);
-        let path = link[Position::BeforePath..Position::AfterQuery]
-            .strip_prefix(own.path().trim_end_matches('/'))?;
-        (own.origin() == link.origin() && path.starts_with('/')).then(|| path.to_owned())
     }
 
     /// The current value of a secret; `None` if there is none.
@@ -77,6 +68,48 @@ impl Client<'_> {
             _ => Err(self.malformed()),
         }
     }
+
+    /// Starts to recover a deleted secret.
+    async fn recover(&self, name: &str) -> Result<(), secret_store::Error> {
+        let path = format!("/deletedsecrets/{}/recover?{VERSION}", escape(name));
+        // Key Vault requires a `Content-Length`.
+        let answer = self.call(Method::POST, &path, Some(&json!({}))).await?;
+        match answer.status {
+            403 => Err(secret_store::Error::Value(
+                "Key Vault has a deleted secret with this name; allow the identity to recover secrets, or purge that secret",
+            )),
+            // Somebody else is recovering or purging it.
+            404 | 409 => Ok(()),
+            _ => Ok(answer.accepted().map(drop)?),
+        }
+    }
+
+    /// The current version of a key.
+    pub(crate) async fn key_version(&self, name: &str) -> Result<String, Error> {
+        let path = format!("/keys/{}?{VERSION}", escape(name));
+        let id = text(&self.read(&path).await?["key"], "kid");
+        let (_, version) = id.rsplit_once('/').ok_or_else(|| self.malformed())?;
+        Ok(version.to_owned())
+    }
+
+    /// Encrypts or decrypts bytes with a version of an RSA key. `action` is `wrapkey` or `unwrapkey`.
+    pub(crate) async fn use_key(
+        &self,
+        name: &str,
+        version: &str,
+        action: &str,
+        bytes: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, Error> {
+        let (name, version) = (escape(name), escape(version));
+        let path = format!("/keys/{name}/{version}/{action}?{VERSION}");
+        let body = json!({ "alg": "RSA-OAEP-256", "value": URL_SAFE_NO_PAD.encode(bytes) });
+        let request = self.request(Method::POST, &path).json(&body).idempotent();
+        let answer: Json = self.send(request).await?.accepted()?.json()?;
+        let value = answer["value"].as_str().unwrap_or_default();
+        let bytes = URL_SAFE_NO_PAD.decode(value.trim_end_matches('=')).ok();
+        let bytes = bytes.filter(|bytes| !bytes.is_empty());
+        bytes.map(Zeroizing::new).ok_or_else(|| self.malformed())
+    }
 }
 
 impl Secrets for Client<'_> {
@@ -87,6 +120,7 @@ impl Secrets for Client<'_> {
             .map_or(Content::Absent, Content::Value))
     }
 
+    /// A deleted secret keeps its name for up to 90 days, so it is recovered and gets a new version.
     async fn write(
         &self,
         name: &str,
@@ -94,9 +128,22 @@ impl Secrets for Client<'_> {
         _: bool,
     ) -> Result<Content, secret_store::Error> {
         let body = json!({ "value": value.as_str(), "tags": { "managed-by": "holdfast" } });
-        let answer = self.call(Method::PUT, &path(name), Some(&body)).await?;
-        answer.accepted()?;
-        Ok(Content::Value(value.clone()))
+        let started = Instant::now();
+        while started.elapsed() < KNOWN_WITHIN {
+            let answer = self.call(Method::PUT, &path(name), Some(&body)).await?;
+            match text(&error_of(&answer)["innererror"], "code").as_str() {
+                "ObjectIsDeletedButRecoverable" => self.recover(name).await?,
+                "ObjectIsBeingDeleted" | "ObjectIsBeingRecovered" => {}
+                _ => {
+                    answer.accepted()?;
+                    return Ok(Content::Value(value.clone()));
+                }
+            }
+            pause().await;
+        }
+        Err(secret_store::Error::Value(
+            "Key Vault is still deleting or recovering a secret with this name; try again with --force",
+        ))
     }
 
     async fn delete(&self, name: &str) -> Result<(), secret_store::Error> {
@@ -107,6 +154,8 @@ impl Secrets for Client<'_> {
 #[cfg(test)]
 mod tests {
     use super::super::{Client, Cloud, Tenant};
+    use holdfast_cloud::azure::{Source, Token};
+    use std::sync::Arc;
     use zeroize::Zeroizing;
 
     #[test]
@@ -122,7 +171,7 @@ mod tests {
         let client = Client {
             tenant: &tenant,
             base: "https://Name.vault.azure.net",
-            token: Zeroizing::default(),
+            token: Arc::new(Token::parse(br#"{"access_token": "a"}"#, Source::Secret).unwrap()),
         };
         let path = |link| client.own_path(link);
         let next = path("https://name.vault.azure.net:443/secrets?a=1&$skiptoken=x");

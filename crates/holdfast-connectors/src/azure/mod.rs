@@ -1,21 +1,28 @@
-//! Applications of Microsoft Entra ID, their secrets, roles of Azure, and secrets in Azure Key Vault.
+//! Applications of Microsoft Entra ID, their secrets, roles and resources of Azure, and Azure Key Vault.
 //!
 //! Microsoft chooses all ids and secrets, so the caller chooses a name for whatever it creates. Everything can be found and
 //! removed by that name, whatever was interrupted.
 
 mod graph;
 mod key_vault;
+mod resources;
 mod roles;
+mod tokens;
 
 pub use graph::{Application, NewSecret};
+pub use resources::{Resource, ResourceId};
+pub use tokens::enable_identity;
 
 use crate::http::{Error, Request, Response};
 use crate::not_found;
+use holdfast_cloud::Expiring;
+use holdfast_cloud::azure::Token;
 use reqwest::Method;
-use serde::Deserialize;
 use serde_json::Value as Json;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use url::form_urlencoded::byte_serialize;
+use url::{Position, Url};
 use zeroize::Zeroizing;
 
 /// How long to wait until all of Microsoft's servers know a new object. Less than the time limit of a lookup.
@@ -28,7 +35,7 @@ pub struct Tenant {
     pub id: String,
     /// The application's client id.
     pub client_id: String,
-    /// Its secret.
+    /// Its secret. If it is empty, the identity of the process is used, and the two ids are optional.
     pub client_secret: Zeroizing<String>,
     /// The cloud.
     pub cloud: Cloud,
@@ -94,12 +101,16 @@ impl Cloud {
     pub fn of_vault(url: &str) -> Self {
         let host = url.trim_end_matches('/');
         let is_in = |cloud: &Self| {
-            let domain = cloud.vault.trim_start_matches("https://");
-            host.strip_suffix(domain)
+            host.strip_suffix(cloud.vault_domain())
                 .is_some_and(|rest| rest.ends_with('.'))
         };
         let mut clouds = CLOUDS.iter().map(|(_, cloud)| *cloud);
         clouds.find(is_in).unwrap_or(CLOUDS[0].1)
+    }
+
+    /// The DNS suffix of its vaults.
+    pub(crate) fn vault_domain(&self) -> &'static str {
+        self.vault.trim_start_matches("https://")
     }
 }
 
@@ -108,17 +119,15 @@ impl Cloud {
 pub enum Api {
     /// Microsoft Graph: applications and groups.
     Graph,
-    /// Azure Resource Manager: roles.
+    /// Azure Resource Manager: roles and resources.
     Management,
-    /// Azure Key Vault: secrets. Each vault has an address of its own.
-    Vault,
 }
 
 /// Sends requests to an API. Has no `Debug`.
 pub struct Client<'a> {
     tenant: &'a Tenant,
     base: &'a str,
-    token: Zeroizing<String>,
+    token: Arc<Expiring<Token>>,
 }
 
 impl Tenant {
@@ -127,35 +136,33 @@ impl Tenant {
     /// # Errors
     /// When Microsoft does not answer, or refuses the secret.
     pub async fn client(&self, api: Api) -> Result<Client<'_>, Error> {
-        #[derive(Deserialize)]
-        struct Granted {
-            access_token: String,
-        }
-        let cloud = &self.cloud;
         let host = match api {
-            Api::Graph => cloud.graph,
-            Api::Management => cloud.management,
-            Api::Vault => cloud.vault,
+            Api::Graph => self.cloud.graph,
+            Api::Management => self.cloud.management,
         };
-        let at = |host| match self.endpoint.as_str() {
-            "" => host,
-            own => own.trim_end_matches('/'),
-        };
-        let url = format!("{}/{}/oauth2/v2.0/token", at(cloud.login), escape(&self.id));
-        let scope = format!("{host}/.default");
-        let form = [
-            ("grant_type", "client_credentials"),
-            ("client_id", self.client_id.as_str()),
-            ("client_secret", self.client_secret.as_str()),
-            ("scope", scope.as_str()),
-        ];
-        let answer = Request::post(url).trust(&self.ca_pem).form(&form).send();
-        let granted: Granted = answer.await?.accepted()?.json()?;
+        self.client_for(host, self.address_of(host)).await
+    }
+
+    /// Authenticates for the API at `base`, whose tokens have this audience.
+    pub(crate) async fn client_for<'a>(
+        &'a self,
+        audience: &str,
+        base: &'a str,
+    ) -> Result<Client<'a>, Error> {
+        let base = base.trim_end_matches('/');
         Ok(Client {
             tenant: self,
-            base: at(host),
-            token: Zeroizing::new(granted.access_token),
+            base,
+            token: self.token(audience, base).await?,
         })
+    }
+
+    /// The address that is used for one of the cloud's.
+    pub(crate) fn address_of<'a>(&'a self, host: &'a str) -> &'a str {
+        match self.endpoint.as_str() {
+            "" => host,
+            own => own.trim_end_matches('/'),
+        }
     }
 
     /// Waits until Microsoft accepts the secret, which can take some seconds after its creation.
@@ -176,33 +183,47 @@ impl Tenant {
 }
 
 impl Client<'_> {
+    fn request(&self, method: Method, path: &str) -> Request {
+        let request = Request::new(method, format!("{}{path}", self.base));
+        request.trust(&self.tenant.ca_pem).bearer(&self.token.text)
+    }
+
+    async fn send(&self, request: Request) -> Result<Response, Error> {
+        let answer = request.send().await?;
+        // A token lists its permissions, so it lacks those that were granted later.
+        if matches!(answer.status, 401 | 403) {
+            self.token.discard();
+        }
+        Ok(answer)
+    }
+
     async fn call(
         &self,
         method: Method,
         path: &str,
         body: Option<&Json>,
     ) -> Result<Response, Error> {
-        let request = Request::new(method, format!("{}{path}", self.base));
-        let request = request.trust(&self.tenant.ca_pem).bearer(&self.token);
-        request.optional_json(body).send().await
+        self.call_while(|_| false, method, path, body).await
     }
 
-    /// Repeats a request while Microsoft refuses it with one of these statuses, because some server does not know a new
-    /// object yet.
-    async fn call_until_known(
+    /// Repeats a request while the response is too early, or while Graph refuses it because of a concurrent change.
+    /// Returns the last response.
+    async fn call_while(
         &self,
-        unknown: &[u16],
+        is_early: fn(&Response) -> bool,
         method: Method,
         path: &str,
-        body: &Json,
+        body: Option<&Json>,
     ) -> Result<Response, Error> {
         let started = Instant::now();
         loop {
-            let answer = self.call(method.clone(), path, Some(body)).await?;
-            if !unknown.contains(&answer.status) || started.elapsed() >= KNOWN_WITHIN {
-                return answer.accepted();
+            let request = self.request(method.clone(), path).optional_json(body);
+            let answer = self.send(request).await?;
+            let is_concurrent = error_of(&answer)["code"] == "Directory_ConcurrencyViolation";
+            if !(is_concurrent || is_early(&answer)) || started.elapsed() >= KNOWN_WITHIN {
+                return Ok(answer);
             }
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            pause().await;
         }
     }
 
@@ -233,11 +254,45 @@ impl Client<'_> {
         Ok(serde_json::from_value(found).unwrap_or_default())
     }
 
+    /// The path of the page after this one of a listing; `None` after the last.
+    fn next_page(&self, page: &Json) -> Result<Option<String>, Error> {
+        let link = page["nextLink"].as_str().filter(|link| !link.is_empty());
+        link.map(|link| self.own_path(link).ok_or_else(|| self.malformed()))
+            .transpose()
+    }
+
+    /// The path of a link to this API. Only the API itself gets the token. Azure adds the port to links.
+    fn own_path(&self, link: &str) -> Option<String> {
+        let (own, link) = (Url::parse(self.base).ok()?, Url::parse(link).ok()?);
+        let path = link[Position::BeforePath..Position::AfterQuery]
+            .strip_prefix(own.path().trim_end_matches('/'))?;
+        (own.origin() == link.origin() && path.starts_with('/')).then(|| path.to_owned())
+    }
+
     fn malformed(&self) -> Error {
         Error::Malformed {
             host: self.base.to_owned(),
         }
     }
+}
+
+/// Whether the response may come from a server that does not know a new object yet.
+fn is_unknown(answer: &Response) -> bool {
+    matches!(answer.status, 400 | 404)
+}
+
+/// The error object of a response; null if it has none.
+fn error_of(answer: &Response) -> Json {
+    if answer.status < 400 {
+        return Json::Null;
+    }
+    answer.json::<Json>().unwrap_or_default()["error"].clone()
+}
+
+/// Waits between two attempts, for a random time, so that nodes whose changes conflict do not meet again.
+async fn pause() {
+    let ms = 250 + getrandom::u64().unwrap_or(0) % 1000;
+    tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
 fn escape(text: &str) -> String {

@@ -1,6 +1,6 @@
 //! Azure Resource Manager: assignments of roles.
 
-use super::{Client, text};
+use super::{Client, is_unknown, text};
 use crate::http::Error;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -44,8 +44,8 @@ impl Client<'_> {
             "roleDefinitionId": role, "principalId": principal, "principalType": "ServicePrincipal",
         } });
         let path = assignment(scope, id);
-        let assigned = self.call_until_known(&[400, 404], Method::PUT, &path, &body);
-        assigned.await.map(drop)
+        let assigned = self.call_while(is_unknown, Method::PUT, &path, Some(&body));
+        assigned.await?.accepted().map(drop)
     }
 
     /// Removes an assignment of a role.

@@ -7,8 +7,10 @@
 mod limited;
 mod mysql;
 mod mysql_options;
+mod mysql_relay;
 mod mysql_revocation;
 mod pinned;
+pub mod plugin;
 mod postgres;
 mod postgres_revocation;
 mod postgres_url;
@@ -219,7 +221,7 @@ impl Server {
     /// When the database cannot be reached in time, or refuses a statement.
     pub async fn run(&self, task: &Task) -> Result<Warning, Error> {
         let run = async {
-            let _slot = self.slot().await;
+            let _slot = slot(self.url.clone(), self.connections_max).await;
             match self.system {
                 System::PostgreSql => postgres::run(self, &task.decoded()).await,
                 System::MySql => mysql::run(self, &task.decoded()).await,
@@ -241,22 +243,6 @@ impl Server {
         }
     }
 
-    /// Waits until a further connection is allowed.
-    async fn slot(&self) -> Option<OwnedSemaphorePermit> {
-        static SLOTS: Mutex<BTreeMap<(String, usize), Arc<Semaphore>>> =
-            Mutex::new(BTreeMap::new());
-        let key = (self.url.clone(), self.connections_max);
-        let slots = {
-            let mut known = SLOTS.lock();
-            // Only databases with open connections are stored.
-            known.retain(|other, slots| *other == key || Arc::strong_count(slots) > 1);
-            let slots = known.entry(key);
-            let new = || Arc::new(Semaphore::new(self.connections_max.max(1)));
-            Arc::clone(slots.or_insert_with(new))
-        };
-        slots.acquire_owned().await.ok()
-    }
-
     /// The part of a server's certificate to verify, unless the address says otherwise.
     const fn verify(&self) -> Verify {
         if self.insecure {
@@ -265,6 +251,21 @@ impl Server {
             Verify::Full
         }
     }
+}
+
+/// Waits until a further connection to a database is allowed.
+async fn slot(database: String, connections_max: usize) -> Option<OwnedSemaphorePermit> {
+    static SLOTS: Mutex<BTreeMap<(String, usize), Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
+    let key = (database, connections_max);
+    let slots = {
+        let mut known = SLOTS.lock();
+        // Only databases with open connections are stored.
+        known.retain(|other, slots| *other == key || Arc::strong_count(slots) > 1);
+        let slots = known.entry(key);
+        let new = || Arc::new(Semaphore::new(connections_max.max(1)));
+        Arc::clone(slots.or_insert_with(new))
+    };
+    slots.acquire_owned().await.ok()
 }
 
 /// Whether a text can be the name of a session's setting.

@@ -3,12 +3,14 @@
 use super::mysql_options::{self, Options};
 use super::statement::{Dialect, Values, render};
 use super::{
-    Action, CONNECT_TIMEOUT, Error, Server, Task, Warning, mysql_revocation, without_secrets,
+    Action, CONNECT_TIMEOUT, Error, Server, Task, Warning, mysql_relay, mysql_revocation,
+    without_secrets,
 };
 use crate::gate;
-use crate::tls;
+use crate::tls::{self, Verify};
 use mysql_async::prelude::Queryable;
 use mysql_async::{ClientIdentity, Conn, DriverError, OptsBuilder, SslOpts};
+use rustls::ClientConfig;
 use tokio::time::timeout;
 
 const SET_PASSWORD: &str = "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'";
@@ -90,15 +92,8 @@ fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>, Options), Error
     } else {
         options.ip_or_hostname(address.host).tcp_port(address.port)
     };
-    let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
-    let valid = tls::client(
-        &server.ca_pem,
-        &server.client_pem,
-        &versions,
-        server.verify(),
-    );
-    valid.ok_or(Error::Tls)?;
-    let insecure = server.insecure || matches!(address.tls, "skip-verify" | "preferred");
+    tls_config(server, &address)?;
+    let insecure = is_insecure(server, &address);
     let is_off = matches!(address.tls, "" | "false")
         || server.uses_parameters && mysql_options::boolean(address.tls) == Some(false);
     let encrypted = !is_off || !server.ca_pem.is_empty() || !server.client_pem.is_empty();
@@ -122,6 +117,20 @@ fn options(server: &Server) -> Result<(OptsBuilder, Address<'_>, Options), Error
         options = options.ssl_opts(ssl.with_danger_tls_hostname_override(name));
     }
     Ok((options, address, given))
+}
+
+fn is_insecure(server: &Server, address: &Address<'_>) -> bool {
+    server.insecure || matches!(address.tls, "skip-verify" | "preferred")
+}
+
+fn tls_config(server: &Server, address: &Address<'_>) -> Result<ClientConfig, Error> {
+    let verify = if is_insecure(server, address) {
+        Verify::Nothing
+    } else {
+        Verify::Full
+    };
+    let versions = rustls::DEFAULT_VERSIONS;
+    tls::client(&server.ca_pem, &server.client_pem, versions, verify).ok_or(Error::Tls)
 }
 
 pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> {
@@ -159,6 +168,10 @@ async fn connect(server: &Server) -> Result<Conn, Error> {
             && server.client_pem.is_empty()
         {
             opened = super::pinned::mysql(options.ssl_opts(None), given.connect_timeout).await?;
+        } else if !address.socket && opened.as_ref().is_err_and(refuses_certificate) {
+            let tls = tls_config(server, &address)?;
+            let relayed = mysql_relay::open(options, tls, &server.tls_name, given.connect_timeout);
+            opened = Box::pin(relayed).await?;
         }
         match opened {
             Ok(connection) => return Ok(connection),
@@ -172,6 +185,12 @@ async fn connect(server: &Server) -> Result<Conn, Error> {
         }
     }
     Err(failed)
+}
+
+/// Whether the driver's own verifier has refused a certificate. No credential was sent then.
+fn refuses_certificate(error: &mysql_async::Error) -> bool {
+    // The driver wraps the error of rustls in several ways, some of which hide its type.
+    matches!(error, mysql_async::Error::Io(cause) if cause.to_string().contains("invalid peer certificate"))
 }
 
 async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<Warning, Error> {

@@ -1,6 +1,6 @@
 //! The JSON file that Google creates for a key of a service account.
 
-use super::ServiceAccount;
+use super::{Key, ServiceAccount};
 use crate::http::is_protected;
 use holdfast_keys::PrivateKey;
 use serde::Deserialize;
@@ -9,6 +9,8 @@ use serde::Deserialize;
 pub struct KeyFile {
     /// The email address of the account.
     pub email: String,
+    /// Its numeric id; empty if the file has none.
+    pub client_id: String,
     /// The id of its project.
     pub project: String,
     /// The id of the key.
@@ -29,6 +31,8 @@ struct File {
     private_key_id: String,
     private_key: String,
     client_email: String,
+    #[serde(default)]
+    client_id: String,
     #[serde(default = "usual_token_uri")]
     token_uri: String,
     #[serde(default = "usual_domain")]
@@ -40,7 +44,7 @@ fn usual_token_uri() -> String {
 }
 
 fn usual_domain() -> String {
-    "googleapis.com".to_owned()
+    holdfast_cloud::google::DOMAIN.to_owned()
 }
 
 impl KeyFile {
@@ -64,6 +68,7 @@ impl KeyFile {
         }
         Ok(Self {
             email: file.client_email,
+            client_id: file.client_id,
             project: file.project_id,
             key_id: file.private_key_id,
             key: key.ok_or("private_key is not an RSA key")?,
@@ -77,13 +82,15 @@ impl KeyFile {
     /// # Errors
     /// When the key has no PKCS#1 form.
     pub fn account(&self, endpoint: &str, ca_pem: &str) -> Result<ServiceAccount, &'static str> {
-        let key_der = self.key.traditional_der();
+        let der = self.key.traditional_der();
         Ok(ServiceAccount {
-            email: self.email.clone(),
-            key_id: self.key_id.clone(),
-            key_der: key_der.map_err(|_| "private_key has no PKCS#1 form")?,
-            token_uri: self.token_uri.clone(),
-            domain: self.domain.clone(),
+            key: Some(Key {
+                email: self.email.clone(),
+                id: self.key_id.clone(),
+                der: der.map_err(|_| "private_key has no PKCS#1 form")?,
+                token_uri: self.token_uri.clone(),
+                domain: self.domain.clone(),
+            }),
             endpoint: endpoint.to_owned(),
             ca_pem: ca_pem.to_owned(),
         })

@@ -1,123 +1,18 @@
-//! Service accounts with roles: creates and deletes them, and changes the IAM policies of resources.
+//! Changes the roles of a service account in the IAM policies of resources.
 
-use super::{Account, Client, account_path, escape};
-use crate::http::Error;
-use crate::not_found;
+use super::accounts::KNOWN_WITHIN;
+use super::resource::Reading;
+use super::{Client, Resource};
+use crate::http::{Error, Request};
 use reqwest::Method;
+use reqwest::header::IF_MATCH;
 use serde_json::{Value as Json, json};
 use std::time::{Duration, Instant};
 
-/// How long Google may take to know a new account. Less than the time limit of a lookup.
-const KNOWN_WITHIN: Duration = Duration::from_secs(20);
 /// Maximum number of attempts to update a Google IAM policy that is being changed concurrently.
 const ATTEMPTS_MAX: u32 = 5;
-/// Maximum length of a Google Cloud resource name in bytes.
-const NAME_MAX: usize = 512;
-
-/// A resource whose IAM policy can be changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Resource {
-    service: &'static str,
-    /// The path below the service, with the version.
-    path: String,
-    reading: Reading,
-}
-
-/// How a service returns policies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reading {
-    Post,
-    Get,
-    /// Cloud Storage has a form of its own.
-    Bucket,
-}
-
-/// The supported services.
-const SERVICES: [(&str, &str, Reading); 8] = [
-    ("cloudresourcemanager", "v3", Reading::Post),
-    ("iam", "v1", Reading::Post),
-    ("spanner", "v1", Reading::Post),
-    ("pubsub", "v1", Reading::Get),
-    ("cloudkms", "v1", Reading::Get),
-    ("secretmanager", "v1", Reading::Get),
-    ("artifactregistry", "v1", Reading::Get),
-    ("storage", "storage/v1", Reading::Bucket),
-];
-
-impl Resource {
-    /// The resource with a full name such as `//pubsub.googleapis.com/projects/a/topics/b`, or `projects/a` for a project.
-    #[must_use]
-    pub fn parse(name: &str) -> Option<Self> {
-        let (service, path) = match name.strip_prefix("//") {
-            Some(full) => full.split_once(".googleapis.com/")?,
-            None => ("cloudresourcemanager", name),
-        };
-        let plain = |c: char| c.is_ascii_alphanumeric() || "/-_.@:~".contains(c);
-        if name.len() > NAME_MAX || !path.chars().all(plain) || path.contains("..") {
-            return None;
-        }
-        let known = SERVICES.iter().find(|(own, ..)| *own == service);
-        let (service, version, reading) = *known?;
-        let is_container = ["projects/", "folders/", "organizations/"]
-            .iter()
-            .any(|start| path.starts_with(start));
-        let path = match reading {
-            Reading::Bucket => format!("b/{}/iam", path.rsplit_once("buckets/")?.1),
-            _ if is_container => path.to_owned(),
-            _ => return None,
-        };
-        Some(Self {
-            service,
-            path: format!("{version}/{path}"),
-            reading,
-        })
-    }
-}
-
-/// The email address of an account in a project.
-#[must_use]
-pub fn email_of(account_id: &str, project: &str) -> String {
-    // Old projects belong to a domain: `example.com:project`.
-    let project = match project.split_once(':') {
-        Some((domain, project)) => format!("{project}.{domain}"),
-        None => project.to_owned(),
-    };
-    format!("{account_id}@{project}.iam.gserviceaccount.com")
-}
 
 impl Client<'_> {
-    /// Creates an account, unless it exists.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
-    pub async fn create_account(&self, project: &str, email: &str) -> Result<Account, Error> {
-        let id = email.split('@').next().unwrap_or_default();
-        let url = self.url(
-            "iam",
-            &format!("projects/{}/serviceAccounts", escape(project)),
-        );
-        let body =
-            json!({ "accountId": id, "serviceAccount": { "displayName": "Created by Holdfast" } });
-        let answer = self.call(Method::POST, url, Some(&body)).await?;
-        if answer.status == 409 {
-            return self.describe(email).await;
-        }
-        answer.accepted()?.json()
-    }
-
-    /// Deletes an account, if it exists.
-    ///
-    /// # Errors
-    /// When Google does not answer, or refuses.
-    pub async fn delete_account(&self, email: &str) -> Result<(), Error> {
-        let url = self.url("iam", &account_path(email));
-        let answer = self.call(Method::DELETE, url, None).await?;
-        if not_found::in_google(&answer) {
-            return Ok(());
-        }
-        answer.accepted().map(drop)
-    }
-
     /// Gives an account exactly these roles on a resource. Its roles with conditions are removed.
     /// With `only`, it keeps the roles that are not in that list, and those with a condition.
     ///
@@ -135,7 +30,11 @@ impl Client<'_> {
         loop {
             let old = self.policy(resource).await?;
             let mut new = old.clone();
-            change(&mut new, email, roles, only);
+            if resource.reading == Reading::Dataset {
+                change_access(&mut new, email, roles, only);
+            } else {
+                change(&mut new, email, roles, only);
+            }
             if new == old {
                 return Ok(());
             }
@@ -161,34 +60,80 @@ impl Client<'_> {
         // Otherwise Google omits conditions, and they would be lost when the policy is set.
         let options = json!({ "options": { "requestedPolicyVersion": 3 } });
         let url = self.host(resource.service, &resource.path);
-        let answer = match resource.reading {
-            Reading::Post => {
-                let url = format!("{url}:getIamPolicy");
-                self.call(Method::POST, url, Some(&options)).await?
-            }
-            Reading::Get => {
-                let url = format!("{url}:getIamPolicy?options.requestedPolicyVersion=3");
-                self.call(Method::GET, url, None).await?
-            }
-            Reading::Bucket => {
-                let url = format!("{url}?optionsRequestedPolicyVersion=3");
-                self.call(Method::GET, url, None).await?
-            }
+        let request = match resource.reading {
+            Reading::Post => Request::post(format!("{url}:getIamPolicy")).json(&options),
+            Reading::Table => Request::post(format!("{url}:getIamPolicy")).json(&json!({})),
+            Reading::Get => Request::get(format!(
+                "{url}:getIamPolicy?options.requestedPolicyVersion=3"
+            )),
+            Reading::Bucket => Request::get(format!("{url}?optionsRequestedPolicyVersion=3")),
+            Reading::Dataset => Request::get(format!("{url}?accessPolicyVersion=3")),
         };
-        answer.accepted()?.json()
+        let policy: Json = self.send(request.idempotent()).await?.accepted()?.json()?;
+        // A dataset always has an owner. Writing a list that was withheld would remove everybody's access.
+        let is_withheld = resource.reading == Reading::Dataset && !policy["access"].is_array();
+        if is_withheld || !policy.is_object() {
+            let host = resource.service.to_owned();
+            return Err(Error::Malformed { host });
+        }
+        Ok(policy)
     }
 
     async fn set_policy(&self, resource: &Resource, policy: Json) -> Result<(), Error> {
         let url = self.host(resource.service, &resource.path);
-        let answer = if resource.reading == Reading::Bucket {
-            self.call(Method::PUT, url, Some(&policy)).await?
-        } else {
-            let url = format!("{url}:setIamPolicy");
-            let body = json!({ "policy": policy });
-            self.call(Method::POST, url, Some(&body)).await?
+        let request = match resource.reading {
+            Reading::Bucket => Request::new(Method::PUT, url).json(&policy),
+            Reading::Dataset => Request::new(Method::PATCH, format!("{url}?accessPolicyVersion=3"))
+                .header(IF_MATCH, policy["etag"].as_str().unwrap_or_default())
+                .json(&json!({ "access": policy["access"] })),
+            Reading::Post | Reading::Get | Reading::Table => {
+                Request::post(format!("{url}:setIamPolicy")).json(&json!({ "policy": policy }))
+            }
         };
-        answer.accepted().map(drop)
+        self.send(request).await?.accepted().map(drop)
     }
+}
+
+/// A dataset returns three roles under their legacy names.
+fn dataset_role(role: &str) -> &str {
+    match role {
+        "OWNER" => "roles/bigquery.dataOwner",
+        "WRITER" => "roles/bigquery.dataEditor",
+        "READER" => "roles/bigquery.dataViewer",
+        other => other,
+    }
+}
+
+/// Like [`change`], for the access entries of a dataset. Those of views, groups and domains stay as they are.
+fn change_access(dataset: &mut Json, email: &str, roles: &[String], only: Option<&[String]>) {
+    let member = format!("serviceAccount:{email}");
+    let deleted = format!("deleted:{member}?");
+    let is_own = |entry: &Json| entry["userByEmail"] == email || entry["iamMember"] == member;
+    let is_deleted = |entry: &Json| {
+        let mut names = ["userByEmail", "iamMember"].into_iter();
+        names.any(|name| {
+            entry[name]
+                .as_str()
+                .is_some_and(|it| it.starts_with(&deleted))
+        })
+    };
+    let is_among = |entry: &Json, roles: &[String]| {
+        let role = dataset_role(entry["role"].as_str().unwrap_or_default());
+        entry["condition"].is_null() && roles.iter().any(|other| other == role)
+    };
+    let mut entries = dataset["access"].as_array().cloned().unwrap_or_default();
+    entries.retain(|entry| {
+        let is_wanted = is_among(entry, roles);
+        let is_withdrawn = !is_wanted && only.is_none_or(|only| is_among(entry, only));
+        !(is_withdrawn && (is_own(entry) || is_deleted(entry)))
+    });
+    for role in roles {
+        let is_there = |entry: &Json| is_own(entry) && is_among(entry, std::slice::from_ref(role));
+        if !entries.iter().any(is_there) {
+            entries.push(json!({ "role": role, "userByEmail": email }));
+        }
+    }
+    dataset["access"] = entries.into();
 }
 
 /// Replaces the roles of an account in a policy. Members that were deleted have another form.
@@ -266,35 +211,5 @@ mod tests {
         assert_eq!(policy, granted);
         change(&mut policy, "m@p", &[], None);
         assert_eq!(policy, before);
-    }
-
-    #[test]
-    fn resources_have_one_path() {
-        for (name, expected) in [
-            ("projects/a", Some("v3/projects/a")),
-            (
-                "//cloudresourcemanager.googleapis.com/folders/1",
-                Some("v3/folders/1"),
-            ),
-            (
-                "//storage.googleapis.com/projects/_/buckets/b",
-                Some("storage/v1/b/b/iam"),
-            ),
-            (
-                "//storage.googleapis.com/buckets/b",
-                Some("storage/v1/b/b/iam"),
-            ),
-            (
-                "//pubsub.googleapis.com/projects/a/topics/b",
-                Some("v1/projects/a/topics/b"),
-            ),
-            ("//evil.example/projects/a", None),
-            ("//pubsub.googleapis.com/projects/../b", None),
-            ("//pubsub.googleapis.com/projects/a?b", None),
-            ("a", None),
-        ] {
-            let found = Resource::parse(name).map(|found| found.path);
-            assert_eq!(found.as_deref(), expected, "{name}");
-        }
     }
 }

@@ -3,31 +3,37 @@
 //! ```text
 //! let answer = Request::post("https://hook.example/events").bearer(token).json(&event).send().await?;
 //! ```
-//! - Every request has a time limit for the whole exchange and a size limit for the answer.
-//! - Proxy settings of the environment are ignored. Redirects are followed only if asked for, and never from TLS to
-//!   plain HTTP.
+//! - Every request has a time limit, which includes its redirects and retries, and a size limit for the answer.
+//! - Status 429 and 5xx are retried as `retry.rs` says.
+//! - Redirects are followed only if asked for, and never from TLS to plain HTTP.
 //! - With own CA certificates, only these are trusted; otherwise those of the operating system.
-//! - [`outbound`] judges every address, also after a redirect. Requests with the same TLS settings and the same filter share
-//!   connections.
-//! - Requests that may change something pass the [`gate`]. Connecting takes at most five seconds after it.
+//! - [`outbound`] judges every address and chooses the proxy, also after a redirect. Requests with the same TLS settings,
+//!   filter and proxy share connections.
+//! - Requests that may change something pass the [`gate`] before each attempt. Connecting takes at most five seconds after it.
 //! - Errors name the host. They contain no path, query, header or body. Only [`Response::accepted`] adds the reason that a
 //!   cloud gives.
 
+mod retry;
+
 use crate::gate;
-use crate::outbound::{self, Filter};
+use crate::outbound::{self, Filter, Proxy};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use data_encoding::HEXLOWER;
 use holdfast_keys::Hash;
 use parking_lot::Mutex;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use reqwest::redirect::{Attempt, Policy};
+use reqwest::header::{
+    ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION,
+};
+use reqwest::redirect::Policy;
 use reqwest::{Method, Url};
+use retry::{Repeat, Retries};
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 use std::error::Error as _;
 use std::time::Duration;
+use tokio::time::{Instant, sleep};
 use url::{Host, form_urlencoded};
 use zeroize::Zeroizing;
 
@@ -43,11 +49,11 @@ const REASON_MAX: usize = 300;
 /// Maximum number of redirects per outbound HTTP request, for integrations that follow them.
 const REDIRECTS_MAX: usize = 5;
 /// Maximum number of outbound HTTP connection pools per node, one for each combination of TLS
-/// settings and outbound rules. The least recently used one is closed.
+/// settings, outbound rules and proxy. The least recently used one is closed.
 const CLIENTS_MAX: usize = 64;
 
 /// Clients with their settings; the last one was used most recently.
-static CLIENTS: Mutex<Vec<(Settings, Filter, reqwest::Client)>> = Mutex::new(Vec::new());
+static CLIENTS: Mutex<Vec<(Settings, reqwest::Client)>> = Mutex::new(Vec::new());
 
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -106,11 +112,15 @@ pub enum Error {
     },
 }
 
-#[derive(Clone, Default, PartialEq, Eq)]
+/// What requests must have in common to share connections.
+#[derive(PartialEq, Eq)]
 struct Settings {
     /// Trusted CA certificates; empty for those of the operating system.
     ca_pem: String,
-    redirects: bool,
+    filter: Filter,
+    proxy: Option<Proxy>,
+    /// The request has a `Host` header of its own. HTTP/2 would send the URL's host beside it.
+    http1_only: bool,
 }
 
 /// A request. Has no `Debug`, because it may contain secrets.
@@ -119,7 +129,9 @@ pub struct Request {
     url: String,
     headers: Vec<(HeaderName, Zeroizing<String>)>,
     body: Option<Zeroizing<Vec<u8>>>,
-    settings: Settings,
+    ca_pem: String,
+    redirects: bool,
+    repeat: Repeat,
     timeout: Duration,
     answer_bytes_max: usize,
 }
@@ -139,12 +151,19 @@ impl Request {
     /// A request with any method.
     #[must_use]
     pub fn new(method: Method, url: impl Into<String>) -> Self {
+        let repeat = if method.is_idempotent() {
+            Repeat::IfTemporary
+        } else {
+            Repeat::IfNotDone
+        };
         Self {
             method,
             url: url.into(),
             headers: Vec::new(),
             body: None,
-            settings: Settings::default(),
+            ca_pem: String::new(),
+            redirects: false,
+            repeat,
             timeout: TIMEOUT,
             answer_bytes_max: ANSWER_BYTES_MAX,
         }
@@ -223,14 +242,29 @@ impl Request {
     /// Trusts only these CA certificates. An empty text means those of the operating system.
     #[must_use]
     pub fn trust(mut self, ca_pem: &str) -> Self {
-        self.settings.ca_pem = ca_pem.trim().to_owned();
+        self.ca_pem = ca_pem.trim().to_owned();
         self
     }
 
-    /// Follows redirects.
+    /// Follows redirects of a GET or HEAD request. Its headers are sent only to its own origin.
     #[must_use]
     pub const fn follow_redirects(mut self) -> Self {
-        self.settings.redirects = true;
+        self.redirects = true;
+        self
+    }
+
+    /// Declares that a second execution does no harm, although the method is POST or PATCH. The request is then also
+    /// repeated after a status that leaves its outcome open, such as 500.
+    #[must_use]
+    pub const fn idempotent(mut self) -> Self {
+        self.repeat = Repeat::IfTemporary;
+        self
+    }
+
+    /// Never repeats the request. For callers that have another server or a cached answer, or a setting for retries.
+    #[must_use]
+    pub const fn without_retries(mut self) -> Self {
+        self.repeat = Repeat::Never;
         self
     }
 
@@ -248,34 +282,87 @@ impl Request {
         self
     }
 
-    /// Sends the request. Any status is an answer.
+    /// Sends the request. Any status is an answer; after retries, it is the last one.
     ///
     /// # Errors
     /// When the request is not valid, or there is no complete answer within the limits.
     pub async fn send(self) -> Result<Response, Error> {
-        let url = Url::parse(&self.url).map_err(|_| Error::Url)?;
-        let host = url.host_str().ok_or(Error::Url)?.to_owned();
-        if !matches!(url.scheme(), "https" | "http") {
-            return Err(Error::Url);
+        let url = Url::parse(&self.url).ok().filter(is_web);
+        let url = url.ok_or(Error::Url)?;
+        let started = Instant::now();
+        let mut retries = Retries::new(self.repeat, self.timeout);
+        loop {
+            let answer = Box::pin(self.follow(&url, started)).await?;
+            let (host, status) = (answer.host.as_str(), answer.status);
+            let Some(wait) = retries.wait(status, &answer.headers, started.elapsed()) else {
+                return Ok(answer);
+            };
+            tracing::debug!(host, status, ?wait, "repeating an outgoing request");
+            sleep(wait).await;
         }
+    }
+
+    /// One attempt, with its redirects. The library cannot follow them, because choosing the proxy needs DNS.
+    async fn follow(&self, first: &Url, started: Instant) -> Result<Response, Error> {
+        let follows = self.redirects && self.method.is_safe();
+        let mut url = first.clone();
+        let mut count = 0;
+        loop {
+            let is_own = url.origin() == first.origin();
+            let given = if is_own { &self.headers[..] } else { &[] };
+            let answer = self.exchange(&url, headers(given)?, started).await?;
+            let Some(location) = answer.location().filter(|_| follows) else {
+                return Ok(answer);
+            };
+            let failed = |why: &str| Error::Failed {
+                host: answer.host.clone(),
+                why: why.to_owned(),
+            };
+            let next = url.join(location).ok().filter(is_web);
+            let next = next.ok_or_else(|| failed("redirect to an invalid URL"))?;
+            if url.scheme() == "https" && next.scheme() != "https" {
+                return Err(failed("redirect from TLS to plain HTTP"));
+            }
+            if count == REDIRECTS_MAX {
+                return Err(failed("too many redirects"));
+            }
+            count += 1;
+            url = next;
+        }
+    }
+
+    async fn exchange(
+        &self,
+        url: &Url,
+        headers: HeaderMap,
+        started: Instant,
+    ) -> Result<Response, Error> {
+        let host = url.host_str().unwrap_or_default().to_owned();
+        let filter = Filter::current()?;
+        let proxy = filter.proxy(url).await?;
+        let route = proxy.as_ref().map_or("", |_| " (through the proxy)");
         let failed = |why: reqwest::Error| match refusal(&why) {
             Some(refusal) => refusal.into(),
             None => Error::Failed {
                 host: host.clone(),
-                why: chain(why),
+                why: chain(why) + route,
             },
         };
-        let filter = Filter::current()?;
-        check_literal(&filter, &url)?;
-        let client = client(&self.settings, filter, &host)?;
+        let settings = Settings {
+            ca_pem: self.ca_pem.clone(),
+            http1_only: headers.contains_key("host"),
+            filter,
+            proxy,
+        };
+        let client = client(settings, &host)?;
         if !self.method.is_safe() {
             gate::pass().await;
         }
         let mut request = client
-            .request(self.method, url)
-            .timeout(self.timeout)
-            .headers(headers(&self.headers)?);
-        if let Some(body) = self.body {
+            .request(self.method.clone(), url.clone())
+            .timeout(self.timeout.saturating_sub(started.elapsed()))
+            .headers(headers);
+        if let Some(body) = &self.body {
             request = request.body(body.to_vec());
         }
         let mut answer = request.send().await.map_err(failed)?;
@@ -337,6 +424,12 @@ impl Response {
         Some(outbound::quote(line.collect()))
     }
 
+    /// The target, if this is a redirect.
+    fn location(&self) -> Option<&str> {
+        let target = self.headers.get(LOCATION)?.to_str().ok()?;
+        matches!(self.status, 301..=303 | 307 | 308).then_some(target)
+    }
+
     /// Parses the body as JSON.
     ///
     /// # Errors
@@ -366,9 +459,12 @@ pub fn is_protected(url: &str) -> bool {
 /// The scheme and host of a web address; `None` for other texts.
 #[must_use]
 pub fn origin(url: &str) -> Option<String> {
-    let url = Url::parse(url).ok()?;
-    url.host_str()?;
-    matches!(url.scheme(), "https" | "http").then(|| url.origin().ascii_serialization())
+    let url = Url::parse(url).ok().filter(is_web)?;
+    Some(url.origin().ascii_serialization())
+}
+
+fn is_web(url: &Url) -> bool {
+    url.has_host() && matches!(url.scheme(), "https" | "http")
 }
 
 fn headers(given: &[(HeaderName, Zeroizing<String>)]) -> Result<HeaderMap, Error> {
@@ -399,46 +495,40 @@ fn authorities(pem: &str) -> Result<Vec<reqwest::Certificate>, Error> {
 }
 
 /// The client with these settings.
-fn client(settings: &Settings, filter: Filter, host: &str) -> Result<reqwest::Client, Error> {
+fn client(settings: Settings, host: &str) -> Result<reqwest::Client, Error> {
     let mut clients = CLIENTS.lock();
-    let known = clients
-        .iter()
-        .position(|(other, by, _)| other == settings && *by == filter);
-    let found = match known {
-        Some(at) => clients.remove(at),
-        None => (
-            settings.clone(),
-            filter.clone(),
-            build(settings, filter, host)?,
-        ),
+    let known = clients.iter().position(|(other, _)| *other == settings);
+    let client = match known {
+        Some(at) => clients.remove(at).1,
+        None => build(&settings, host)?,
     };
     if clients.len() == CLIENTS_MAX {
         clients.remove(0);
     }
-    let client = found.2.clone();
-    clients.push(found);
+    clients.push((settings, client.clone()));
     Ok(client)
 }
 
-fn build(settings: &Settings, filter: Filter, host: &str) -> Result<reqwest::Client, Error> {
+fn build(settings: &Settings, host: &str) -> Result<reqwest::Client, Error> {
     // Fails only when a provider is already installed, which is then used.
     drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
-    let redirects = if settings.redirects {
-        let filter = filter.clone();
-        Policy::custom(move |attempt| redirect(&filter, attempt))
-    } else {
-        Policy::none()
-    };
     let mut builder = reqwest::Client::builder()
         .tls_backend_rustls()
         .tls_version_min(reqwest::tls::Version::TLS_1_2)
-        .redirect(redirects)
+        .redirect(Policy::none())
         .no_proxy()
-        .dns_resolver(filter)
         .connect_timeout(CONNECT_TIMEOUT)
         .pool_max_idle_per_host(8)
         .pool_idle_timeout(Duration::from_secs(60))
         .user_agent(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
+    builder = match &settings.proxy {
+        // This client connects only to the proxy, whose address is the operator's choice.
+        Some(proxy) => builder.proxy(for_all_requests(proxy)?),
+        None => builder.dns_resolver(settings.filter.clone()),
+    };
+    if settings.http1_only {
+        builder = builder.http1_only();
+    }
     if !settings.ca_pem.is_empty() {
         builder = builder.tls_certs_only(authorities(&settings.ca_pem)?);
     }
@@ -453,6 +543,16 @@ fn build(settings: &Settings, filter: Filter, host: &str) -> Result<reqwest::Cli
         })
 }
 
+fn for_all_requests(proxy: &Proxy) -> Result<reqwest::Proxy, Error> {
+    let all = reqwest::Proxy::all(proxy.url.as_str()).map_err(|_| Error::Url)?;
+    let Some(authorization) = &proxy.authorization else {
+        return Ok(all);
+    };
+    let mut value = HeaderValue::from_str(authorization).map_err(|_| Error::Header)?;
+    value.set_sensitive(true);
+    Ok(all.custom_http_auth(value))
+}
+
 /// The client may finish a connection in another task, so it has the filter itself.
 impl Resolve for Filter {
     fn resolve(&self, name: Name) -> Resolving {
@@ -465,34 +565,12 @@ impl Resolve for Filter {
     }
 }
 
-/// The client asks its resolver only for names.
-fn check_literal(filter: &Filter, url: &Url) -> Result<(), outbound::Error> {
-    match url.host() {
-        Some(Host::Ipv4(address)) => filter.check(address.into()),
-        Some(Host::Ipv6(address)) => filter.check(address.into()),
-        Some(Host::Domain(_)) | None => Ok(()),
-    }
-}
-
 /// The refusal of the filter among the causes of an error.
 fn refusal(error: &reqwest::Error) -> Option<outbound::Error> {
     let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
     let found = causes.find_map(|cause| cause.downcast_ref::<outbound::Error>())?;
     // That one is temporary, like other failures.
     (!matches!(found, outbound::Error::Unresolved(_))).then(|| found.clone())
-}
-
-fn redirect(filter: &Filter, attempt: Attempt<'_>) -> reqwest::redirect::Action {
-    let from_tls = attempt.previous().iter().any(|url| url.scheme() == "https");
-    if attempt.previous().len() > REDIRECTS_MAX {
-        attempt.error("too many redirects")
-    } else if from_tls && attempt.url().scheme() != "https" {
-        attempt.error("redirect from TLS to plain HTTP")
-    } else if let Err(refusal) = check_literal(filter, attempt.url()) {
-        attempt.error(refusal)
-    } else {
-        attempt.follow()
-    }
 }
 
 /// The innermost cause, which names the problem: "connection refused", "invalid peer certificate: UnknownIssuer".
@@ -506,6 +584,9 @@ fn chain(error: reqwest::Error) -> String {
     while let Some(next) = cause {
         text = next.to_string();
         cause = next.source();
+    }
+    if text == "tunnel error: unsuccessful" {
+        return "CONNECT was refused, or the host cannot be reached".to_owned();
     }
     outbound::without_certificate_names(text)
 }

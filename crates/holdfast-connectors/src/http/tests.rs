@@ -4,6 +4,7 @@ use super::*;
 use crate::outbound::Asker;
 use crate::outbound::tests::tenant;
 use serde_json::json;
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -136,4 +137,84 @@ async fn invalid_settings_are_refused() {
     }
     let refused = send(Request::get("https://h").trust("no PEM")).await;
     assert_eq!(refused.err(), Some(Error::Authority));
+}
+
+/// Answers with these heads in turn, and then always with the last. Returns its address and the requests so far.
+async fn scripted(heads: &[&str]) -> (String, Arc<Mutex<Vec<String>>>) {
+    let heads: Vec<String> = heads.iter().map(|head| (*head).to_owned()).collect();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("http://{}/", listener.local_addr().unwrap());
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let received = Arc::clone(&requests);
+    tokio::spawn(async move {
+        for head in heads.iter().chain(heads.last().into_iter().cycle()) {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut buffer = [0; 4096];
+            let length = stream.read(&mut buffer).await.unwrap();
+            let request = String::from_utf8_lossy(&buffer[..length]).into_owned();
+            received.lock().push(request);
+            let text = format!("HTTP/1.1 {head}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+            stream.write_all(text.as_bytes()).await.unwrap();
+        }
+    });
+    (address, requests)
+}
+
+#[tokio::test]
+async fn temporary_failures_are_retried_within_limits() {
+    type Make = fn(String) -> Request;
+    let cases: [(Make, &[&str], u16, usize); 7] = [
+        (Request::get, &["502 x", "429 x", "200 x"], 200, 3),
+        (Request::get, &["500 x"], 500, 4),
+        (Request::get, &["429 x\r\nRetry-After: 60"], 429, 1),
+        (Request::post, &["429 x", "200 x"], 200, 2),
+        (Request::post, &["500 x", "200 x"], 500, 1),
+        (
+            |url| Request::post(url).idempotent(),
+            &["500 x", "200 x"],
+            200,
+            2,
+        ),
+        (
+            |url| Request::get(url).without_retries(),
+            &["429 x"],
+            429,
+            1,
+        ),
+    ];
+    for (make, heads, status, count) in cases {
+        let (url, requests) = scripted(heads).await;
+        let answer = send(make(url)).await.ok().unwrap();
+        let found = (answer.status, requests.lock().len());
+        assert_eq!(found, (status, count), "{heads:?}");
+    }
+}
+
+#[tokio::test]
+async fn repeated_change_waits_for_retry_after_and_for_the_gate() {
+    let (url, requests) = scripted(&["503 x\r\nRetry-After: 1", "200 x"]).await;
+    let started = Instant::now();
+    let mut work = Box::pin(send(Request::post(url)));
+    assert!(gate::until_change(&mut work, false).await.is_none());
+    assert!(gate::until_change(&mut work, true).await.is_none());
+    assert_eq!(requests.lock().len(), 1);
+    assert!(started.elapsed() >= Duration::from_secs(1));
+    let answer = gate::until_change(&mut work, true).await.unwrap();
+    assert_eq!(answer.ok().unwrap().status, 200);
+}
+
+#[tokio::test]
+async fn redirects_are_limited_and_keep_headers_only_within_the_origin() {
+    let (other, at_other) = scripted(&["200 x"]).await;
+    let away = format!("307 x\r\nLocation: {other}");
+    let (url, at_own) = scripted(&["302 x\r\nLocation: /next", away.as_str()]).await;
+    let answer = send(Request::get(url).bearer("canary").follow_redirects()).await;
+    assert_eq!(answer.ok().unwrap().status, 200);
+    let second = at_own.lock()[1].clone();
+    assert!(second.starts_with("GET /next") && second.contains("canary"));
+    assert!(!at_other.lock()[0].contains("canary"));
+    let (url, requests) = scripted(&["302 x\r\nLocation: /"]).await;
+    let error = send(Request::get(url).follow_redirects()).await.err();
+    assert!(error.unwrap().to_string().contains("too many redirects"));
+    assert_eq!(requests.lock().len(), REDIRECTS_MAX + 1);
 }

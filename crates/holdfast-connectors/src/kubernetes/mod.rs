@@ -63,7 +63,7 @@ impl Cluster {
             "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec,
         });
         let path = "/apis/authentication.k8s.io/v1/tokenreviews";
-        let request = Request::post(self.url(path)).json(&review);
+        let request = Request::post(self.url(path)).json(&review).idempotent();
         let (request, by_itself) = self.authorised(request, token).await;
         let answer = request.send().await?;
         if by_itself && matches!(answer.status, 401 | 403) {

@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
+/// Maximum size in bytes of an object that the API server returns. A Secret has up to 1 MiB of data, which grows by a third
+/// in base64, and its metadata.
+const OBJECT_BYTES_MAX: usize = 3 * 1024 * 1024;
+
 /// Why the API server did not create or delete something.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -180,6 +184,7 @@ impl Cluster {
     }
 
     pub(super) async fn send(&self, request: Request) -> Result<Response, HttpError> {
+        let request = request.answer_bytes_max(OBJECT_BYTES_MAX);
         self.authorised(request, "").await.0.send().await
     }
 }

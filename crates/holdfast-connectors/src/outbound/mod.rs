@@ -2,14 +2,21 @@
 //!
 //! - Work runs in the scope of an [`Asker`]. Outside of one, nothing connects.
 //! - A name is resolved once. The [`Rules`] judge the result, and the connector uses exactly these addresses.
+//! - HTTP requests can use a proxy, which resolves names itself: see `proxy.rs`. Other protocols connect directly.
 //! - Whatever is shared between askers, such as pooled connections and cached documents, is keyed by their `Filter`.
 //! - The error text of another system reaches a tenant only through `quote`.
 
+mod identity;
+mod proxy;
 mod rules;
 
+pub(crate) use identity::{check_identity, send_for_identity};
+pub(crate) use proxy::Proxy;
+pub use proxy::ProxyError;
 pub use rules::{Network, Rules, Trust};
 
 use crate::gate;
+use proxy::Proxies;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +43,11 @@ pub enum Error {
         "this namespace may not connect to Unix sockets; an operator can allow them with outbound.tenant_unix_sockets in the node configuration"
     )]
     Socket,
+    /// The proxy would resolve the name, so the rules cannot be applied.
+    #[error(
+        "this namespace may not connect to {0} through the proxy, because the node cannot check its address; an operator can add the name to outbound.proxy_resolves or outbound.no_proxy in the node configuration"
+    )]
+    Unchecked(String),
     /// The name has no address.
     #[error("cannot resolve the name {0}")]
     Unresolved(String),
@@ -55,14 +67,16 @@ pub struct Asker {
 impl Asker {
     /// A mount of a namespace.
     #[must_use]
-    pub const fn new(namespace: String, trust: Trust, rules: Arc<Rules>) -> Self {
-        Self {
-            namespace,
-            filter: Filter { rules, trust },
-        }
+    pub fn new(namespace: String, trust: Trust, rules: Arc<Rules>) -> Self {
+        let filter = Filter {
+            rules,
+            trust,
+            proxies: Proxies::installed(),
+        };
+        Self { namespace, filter }
     }
 
-    /// The process itself, with addresses from its configuration file or command line. No list applies.
+    /// The process itself, with addresses from its configuration file or command line. It uses the proxy, but no list applies.
     #[must_use]
     pub fn process() -> Self {
         Self::new(String::new(), Trust::Root, Arc::default())
@@ -79,6 +93,7 @@ impl Asker {
 pub(crate) struct Filter {
     rules: Arc<Rules>,
     trust: Trust,
+    proxies: Arc<Proxies>,
 }
 
 impl Filter {
@@ -110,11 +125,7 @@ impl Filter {
     /// The permitted addresses of a host: at least one.
     pub(crate) async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, Error> {
         let name = host.trim_matches(['[', ']']);
-        let mut found: Vec<SocketAddr> =
-            match timeout(RESOLVE_TIMEOUT, lookup_host((name, port))).await {
-                Ok(Ok(found)) => found.collect(),
-                Ok(Err(_)) | Err(_) => Vec::new(),
-            };
+        let mut found = resolve(name, port, RESOLVE_TIMEOUT).await;
         let kept = self.keep(host, found.iter().map(SocketAddr::ip).collect())?;
         found.retain(|address| kept.contains(&address.ip()));
         Ok(found)
@@ -132,6 +143,14 @@ impl Filter {
         let (namespace, setting) = (namespace(), "outbound.tenant_unix_sockets");
         tracing::warn!(namespace, setting, "outgoing connection refused");
         Err(Error::Socket)
+    }
+}
+
+/// All addresses of a name; none if it cannot be resolved in time.
+async fn resolve(name: &str, port: u16, time: Duration) -> Vec<SocketAddr> {
+    match timeout(time, lookup_host((name, port))).await {
+        Ok(Ok(found)) => found.collect(),
+        Ok(Err(_)) | Err(_) => Vec::new(),
     }
 }
 

@@ -3,6 +3,7 @@
 use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::PathBuf;
 use std::sync::LazyLock;
 
 /// What tenants cannot reach by default: the node itself, its link, and the metadata services of clouds.
@@ -28,7 +29,7 @@ static NODE_LOCAL: LazyLock<Vec<Network>> = LazyLock::new(|| {
     networks.map(parse).to_vec()
 });
 
-/// Where mounts may connect. A tenant is any namespace other than the root.
+/// Where mounts may connect, and the proxy for HTTP requests. A tenant is any namespace other than the root.
 ///
 /// The longest prefix that contains an address decides. With equal prefixes, `deny` and `tenant_deny` override `allow`,
 /// and `allow` overrides the defaults for tenants.
@@ -47,12 +48,37 @@ pub struct Rules {
     pub tenant_pod_token: bool,
     /// Whether tenants see the error texts of other systems.
     pub tenant_error_texts: bool,
+    /// Hosts, besides the cloud's own endpoints, to which the root namespace may send the node's cloud identity.
+    pub cloud_identity_hosts: Vec<String>,
+    /// Whether the node's cloud identity is only for seals, and not for mounts, secrets sync and snapshots.
+    pub deny_cloud_identity: bool,
+    /// The proxy for HTTP and HTTPS requests of mounts, seals, backups and traces: `http://HOST:PORT`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
+    /// Whether `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` name the proxy, in place of `proxy`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub proxy_from_environment: bool,
+    /// File with `NAME:PASSWORD` for the proxy's Basic authentication.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_credentials_file: Option<PathBuf>,
+    /// Names and networks that are reached without the proxy, in the syntax of `NO_PROXY`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub no_proxy: Vec<String>,
+    /// Names that only the proxy resolves. The node does not check their addresses, so all namespaces can reach them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub proxy_resolves: Vec<String>,
 }
 
 /// An IP address or a CIDR block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Network(IpNet);
+
+impl Network {
+    pub(super) fn contains(self, address: IpAddr) -> bool {
+        self.0.contains(&destination(address))
+    }
+}
 
 impl TryFrom<String> for Network {
     type Error = String;
@@ -63,6 +89,12 @@ impl TryFrom<String> for Network {
             format!("{text:?} is not an IP address or a CIDR block such as 10.0.0.0/8")
         })?;
         Ok(Self(unmapped(network).unwrap_or(network)))
+    }
+}
+
+impl From<Network> for IpNet {
+    fn from(network: Network) -> Self {
+        network.0
     }
 }
 
@@ -109,6 +141,20 @@ impl Rules {
         let is_local = trust == Trust::Tenant && longest(&NODE_LOCAL) > allowed;
         !is_denied && !is_local
     }
+
+    /// Whether any address can be refused.
+    pub(super) fn restricts(&self, trust: Trust) -> bool {
+        match trust {
+            Trust::Root => !self.deny.is_empty(),
+            Trust::OldLease => !self.deny.is_empty() || !self.tenant_deny.is_empty(),
+            Trust::Tenant => true,
+        }
+    }
+}
+
+/// Whether an address means something else on another machine, such as a proxy.
+pub(super) fn is_node_local(address: IpAddr) -> bool {
+    NODE_LOCAL.iter().any(|network| network.contains(address))
 }
 
 /// The address at which a connection arrives.

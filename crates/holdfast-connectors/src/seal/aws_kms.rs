@@ -6,26 +6,17 @@
 use super::{Error, read_secret};
 use crate::aws::Key;
 use crate::aws::json::{self, Api, KMS};
-use crate::http::{Request, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use reqwest::Method;
-use reqwest::header::HeaderName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::path::PathBuf;
-use std::time::Duration;
 use zeroize::Zeroizing;
-
-/// Where a virtual machine of AWS finds its credentials.
-const METADATA: &str = "http://169.254.169.254";
-const METADATA_TIME: Duration = Duration::from_secs(2);
 
 /// A key of AWS KMS.
 ///
-/// Credentials come from `credentials_file`, the environment (`AWS_ACCESS_KEY_ID`,
-/// `AWS_SECRET_ACCESS_KEY`, `AWS_SESSION_TOKEN`) or the EC2 instance profile, unless
-/// `AWS_EC2_METADATA_DISABLED` is `true`.
+/// Credentials come from `credentials_file`, or else from the node's AWS identity: environment
+/// variables, IRSA, the shared files, EKS Pod Identity, or an ECS task or EC2 instance role.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AwsKms {
@@ -79,7 +70,7 @@ impl AwsKms {
         body["EncryptionContext"] = json!({ "holdfast_cluster": cluster });
         let kms = Api {
             service: KMS,
-            key: &self.credentials().await?,
+            key: &self.credentials()?,
             region: &self.region,
             endpoint: &self.endpoint,
         };
@@ -91,37 +82,13 @@ impl AwsKms {
             .ok_or_else(|| Error::refused("KMS answered with unexpected data"))
     }
 
-    async fn credentials(&self) -> Result<Key, Error> {
-        if let Some(path) = &self.credentials_file {
-            let text = "must contain aws_access_key_id and aws_secret_access_key";
-            return profile(&read_secret(path)?)
-                .ok_or_else(|| Error::File(path.clone(), text.to_owned()));
-        }
-        let variable = |name| std::env::var(name).unwrap_or_default();
-        let id = variable("AWS_ACCESS_KEY_ID");
-        if !id.is_empty() {
-            return Ok(Key {
-                id,
-                secret: variable("AWS_SECRET_ACCESS_KEY").into(),
-                token: variable("AWS_SESSION_TOKEN").into(),
-            });
-        }
-        if variable("AWS_EC2_METADATA_DISABLED").eq_ignore_ascii_case("true") {
-            return Err(Error::refused(
-                "no AWS credentials: set credentials_file, or unset AWS_EC2_METADATA_DISABLED to use the role of the virtual machine",
-            ));
-        }
-        let address = variable("AWS_EC2_METADATA_SERVICE_ENDPOINT");
-        let address = if address.is_empty() {
-            METADATA
-        } else {
-            address.trim_end_matches('/')
+    /// An empty key stands for the node's identity.
+    fn credentials(&self) -> Result<Key, Error> {
+        let Some(path) = &self.credentials_file else {
+            return Ok(Key::default());
         };
-        machine_role(address).await.ok_or_else(|| {
-            Error::refused(
-                "no AWS credentials: set credentials_file, or give the virtual machine a role",
-            )
-        })
+        let text = "must contain aws_access_key_id and aws_secret_access_key";
+        profile(&read_secret(path)?).ok_or_else(|| Error::File(path.clone(), text.to_owned()))
     }
 }
 
@@ -146,39 +113,6 @@ fn profile(text: &str) -> Option<Key> {
         }
     }
     (!key.id.is_empty() && !key.secret.is_empty()).then_some(key)
-}
-
-/// The temporary credentials of the virtual machine's role.
-async fn machine_role(address: &str) -> Option<Key> {
-    let name = HeaderName::from_static("x-aws-ec2-metadata-token-ttl-seconds");
-    let token = Request::new(Method::PUT, format!("{address}/latest/api/token"))
-        .header(name, "60")
-        .timeout(METADATA_TIME)
-        .send();
-    // Older machines have no tokens.
-    let token = token.await.ok()?.successful().ok();
-    let token = token.map(|token| String::from_utf8_lossy(&token.body).into_owned());
-    let roles = format!("{address}/latest/meta-data/iam/security-credentials/");
-    let role = metadata(&roles, token.as_deref()).await?;
-    let role = String::from_utf8_lossy(&role.body);
-    let role = role.lines().next()?.trim();
-    let found = metadata(&format!("{roles}{role}"), token.as_deref()).await?;
-    let found: Json = found.json().ok()?;
-    let text = |name: &str| found[name].as_str().map(str::to_owned);
-    Some(Key {
-        id: text("AccessKeyId")?,
-        secret: text("SecretAccessKey")?.into(),
-        token: text("Token").unwrap_or_default().into(),
-    })
-}
-
-async fn metadata(address: &str, token: Option<&str>) -> Option<Response> {
-    let mut request = Request::get(address).timeout(METADATA_TIME);
-    if let Some(token) = token {
-        let name = HeaderName::from_static("x-aws-ec2-metadata-token");
-        request = request.header(name, token);
-    }
-    request.send().await.ok()?.successful().ok()
 }
 
 #[cfg(test)]

@@ -4,13 +4,17 @@
 //! they can be replaced while the node runs. Errors contain no secret.
 
 mod aws_kms;
+mod azure_key_vault;
 mod child;
+mod gcp_kms;
 mod key_file;
 mod pkcs11;
 mod tpm;
 mod transit;
 
 pub use aws_kms::AwsKms;
+pub use azure_key_vault::AzureKeyVault;
+pub use gcp_kms::GcpKms;
 pub use key_file::KeyFile;
 pub use pkcs11::{Modules, Pkcs11, answer_parent};
 pub use tpm::Tpm;
@@ -35,6 +39,12 @@ pub enum Seal {
     /// A key of AWS KMS.
     #[serde(rename = "awskms")]
     AwsKms(AwsKms),
+    /// A key of Google Cloud KMS.
+    #[serde(rename = "gcpckms", alias = "gcp-kms")]
+    GcpKms(GcpKms),
+    /// A key in Azure Key Vault.
+    #[serde(rename = "azure-key-vault", alias = "azurekeyvault")]
+    AzureKeyVault(AzureKeyVault),
     /// A hardware security module.
     #[serde(rename = "pkcs11")]
     Pkcs11(Pkcs11),
@@ -87,6 +97,8 @@ impl Seal {
         match self {
             Self::Transit(seal) => &seal.name,
             Self::AwsKms(seal) => &seal.name,
+            Self::GcpKms(seal) => &seal.name,
+            Self::AzureKeyVault(seal) => &seal.name,
             Self::Pkcs11(seal) => &seal.name,
             Self::Tpm(seal) => &seal.name,
             Self::KeyFile(seal) => &seal.name,
@@ -99,6 +111,8 @@ impl Seal {
         match self {
             Self::Transit(_) => "transit",
             Self::AwsKms(_) => "awskms",
+            Self::GcpKms(_) => "gcpckms",
+            Self::AzureKeyVault(_) => "azure-key-vault",
             Self::Pkcs11(_) => "pkcs11",
             Self::Tpm(_) => "tpm",
             Self::KeyFile(_) => "key-file",
@@ -116,6 +130,8 @@ impl Seal {
         match self {
             Self::Transit(seal) => seal.paths(),
             Self::AwsKms(seal) => seal.credentials_file.iter_mut().collect(),
+            Self::GcpKms(seal) => seal.credentials.iter_mut().collect(),
+            Self::AzureKeyVault(seal) => seal.client_secret_file.iter_mut().collect(),
             Self::Pkcs11(seal) => seal.paths(),
             Self::Tpm(_) => Vec::new(),
             Self::KeyFile(seal) => vec![&mut seal.path],
@@ -137,6 +153,8 @@ impl Seal {
         match self {
             Self::Transit(seal) => seal.check(),
             Self::AwsKms(seal) => seal.check(),
+            Self::GcpKms(seal) => seal.check(),
+            Self::AzureKeyVault(seal) => seal.check(),
             Self::Pkcs11(seal) => seal.check(),
             Self::Tpm(seal) => seal.check(),
             Self::KeyFile(_) => Ok(()),
@@ -151,6 +169,8 @@ impl Seal {
         let bytes = match self {
             Self::Transit(seal) => return seal.encrypt(cluster, key).await,
             Self::AwsKms(seal) => Asker::process().scope(seal.encrypt(cluster, key)).await,
+            Self::GcpKms(seal) => Asker::process().scope(seal.encrypt(cluster, key)).await,
+            Self::AzureKeyVault(seal) => Asker::process().scope(seal.encrypt(key)).await,
             Self::Pkcs11(seal) => {
                 let encrypted = seal.wrap(cluster, true, key.as_slice()).await;
                 encrypted.map(|bytes| bytes.to_vec())
@@ -176,6 +196,12 @@ impl Seal {
                     .scope(seal.decrypt(cluster, encrypted))
                     .await
             }
+            Self::GcpKms(seal) => {
+                Asker::process()
+                    .scope(seal.decrypt(cluster, encrypted))
+                    .await
+            }
+            Self::AzureKeyVault(seal) => Asker::process().scope(seal.decrypt(encrypted)).await,
             Self::Pkcs11(seal) => seal.wrap(cluster, false, encrypted).await,
             Self::Tpm(seal) => seal.decrypt(encrypted).await,
             Self::KeyFile(seal) => seal.decrypt(cluster, encrypted),
@@ -199,20 +225,23 @@ impl Seal {
     }
 }
 
-/// A file with a secret, without white space around it. Only its owner may have access.
+/// A file with a secret, without white space around it. It must be private.
 fn read_secret(path: &Path) -> Result<Zeroizing<String>, Error> {
-    use std::os::unix::fs::PermissionsExt;
     let failed = |why: std::io::Error| Error::File(path.to_owned(), why.to_string());
-    let mode = std::fs::metadata(path)
-        .map_err(failed)?
-        .permissions()
-        .mode();
-    if mode & 0o077 != 0 {
+    if !holdfast_text::is_private(&std::fs::metadata(path).map_err(failed)?) {
         let text = format!("others can read it; run: chmod 600 {}", path.display());
         return Err(Error::File(path.to_owned(), text));
     }
     let text = holdfast_text::read_with(path, holdfast_text::LineEnds::Keep).map_err(failed)?;
     Ok(Zeroizing::new(text.trim().to_owned()))
+}
+
+/// Reads a file with a credential as a seal does.
+///
+/// # Errors
+/// When it cannot be read, or others can read it.
+pub fn check_secret_file(path: &Path) -> Result<(), Error> {
+    read_secret(path).map(drop)
 }
 
 /// A secret from a file, or else from an environment variable.

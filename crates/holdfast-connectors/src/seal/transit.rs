@@ -176,6 +176,11 @@ impl Transit {
                     request = request.header(name, self.namespace.as_str());
                 }
             }
+            request = if self.addresses().count() > 1 {
+                request.without_retries()
+            } else {
+                request.idempotent()
+            };
             request = request.timeout(TIMEOUT);
             request = request.trust(authority.as_deref().map_or("", String::as_str));
             match Asker::process()

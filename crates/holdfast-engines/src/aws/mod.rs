@@ -1,7 +1,7 @@
 //! AWS: users and temporary credentials with a lease, and regular changes of the access keys of existing users.
 //!
 //! ```text
-//! root                  Root          the key with which AWS is managed
+//! root                  Root          the key with which AWS is managed, unless the node's identity is
 //! lease                 Terms         time to live of users
 //! role/{name}           Role          what credentials can do
 //! static-role/{name}    StaticRole    existing users with their access keys

@@ -6,11 +6,11 @@ use crate::support::fields::{
     text,
 };
 use crate::support::storage::Singleton;
-use crate::support::{incomplete, input};
+use crate::support::{cloud, incomplete, input};
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::aws::{Account, Key, Task};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
-use holdfast_types::format_go_duration;
+use holdfast_types::{NamespaceId, format_go_duration};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -23,7 +23,10 @@ const RETRIES_MAX: u32 = 6;
 
 pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, FEDERATION, ROOT_ROTATION];
 const OWN_FIELDS: [Field; 11] = [
-    text("access_key", "ID of the access key."),
+    text(
+        "access_key",
+        "ID of the access key. Without a key, a mount in the root namespace uses the node's AWS identity.",
+    ),
     secret("secret_key", "Secret access key. It is never returned."),
     text("region", "Region; `us-east-1` by default."),
     secret("iam_endpoint", "Custom endpoint of IAM."),
@@ -64,6 +67,8 @@ pub(super) struct Root {
     inert: InertFields,
     sts_fallback_endpoints: Vec<String>,
     sts_fallback_regions: Vec<String>,
+    /// There is no key, and the node's identity was asked for.
+    uses_identity: bool,
 }
 
 /// How far a replacement of the key has come. After a crash, the next request continues.
@@ -80,7 +85,7 @@ enum Rotation {
 }
 
 impl Stored for Root {
-    const VERSION: u8 = 3;
+    const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
             format: 3,
@@ -89,6 +94,10 @@ impl Stored for Root {
         Appended {
             format: 4,
             members: &["sts_fallback_endpoints", "sts_fallback_regions"],
+        },
+        Appended {
+            format: 6,
+            members: &["uses_identity"],
         },
     ];
 }
@@ -113,13 +122,18 @@ impl Root {
         self.account_with(&self.access_key, &self.secret_key)
     }
 
+    /// Whether any part of a key is set.
+    pub(super) fn has_key(&self) -> bool {
+        !self.access_key.is_empty() || !self.secret_key.is_empty()
+    }
+
     fn check_key(&self) -> Result<(), Refusal> {
         for (field, text) in [
             ("access_key", &self.access_key),
             ("secret_key", &self.secret_key),
         ] {
             if text.is_empty() {
-                let text = "is required in config/root; the node's own credentials are never used";
+                let text = "is required in config/root; in the root namespace, write an empty access_key and secret_key to use the node's AWS identity";
                 return Err(Refusal::field(field, text));
             }
         }
@@ -147,8 +161,10 @@ impl Root {
 }
 
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Root>, Refusal> {
-    let root = ROOT.require(ctx, "config/root must be written first")?;
-    root.check_key()?;
+    let root = ROOT.load(ctx)?.unwrap_or_default();
+    if !root.uses_identity || ctx.namespace != NamespaceId::ROOT {
+        root.check_key()?;
+    }
     Ok(root)
 }
 
@@ -182,7 +198,8 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     ] {
         input::text(fields, field, target)?;
     }
-    if fields.has("access_key") || fields.has("secret_key") {
+    if fields.has("access_key") || fields.has("secret_key") || !ROOT.exists(ctx)? {
+        root.uses_identity = !root.has_key() && cloud::offers_identity(ctx)?;
         root.rotation = Rotation::None;
     }
     for (field, text) in [
@@ -233,6 +250,11 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 /// Replaces the key in several transactions, so that one of the stored keys is valid whatever fails.
 pub(super) fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut root = Root::clone(&*load(ctx)?);
+    if !root.has_key() {
+        let text =
+            "config/root has no access_key to rotate; the mount uses the node's AWS identity";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
     root.rotation = match root.rotation.clone() {
         Rotation::None => {
             check_only_key(ctx, &root)?;

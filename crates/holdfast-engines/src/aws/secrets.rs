@@ -42,16 +42,21 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     let name = call.param("name");
     let role = Role::ALL.require(ctx, name, &format!("unknown role: Role {name:?} not found"))?;
     role.check_complete()?;
-    let template = root::load(ctx)?.username_template.clone();
+    let settings = root::load(ctx)?;
+    let template = &settings.username_template;
     let is_federated = role.federates_on_sts && call.path.as_str().starts_with("sts/");
     let is_user = role.kind == Type::User && !is_federated;
+    if is_user && !settings.has_key() {
+        // Without credentials, the pending lease of a user could not be revoked.
+        upstream::ask(ctx, settings.account(), Task::FindCredentials)?;
+    }
     let session_name = call.fields.text("role_session_name").unwrap_or_default();
     let made = if is_user {
-        names::new(ctx, &template, name, Use::User)?
+        names::new(ctx, template, name, Use::User)?
     } else if role.kind == Type::AssumedRole && !session_name.is_empty() {
         session_name.chars().take(SESSION_NAME_MAX).collect()
     } else {
-        names::new(ctx, &template, name, Use::Session)?
+        names::new(ctx, template, name, Use::Session)?
     };
     let mut lease = NewLease::new(&Leased {
         role: name.to_owned(),

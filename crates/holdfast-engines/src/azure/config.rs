@@ -11,6 +11,7 @@ use crate::support::{incomplete, input};
 use holdfast_barrier::{Appended, Stored};
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
+use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -28,8 +29,14 @@ const OWN_FIELDS: [Field; 8] = [
         "The scopes of a role name their subscriptions.",
     ),
     text("tenant_id", "ID of the tenant."),
-    text("client_id", "Client ID of the application."),
-    secret("client_secret", "Client secret. It is never returned."),
+    text(
+        "client_id",
+        "Client ID of the application, or of one of the node's managed identities.",
+    ),
+    secret(
+        "client_secret",
+        "Client secret. It is never returned. Without one, a mount in the root namespace uses the node's Azure identity.",
+    ),
     text(
         "environment",
         "`AzurePublicCloud` (default), `AzureUSGovernmentCloud` or `AzureChinaCloud`.",
@@ -77,25 +84,33 @@ pub(super) struct Config {
     /// The id of the secret that a rotation has replaced and must still remove.
     old_key_id: String,
     inert: InertFields,
+    /// There is no secret, and the node's identity was asked for.
+    uses_identity: bool,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["inert"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["inert"],
+        },
+        Appended {
+            format: 6,
+            members: &["uses_identity"],
+        },
+    ];
 }
 
 pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
 
-fn load(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
-    CONFIG.require(ctx, "the mount is not configured; write config first")
-}
-
 /// The client for Microsoft's APIs.
 pub(super) fn tenant(ctx: &mut Context<'_>) -> Result<Arc<Tenant>, Refusal> {
-    load(ctx)?.tenant()
+    let config = CONFIG.load(ctx)?.unwrap_or_default();
+    if !config.uses_identity || ctx.namespace != NamespaceId::ROOT {
+        config.check_complete()?;
+    }
+    config.tenant()
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -141,6 +156,9 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         config.next = None;
         config.old_key_id.clear();
     }
+    if fields.has("client_secret") || !CONFIG.exists(ctx)? {
+        config.uses_identity = config.client_secret.is_empty() && cloud::offers_identity(ctx)?;
+    }
     incomplete::allow(ctx, config.check_complete())?;
     input::text(fields, "environment", &mut config.environment)?;
     config.cloud()?;
@@ -179,7 +197,7 @@ impl Config {
             ("client_secret", &self.client_secret),
         ] {
             if text.is_empty() {
-                let text = "is required in config; the node's own identity is never used";
+                let text = "is required in config; in the root namespace, write an empty client_secret to use the node's Azure identity";
                 return Err(Refusal::field(field, text));
             }
         }
@@ -187,7 +205,6 @@ impl Config {
     }
 
     fn tenant(&self) -> Result<Arc<Tenant>, Refusal> {
-        self.check_complete()?;
         Ok(Arc::new(Tenant {
             id: self.tenant_id.clone(),
             client_id: self.client_id.clone(),
@@ -202,7 +219,12 @@ impl Config {
 /// Replaces the secret in steps, each in its own transaction: choose a name, create and check, remove the old one. After a
 /// failure, the next call continues.
 pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let mut config = (*load(ctx)?).clone();
+    let mut config = CONFIG.draft(ctx)?;
+    if config.client_secret.is_empty() {
+        let text = "config has no client_id and client_secret to rotate";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
+    config.check_complete()?;
     let tenant = config.tenant()?;
     let mut reply = Reply::none();
     if !config.old_key_id.is_empty() {

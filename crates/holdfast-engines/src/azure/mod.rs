@@ -1,7 +1,7 @@
 //! Azure: secrets of applications, and applications with roles that exist only for a lease.
 //!
 //! ```text
-//! config        Config    the application that manages the others
+//! config        Config    the application that manages the others, unless the node's identity does
 //! role/{name}   Role      an existing application, or the roles and groups of new ones
 //! ```
 //! Microsoft generates all secrets. So each gets a name that is committed before, and is found by it if a crash interrupts its

@@ -2,18 +2,26 @@
 
 use super::config;
 use super::role::Role;
-use super::upstream::{Add, Assignment, CreatePrincipal, DeletePrincipal, Grant, Remove};
+use super::upstream::{
+    Add, Assignment, Authenticate, CreateApplication, CreatePrincipal, DeletePrincipal, Grant,
+    Remove,
+};
 use crate::pki;
 use crate::support::cloud::{self, ask};
 use crate::support::named::Named;
 use crate::support::object;
 use crate::support::template::{self, Facts};
+use holdfast_connectors::azure::Tenant;
 use holdfast_contract::{Call, Context, Lease, LeaseHandlers, NewLease, Object, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use std::sync::Arc;
 
 /// How long a secret outlives the latest end of its lease, in seconds, in case clocks differ.
 const CLOCK_S: u64 = 10 * 60;
+/// Maximum number of attempts, of 20 seconds each, to create the service principal of a new Azure
+/// application while Microsoft Graph replicates it.
+const ATTEMPTS_MAX: u32 = 4;
 /// Names of secrets and applications.
 const NAMES: &str = "{{ printf \"vault-%s-%s\" (.RoleName | truncate 40) (random 20) }}";
 
@@ -49,7 +57,11 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
         name,
         &format!("unknown role: role '{name}' does not exist"),
     )?;
-    config::tenant(ctx)?;
+    let tenant = config::tenant(ctx)?;
+    if tenant.client_secret.is_empty() {
+        // Without a token, the pending lease could not be revoked.
+        ask(ctx, &tenant, Authenticate)?;
+    }
     let facts = Facts {
         display_name: "",
         role_name: name,
@@ -96,15 +108,14 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let secret: Secret = lease.data()?;
     let tenant = config::tenant(ctx)?;
     let (application, client_id) = if secret.application.is_empty() {
-        let create = CreatePrincipal {
+        let create = CreateApplication {
             name: secret.name.clone(),
             audience: secret.audience,
             tags: secret.tags,
         };
-        let made = ask(ctx, &tenant, create)?;
-        let (application, principal) = &*made;
+        let application = ask(ctx, &tenant, create)?;
         let grant = Grant {
-            principal: principal.clone(),
+            principal: create_principal(ctx, &tenant, &application.app_id)?,
             roles: secret.roles,
             groups: secret.groups,
         };
@@ -123,6 +134,23 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
         ("client_id", json!(client_id)),
         ("client_secret", json!(*added.text)),
     ]))
+}
+
+/// Replication can take longer than one lookup may.
+fn create_principal(
+    ctx: &mut Context<'_>,
+    tenant: &Arc<Tenant>,
+    client_id: &str,
+) -> Result<String, Refusal> {
+    let mut reason = String::new();
+    for attempt in 0..ATTEMPTS_MAX {
+        let client_id = client_id.to_owned();
+        match &*ask(ctx, tenant, CreatePrincipal { client_id, attempt })? {
+            Ok(id) => return Ok(id.clone()),
+            Err(why) => reason = why.to_string(),
+        }
+    }
+    Err(Refusal::Upstream(reason))
 }
 
 fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {

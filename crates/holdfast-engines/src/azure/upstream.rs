@@ -6,6 +6,19 @@ use holdfast_connectors::http::Error;
 use holdfast_contract::Work;
 use serde::{Deserialize, Serialize};
 
+/// Checks that there is an access token.
+#[derive(Clone, PartialEq)]
+pub(super) struct Authenticate;
+
+impl Task<Tenant> for Authenticate {
+    type Answer = ();
+    const WORK: Work = Work::Network;
+
+    async fn run(&self, tenant: &Tenant) -> Result<(), Error> {
+        tenant.client(Api::Graph).await.map(drop)
+    }
+}
+
 /// Waits until the tenant's own secret is accepted.
 #[derive(Clone, PartialEq)]
 pub(super) struct Accepted;
@@ -31,13 +44,7 @@ impl Task<Tenant> for AddOwn {
     const WORK: Work = Work::Change;
 
     async fn run(&self, tenant: &Tenant) -> Result<Self::Answer, Error> {
-        let client = tenant.client(Api::Graph).await?;
-        let own = client.application_of_client(&tenant.client_id).await?.id;
-        // An interrupted rotation may have added one that nobody knows.
-        client.remove_secret(&own, &self.name).await?;
-        let current = client.secret_id(&own, &tenant.client_secret).await?;
-        let new = client.add_secret(&own, &self.name, self.ends_s).await?;
-        Ok((new, current))
+        tenant.add_own_secret(&self.name, self.ends_s).await
     }
 }
 
@@ -50,9 +57,7 @@ impl Task<Tenant> for RemoveOwn {
     const WORK: Work = Work::Change;
 
     async fn run(&self, tenant: &Tenant) -> Result<(), Error> {
-        let client = tenant.client(Api::Graph).await?;
-        let own = client.application_of_client(&tenant.client_id).await?.id;
-        client.remove_secret_id(&own, &self.0).await
+        tenant.remove_own_secret(&self.0).await
     }
 }
 
@@ -92,23 +97,42 @@ impl Task<Tenant> for Remove {
     }
 }
 
-/// Creates an application with this name and a principal. The answer has the principal's id.
+/// Creates an application with this name.
 #[derive(Clone, PartialEq)]
-pub(super) struct CreatePrincipal {
+pub(super) struct CreateApplication {
     pub(super) name: String,
     pub(super) audience: String,
     pub(super) tags: Vec<String>,
 }
 
-impl Task<Tenant> for CreatePrincipal {
-    type Answer = (Application, String);
+impl Task<Tenant> for CreateApplication {
+    type Answer = Application;
     const WORK: Work = Work::Change;
 
     async fn run(&self, tenant: &Tenant) -> Result<Self::Answer, Error> {
         let client = tenant.client(Api::Graph).await?;
         client
-            .create_principal(&self.name, &self.audience, &self.tags)
+            .create_application(&self.name, &self.audience, &self.tags)
             .await
+    }
+}
+
+/// Creates the principal of an application. The answer is its id, or the error with which Graph says that it does not know
+/// the application yet.
+#[derive(Clone, PartialEq)]
+pub(super) struct CreatePrincipal {
+    pub(super) client_id: String,
+    /// Distinguishes the attempts of a request.
+    pub(super) attempt: u32,
+}
+
+impl Task<Tenant> for CreatePrincipal {
+    type Answer = Result<String, Error>;
+    const WORK: Work = Work::Change;
+
+    async fn run(&self, tenant: &Tenant) -> Result<Self::Answer, Error> {
+        let client = tenant.client(Api::Graph).await?;
+        client.create_principal(&self.client_id).await
     }
 }
 
@@ -150,7 +174,7 @@ impl Task<Tenant> for Grant {
     }
 }
 
-/// Deletes what [`CreatePrincipal`] and [`Grant`] created. The answer is false if there is no such application.
+/// Deletes what [`CreateApplication`], [`CreatePrincipal`] and [`Grant`] created. The answer is false if there is no such application.
 #[derive(Clone, PartialEq)]
 pub(super) struct DeletePrincipal {
     pub(super) name: String,

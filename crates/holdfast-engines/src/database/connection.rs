@@ -1,11 +1,13 @@
 //! `config/{name}`: connections to databases.
 
 use super::settings::Connection;
-use super::{ROTATE, root_rotation, upstream};
+use super::{ROTATE, database_plugins, plugin_catalog, root_rotation, upstream};
 use crate::support::storage::Collection;
 use crate::support::{incomplete, password};
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_connectors::database::Server;
+use holdfast_contract::{Call, Context, Fields, Refusal, Reply, ignored_warning};
 use holdfast_lease::{jobs, leases};
+use holdfast_types::NamespaceId;
 use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -115,25 +117,28 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let name = call.param("name");
     let known = load(ctx, name)?;
     let mut connection = known.as_deref().cloned().unwrap_or_default();
+    let version = plugin_version(ctx, &call.fields, &connection)?;
     connection.update(&call.fields)?;
-    if ctx.txn.format()? >= 4 {
+    if !connection.is_external() && ctx.txn.format()? >= 4 {
         connection.remember(&call.fields);
     }
-    let server = connection.server()?;
-    let warning = server
-        .check()
-        .map_err(|why| Refusal::Invalid(why.to_string()))?;
-    // Names need not be unique: see `Account::may_be_taken`.
-    incomplete::check_template(ctx, connection.template()?)?;
+    let mut reply = Reply::none();
+    // Names need not be unique for a built-in driver: see `Account::may_be_taken`.
+    let not_unique = incomplete::check_template(ctx, connection.template())?;
+    if let Some(server) = connection.server() {
+        reply.warnings = check_built_in(&server, &call.fields)?;
+    } else {
+        connection.plugin_version = version;
+        reply.warnings.extend(not_unique);
+    }
     let verifies = call
         .fields
         .boolean("verify_connection")
         .unwrap_or(!connection.unverified);
     // It is only read back, which is no reason to refuse a write during an upgrade.
     connection.unverified = !verifies && ctx.txn.format()? >= 3;
-    let mut reply = upstream::with_warning(Reply::none(), warning);
     if verifies {
-        let verified = upstream::check(ctx, server, "").map_err(|why| match why {
+        let verified = upstream::check(ctx, &connection, "").map_err(|why| match why {
             Refusal::Upstream(why) => Refusal::Invalid(format!(
                 "error creating database object: error verifying connection: {why}"
             )),
@@ -152,6 +157,48 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let has_new_password = known.is_some_and(|known| known.password != connection.password);
     root_rotation::plan(ctx, name, &connection, has_new_password)?;
     Ok(reply)
+}
+
+/// Refuses an unknown plugin. Returns the version of an external one, which the connection keeps
+/// when a higher one is registered.
+fn plugin_version(
+    ctx: &mut Context<'_>,
+    fields: &Fields,
+    stored: &Connection,
+) -> Result<String, Refusal> {
+    let name = fields.text("plugin_name").unwrap_or(&stored.plugin_name);
+    if database_plugins().any(|built_in| built_in == name) {
+        return Ok(String::new());
+    }
+    let version = fields.text("plugin_version");
+    let version = version.unwrap_or(&stored.plugin_version);
+    if let Some(found) = plugin_catalog::choose(ctx, name, version)? {
+        return Ok(found.version);
+    }
+    let why = if name.is_empty() {
+        "empty plugin name"
+    } else {
+        "plugin not found in the catalog"
+    };
+    let external = if ctx.namespace == NamespaceId::ROOT {
+        ", or a plugin that is registered with this plugin_version"
+    } else {
+        "; external plugins are available only in the root namespace"
+    };
+    let names: Vec<&str> = database_plugins().collect();
+    let text = format!("must be one of {}{external} ({why})", names.join(", "));
+    Err(Refusal::field("plugin_name", &text))
+}
+
+/// Checks the settings of a driver without connecting. Returns warnings.
+fn check_built_in(server: &Server, fields: &Fields) -> Result<Vec<String>, Refusal> {
+    let checked = server.check();
+    let warning = checked.map_err(|why| Refusal::Invalid(why.to_string()))?;
+    let mut unknown = fields.payload().clone();
+    // Clients repeat it in the body.
+    unknown.shift_remove("name");
+    let warnings = ignored_warning(&unknown).into_iter().chain(warning);
+    Ok(warnings.collect())
 }
 
 /// Generates a password with a role's policy, or with that of the connection if `role_policy` is empty.

@@ -21,7 +21,7 @@ pub(super) const INERT_DETAILS: [Field; 3] = [
     inert(
         "disable_escaping",
         FieldKind::Boolean,
-        "Name and password are never inserted into the URL.",
+        "The built-in plugins never insert name and password into the URL.",
     ),
 ];
 
@@ -53,12 +53,11 @@ const OWN: [Field; 26] = [
     in_path("name", "Name of the connection."),
     text(
         "plugin_name",
-        "The system, such as `postgresql-database-plugin`, `mysql-database-plugin` or `redis-database-plugin`.",
+        "The system, such as `postgresql-database-plugin`, `mysql-database-plugin` or `redis-database-plugin`, or the name of a registered plugin.",
     ),
-    inert(
+    text(
         "plugin_version",
-        FieldKind::Text,
-        "The plugins are built in, in one version.",
+        "Version of a registered plugin; by default the one without a version, or else the highest. Built-in plugins have only one version.",
     ),
     flag(
         "verify_connection",

@@ -12,6 +12,8 @@
 mod connection;
 mod credential;
 mod fields;
+pub mod plugin_catalog;
+mod plugin_settings;
 mod role;
 mod root_rotation;
 mod settings;
@@ -35,7 +37,7 @@ use std::time::Duration;
 pub(crate) static DATABASE: Kind = Kind::new(
     "database",
     Class::Secret,
-    "Dynamic credentials and static roles for PostgreSQL, MySQL and Redis.",
+    "Dynamic credentials and static roles for PostgreSQL, MySQL, Redis and external database plugins.",
     &[ROUTES],
 )
 .leases(&role::LEASES)
@@ -60,7 +62,7 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "config/{name}",
-        "A database connection and its root credentials.",
+        "A database connection and its root credentials. An external plugin also gets the fields that are not listed here.",
         fields::FIELDS,
         &[
             Method::read(connection::read),
@@ -68,7 +70,8 @@ static ROUTES: &[Route] = &[
             Method::delete(connection::delete),
         ],
     )
-    .exists(connection::exists),
+    .exists(connection::exists)
+    .payload(),
     Route::new(
         "reset/{name}",
         "Does nothing. Connections are closed after each use.",

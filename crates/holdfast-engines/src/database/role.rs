@@ -2,15 +2,15 @@
 
 use super::settings::Connection;
 use super::{connection, credential, upstream};
-use crate::support::fields::{ROLE, duration, inert, statements, text};
+use crate::support::fields::{ROLE, duration, statements, text};
 use crate::support::named::Named;
 use crate::support::storage::Collection;
 use crate::support::{incomplete, input, object, template};
 use holdfast_barrier::{Appended, Stored};
+use holdfast_connectors::database::plugin::NewAccount;
 use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Lease, LeaseHandlers, LeaseState, NewLease, Object, Refusal,
-    Reply, Sensitivity,
+    Call, Context, Field, Lease, LeaseHandlers, LeaseState, NewLease, Object, Refusal, Reply,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -35,14 +35,10 @@ pub(super) static FIELDS: [Field; 10] = [
         "revocation_statements",
         "SQL statements that revoke an account after it was locked; usually not needed.",
     ),
-    Field {
-        sensitivity: Sensitivity::Sensitive,
-        ..inert(
-            "rollback_statements",
-            FieldKind::StatementList,
-            "A failed creation is revoked like any other lease. Vault's plugins for these systems do not run them either.",
-        )
-    },
+    statements(
+        "rollback_statements",
+        "Statements with which an external plugin undoes a failed creation. As in Vault, the built-in plugins do not run them.",
+    ),
     statements(
         "renew_statements",
         "Statements that run when a lease is renewed; usually not needed.",
@@ -75,8 +71,8 @@ impl Stored for Role {
 }
 
 /// The data of a lease.
-#[derive(Serialize, Deserialize)]
-struct Account {
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Account {
     connection: String,
     role: String,
     name: String,
@@ -86,6 +82,20 @@ struct Account {
     /// lease only if the creation has succeeded.
     #[serde(default)]
     may_be_taken: bool,
+    /// That of the client's token, for an external plugin that chooses the name itself.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    display_name: String,
+}
+
+impl Account {
+    /// The data of the lease if an external plugin has given the account another name.
+    pub(super) fn renamed(&self, name: &str) -> Option<String> {
+        let account = Self {
+            name: name.to_owned(),
+            ..self.clone()
+        };
+        (account != *self).then(|| NewLease::new(&account).into_data())
+    }
 }
 
 impl Named for Role {
@@ -136,18 +146,32 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     let name = call.param("name");
     let role = Role::ALL.require(ctx, name, &format!("unknown role: {name}"))?;
     let connection = connection::of_role(ctx, &role.connection, name)?;
-    if role.creation.iter().all(String::is_empty) && connection.system()? != System::Redis {
+    let is_sql = matches!(
+        connection.system(),
+        Some(System::PostgreSql | System::MySql)
+    );
+    if is_sql && role.creation.iter().all(String::is_empty) {
         return Err(Refusal::field(
             "creation_statements",
             "is required (empty creation statements)",
         ));
     }
+    let pattern = connection.template();
+    // A plugin cannot be asked whether a name is taken.
+    let (username, display_name) = if connection.is_external() {
+        let display_name = ctx.caller.map(|caller| caller.display_name.clone());
+        let username = incomplete::unique_name(ctx, pattern, name)?;
+        (username, display_name.unwrap_or_default())
+    } else {
+        (template::new_name(ctx, pattern, name)?, String::new())
+    };
     let mut lease = NewLease::new(&Account {
         connection: role.connection.clone(),
         role: name.to_owned(),
-        name: template::new_name(ctx, connection.template()?, name)?,
+        name: username,
         revocation: role.revocation.clone(),
-        may_be_taken: !incomplete::is_unique(ctx, connection.template()?, name)?,
+        may_be_taken: !incomplete::is_unique(ctx, pattern, name)?,
+        display_name,
     });
     lease.secret = connection::generate_password(ctx, &connection, &role.password_policy)?;
     (lease.ttl_s, lease.max_ttl_s) = (role.ttl_s, role.max_ttl_s);
@@ -166,9 +190,14 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
         .min(lease.last_ms.saturating_sub(lease.issued_ms) / 1000);
     task.statements.clone_from(&role.creation);
     task.must_be_new = account.may_be_taken;
-    upstream::change(ctx, connection.server()?, task)?;
+    let new = NewAccount {
+        display_name: account.display_name.clone(),
+        role_name: account.role.clone(),
+        rollback: role.rollback.clone(),
+    };
+    let name = upstream::create(ctx, &connection, task, new, account)?;
     Ok(object::of([
-        ("username", account.name.into()),
+        ("username", name.into()),
         ("password", lease.secret.as_str().into()),
     ]))
 }
@@ -187,14 +216,14 @@ fn renew(ctx: &mut Context<'_>, lease: &Lease, valid_s: u64) -> Result<(), Refus
     let account: Account = lease.data()?;
     let (connection, role) = origin(ctx, &account)?;
     let own = role.map_or_else(Vec::new, |role| role.renewal.clone());
-    if own.is_empty() && connection.system()? != System::PostgreSql {
+    if own.is_empty() && matches!(connection.system(), Some(System::MySql | System::Redis)) {
         // Accounts have no own expiration.
         return Ok(());
     }
     let mut task = Task::new(Action::Renew, &account.name);
     task.valid_s = valid_s;
     task.statements = own;
-    upstream::change(ctx, connection.server()?, task).map(drop)
+    upstream::change(ctx, &connection, task).map(drop)
 }
 
 fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
@@ -209,5 +238,5 @@ fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     }
     // The role's current statements, so that a mistake in them can be corrected.
     task.statements = role.map_or(account.revocation, |role| role.revocation.clone());
-    upstream::change(ctx, connection.server()?, task).map(drop)
+    upstream::change(ctx, &connection, task).map(drop)
 }

@@ -88,9 +88,9 @@ fn set_password(ctx: &mut Context<'_>, name: &str) -> Result<Warning, Refusal> {
     let mut task = Task::new(Action::SetPassword, &found.username);
     task.password = Zeroizing::new(found.next_password.clone());
     task.statements.clone_from(&found.root_statements);
-    let warning = upstream::change(ctx, found.server()?, task)?;
+    let warning = upstream::change(ctx, &found, task)?;
     found.password = std::mem::take(&mut found.next_password);
-    upstream::check(ctx, found.server()?, "")?;
+    upstream::check(ctx, &found, "")?;
     connection::ALL.store(ctx, name, &found)?;
     Ok(warning)
 }

@@ -1,9 +1,11 @@
 //! Settings of a connection. The names are Vault's.
 
 use super::fields::INERT_DETAILS;
+use super::plugin_settings::{self, PluginSettings};
 use crate::rotation::Schedule;
 use crate::support::input;
 use holdfast_barrier::{Appended, Stored};
+use holdfast_connectors::database::plugin::{Database, Program};
 use holdfast_connectors::database::{Server, System};
 use holdfast_contract::{Fields, InertFields, Object, Refusal};
 use serde::{Deserialize, Serialize};
@@ -42,7 +44,7 @@ const AS_WRITTEN: [&str; 12] = [
     "username_template",
 ];
 
-/// The values of `plugin_name`.
+/// The names of the built-in plugins.
 pub fn database_plugins() -> impl Iterator<Item = &'static str> {
     PLUGINS.iter().map(|(name, _)| *name)
 }
@@ -51,7 +53,7 @@ pub fn database_plugins() -> impl Iterator<Item = &'static str> {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Connection {
     pub(super) plugin_name: String,
-    plugin_version: String,
+    pub(super) plugin_version: String,
     pub(super) connection_url: String,
     host: String,
     port: u16,
@@ -88,10 +90,12 @@ pub(super) struct Connection {
     uses_parameters: bool,
     /// Those of [`AS_WRITTEN`] that were written: names, and values as JSON.
     written: Vec<(String, String)>,
+    /// For an external plugin: its [`PluginSettings`] as JSON.
+    plugin_settings: String,
 }
 
 impl Stored for Connection {
-    const VERSION: u8 = 3;
+    const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
             format: 3,
@@ -113,35 +117,26 @@ impl Stored for Connection {
                 "written",
             ],
         },
+        Appended {
+            format: 6,
+            members: &["plugin_settings"],
+        },
     ];
 }
 
 impl Connection {
     /// Changes what the fields contain.
     pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        let is_stored = !self.password.is_empty();
-        let address = |own: &Self| (own.connection_url.clone(), own.host.clone(), own.port);
-        let before = address(self);
+        let before = self.clone();
         for (field, target) in [
             ("plugin_name", &mut self.plugin_name),
             ("plugin_version", &mut self.plugin_version),
             ("connection_url", &mut self.connection_url),
-            ("host", &mut self.host),
             ("username", &mut self.username),
             ("password_policy", &mut self.password_policy),
             ("username_template", &mut self.username_template),
-            ("password_authentication", &mut self.password_authentication),
-            ("tls_certificate", &mut self.tls_certificate),
-            ("tls_server_name", &mut self.tls_server_name),
-            ("private_key", &mut self.private_key),
-            ("reassign_owned_to", &mut self.reassign_owned_to),
-            ("persistence_mode", &mut self.persistence_mode),
         ] {
             input::text(fields, field, target)?;
-        }
-        for field in ["tls_certificate", "private_key", "tls_certificate_key"] {
-            holdfast_keys::check_client_pem(fields.text(field).unwrap_or_default())
-                .map_err(input::pem_error(field))?;
         }
         // If the password is the same, a rotation in progress may still set the next one.
         if fields
@@ -150,10 +145,6 @@ impl Connection {
         {
             input::text(fields, "password", &mut self.password)?;
             self.next_password.clear();
-        }
-        if fields.has("tls_certificate_key") {
-            input::text(fields, "tls_certificate_key", &mut self.private_key)?;
-            self.tls_certificate.clear();
         }
         input::list(fields, "allowed_roles", &mut self.allowed_roles)?;
         super::statements(
@@ -170,17 +161,72 @@ impl Connection {
                 "disable_automated_rotation",
                 &mut self.disable_automated_rotation,
             ),
-            ("tls", &mut self.tls),
-            ("tls_skip_verify", &mut self.tls_skip_verify),
         ] {
             input::flag(fields, field, target);
         }
-        self.update_ca(fields)?;
-        self.update_numbers(fields)?;
-        fields.check_moved("password", is_stored, before != address(self))?;
+        if let Some(number) = fields.integer("max_open_connections") {
+            // Vault's clients send 0 for the default and -1 for no limit.
+            let number = if number < 0 { CONNECTIONS_MAX } else { number };
+            self.max_open_connections =
+                u32::try_from(number.min(CONNECTIONS_MAX)).unwrap_or_default();
+        }
+        if !before.plugin_name.is_empty() && before.is_external() != self.is_external() {
+            let text = "cannot change between a built-in and an external plugin, whose settings differ; delete the connection and write it again";
+            return Err(Refusal::field("plugin_name", text));
+        }
+        let is_moved = if self.is_external() {
+            self.update_external(fields, &before)?
+        } else {
+            self.update_built_in(fields)?;
+            self.address() != before.address()
+        };
+        fields.check_moved("password", !before.password.is_empty(), is_moved)?;
         self.rotation_schedule = Schedule::update_optional(self.rotation_schedule.take(), fields)?;
-        self.inert_fields.update(&INERT_DETAILS, fields);
         self.check()
+    }
+
+    fn address(&self) -> (&str, &str, u16) {
+        (self.connection_url.as_str(), self.host.as_str(), self.port)
+    }
+
+    /// Returns whether the plugin may now connect to another address.
+    fn update_external(&mut self, fields: &Fields, before: &Self) -> Result<bool, Refusal> {
+        let mut settings = PluginSettings::parse(&self.plugin_settings);
+        let is_moved = settings.update(fields)? || self.plugin_name != before.plugin_name;
+        settings.check_moved(fields, is_moved)?;
+        self.plugin_settings = settings.into_text()?;
+        Ok(is_moved)
+    }
+
+    fn update_built_in(&mut self, fields: &Fields) -> Result<(), Refusal> {
+        for (field, target) in [
+            ("host", &mut self.host),
+            ("password_authentication", &mut self.password_authentication),
+            ("tls_certificate", &mut self.tls_certificate),
+            ("tls_server_name", &mut self.tls_server_name),
+            ("private_key", &mut self.private_key),
+            ("reassign_owned_to", &mut self.reassign_owned_to),
+            ("persistence_mode", &mut self.persistence_mode),
+        ] {
+            input::text(fields, field, target)?;
+        }
+        for field in ["tls_certificate", "private_key", "tls_certificate_key"] {
+            holdfast_keys::check_client_pem(fields.text(field).unwrap_or_default())
+                .map_err(input::pem_error(field))?;
+        }
+        if fields.has("tls_certificate_key") {
+            input::text(fields, "tls_certificate_key", &mut self.private_key)?;
+            self.tls_certificate.clear();
+        }
+        input::flag(fields, "tls", &mut self.tls);
+        input::flag(fields, "tls_skip_verify", &mut self.tls_skip_verify);
+        self.update_ca(fields)?;
+        if let Some(port) = fields.integer("port") {
+            let port = u16::try_from(port).ok().filter(|port| *port > 0);
+            self.port = port.ok_or_else(|| Refusal::field("port", "must be 1 to 65535"))?;
+        }
+        self.inert_fields.update(&INERT_DETAILS, fields);
+        Ok(())
     }
 
     fn update_ca(&mut self, fields: &Fields) -> Result<(), Refusal> {
@@ -193,27 +239,13 @@ impl Connection {
 
     /// Without TLS, Vault does not read the CA, and Terraform sends `0` for it.
     fn may_use_tls(&self) -> bool {
-        self.tls || !self.connection_url.is_empty() || !matches!(self.system(), Ok(System::Redis))
-    }
-
-    fn update_numbers(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        if let Some(port) = fields.integer("port") {
-            let port = u16::try_from(port).ok().filter(|port| *port > 0);
-            self.port = port.ok_or_else(|| Refusal::field("port", "must be 1 to 65535"))?;
-        }
-        if let Some(number) = fields.integer("max_open_connections") {
-            // Vault's clients send 0 for the default and -1 for no limit.
-            let number = if number < 0 { CONNECTIONS_MAX } else { number };
-            self.max_open_connections =
-                u32::try_from(number.min(CONNECTIONS_MAX)).unwrap_or_default();
-        }
-        Ok(())
+        self.tls || !self.connection_url.is_empty() || self.system() != Some(System::Redis)
     }
 
     /// The part of [`Self::update`] that needs format 4, although the request worked before.
     pub(super) fn remember(&mut self, fields: &Fields) {
         self.uses_parameters |=
-            fields.has("connection_url") && matches!(self.system(), Ok(System::MySql));
+            fields.has("connection_url") && self.system() == Some(System::MySql);
         for name in AS_WRITTEN {
             let Some(value) = fields.get(name) else {
                 continue;
@@ -244,7 +276,7 @@ impl Connection {
             let text = "must be scram-sha-256 or password";
             return Err(Refusal::field("password_authentication", text));
         }
-        if self.system()? != System::PostgreSql && !self.reassign_owned_to.is_empty() {
+        if self.system() != Some(System::PostgreSql) && !self.reassign_owned_to.is_empty() {
             return Err(Refusal::field(
                 "reassign_owned_to",
                 "is only for PostgreSQL",
@@ -263,8 +295,12 @@ impl Connection {
     }
 
     pub(super) fn check_can_rotate(&self) -> Result<(), Refusal> {
-        let in_url =
-            self.system()? != System::Redis && !self.connection_url.contains("{{password}}");
+        let url = self.connection_url.as_str();
+        let in_url = !url.contains("{{password}}")
+            && match self.system() {
+                Some(system) => system != System::Redis,
+                None => plugin_settings::masked(url) != url,
+            };
         if self.username.is_empty() || self.password.is_empty() || in_url {
             let text = "rotation needs the fields username and password, and {{password}} in the connection_url";
             return Err(Refusal::Invalid(text.to_owned()));
@@ -277,21 +313,49 @@ impl Connection {
         self.tls && !self.connection_url.is_empty() && !self.connection_url.starts_with("rediss:")
     }
 
-    pub(super) fn system(&self) -> Result<System, Refusal> {
+    /// `None` for an external plugin.
+    pub(super) fn system(&self) -> Option<System> {
         let known = PLUGINS.iter().find(|(name, _)| *name == self.plugin_name);
-        known.map(|(_, system)| *system).ok_or_else(|| {
-            let names: Vec<&str> = PLUGINS.iter().map(|(name, _)| *name).collect();
-            let why = if self.plugin_name.is_empty() {
-                "empty plugin name"
-            } else {
-                "plugin not found in the catalog"
-            };
-            let text = format!("must be one of {} ({why})", names.join(", "));
-            Refusal::field("plugin_name", &text)
-        })
+        known.map(|(_, system)| *system)
     }
 
-    pub(super) fn server(&self) -> Result<Server, Refusal> {
+    pub(super) fn is_external(&self) -> bool {
+        self.system().is_none()
+    }
+
+    /// The passwords that may be valid: at least one.
+    fn passwords(&self) -> Vec<Zeroizing<String>> {
+        let passwords = [&self.password, &self.next_password].into_iter();
+        let given = passwords.filter(|password| !password.is_empty());
+        let mut passwords: Vec<_> = given.cloned().map(Zeroizing::new).collect();
+        if passwords.is_empty() {
+            passwords.push(Zeroizing::default());
+        }
+        passwords
+    }
+
+    const fn connections_max(&self) -> usize {
+        match self.max_open_connections {
+            0 => CONNECTIONS_USUAL as usize,
+            number => number as usize,
+        }
+    }
+
+    /// The settings for an external plugin.
+    pub(super) fn database(&self, program: Program) -> Database {
+        let settings = PluginSettings::parse(&self.plugin_settings);
+        Database {
+            program,
+            secrets: settings.secrets(),
+            settings: settings.into_object(),
+            passwords: self.passwords(),
+            verifies: !self.unverified,
+            connections_max: self.connections_max(),
+        }
+    }
+
+    /// The settings for a built-in driver; `None` for an external plugin.
+    pub(super) fn server(&self) -> Option<Server> {
         let system = self.system()?;
         let url = if system == System::Redis && self.connection_url.is_empty() {
             let scheme = if self.tls { "rediss" } else { "redis" };
@@ -300,18 +364,12 @@ impl Connection {
         } else {
             self.connection_url.clone()
         };
-        let passwords = [&self.password, &self.next_password].into_iter();
-        let given = passwords.filter(|password| !password.is_empty());
-        let mut passwords: Vec<_> = given.cloned().map(Zeroizing::new).collect();
-        if passwords.is_empty() {
-            passwords.push(Zeroizing::default());
-        }
         let client_pem = [self.tls_certificate.as_str(), &self.private_key].join("\n");
-        Ok(Server {
+        Some(Server {
             system,
             url,
             username: self.username.clone(),
-            passwords,
+            passwords: self.passwords(),
             ca_pem: if self.may_use_tls() {
                 self.tls_ca.clone()
             } else {
@@ -324,38 +382,42 @@ impl Connection {
             // Redshift does not know SCRAM.
             plain_passwords: self.password_authentication == "password"
                 || self.plugin_name == "redshift-database-plugin",
-            connections_max: match self.max_open_connections {
-                0 => CONNECTIONS_USUAL as usize,
-                number => number as usize,
-            },
+            connections_max: self.connections_max(),
             reassign_owned_to: self.reassign_owned_to.clone(),
             saves_accounts: self.persistence_mode != "none",
         })
     }
 
     /// The template for names of new accounts.
-    pub(super) fn template(&self) -> Result<&str, Refusal> {
-        let usual = match (self.system()?, self.plugin_name.as_str()) {
-            (System::PostgreSql, _) => {
+    pub(super) fn template(&self) -> &str {
+        let usual = match (self.system(), self.plugin_name.as_str()) {
+            (Some(System::PostgreSql), _) => {
                 "{{ printf \"v-%s-%s-%s-%s\" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) | truncate 63 }}"
             }
-            (System::MySql, "mysql-legacy-database-plugin") => {
+            (Some(System::MySql), "mysql-legacy-database-plugin") => {
                 "{{ printf \"v-%s-%s\" (.RoleName | truncate 4) (random 20) | truncate 16 }}"
             }
-            (System::MySql, _) => {
+            (Some(System::MySql), _) => {
                 "{{ printf \"v-%s-%s-%s-%s\" (.DisplayName | truncate 10) (.RoleName | truncate 10) (random 20) (unix_time) | truncate 32 }}"
             }
-            (System::Redis, _) => {
+            (Some(System::Redis), _) => {
                 "{{ printf \"V_%s_%s_%s_%s\" (.DisplayName | uppercase | truncate 64) (.RoleName | uppercase | truncate 64) (random 20 | uppercase) (unix_time) | truncate 200 }}"
             }
+            // The system is unknown, so the name needs no quotes and fits Oracle's 30 characters.
+            (None, _) => {
+                "{{ printf \"v_%s_%s_%s\" (.DisplayName | truncate 6) (.RoleName | truncate 6) (random 14) | replace \"-\" \"_\" | replace \".\" \"_\" | replace \"@\" \"_\" | lowercase }}"
+            }
         };
-        Ok(match self.username_template.as_str() {
+        match self.username_template.as_str() {
             "" => usual,
             own => own,
-        })
+        }
     }
 
     fn details(&self) -> Object {
+        if self.is_external() {
+            return PluginSettings::parse(&self.plugin_settings).shown();
+        }
         let mut details = Object::new();
         for (name, text) in [
             ("connection_url", without_password(&self.connection_url)),
@@ -402,7 +464,7 @@ impl Connection {
             let value = serde_json::from_str(json).unwrap_or_default();
             details.insert(name.clone(), value);
         }
-        if matches!(self.system(), Ok(System::Redis)) {
+        if self.system() == Some(System::Redis) {
             for (own, of_plugin) in [("tls_ca", "ca_cert"), ("tls_skip_verify", "insecure_tls")] {
                 if let Some(value) = details.get(own).cloned() {
                     details.insert(of_plugin.to_owned(), value);
@@ -431,12 +493,15 @@ impl Connection {
         if let (Some(schedule), Some(data)) = (&self.rotation_schedule, shown.as_object_mut()) {
             schedule.show(data);
         }
+        if self.is_external() && !self.plugin_version.is_empty() {
+            shown["running_plugin_version"] = self.plugin_version.as_str().into();
+        }
         shown
     }
 }
 
 /// Replaces the passwords in an address by `xxxxx`, as Vault does in URLs.
-fn without_password(url: &str) -> String {
+pub(super) fn without_password(url: &str) -> String {
     let mut shown = String::new();
     let mut rest = url;
     while let Some((start, value)) = rest.split_once("password=") {
@@ -470,17 +535,17 @@ fn without_account_password(url: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Connection, PLUGINS, without_password};
+    use super::{Connection, database_plugins, without_password};
     use crate::support::template;
 
     #[test]
     fn usual_names_are_unique() {
-        for (plugin, _) in PLUGINS {
+        for plugin in database_plugins().chain(["external"]) {
             let connection = Connection {
                 plugin_name: plugin.to_owned(),
                 ..Connection::default()
             };
-            let checked = template::check(connection.template().unwrap());
+            let checked = template::check(connection.template());
             assert!(checked.is_ok(), "{plugin}");
         }
     }

@@ -89,7 +89,7 @@ impl Rotating for StaticRole {
     /// database does not answer.
     fn begin(&mut self, ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
         let connection = connection::of_role(ctx, &self.connection, name)?;
-        upstream::check(ctx, connection.server()?, &self.username).map(drop)
+        upstream::check(ctx, &connection, &self.username).map(drop)
     }
 
     fn choose(&self, ctx: &mut Context<'_>, name: &str) -> Result<Credential, Refusal> {
@@ -108,7 +108,7 @@ impl Rotating for StaticRole {
         let mut task = Task::new(Action::SetPassword, &credential.id);
         task.password = Zeroizing::new(credential.secret.clone());
         task.statements.clone_from(&self.statements);
-        let changed = upstream::try_change(ctx, connection.server()?, task)?;
+        let changed = upstream::try_change(ctx, &connection, task)?;
         changed.map_err(Refusal::Invalid)?;
         Ok(credential.clone())
     }
@@ -157,7 +157,7 @@ impl Static for StaticRole {
         let skips = call.fields.boolean("skip_import_rotation");
         self.skipped_import = skips.unwrap_or(connection.skip_import_rotation);
         for account in self.accounts().names() {
-            upstream::check(ctx, connection.server()?, account)?;
+            upstream::check(ctx, &connection, account)?;
         }
         Ok(())
     }
@@ -169,9 +169,9 @@ impl Static for StaticRole {
     /// Warns if a restart of Redis would undo the rotation.
     fn advance(self, ctx: &mut Context<'_>, name: &str) -> Result<Reply, Refusal> {
         let connection = connection::of_role(ctx, &self.connection, name)?;
-        let warning = match connection.system()? {
-            System::Redis => upstream::check(ctx, connection.server()?, &self.username)?,
-            System::PostgreSql | System::MySql => None,
+        let warning = match connection.system() {
+            Some(System::Redis) => upstream::check(ctx, &connection, &self.username)?,
+            Some(System::PostgreSql | System::MySql) | None => None,
         };
         let reply = rotation::advance(ctx, name, self)?;
         Ok(upstream::with_warning(reply, warning))

@@ -1,14 +1,81 @@
-//! Questions to databases.
+//! Questions to databases, through a built-in driver or an external plugin.
 
+use super::plugin_catalog;
+use super::role::Account;
+use super::settings::Connection;
+use holdfast_connectors::database::plugin::{Database, NewAccount};
 use holdfast_connectors::database::{Action, Error, Server, Task, Warning};
 use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Reply, Work};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+/// What does the tasks of a connection.
+#[derive(PartialEq)]
+enum Target {
+    Driver(Box<Server>),
+    Plugin(Box<Database>),
+}
+
+/// The result of a task.
+#[derive(Clone)]
+struct Done {
+    /// The name of the account.
+    name: String,
+    warning: Warning,
+}
+
+impl Target {
+    fn of(ctx: &mut Context<'_>, connection: &Connection) -> Result<Arc<Self>, Refusal> {
+        if let Some(server) = connection.server() {
+            return Ok(Arc::new(Self::Driver(Box::new(server))));
+        }
+        let (name, version) = (&connection.plugin_name, &connection.plugin_version);
+        // Not `Invalid`: a rotation would conclude that no earlier attempt has changed the password.
+        let program = plugin_catalog::find(ctx, name, version)?.ok_or_else(|| {
+            Refusal::Upstream(format!(
+                "plugin not found in the catalog: {name}; register it again, or change the connection's plugin_version"
+            ))
+        })?;
+        let database = connection.database(program);
+        Ok(Arc::new(Self::Plugin(Box::new(database))))
+    }
+
+    fn system(&self) -> u64 {
+        match self {
+            Self::Driver(server) => {
+                let mut hasher = DefaultHasher::new();
+                server.url.hash(&mut hasher);
+                hasher.finish()
+            }
+            Self::Plugin(database) => database.identity(),
+        }
+    }
+
+    /// The inner error says that the database denied the task. A plugin's errors do not tell that.
+    async fn run(
+        &self,
+        task: &Task,
+        new: &NewAccount,
+    ) -> Result<Result<Done, String>, LookupError> {
+        let (name, warning) = match self {
+            Self::Driver(server) => match Box::pin(server.run(task)).await {
+                Ok(warning) => (task.name.clone(), warning),
+                Err(why @ Error::Denied(_)) => return Ok(Err(why.to_string())),
+                Err(why) => return Err(LookupError::failed(why)),
+            },
+            Self::Plugin(database) => {
+                let name = Box::pin(database.run(task, new)).await;
+                (name.map_err(LookupError::failed)?, None)
+            }
+        };
+        Ok(Ok(Done { name, warning }))
+    }
+}
+
 /// A task that changes nothing.
 #[derive(Clone, PartialEq)]
 struct Ask {
-    server: Arc<Server>,
+    target: Arc<Target>,
     task: Task,
 }
 
@@ -17,13 +84,13 @@ impl Lookup for Ask {
     const WORK: Work = Work::Network;
 
     fn system(&self) -> u64 {
-        system(&self.server)
+        self.target.system()
     }
 
     fn run(&self) -> BoxFuture<'_, Result<Warning, LookupError>> {
         Box::pin(async {
-            let done = self.server.run(&self.task).await;
-            done.map_err(LookupError::failed)
+            let done = self.target.run(&self.task, &NewAccount::default()).await?;
+            done.map(|done| done.warning).map_err(LookupError::Failed)
         })
     }
 }
@@ -31,47 +98,48 @@ impl Lookup for Ask {
 /// A task that creates, changes or removes an account. The answer is an error if the database denied it.
 #[derive(Clone, PartialEq)]
 struct Change {
-    server: Arc<Server>,
+    target: Arc<Target>,
     task: Task,
+    new: NewAccount,
+    /// The data of the lease, if the task creates its account.
+    account: Option<Account>,
 }
 
 impl Lookup for Change {
-    type Answer = Result<Warning, String>;
+    type Answer = Result<Done, String>;
     const WORK: Work = Work::Change;
 
     fn system(&self) -> u64 {
-        system(&self.server)
+        self.target.system()
+    }
+
+    fn lease_data(&self, answer: &Self::Answer) -> Option<String> {
+        self.account.as_ref()?.renamed(&answer.as_ref().ok()?.name)
     }
 
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
         Box::pin(async {
-            match self.server.run(&self.task).await {
-                Ok(warning) => {
-                    // Leases and jobs have no response that could show it.
-                    if let Some(warning) = &warning {
-                        tracing::warn!(%warning, "database account changed with a warning");
-                    }
-                    Ok(Ok(warning))
-                }
-                Err(why @ Error::Denied(_)) => Ok(Err(why.to_string())),
-                Err(why) => Err(LookupError::Failed(why.to_string())),
+            let answer = self.target.run(&self.task, &self.new).await?;
+            // Leases and jobs have no response that could show it.
+            if let Ok(done) = &answer
+                && let Some(warning) = &done.warning
+            {
+                tracing::warn!(%warning, "database account changed with a warning");
             }
+            Ok(answer)
         })
     }
 }
 
-fn system(server: &Server) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    server.url.hash(&mut hasher);
-    hasher.finish()
-}
-
-/// Connects, and checks that the account exists if a name is given.
-pub(super) fn check(ctx: &mut Context<'_>, server: Server, name: &str) -> Result<Warning, Refusal> {
-    let answer = ctx.lookup(&Ask {
-        server: Arc::new(server),
-        task: Task::new(Action::Check, name),
-    })?;
+/// Connects. A built-in driver also checks that the account exists if a name is given.
+pub(super) fn check(
+    ctx: &mut Context<'_>,
+    connection: &Connection,
+    name: &str,
+) -> Result<Warning, Refusal> {
+    let target = Target::of(ctx, connection)?;
+    let task = Task::new(Action::Check, name);
+    let answer = ctx.lookup(&Ask { target, task })?;
     Ok((*answer).clone())
 }
 
@@ -83,20 +151,49 @@ pub(super) fn with_warning(mut reply: Reply, warning: Warning) -> Reply {
 /// Changes an account. Everything in the task that was generated must have been committed before.
 pub(super) fn change(
     ctx: &mut Context<'_>,
-    server: Server,
+    connection: &Connection,
     task: Task,
 ) -> Result<Warning, Refusal> {
-    try_change(ctx, server, task)?.map_err(Refusal::Upstream)
+    try_change(ctx, connection, task)?.map_err(Refusal::Upstream)
 }
 
 /// Like [`change`], but tells if the database denied the task, so that nothing was changed.
 pub(super) fn try_change(
     ctx: &mut Context<'_>,
-    server: Server,
+    connection: &Connection,
     task: Task,
 ) -> Result<Result<Warning, String>, Refusal> {
+    let done = perform(ctx, connection, task, NewAccount::default(), None)?;
+    Ok(done.map(|done| done.warning))
+}
+
+/// Like [`change`], for a new account. Returns its name, which an external plugin may have chosen.
+pub(super) fn create(
+    ctx: &mut Context<'_>,
+    connection: &Connection,
+    task: Task,
+    new: NewAccount,
+    account: Account,
+) -> Result<String, Refusal> {
+    let done = perform(ctx, connection, task, new, Some(account))?;
+    done.map(|done| done.name).map_err(Refusal::Upstream)
+}
+
+fn perform(
+    ctx: &mut Context<'_>,
+    connection: &Connection,
+    task: Task,
+    new: NewAccount,
+    account: Option<Account>,
+) -> Result<Result<Done, String>, Refusal> {
+    let target = Target::of(ctx, connection)?;
     ctx.lookups.changes = true;
-    let server = Arc::new(server);
-    let answer = ctx.lookup(&Change { server, task })?;
+    let change = Change {
+        target,
+        task,
+        new,
+        account,
+    };
+    let answer = ctx.lookup(&change)?;
     Ok((*answer).clone())
 }

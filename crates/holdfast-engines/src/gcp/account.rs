@@ -174,7 +174,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let wanted = match fields.text("bindings") {
         None => account.bindings.clone(),
         Some(text) if text.trim().is_empty() => Bindings::new(),
-        Some(text) => bindings::parse(text)?,
+        Some(text) => bindings::parse(ctx, text)?,
     };
     let again = account.note(&wanted);
     account.is_new = again && known.is_none_or(|known| known.is_new);
@@ -233,7 +233,7 @@ pub(super) fn check_email(field: &str, email: &str) -> Result<(), Refusal> {
 /// `{account}/token`.
 pub(super) fn token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let account = of_call(ctx, call)?;
-    account.token(ctx)
+    account.token(ctx, false)
 }
 
 impl Account {
@@ -265,8 +265,8 @@ impl Account {
         ask(ctx, &by, bind).map(drop)
     }
 
-    /// The response with an access token.
-    pub(super) fn token(&self, ctx: &mut Context<'_>) -> Result<Reply, Refusal> {
+    /// The response with an access token. `is_new` says that the account was just created at Google.
+    pub(super) fn token(&self, ctx: &mut Context<'_>, is_new: bool) -> Result<Reply, Refusal> {
         if self.has_keys {
             let text = "the secret_type of this account is service_account_key";
             return Err(Refusal::Invalid(text.to_owned()));
@@ -276,6 +276,7 @@ impl Account {
             email: self.email.clone(),
             scopes: self.scopes.clone(),
             ttl_s: if self.ttl_s == 0 { TOKEN_S } else { self.ttl_s },
+            is_new,
         };
         let token = ask(ctx, &by, impersonate)?;
         Ok(Reply::json(json!({

@@ -2,8 +2,9 @@
 
 use data_encoding::BASE64;
 use holdfast_access::labelled_lists;
+use holdfast_barrier::TxnError;
 use holdfast_connectors::google::Resource;
-use holdfast_contract::Refusal;
+use holdfast_contract::{Context, Refusal};
 use std::collections::BTreeMap;
 
 /// Maximum number of resources in the bindings of a Google Cloud roleset or static account.
@@ -15,7 +16,7 @@ const ROLES_MAX: usize = 5_000;
 pub(super) type Bindings = BTreeMap<String, Vec<String>>;
 
 /// Parses bindings, also in base 64.
-pub(super) fn parse(text: &str) -> Result<Bindings, Refusal> {
+pub(super) fn parse(ctx: &Context<'_>, text: &str) -> Result<Bindings, Refusal> {
     let invalid = |what: &str| Refusal::field("bindings", what);
     let decoded = BASE64.decode(text.trim().as_bytes()).ok();
     let decoded = decoded.and_then(|decoded| String::from_utf8(decoded).ok());
@@ -25,9 +26,12 @@ pub(super) fn parse(text: &str) -> Result<Bindings, Refusal> {
         labelled_lists(text, "resource", "roles").map_err(|why| invalid(&why))?
     {
         if Resource::parse(&resource).is_none() {
-            let text = "a resource is not supported; use names such as projects/P, \
-                //storage.googleapis.com/buckets/B or //pubsub.googleapis.com/projects/P/topics/T";
+            let text = "a resource is not supported; use names such as projects/P, buckets/B, \
+                projects/P/datasets/D or //run.googleapis.com/projects/P/locations/L/services/S";
             return Err(invalid(text));
+        }
+        if needs_format_6(&resource) && ctx.txn.format()? < 6 {
+            return Err(TxnError::NeedsUpgrade("bindings").into());
         }
         let is_role =
             |role: &String| role.contains("roles/") && !role.contains(char::is_whitespace);
@@ -42,4 +46,19 @@ pub(super) fn parse(text: &str) -> Result<Bindings, Refusal> {
         return Err(invalid(&text));
     }
     Ok(bindings)
+}
+
+/// Whether nodes of earlier versions do not understand a resource's name, so that they would not withdraw its roles.
+fn needs_format_6(resource: &str) -> bool {
+    match resource.strip_prefix("//") {
+        Some(full) => [
+            "bigquery.",
+            "cloudfunctions.",
+            "run.",
+            "storage.googleapis.com/b/",
+        ]
+        .iter()
+        .any(|start| full.starts_with(start)),
+        None => resource.starts_with('b') || resource.matches('/').count() > 1,
+    }
 }

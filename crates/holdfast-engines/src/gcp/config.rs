@@ -1,4 +1,4 @@
-//! `config`: the service account that manages the others.
+//! `config`: the service account that manages the others. Without its key, the root namespace uses the node's identity.
 
 use super::upstream::{Accepted, RemoveOwn, Upload};
 use crate::pki;
@@ -9,9 +9,10 @@ use crate::support::fields::{
 use crate::support::storage::Singleton;
 use crate::support::{incomplete, input, new_key};
 use holdfast_barrier::{Appended, Stored};
-use holdfast_connectors::google::{KeyFile, ServiceAccount};
+use holdfast_connectors::google::{Key, KeyFile, ServiceAccount};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Object, Refusal, Reply};
 use holdfast_keys::{KeyType, PrivateKey};
+use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub(super) const FIELDS: &[Field] = joined![OWN_FIELDS, FEDERATION, ROOT_ROTATIO
 const OWN_FIELDS: [Field; 6] = [
     secret(
         "credentials",
-        "The JSON file with a key of the service account. It is never returned.",
+        "The JSON file with a key of the service account. It is never returned. Without a key, a mount in the root namespace uses the node's Google identity.",
     ),
     duration("ttl", "Lease TTL of keys; the mount's by default."),
     duration("max_ttl", "Maximum lease TTL of keys, including renewals."),
@@ -46,28 +47,39 @@ pub(super) struct Config {
     next_key: Option<PrivateKey>,
     /// The key that a rotation has replaced and must still remove.
     old_key_id: String,
-    pub(super) token_uri: String,
-    pub(super) domain: String,
+    token_uri: String,
+    domain: String,
     endpoint: String,
     ca_pem: String,
     pub(super) ttl_s: u64,
     pub(super) max_ttl_s: u64,
     inert: InertFields,
+    /// There is no key, and the node's identity was asked for.
+    uses_identity: bool,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
-        members: &["inert"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: 3,
+            members: &["inert"],
+        },
+        Appended {
+            format: 6,
+            members: &["uses_identity"],
+        },
+    ];
 }
 
 pub(super) const CONFIG: Singleton<Config> = Singleton::new("config");
 
-/// The settings of a configured mount.
 pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
-    CONFIG.require(ctx, "the mount has no credentials; write config first")
+    let config = CONFIG.load(ctx)?.unwrap_or_default();
+    if !config.uses_identity || ctx.namespace != NamespaceId::ROOT {
+        config.key()?;
+    }
+    Ok(config)
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -102,13 +114,23 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let fields = &call.fields;
     let mut config = CONFIG.draft(ctx)?;
     let mut reply = Reply::none();
-    if let Some(text) = fields.text("credentials") {
-        let used = config.use_file(text);
-        // Vault stores any JSON object. A key that works is never replaced by one that does not.
-        if config.key.is_none() && serde_json::from_str::<Object>(text).is_ok() {
-            reply.warnings.extend(incomplete::allow(ctx, used)?);
-        } else {
-            used?;
+    let offers_identity = cloud::offers_identity(ctx)?;
+    let of_new_mount = (!CONFIG.exists(ctx)?).then_some("");
+    match fields.text("credentials").or(of_new_mount) {
+        None => {}
+        Some("") if config.key.is_none() || offers_identity => {
+            config.forget_key();
+            config.uses_identity = offers_identity;
+        }
+        Some(text) => {
+            let used = config.use_file(text);
+            // Vault stores any JSON object. A key that works is never replaced by one that does not.
+            if config.key.is_none() && serde_json::from_str::<Object>(text).is_ok() {
+                reply.warnings.extend(incomplete::allow(ctx, used)?);
+                config.uses_identity = false;
+            } else {
+                used?;
+            }
         }
     }
     incomplete::allow(ctx, config.key().map(drop))?;
@@ -132,33 +154,63 @@ impl Config {
         let file = KeyFile::parse(text);
         let file = file.map_err(|what| Refusal::field("credentials", what))?;
         super::account::check_email("credentials", &file.email)?;
+        self.forget_key();
         self.email = file.email;
         self.project = file.project;
         self.key_id = file.key_id;
         self.key = Some(file.key);
         self.token_uri = file.token_uri;
         self.domain = file.domain;
-        self.next_key = None;
-        self.old_key_id.clear();
         Ok(())
     }
 
+    fn forget_key(&mut self) {
+        for text in [
+            &mut self.email,
+            &mut self.project,
+            &mut self.key_id,
+            &mut self.old_key_id,
+            &mut self.token_uri,
+            &mut self.domain,
+        ] {
+            text.clear();
+        }
+        self.key = None;
+        self.next_key = None;
+        self.uses_identity = false;
+    }
+
     fn key(&self) -> Result<&PrivateKey, Refusal> {
-        let text = "is required in config; the node's own identity is never used";
+        let text = "must be a service account key in config; in the root namespace, write empty credentials to use the node's Google identity";
         self.key
             .as_ref()
             .ok_or_else(|| Refusal::field("credentials", text))
     }
 
+    /// Where the keys that the mount issues get their tokens, and the domain of their APIs.
+    pub(super) fn token_uri_and_domain(&self) -> (&str, &str) {
+        match self.key {
+            Some(_) => (self.token_uri.as_str(), self.domain.as_str()),
+            None => ("https://oauth2.googleapis.com/token", "googleapis.com"),
+        }
+    }
+
     /// The client for Google's APIs.
     pub(super) fn service_account(&self) -> Result<Arc<ServiceAccount>, Refusal> {
-        let key_der = self.key()?.traditional_der();
+        let der = self
+            .key
+            .as_ref()
+            .map(PrivateKey::traditional_der)
+            .transpose();
+        let der = der.map_err(|_| Refusal::Internal("the key has no PKCS#1 form"))?;
         Ok(Arc::new(ServiceAccount {
-            email: self.email.clone(),
-            key_id: self.key_id.clone(),
-            key_der: key_der.map_err(|_| Refusal::Internal("the key has no PKCS#1 form"))?,
-            token_uri: self.token_uri.clone(),
-            domain: self.domain.clone(),
+            key: der.map(|der| Key {
+                email: self.email.clone(),
+                id: self.key_id.clone(),
+                der,
+                token_uri: self.token_uri.clone(),
+                domain: self.domain.clone(),
+            }),
             endpoint: self.endpoint.clone(),
             ca_pem: self.ca_pem.clone(),
         }))
@@ -169,10 +221,17 @@ impl Config {
 /// the next call continues.
 pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut config = (*load(ctx)?).clone();
+    if config.key.is_none() {
+        let text = "config has no credentials to rotate; the mount uses the node's Google identity";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
     let account = config.service_account()?;
     if !config.old_key_id.is_empty() {
-        let old = std::mem::take(&mut config.old_key_id);
-        ask(ctx, &account, RemoveOwn(old))?;
+        let remove = RemoveOwn {
+            project: config.project.clone(),
+            id: std::mem::take(&mut config.old_key_id),
+        };
+        ask(ctx, &account, remove)?;
         CONFIG.store(ctx, &config)?;
         return Ok(Reply::json(json!({ "private_key_id": config.key_id })));
     }

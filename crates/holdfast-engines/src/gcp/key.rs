@@ -2,7 +2,7 @@
 
 use super::account::{self, Account};
 use super::upstream::{Remove, Upload};
-use super::{NAME, config};
+use super::{NAME, config, roleset};
 use crate::pki;
 use crate::support::cloud::{self, ask};
 use crate::support::fields::duration;
@@ -54,12 +54,15 @@ struct Key {
     unique_id: String,
     /// SHA-256 of the public key, hexadecimal.
     digest: String,
+    /// The roleset of the account; empty for a static account, and in leases of earlier versions.
+    #[serde(default)]
+    roleset: String,
 }
 
 /// Generates a key. The pipeline commits it, then calls [`create`].
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let account = account::of_call(ctx, call)?;
-    lease(ctx, call, &account)
+    lease(ctx, call, &account, "")
 }
 
 /// The response with a key of an account.
@@ -67,6 +70,7 @@ pub(super) fn lease(
     ctx: &mut Context<'_>,
     call: &Call,
     account: &Account,
+    roleset: &str,
 ) -> Result<Reply, Refusal> {
     if !account.has_keys {
         let text = "the secret_type of this account is access_token";
@@ -81,6 +85,7 @@ pub(super) fn lease(
         project: account.project.clone(),
         unique_id: account.unique_id.clone(),
         digest: HEXLOWER.encode(&Sha256::digest(public.spki_der())),
+        roleset: roleset.to_owned(),
     });
     lease.secret = key.pkcs8_pem();
     lease.ttl_s = call.fields.seconds("ttl").unwrap_or(config.ttl_s);
@@ -101,6 +106,7 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
         certificate,
     };
     let id = ask(ctx, &config.service_account()?, upload)?;
+    let (token_uri, domain) = config.token_uri_and_domain();
     let file = json!({
         "type": "service_account",
         "project_id": key.project,
@@ -109,8 +115,8 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
         "client_email": key.email,
         "client_id": key.unique_id,
         "auth_uri": "https://accounts.google.com/o/oauth2/auth",
-        "token_uri": config.token_uri,
-        "universe_domain": config.domain,
+        "token_uri": token_uri,
+        "universe_domain": domain,
     });
     let file = Zeroizing::new(file.to_string());
     Ok(object::of([
@@ -124,9 +130,14 @@ fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let key: Key = lease.data()?;
     let account = config::load(ctx)?.service_account()?;
     let remove = Remove {
-        email: key.email,
+        project: key.project,
+        email: key.email.clone(),
         digest: key.digest,
     };
     let found = ask(ctx, &account, remove)?;
+    // The key went with its account, so it cannot just be missing from a list that is out of date.
+    if !key.roleset.is_empty() && roleset::has_deleted(ctx, &key.roleset, &key.email)? {
+        return Ok(());
+    }
     cloud::check_removed(ctx, lease, *found)
 }

@@ -1,7 +1,7 @@
 //! Google Cloud: access tokens and keys of service accounts.
 //!
 //! ```text
-//! config                       Config     the service account that manages the others
+//! config                       Config     the service account that manages the others, unless the node does
 //! static-account/{name}        Account    an existing service account
 //! impersonated-account/{name}  Account    the same, for access tokens only
 //! roleset/{name}               Roleset    a service account that is created here

@@ -153,7 +153,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         return Err(Refusal::field("project, secret_type", text));
     }
     let wanted = match fields.text("bindings") {
-        Some(text) => bindings::parse(text)?,
+        Some(text) => bindings::parse(ctx, text)?,
         None => roleset.bindings(),
     };
     if wanted.is_empty() {
@@ -205,6 +205,7 @@ fn replace(
         project: roleset.project.clone(),
         email: next.email.clone(),
         bindings: next.resources().collect(),
+        has_tokens: !roleset.has_keys,
     };
     match ask(ctx, &by, create) {
         Ok(made) => next.unique_id.clone_from(&made.unique_id),
@@ -365,11 +366,28 @@ fn current(ctx: &mut Context<'_>, call: &Call) -> Result<Account, Refusal> {
 
 /// `roleset/{name}/token`.
 pub(super) fn token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    current(ctx, call)?.token(ctx)
+    let (roleset, now_ms) = (of_call(ctx, call)?, ctx.now_ms());
+    let created = roleset.current.as_ref();
+    let is_new = created.is_some_and(|created| now_ms < created.until_ms);
+    current(ctx, call)?.token(ctx, is_new)
 }
 
 /// `roleset/{name}/key`.
 pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let account = current(ctx, call)?;
-    key::lease(ctx, call, &account)
+    key::lease(ctx, call, &account, call.param("name"))
+}
+
+/// Whether an account of a roleset was deleted. It stays in the record until Google has confirmed that.
+pub(super) fn has_deleted(ctx: &mut Context<'_>, name: &str, email: &str) -> Result<bool, Refusal> {
+    let Some(roleset) = ALL.load(ctx, name)? else {
+        return Ok(true);
+    };
+    let mut accounts = roleset
+        .left
+        .iter()
+        .chain(&roleset.current)
+        .chain(&roleset.old);
+    let is_kept = accounts.any(|account| account.email == email);
+    Ok(!is_kept)
 }

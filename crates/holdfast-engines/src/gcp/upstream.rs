@@ -12,6 +12,8 @@ pub(super) struct Impersonate {
     pub(super) email: String,
     pub(super) scopes: Vec<String>,
     pub(super) ttl_s: u64,
+    /// Google may not know the account and its roles everywhere yet.
+    pub(super) is_new: bool,
 }
 
 impl Task<ServiceAccount> for Impersonate {
@@ -20,7 +22,7 @@ impl Task<ServiceAccount> for Impersonate {
 
     async fn run(&self, by: &ServiceAccount) -> Result<AccessToken, Error> {
         let client = by.client().await?;
-        let token = client.impersonate(&self.email, &self.scopes, self.ttl_s);
+        let token = client.impersonate(&self.email, &self.scopes, self.ttl_s, self.is_new);
         token.await
     }
 }
@@ -71,6 +73,7 @@ impl Task<ServiceAccount> for Upload {
 /// Removes the key with this digest. The answer is false if there is none.
 #[derive(Clone, PartialEq)]
 pub(super) struct Remove {
+    pub(super) project: String,
     pub(super) email: String,
     pub(super) digest: String,
 }
@@ -81,20 +84,26 @@ impl Task<ServiceAccount> for Remove {
 
     async fn run(&self, by: &ServiceAccount) -> Result<bool, Error> {
         let client = by.client().await?;
-        client.remove_key(&self.email, &self.digest).await
+        client
+            .remove_key(&self.project, &self.email, &self.digest)
+            .await
     }
 }
 
 /// Removes the account's own key with this id, if it exists.
 #[derive(Clone, PartialEq)]
-pub(super) struct RemoveOwn(pub(super) String);
+pub(super) struct RemoveOwn {
+    pub(super) project: String,
+    pub(super) id: String,
+}
 
 impl Task<ServiceAccount> for RemoveOwn {
     type Answer = ();
     const WORK: Work = Work::Change;
 
     async fn run(&self, by: &ServiceAccount) -> Result<(), Error> {
-        by.client().await?.delete_key(&by.email, &self.0).await
+        let client = by.client().await?;
+        client.delete_own_key(&self.project, &self.id).await
     }
 }
 
@@ -104,6 +113,8 @@ pub(super) struct CreateAccount {
     pub(super) project: String,
     pub(super) email: String,
     pub(super) bindings: Vec<(Resource, Vec<String>)>,
+    /// It will issue access tokens.
+    pub(super) has_tokens: bool,
 }
 
 impl Task<ServiceAccount> for CreateAccount {
@@ -115,6 +126,15 @@ impl Task<ServiceAccount> for CreateAccount {
         let made = client.create_account(&self.project, &self.email).await?;
         for (resource, roles) in &self.bindings {
             client.set_roles(resource, &self.email, roles, None).await?;
+        }
+        if self.has_tokens {
+            match client.allow_impersonation(&self.email).await {
+                // The mount may have the role on the whole project instead.
+                Err(error @ Error::Refused { status: 403, .. }) => {
+                    tracing::info!(account = self.email, %error, "cannot grant the token creator role on a roleset's account");
+                }
+                done => done?,
+            }
         }
         Ok(made)
     }

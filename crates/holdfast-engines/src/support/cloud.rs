@@ -5,6 +5,7 @@ use holdfast_contract::{
     BoxFuture, Context, Lease, LeaseState, Lookup, LookupError, Refusal, Work,
 };
 use holdfast_lease::leases;
+use holdfast_types::NamespaceId;
 use std::future::Future;
 use std::sync::Arc;
 
@@ -67,4 +68,10 @@ pub(crate) fn check_no_leases(ctx: &mut Context<'_>) -> Result<(), Refusal> {
     let text =
         "these credentials are needed to remove secrets with a lease; revoke the leases first";
     Err(Refusal::Invalid(text.to_owned()))
+}
+
+/// Whether settings that are now written without credentials stand for the node's identity. Those
+/// of earlier formats issued nothing, and an upgrade must not change that.
+pub(crate) fn offers_identity(ctx: &Context<'_>) -> Result<bool, Refusal> {
+    Ok(ctx.namespace == NamespaceId::ROOT && ctx.txn.format()? >= 6)
 }

@@ -4,7 +4,7 @@ use holdfast_connectors::aws;
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_connectors::github::Repository;
 use holdfast_connectors::gitlab::Variables;
-use holdfast_connectors::google::KeyFile;
+use holdfast_connectors::google::{KeyFile, ServiceAccount};
 use holdfast_connectors::http::{is_ca_pem, is_protected};
 use holdfast_connectors::kubernetes::{Cluster, Namespace};
 use holdfast_connectors::secret_store::SecretStore;
@@ -72,12 +72,18 @@ impl Settings<'_> {
 }
 
 pub(super) fn aws_sm(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
+    let key = aws::Key {
+        id: settings.owned("access_key_id"),
+        secret: settings.secret("secret_access_key"),
+        token: Zeroizing::default(),
+    };
+    // An empty key stands for the node's identity, which only the root namespace may use.
+    if key != aws::Key::default() || settings.namespace != NamespaceId::ROOT {
+        settings.required("access_key_id")?;
+        settings.required("secret_access_key")?;
+    }
     Ok(SecretStore::Aws(aws::Secrets {
-        key: aws::Key {
-            id: settings.required("access_key_id")?.to_owned(),
-            secret: Zeroizing::new(settings.required("secret_access_key")?.to_owned()),
-            token: Zeroizing::default(),
-        },
+        key,
         region: settings.required("region")?.to_owned(),
         endpoint: settings.address("endpoint")?.to_owned(),
         prefix: String::new(),
@@ -87,10 +93,19 @@ pub(super) fn aws_sm(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
 pub(super) fn azure_kv(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
     settings.required("key_vault_uri")?;
     let cloud = Cloud::named(settings.get("cloud"));
+    // An empty secret stands for the node's identity, which only the root namespace may use.
+    if !settings.get("client_secret").is_empty() || settings.namespace != NamespaceId::ROOT {
+        for name in ["tenant_id", "client_id", "client_secret"] {
+            settings.required(name)?;
+        }
+    } else if !settings.get("endpoint").is_empty() {
+        let text = "needs client_secret; the node's identity gets its tokens from the cloud";
+        return Err(Refusal::field("endpoint", text));
+    }
     let tenant = Tenant {
-        id: settings.required("tenant_id")?.to_owned(),
-        client_id: settings.required("client_id")?.to_owned(),
-        client_secret: Zeroizing::new(settings.required("client_secret")?.to_owned()),
+        id: settings.owned("tenant_id"),
+        client_id: settings.owned("client_id"),
+        client_secret: settings.secret("client_secret"),
         cloud: cloud.ok_or_else(|| Refusal::field("cloud", "is not known"))?,
         endpoint: settings.address("endpoint")?.to_owned(),
         ca_pem: settings.ca_pem("ca_cert")?,
@@ -100,15 +115,30 @@ pub(super) fn azure_kv(settings: &Settings<'_>) -> Result<SecretStore, Refusal> 
 }
 
 pub(super) fn gcp_sm(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
-    let invalid = |what| Refusal::field("credentials", what);
-    let file = KeyFile::parse(settings.required("credentials")?).map_err(invalid)?;
-    let account = file.account(settings.address("endpoint")?, &settings.ca_pem("ca_cert")?);
+    let (endpoint, ca_pem) = (settings.address("endpoint")?, settings.ca_pem("ca_cert")?);
+    // Without a key, the root namespace uses the node's identity.
+    let is_of_node =
+        settings.get("credentials").is_empty() && settings.namespace == NamespaceId::ROOT;
+    let (account, own_project) = if is_of_node {
+        let account = ServiceAccount {
+            key: None,
+            endpoint: endpoint.to_owned(),
+            ca_pem,
+        };
+        (account, settings.required("project_id")?.to_owned())
+    } else {
+        let invalid = |what| Refusal::field("credentials", what);
+        let file = KeyFile::parse(settings.required("credentials")?).map_err(invalid)?;
+        let account = file.account(endpoint, &ca_pem).map_err(invalid)?;
+        (account, file.project)
+    };
     Ok(SecretStore::Google {
-        account: Arc::new(account.map_err(invalid)?),
+        account: Arc::new(account),
         project: match settings.get("project_id") {
-            "" => file.project,
+            "" => own_project,
             given => given.to_owned(),
         },
+        options: super::google::options(settings.values)?,
     })
 }
 
@@ -163,6 +193,10 @@ pub(super) fn gitlab(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
         _ => return Err(Refusal::field("project", "is required, or else \"group\"")),
     };
     settings.required("access_token")?;
+    if !["", "env_var", "file"].contains(&settings.get("variable_type")) {
+        let text = "must be \"env_var\" or \"file\"";
+        return Err(Refusal::field("variable_type", text));
+    }
     Ok(SecretStore::GitLab(Variables {
         url: format!("{base}/api/v4/{place}/variables"),
         token: settings.secret("access_token"),
@@ -171,6 +205,8 @@ pub(super) fn gitlab(settings: &Settings<'_>) -> Result<SecretStore, Refusal> {
             scope => scope.to_owned(),
         },
         is_protected: settings.get("protected") != "false",
+        allows_unmasked: settings.get("allow_unmasked") == "true",
+        variable_type: settings.owned("variable_type"),
         ca_pem: settings.ca_pem("ca_cert")?,
     }))
 }

@@ -9,10 +9,10 @@ use super::kinds::{
 use super::{NAME, copy, names, root, source};
 use crate::support::fields::{flag, in_path};
 use crate::support::input;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Name, Stored, TxnError};
 use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::{
-    Call, Context, Field, Method, Object, Refusal, Reply, Route, Value, mounts,
+    Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, Value, mounts,
 };
 use holdfast_types::{MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,15 @@ const DESTINATIONS_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 128;
 /// Maximum size of a setting of a sync destination in bytes.
 const TEXT_BYTES_MAX: usize = 32 * 1024;
+/// Settings that nodes of earlier formats do not know.
+const SINCE_FORMAT_6: [&str; 6] = [
+    "allow_unmasked",
+    "disable_previous_versions",
+    "global_kms_key",
+    "locational_kms_keys",
+    "replication_locations",
+    "variable_type",
+];
 /// Copies that are deleted before the next transaction.
 const DELETED_AT_ONCE: usize = 8;
 
@@ -86,7 +95,7 @@ pub static ROUTES: &[Route] = &[
     ),
     of_kind(
         "sync/destinations/gitlab/{name}",
-        "Syncs secrets to masked variables of GitLab CI/CD.",
+        "Syncs secrets to variables of GitLab CI/CD.",
         GITLAB_FIELDS,
     ),
     of_kind(
@@ -146,6 +155,9 @@ impl Destination {
             let text = match fields.get(field.name) {
                 Some(Value::Text(text)) => text.trim().to_owned(),
                 Some(Value::Boolean(flag)) => flag.to_string(),
+                Some(Value::TextList(items)) if items.is_empty() => String::new(),
+                Some(Value::TextMap(pairs)) if pairs.is_empty() => String::new(),
+                Some(many @ (Value::TextList(_) | Value::TextMap(_))) => many.to_json().to_string(),
                 _ => continue,
             };
             input::check_length(field.name, &text, TEXT_BYTES_MAX)?;
@@ -258,7 +270,16 @@ fn show(
     let kind = kinds::find(&id.0)?;
     let settings = destination.settings.iter();
     let public = settings.filter(|(name, text)| *name != kind.credential && !text.is_empty());
-    let details = public.map(|(name, text)| (name.clone(), Json::from(text.as_str())));
+    let details = public.map(|(name, text)| {
+        let field = kind.settings.iter().find(|field| field.name == *name);
+        let value = match field.map(|field| field.kind) {
+            Some(FieldKind::TextList | FieldKind::TextMap) => {
+                serde_json::from_str(text).unwrap_or_default()
+            }
+            _ => Json::from(text.as_str()),
+        };
+        (name.clone(), value)
+    });
     let granularity = if destination.by_key()? {
         "secret-key"
     } else {
@@ -277,6 +298,19 @@ fn show(
     })))
 }
 
+/// A leader of an earlier version would ignore the newer settings, and has no cloud identity.
+fn check_format(ctx: &Context<'_>, kind: &Kind, destination: &Destination) -> Result<(), Refusal> {
+    let settings = &destination.settings;
+    let is_set = |name: &str| settings.get(name).is_some_and(|text| !text.is_empty());
+    let uses_identity =
+        matches!(kind.name, "aws-sm" | "azure-kv" | "gcp-sm") && !is_set(kind.credential);
+    let newer = SINCE_FORMAT_6.into_iter().find(|&name| is_set(name));
+    match newer.or(uses_identity.then_some(kind.credential)) {
+        Some(name) if ctx.txn.format()? < 6 => Err(TxnError::NeedsUpgrade(name).into()),
+        _ => Ok(()),
+    }
+}
+
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id = id(call)?;
     let kind = kinds::find(&id.0)?;
@@ -292,6 +326,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     destination.change(kind, call)?;
     input::ca_pem(&call.fields, "ca_cert", &mut String::new())?;
     destination.connect(ctx.namespace)?;
+    check_format(ctx, kind, &destination)?;
     let present = association::of_destination(ctx, &id)?;
     if let Some(known) = &known {
         check_change(ctx, call, kind, (known, &destination), &present)?;

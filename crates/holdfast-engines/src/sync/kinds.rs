@@ -2,6 +2,7 @@
 
 use super::NAME;
 use super::connect::{self, Settings};
+use super::google;
 use super::names::{Case, Names};
 use super::refused::{self, CLOUD, NETWORK};
 use crate::support::fields::{flag, joined, list, secret, text};
@@ -48,7 +49,10 @@ const OPTIONS: [Field; 3] = [
 
 const AWS: [Field; 4] = [
     text("region", "Region, such as `eu-west-1`."),
-    text("access_key_id", "ID of the access key."),
+    text(
+        "access_key_id",
+        "ID of the access key. Without a key, a destination in the root namespace uses the node's AWS identity.",
+    ),
     secret("secret_access_key", "The secret of the access key."),
     text("endpoint", "Custom endpoint of AWS Secrets Manager."),
 ];
@@ -58,8 +62,14 @@ const AZURE: [Field; 7] = [
         "Address of the vault, such as `https://NAME.vault.azure.net`.",
     ),
     text("tenant_id", "ID of the tenant."),
-    text("client_id", "Client ID of the application."),
-    secret("client_secret", "Secret of the application."),
+    text(
+        "client_id",
+        "Client ID of the application, or of one of the node's managed identities.",
+    ),
+    secret(
+        "client_secret",
+        "Secret of the application. Without one, a destination in the root namespace uses the node's Azure identity.",
+    ),
     text(
         "cloud",
         "`AzurePublicCloud` (default), `AzureUSGovernmentCloud` or `AzureChinaCloud`.",
@@ -70,14 +80,18 @@ const AZURE: [Field; 7] = [
     ),
     CA_CERT,
 ];
-const GOOGLE: [Field; 4] = [
+const GOOGLE: [Field; 8] = [
+    google::LOCATIONS,
+    google::GLOBAL_KEY,
+    google::LOCATIONAL_KEYS,
+    google::DISABLE_PREVIOUS,
     secret(
         "credentials",
-        "The JSON file with a key of the service account.",
+        "The JSON file with a key of the service account. Without it, a destination in the root namespace uses the node's Google identity.",
     ),
     text(
         "project_id",
-        "ID of the project; by default that of the service account.",
+        "ID of the project; by default that of the key in `credentials`.",
     ),
     text(
         "endpoint",
@@ -107,7 +121,7 @@ const GITHUB: [Field; 8] = [
     text("enterprise_url", "Address of GitHub Enterprise Server."),
     CA_CERT,
 ];
-const GITLAB: [Field; 7] = [
+const GITLAB: [Field; 9] = [
     text("url", "Address of GitLab; `https://gitlab.com` by default."),
     text("project", "Path or ID of the project."),
     text("group", "Path or ID of a group in place of a project."),
@@ -119,6 +133,11 @@ const GITLAB: [Field; 7] = [
         "protected",
         "Only pipelines of protected branches and tags see the variables; true by default.",
     ),
+    flag(
+        "allow_unmasked",
+        "Sync values that GitLab cannot mask, which job logs then show: those with white space or fewer than 8 characters.",
+    ),
+    text("variable_type", "`env_var` (default) or `file`."),
     secret("access_token", "Access token with the scope `api`."),
     CA_CERT,
 ];
@@ -217,7 +236,13 @@ static KINDS: [Kind; 6] = [
         name: "gitlab",
         settings: &GITLAB,
         credential: "access_token",
-        place: &["url", "project", "group", "environment_scope"],
+        place: &[
+            "url",
+            "project",
+            "group",
+            "environment_scope",
+            "variable_type",
+        ],
         template: "{{ .SecretPath }}_{{ .SecretKey }}",
         by_key: true,
         names: Names {
@@ -238,7 +263,7 @@ static KINDS: [Kind; 6] = [
         names: Names {
             also: "-.",
             other: '-',
-            case: Case::Lower,
+            case: Case::Dns,
             max: 253,
         },
         connect: connect::k8s,

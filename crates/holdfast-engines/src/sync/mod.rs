@@ -22,6 +22,7 @@ mod association;
 mod connect;
 mod copy;
 mod destination;
+mod google;
 mod kinds;
 mod names;
 mod refused;

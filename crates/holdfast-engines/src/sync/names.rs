@@ -11,6 +11,8 @@ use holdfast_contract::{Context, Refusal, mounts, namespaces};
 pub(super) enum Case {
     Any,
     Lower,
+    /// Lower case, and each part between dots starts and ends with a letter or digit.
+    Dns,
     Upper,
 }
 
@@ -37,6 +39,11 @@ impl Names {
         let name: String = name.trim().chars().map(letter).collect();
         let name = match self.case {
             Case::Any => name,
+            Case::Dns => {
+                let labels = name.split('.').map(|label| label.trim_matches('-'));
+                let labels: Vec<&str> = labels.filter(|label| !label.is_empty()).collect();
+                labels.join(".").to_ascii_lowercase()
+            }
             Case::Lower => name.to_ascii_lowercase(),
             Case::Upper => name.to_ascii_uppercase(),
         };
@@ -156,6 +163,8 @@ mod tests {
             ("gh", "app/db password", Some("APP_DB_PASSWORD")),
             ("k8s", "App/db_1", Some("app-db-1")),
             ("k8s", "..", None),
+            ("k8s", "app/y_", Some("app-y")),
+            ("k8s", "_a/.env..b", Some("a.env.b")),
             ("azure-kv", &"x".repeat(128), None),
             ("gcp-sm", " ", None),
         ] {

@@ -7,7 +7,6 @@ use holdfast_contract::FieldKind::{Duration, Integer, IntegerList, Text, TextLis
 const NETWORK_WHY: &str =
     "The node's outbound rules decide which addresses a destination can reach.";
 const IDENTITY_WHY: &str = "A destination uses the credentials in its settings directly.";
-const KEY_WHY: &str = "Copies get the service's default encryption key and replication.";
 const APP_WHY: &str = "GitHub Apps are not supported; set `access_token`.";
 
 pub(super) const NETWORK: [Field; 3] = [
@@ -28,12 +27,7 @@ pub(super) const AWS: [Field; 2] = [
     refused("external_id", Text, IDENTITY_WHY),
 ];
 
-pub(super) const GOOGLE: [Field; 4] = [
-    refused("service_account_email", Text, IDENTITY_WHY),
-    refused("global_kms_key", Text, KEY_WHY),
-    refused("locational_kms_keys", TextMap, KEY_WHY),
-    refused("replication_locations", TextList, KEY_WHY),
-];
+pub(super) const GOOGLE: [Field; 1] = [refused("service_account_email", Text, IDENTITY_WHY)];
 
 pub(super) const GITHUB: [Field; 2] = [
     refused("app_name", Text, APP_WHY),

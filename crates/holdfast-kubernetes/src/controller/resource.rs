@@ -129,7 +129,11 @@ impl Resource {
 
 impl Spec {
     /// These names become parts of paths.
-    fn checked(self) -> Result<Self, String> {
+    fn checked(mut self) -> Result<Self, String> {
+        // The API server stores the default, which would look like a changed type at each sync.
+        if self.kind.is_empty() {
+            self.kind = default_type();
+        }
         let workloads = self.restart.iter().map(|workload| &workload.name);
         let names = [&self.target, &self.service_account];
         if names.into_iter().chain(workloads).all(|name| is_name(name)) {

@@ -33,7 +33,12 @@ struct Problem(&'static str, String);
 
 impl From<ApiError> for Problem {
     fn from(error: ApiError) -> Self {
-        Self("KubernetesFailed", error.text())
+        let mut text = error.text();
+        if error.status() == Some(403) {
+            text += ". The controller needs rights for each namespace and service account: see the chart's \
+                     controller.serviceAccounts";
+        }
+        Self("KubernetesFailed", text)
     }
 }
 
@@ -106,14 +111,21 @@ impl Syncer {
             }
             Some(mut secret) => {
                 let known = secret["data"].as_object().cloned();
-                let is_same = known.unwrap_or_default() == data;
-                if !is_same {
+                let has_data = known.unwrap_or_default() == data;
+                let has_type = secret["type"] == spec.kind.as_str();
+                if !has_data {
                     secret["data"] = Json::Object(data);
                     let now = OffsetDateTime::now_utc().format(&Rfc3339);
                     secret["metadata"]["annotations"][CHANGED] = json!(now.unwrap_or_default());
+                }
+                if !has_type {
+                    self.retype(&collection, &path, secret.clone(), &spec.kind)
+                        .await?;
+                } else if !has_data {
                     self.api.replace(&path, &secret).await?;
                 }
                 let changed = secret["metadata"]["annotations"][CHANGED].as_str();
+                let is_same = has_data && has_type;
                 let done = if is_same { UNCHANGED } else { UPDATED };
                 (done, changed.map(str::to_owned))
             }
@@ -126,6 +138,30 @@ impl Syncer {
             }
         }
         Ok(done)
+    }
+
+    /// The type of a Secret is immutable, so the Secret is deleted and created again.
+    async fn retype(
+        &self,
+        collection: &str,
+        path: &str,
+        mut secret: Json,
+        kind: &str,
+    ) -> Result<(), ApiError> {
+        let uid = secret["metadata"]["uid"].take();
+        secret["metadata"]["resourceVersion"] = Json::Null;
+        secret["metadata"]["managedFields"] = Json::Null;
+        secret["type"] = json!(kind);
+        // The old Secret stays if the new one is not valid. The API server checks that before it finds the conflict.
+        let dry_run = format!("{collection}?dryRun=All");
+        if let Err(error) = self.api.create(&dry_run, &secret).await
+            && error.status() != Some(409)
+        {
+            return Err(error);
+        }
+        let uid = uid.as_str().unwrap_or_default();
+        self.api.delete(path, uid).await?;
+        self.api.create(collection, &secret).await.map(drop)
     }
 
     /// Deletes the Secret that a former `target` named, if it belongs to the resource.

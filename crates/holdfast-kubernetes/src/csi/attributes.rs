@@ -19,6 +19,8 @@ const YAML_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Maximum size in bytes of a CA certificate file for the CSI provider.
 const CA_BYTES_MAX: u64 = 1024 * 1024;
 const AUTH_MOUNT: &str = "kubernetes";
+/// The audience of the driver's token for volumes that name none, as with Vault's provider.
+pub(super) const AUDIENCE: &str = "vault";
 
 /// Why the attributes are refused. Names the attribute, never its value.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -120,7 +122,11 @@ impl Attributes {
             let tokens = serde_json::from_str::<BTreeMap<String, Token>>(&tokens);
             let mut tokens = tokens
                 .map_err(|_| invalid("csi.storage.k8s.io/serviceAccount.tokens", "not valid"))?;
-            let token = tokens.remove(&audience);
+            // The driver lists the token for the API server under the empty audience.
+            let token = match audience.as_str() {
+                "" => tokens.remove(AUDIENCE).or_else(|| tokens.remove("")),
+                named => tokens.remove(named),
+            };
             token.map(|found| Zeroizing::new(found.token))
         };
         Ok(Self {
@@ -325,6 +331,29 @@ mod tests {
         assert_eq!((password.mode, certificate.mode), (0o600, 0o644));
         assert!(certificate.writes && certificate.encoding == Encoding::Base64);
         assert_eq!(certificate.arguments["ttl"], "24h");
+    }
+
+    #[test]
+    fn default_audience_is_vault_and_then_that_of_the_api_server() {
+        for (audience, passed, expected) in [
+            ("", vec!["vault"], Some("for vault")),
+            ("", vec!["", "vault"], Some("for vault")),
+            ("", vec!["", "cloud"], Some("for ")),
+            ("", vec!["cloud"], None),
+            ("holdfast", vec!["", "vault"], None),
+        ] {
+            let mut tokens = json!({});
+            for name in &passed {
+                tokens[*name] = json!({ "token": format!("for {name}") });
+            }
+            let parsed = parse(json!({
+                "roleName": "app", "audience": audience, "objects": "[{objectName: a, secretPath: b}]",
+                "csi.storage.k8s.io/serviceAccount.tokens": tokens.to_string(),
+            }));
+            let token = parsed.ok().unwrap().token;
+            let token = token.as_ref().map(|token| token.as_str());
+            assert_eq!(token, expected, "{audience:?} among {passed:?}");
+        }
     }
 
     #[test]

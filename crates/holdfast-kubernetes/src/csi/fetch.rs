@@ -3,7 +3,7 @@
 //! - A login is used again for the same volume, so that rotation does not create a token every few minutes.
 //! - A response with a lease, such as a database account, is used again until two thirds of the lease have passed.
 
-use super::attributes::{Attributes, Encoding, Object, Pod};
+use super::attributes::{AUDIENCE, Attributes, Encoding, Object, Pod};
 use crate::api::{ApiServer, Pod as TokenPod};
 use crate::chain;
 use crate::connection::{Connection, log_in, refresh_after};
@@ -124,14 +124,12 @@ impl Fetcher {
                 let (namespace, account) = (&given.pod.namespace, &given.pod.account);
                 let made = api.token(namespace, account, &given.audience, Some(pod));
                 let made = made.await;
-                made.map_err(|error| {
-                    format!("no token for {namespace}/{account}: {}", error.text())
+                made.map_err(|error| match error.status() {
+                    Some(403) => no_token(&given.audience),
+                    _ => format!("no token for {namespace}/{account}: {}", error.text()),
                 })?
             }
-            (None, None) => {
-                return Err("the driver passes no token of the service account: add `tokenRequests` to its CSIDriver object"
-                    .to_owned());
-            }
+            (None, None) => return Err(no_token(&given.audience)),
         };
         let role = &given.role;
         let (client, valid) = log_in(&client, &given.auth_mount, role, &token)
@@ -190,6 +188,15 @@ impl Fetcher {
         mac.update(content);
         URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes())
     }
+}
+
+fn no_token(audience: &str) -> String {
+    let audience = Some(audience).filter(|named| !named.is_empty());
+    format!(
+        "the driver passes no service account token for the audience {:?}: add it to `tokenRequests` of the driver's CSIDriver \
+         object, or let the provider create tokens with the chart's csi.allServiceAccounts",
+        audience.unwrap_or(AUDIENCE)
+    )
 }
 
 /// Identifies the request for an object.

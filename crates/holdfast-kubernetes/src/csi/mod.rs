@@ -70,6 +70,13 @@ pub async fn serve(
 
 /// Only root can use the socket, as the driver does.
 fn listen(socket: &Path) -> io::Result<UnixListener> {
+    if std::os::unix::net::UnixStream::connect(socket).is_ok() {
+        let text = format!(
+            "another provider serves {}: uninstall it, or omit this socket",
+            socket.display()
+        );
+        return Err(io::Error::new(ErrorKind::AddrInUse, text));
+    }
     // The last process has left it there.
     match std::fs::remove_file(socket) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
@@ -136,4 +143,19 @@ fn answer(found: Vec<Found>) -> MountResponse {
         });
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn socket_is_replaced_only_if_nobody_serves_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("vault.sock");
+        let other = listen(&socket).unwrap();
+        assert_eq!(listen(&socket).unwrap_err().kind(), ErrorKind::AddrInUse);
+        drop(other);
+        assert!(socket.exists() && listen(&socket).is_ok());
+    }
 }

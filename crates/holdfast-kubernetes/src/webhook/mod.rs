@@ -2,16 +2,21 @@
 //! in memory.
 //!
 //! - `annotations`: what a pod asks for. The names are those of Vault's injector.
-//! - `agent`: the configuration of the agent.
+//! - `files`, `agent`: the agent's templates, and the rest of its configuration.
+//! - `container`: the agent's containers and their volumes.
 //! - `patch`: the change of the pod.
 //! - `certificate`: the webhook's own certificate authority.
 //!
 //! It sees no secret. Whether pods start while it is down is the `failurePolicy` of its configuration in Kubernetes. A pod
 //! whose annotations are not valid is always refused.
+//!
+//! Each part takes the annotations that it implements, and those that are left are refused. So none is ignored in silence.
 
 mod agent;
 mod annotations;
 mod certificate;
+mod container;
+mod files;
 mod patch;
 mod review;
 mod server;
@@ -35,6 +40,8 @@ pub struct Defaults {
     pub auth_mount: String,
     /// Audience of the service accounts' tokens; that of the API server if empty.
     pub audience: String,
+    /// Whether unknown and unsupported annotations cause a warning instead of a refusal.
+    pub ignores_unsupported: bool,
 }
 
 /// Where the certificate comes from.
@@ -93,3 +100,6 @@ pub async fn serve(
         () = stop => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -54,11 +54,14 @@ impl Config {
             return refuse("cluster.members.peer_addr", "must be HOST:PORT");
         }
         self.check_voters()?;
+        crate::certificates::check_names(self)?;
+        self.outbound.check_proxy()?;
         let Some(member) = self.member() else {
             return refuse("node.id", "must be the id of one of cluster.members");
         };
         let checked = self
             .check_peer(member)
+            .and_then(|()| self.api.check_proxies())
             .and_then(|()| self.check_telemetry());
         if let Err((key, message)) = checked {
             return refuse(key, message);
@@ -180,6 +183,16 @@ mod tests {
         assert!(with("10.0.0.0/8").unwrap().to_toml().contains("10.0.0.0/8"));
         let error = with("10.0.0.0/33").unwrap_err();
         assert!(error.contains("line") && error.contains("CIDR"), "{error}");
+    }
+
+    #[test]
+    fn proxy_with_credentials_is_refused_without_quoting_them() {
+        let with = |url: &str| Config::parse(&format!("{GOOD}\n[outbound]\nproxy = \"{url}\""));
+        with("http://proxy.test:3128").unwrap().check().unwrap();
+        let refused = with("http://me:canary@proxy.test").unwrap().check();
+        let error = refused.unwrap_err().to_string();
+        assert!(error.contains("proxy_credentials_file"), "{error}");
+        assert!(!error.contains("canary"), "{error}");
     }
 
     #[test]

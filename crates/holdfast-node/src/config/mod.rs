@@ -2,11 +2,19 @@
 //!
 //! The doc comments of the sections and keys become `docs/reference/configuration.md`.
 
+mod api;
 mod check;
+mod environment;
 mod vault;
 
+pub(crate) use environment::data_dir_from_environment;
+pub use environment::{key_of_variable, variables_in_use};
+
+pub use api::{ApiSection, ProxyProtocolBehavior};
+
 use crate::join::JOINING_FILE;
-use holdfast_connectors::outbound::Rules;
+use environment::Environment;
+use holdfast_connectors::outbound::{ProxyError, Rules};
 use holdfast_connectors::seal::Seal;
 use holdfast_request::{Compatibility, NamespaceLimits};
 use holdfast_types::{NodeId, parse_duration};
@@ -36,15 +44,25 @@ pub struct Config {
     /// File of a node that is joining a cluster and not a member yet.
     #[serde(skip)]
     pub joining: Option<PathBuf>,
+    /// Advice on variables that look like keys but set none. They do not stop a node, because they can be meant for a
+    /// script around it.
+    #[serde(skip)]
+    pub ignored_variables: Vec<String>,
+    /// The file that this configuration was loaded from.
+    #[serde(skip)]
+    pub file: Option<PathBuf>,
     /// Where snapshots are stored.
     #[serde(default)]
     pub snapshots: SnapshotSection,
     /// Tracing and the synthetic probe.
     #[serde(default)]
     pub telemetry: TelemetrySection,
-    /// The addresses that mounts may connect to. Use the same settings on all nodes.
+    /// The addresses that mounts may connect to, and the proxy. Use the same settings on all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub outbound: Rules,
+    /// External database plugins.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub plugins: PluginSection,
     /// Limits of namespaces. Use the same settings on all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub namespaces: NamespaceLimits,
@@ -55,6 +73,12 @@ pub struct Config {
     /// keys.
     #[serde(default, rename = "seal", skip_serializing_if = "Vec::is_empty")]
     pub seals: Vec<Seal>,
+}
+
+impl From<ProxyError> for ConfigError {
+    fn from(ProxyError { key, message }: ProxyError) -> Self {
+        Self::Value { key, message }
+    }
 }
 
 /// Earlier releases refuse sections that they do not know, so these are written only when they are set.
@@ -82,7 +106,8 @@ pub struct ClusterSection {
     /// Name of the cluster: 1 to 63 characters from `a-z`, `0-9` and `-`. It is part of every
     /// node's certificate.
     pub name: String,
-    /// Raft heartbeat and election timeouts. Use `lan` for round trips below 10 ms.
+    /// Raft heartbeat and election timeouts. Use `lan` for round trips below 10 ms. Nodes that join
+    /// through this one inherit it, and `home_region`.
     #[serde(default)]
     pub timing: TimingPreset,
     /// Preferred region of the leader, usually where most writes originate. After a failover,
@@ -170,16 +195,15 @@ pub struct PeerSection {
     /// reloaded without a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_lifetime: Option<String>,
-}
-
-/// The listener for the HTTP API, gRPC and the web UI.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ApiSection {
-    /// TCP address to listen on.
-    pub listen: SocketAddr,
-    /// The TLS certificate and key, or `"off"` for plain HTTP on a loopback address.
-    pub tls: TlsChoice,
+    /// Further DNS names and IP addresses in this node's certificate, such as a load balancer's.
+    /// Requires `certificate_lifetime`. An unsealed node applies a change of the file within seconds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tls_names: Vec<String>,
+    /// Whether to discard the CA in another cluster's snapshot when it is restored. By default, it
+    /// cross-signs this cluster's CA, so that the other cluster's clients can verify this one. Set
+    /// it on all nodes before the restore for a rehearsal, which those clients should not trust.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub discard_restored_ca: bool,
 }
 
 /// TLS settings of the API.
@@ -217,7 +241,7 @@ pub struct TlsFiles {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LogSection {
-    /// Lowest severity that is logged. SIGHUP applies a change without a restart.
+    /// Lowest severity that is logged. SIGHUP applies a change of the file without a restart.
     #[serde(default)]
     pub level: Level,
     /// Plain text, or one JSON object per line.
@@ -236,6 +260,15 @@ pub struct AuditSection {
     /// setting on all nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowed_directories: Vec<PathBuf>,
+}
+
+/// Plugins are registered through the API, but only the operator chooses their directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PluginSection {
+    /// Directory with the binaries of external database plugins. Every node needs the same files.
+    /// Without it, no plugin runs on this node.
+    pub directory: Option<PathBuf>,
 }
 
 /// Snapshots are scheduled through the API, but only the operator chooses their directory.
@@ -327,10 +360,19 @@ pub enum ConfigError {
         /// What the value must be.
         message: String,
     },
+    /// An environment variable has an invalid value.
+    #[error("{name}: {message}")]
+    Variable {
+        /// The name of the variable.
+        name: String,
+        /// What it must be, without its value.
+        message: String,
+    },
 }
 
 impl Config {
-    /// Reads and validates a file. Resolves relative paths.
+    /// Reads a file, overrides its keys with those in the environment, and validates the result.
+    /// Resolves relative paths. The result must not be written back to the file.
     ///
     /// # Errors
     /// When the file cannot be read, or a key or value is invalid.
@@ -339,7 +381,8 @@ impl Config {
             path: path.to_owned(),
             source,
         })?;
-        let mut config = Self::parse(&text).map_err(|message| ConfigError::Syntax {
+        let environment = Environment::of_process();
+        let mut config = environment.parse(&text, |message| ConfigError::Syntax {
             path: path.to_owned(),
             message: vault::advice(&text).unwrap_or(message),
         })?;
@@ -360,13 +403,16 @@ impl Config {
             })?;
             config.cluster.members = read.members;
         }
+        config.file = Some(path.to_owned());
         let joining = folder.join(JOINING_FILE);
         config.joining = joining.exists().then_some(joining);
-        config.check()?;
+        config
+            .check()
+            .map_err(|error| environment.attribute(error))?;
         Ok(config)
     }
 
-    /// Parses a configuration without validating its values.
+    /// Parses a configuration without the environment, and without validating its values.
     ///
     /// # Errors
     /// A description of the error with its line.
@@ -388,6 +434,8 @@ impl Config {
         paths.extend(&mut self.audit.allowed_directories);
         paths.extend(&mut self.cluster.members_file);
         paths.extend(&mut self.peer.ca_key_file);
+        paths.extend(&mut self.outbound.proxy_credentials_file);
+        paths.extend(&mut self.plugins.directory);
         paths.extend(&mut self.snapshots.directory);
         paths.extend(self.seals.iter_mut().flat_map(Seal::paths));
         for path in paths {

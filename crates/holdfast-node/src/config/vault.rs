@@ -8,7 +8,7 @@ const ADVICE: &str = "this is a configuration of Vault or OpenBao, in HCL or JSO
 const NONE: &str = "no equivalent";
 
 /// Vault's settings and their replacements. A setting in a block has the block's name before it.
-const KEYS: [(&str, &str); 25] = [
+const KEYS: &[(&str, &str)] = &[
     ("api_addr", "api_addr in cluster.members, or --address"),
     ("backend", "node.data_dir; the only storage is Raft"),
     ("cluster_addr", "peer_addr in cluster.members (UDP)"),
@@ -22,16 +22,44 @@ const KEYS: [(&str, &str); 25] = [
     ("listener", "[api]; a node has one listener"),
     ("listener.address", "api.listen"),
     ("listener.cluster_address", "peer.listen"),
+    (
+        "listener.proxy_protocol_authorized_addrs",
+        "api.proxy_protocol_authorized_addrs, an array",
+    ),
+    (
+        "listener.proxy_protocol_behavior",
+        "api.proxy_protocol_behavior, without use_always; list the proxies",
+    ),
     ("listener.tls_cert_file", "api.tls.cert_file"),
     (
         "listener.tls_disable",
         "api.tls = \"off\", only on loopback",
     ),
     ("listener.tls_key_file", "api.tls.key_file"),
+    (
+        "listener.x_forwarded_for_authorized_addrs",
+        "api.x_forwarded_for_authorized_addrs, an array",
+    ),
+    (
+        "listener.x_forwarded_for_client_cert_header",
+        "no key; certificate logins need TCP passthrough",
+    ),
+    (
+        "listener.x_forwarded_for_hop_skips",
+        "api.x_forwarded_for_hop_skips, an integer",
+    ),
+    (
+        "listener.x_forwarded_for_reject_not_authorized",
+        "api.x_forwarded_for_reject_not_authorized",
+    ),
+    (
+        "listener.x_forwarded_for_reject_not_present",
+        "api.x_forwarded_for_reject_not_present",
+    ),
     ("log_format", "log.format"),
     ("log_level", "log.level"),
     ("max_lease_ttl", "no key; tune each mount"),
-    ("plugin_directory", "no key; all engines are built in"),
+    ("plugin_directory", "plugins.directory, for databases"),
     ("seal", "[[seal]]"),
     ("storage", "[node]; the only storage is Raft"),
     ("storage.node_id", "node.id, an integer"),

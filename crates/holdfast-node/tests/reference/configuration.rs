@@ -3,7 +3,7 @@
 
 use crate::page::{self, cell, code_list, code_spans, table};
 use crate::source::{self, doc, text};
-use holdfast_node::Config;
+use holdfast_node::{Config, key_of_variable};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use syn::{Attribute, Item, ItemEnum, ItemStruct};
@@ -31,6 +31,17 @@ fn word(variant: &syn::Variant) -> String {
 fn inner(kind: &str) -> &str {
     let mut words = kind.split(|c: char| !c.is_alphanumeric());
     words.rfind(|word| !word.is_empty()).unwrap_or_default()
+}
+
+/// The environment variable of a key, as a code span; empty for a section.
+fn variable(key: &str, kind: &str) -> String {
+    if !key.contains('.') && !kind.starts_with("Vec <") {
+        return String::new();
+    }
+    let name = format!("HOLDFAST_{}", key.replace('.', "_").to_uppercase());
+    let found = key_of_variable(&name);
+    assert_eq!(found.as_deref(), Some(key), "{name} must set this key");
+    format!("`{name}`")
 }
 
 struct Schema {
@@ -111,6 +122,7 @@ impl Schema {
         let mut parsed = json!(config);
         // These sections are not serialized while they have their defaults.
         parsed["outbound"] = json!(config.outbound);
+        parsed["plugins"] = json!(config.plugins);
         parsed["namespaces"] = json!(config.namespaces);
         parsed["compatibility"] = json!(config.compatibility);
         match &parsed.pointer(pointer).unwrap()[key] {
@@ -123,6 +135,8 @@ impl Schema {
     /// The table of a struct's keys, followed by the sections of the structs within it.
     fn describe(&self, item: &ItemStruct, path: &str, pointer: &str) -> String {
         let (mut rows, mut below) = (Vec::new(), String::new());
+        // One variable sets a whole array of tables.
+        let is_in_array = pointer.split('/').any(|part| part.parse::<usize>().is_ok());
         for field in item
             .fields
             .iter()
@@ -137,10 +151,15 @@ impl Schema {
                     .chain(serde(&field.attrs, "alias")),
             );
             let (name, default) = (self.type_name(&kind), self.default(pointer, &key));
-            rows.push(format!("{keys} | {name} | {default} | {about}"));
+            let mut row = format!("{keys} | {name} | {default} | {about}");
+            if !is_in_array {
+                row = format!("{row} | {}", variable(&format!("{path}{key}"), &kind));
+            }
+            rows.push(row);
             below += &self.sections(&kind, &format!("{path}{key}"), &format!("{pointer}/{key}"));
         }
-        table("Key | Type | Default | Description", rows) + &below
+        let last = if is_in_array { "" } else { " | Variable" };
+        table(&format!("Key | Type | Default | Description{last}"), rows) + &below
     }
 
     /// The sections for the value of a key: one for a struct, and one for each struct in an enum.

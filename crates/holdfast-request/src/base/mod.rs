@@ -10,6 +10,7 @@ pub(crate) mod request;
 pub(crate) mod transactions;
 
 use holdfast_barrier::Barrier;
+use holdfast_connectors::database::plugin::Plugins;
 use holdfast_connectors::outbound::Rules;
 use holdfast_contract::{Client, KeyModules, Kinds, NoModules, NodeSettings};
 use lookups::Workers;
@@ -39,6 +40,7 @@ pub(crate) struct Base {
     pub(crate) modules: Arc<dyn KeyModules>,
     pub(crate) settings: NodeSettings,
     pub(crate) outbound: Arc<Rules>,
+    pub(crate) plugins: Arc<Plugins>,
     workers: Workers,
     /// The client of background work.
     own_client: Client,
@@ -47,6 +49,7 @@ pub(crate) struct Base {
 impl Base {
     pub(crate) fn new(barrier: Arc<Barrier>, info: NodeInfo, kinds: Kinds) -> Self {
         Self {
+            plugins: outbound::plugins(&barrier, None),
             barrier,
             info,
             metrics: Metrics::new(),

@@ -8,13 +8,16 @@
 //! Work that waits stays due and commits nothing, so it uses up no retries.
 
 use super::Base;
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Barrier, Name, Stored, Txn, TxnError};
+use holdfast_connectors::database::plugin::Plugins;
 use holdfast_connectors::outbound::{Asker, Trust};
 use holdfast_contract::{
-    Context, Lease, Lookups, Operation, Purpose, Refusal, Route, Work, namespaces,
+    Answered, BoxFuture, Context, Lease, Lookups, Operation, Purpose, Refusal, Route, Work,
+    namespaces,
 };
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 pub(crate) const PAUSED: &str = "outgoing work is paused, because the snapshot of another cluster was restored; when that cluster is out of service, run `holdfast operator resume` (compatibility.resume_after_restore in the node configuration restores without this pause)";
@@ -29,6 +32,27 @@ impl Base {
         };
         Asker::new(namespace.to_string(), trust, Arc::clone(&self.outbound))
     }
+
+    /// Lets a lookup of the root namespace use external plugins. Their connections bypass the rules
+    /// for tenants.
+    pub(crate) fn with_plugins(
+        &self,
+        namespace: NamespaceId,
+        work: BoxFuture<'static, Answered>,
+    ) -> BoxFuture<'static, Answered> {
+        if namespace != NamespaceId::ROOT {
+            return work;
+        }
+        Box::pin(Arc::clone(&self.plugins).scope(work))
+    }
+}
+
+/// The external plugins of a node. They run only while it is unsealed.
+pub(crate) fn plugins(barrier: &Arc<Barrier>, directory: Option<PathBuf>) -> Arc<Plugins> {
+    let node = barrier.replica().status().node;
+    let barrier = Arc::downgrade(barrier);
+    let is_sealed = move || barrier.upgrade().is_none_or(|barrier| barrier.is_sealed());
+    Arc::new(Plugins::new(node.0, directory, is_sealed))
 }
 
 /// Why such work must wait; `None` if it can run.

@@ -22,7 +22,7 @@ const BACKOFF_MS_MAX: u64 = 4;
 const LOOKUPS_MAX: usize = 80;
 /// Maximum staleness in milliseconds of the state for any read. It also limits how long a revoked
 /// token can read from a node that is partitioned from the cluster.
-const STALE_MS_MAX: u64 = 60 * 60 * 1000;
+pub(crate) const STALE_MS_MAX: u64 = 60 * 60 * 1000;
 
 /// The state across the attempts of one transaction.
 pub(crate) struct Attempts {
@@ -144,6 +144,7 @@ impl Base {
         // Work that has begun keeps its scope.
         if waiting.work != Work::Cpu && waiting.begun.is_none() {
             let asker = attempts.lookups.asker.unwrap_or(namespace);
+            waiting.run = self.with_plugins(asker, waiting.run);
             let asker = self.asker(asker, attempts.lookups.purpose);
             waiting.run = Box::pin(asker.scope(waiting.run));
         }

@@ -1,5 +1,6 @@
-//! What `sys/ha-status` and the metrics show about this node and about disks.
+//! What only this node knows, and what `sys/ha-status` and the metrics show about it and about disks.
 
+use super::members::Authority;
 use holdfast_barrier::Barrier;
 use holdfast_contract::Client;
 use holdfast_machine::{DiskRoom, DiskSpace};
@@ -7,6 +8,7 @@ use holdfast_types::NodeId;
 use holdfast_types::rfc3339;
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// When the certificates of a node expire, in seconds since the Unix epoch. `None` without a certificate.
@@ -18,18 +20,38 @@ pub struct Certificates {
     pub api: Option<i64>,
 }
 
+/// The settings in a node's configuration that concern the whole cluster.
+#[derive(Clone, Debug, Default)]
+pub struct ClusterSettings {
+    /// Name of the preset for heartbeats and elections. Nodes that join through this one inherit it.
+    pub timing: String,
+    /// The leader's preferred region; empty for none. It is inherited too.
+    pub home_region: String,
+    /// Whether the CA in another cluster's snapshot is discarded when the snapshot is restored.
+    pub discard_restored_ca: bool,
+}
+
 /// Facts that only this node has.
 #[derive(Default)]
 pub(crate) struct OwnState {
     certificates: Mutex<Certificates>,
     /// When a monitoring system last read the metrics, in milliseconds since the Unix epoch; 0 = never.
     metrics_read_ms: AtomicU64,
+    /// Unset on a node without a configuration, as in the simulator.
+    pub(crate) settings: OnceLock<ClusterSettings>,
+    /// The cluster CA, while its key is still in a file of this node.
+    pub(crate) offered_authority: tokio::sync::Mutex<Option<Authority>>,
 }
 
 impl OwnState {
     /// Reports when this node's certificates expire.
     pub(crate) fn set_certificates(&self, certificates: Certificates) {
         *self.certificates.lock() = certificates;
+    }
+
+    pub(crate) fn discards_restored_ca(&self) -> bool {
+        let settings = self.settings.get();
+        settings.is_some_and(|settings| settings.discard_restored_ca)
     }
 
     pub(crate) fn certificates(&self) -> Certificates {
@@ -61,8 +83,11 @@ impl OwnState {
             at.map(|at| rfc3339(at.saturating_mul(1000)))
         };
         let read_ms = own.metrics_read_ms.load(Ordering::Relaxed);
+        let settings = own.settings.get();
         json!({
             "node_id": id.0,
+            "timing": settings.map(|settings| &settings.timing),
+            "home_region": settings.map(|settings| &settings.home_region),
             "metrics_read_time": (read_ms > 0).then(|| rfc3339(read_ms)),
             "peer_certificate_expires": seconds(peer),
             "api_certificate_expires": seconds(api),

@@ -43,6 +43,7 @@ pub(crate) fn health(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
     };
     // As in Vault, both measurements are relative to the leader, and 0 on the leader.
     let leader = status.leader.and_then(|id| member(&status, id));
+    let is_removed = base.barrier.replica().is_removed();
     let mut body = json!({
         "initialized": seal.initialized,
         "sealed": seal.sealed,
@@ -59,8 +60,8 @@ pub(crate) fn health(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
         "replication_primary_canary_age_ms": 0,
         "ha_connection_healthy": status.leader.is_some(),
         "last_request_forwarding_heartbeat_ms": 0,
-        "removed_from_cluster": base.barrier.replica().is_removed(),
-        "role": role_name(status.role),
+        "removed_from_cluster": is_removed,
+        "role": if is_removed { "removed" } else { role_name(status.role) },
     });
     if let Some((cluster, name)) = &seal.cluster {
         body["cluster_name"] = Json::from(name.as_str());

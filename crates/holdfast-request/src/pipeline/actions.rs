@@ -14,8 +14,7 @@ use crate::sys::{self, diagnostics, openapi};
 use crate::telemetry::{self, Sources};
 use holdfast_barrier::snapshot::Restorer;
 use holdfast_contract::{
-    Client, DiagnoseAction, Effect, Fields, Guard, Matched, NodeAction, Refusal, Reply, Run,
-    route_call,
+    DiagnoseAction, Effect, Fields, Guard, Matched, NodeAction, Refusal, Reply, Run, route_call,
 };
 
 /// The route of an action.
@@ -69,7 +68,7 @@ impl Core {
             let (fields, _) = request.decode(matched, base.settings.compatibility)?;
             state.mount_type = sys::SYSTEM.name;
             self.audit_action(&mut state.trail, request, matched).await;
-            Box::pin(self.act(action, &fields, client)).await
+            Box::pin(self.act(action, &fields, request)).await
         } else if matches!(action, NodeAction::RestoreSnapshot { .. })
             && snapshots::has_no_tokens(base).await?
         {
@@ -82,6 +81,7 @@ impl Core {
         } else {
             return Ok(None);
         };
+        members::authority::store_offered_authority(base, &self.own_state).await;
         done.map(Some)
     }
 
@@ -90,8 +90,9 @@ impl Core {
         &self,
         action: NodeAction,
         fields: &Fields,
-        client: &Client,
+        request: &Request,
     ) -> Result<Reply, Refusal> {
+        let client = &request.client;
         let (base, barrier, snapshots) = (&self.base, self.barrier(), &self.snapshots);
         match action {
             NodeAction::InitStatus => init::status(base),
@@ -113,7 +114,7 @@ impl Core {
             NodeAction::Nodes => Ok(status::node_addresses(barrier)),
             NodeAction::StepDown => status::step_down(barrier, fields).await,
             NodeAction::Members(action) => {
-                members::act_on_members(base, &self.observed, action, fields).await
+                members::act_on_members(base, &self.observed, &self.own_state, action, fields).await
             }
             NodeAction::SaveSnapshot => snapshots.send_snapshot(base),
             NodeAction::RestoreSnapshot { force } => {
@@ -131,7 +132,8 @@ impl Core {
             }
             NodeAction::Diagnose(action) => {
                 let (process, now_ms) = (self.process.as_deref(), barrier.environment().wall_ms());
-                diagnostics::act(process, &self.in_flight, now_ms, action, fields).await
+                let (in_flight, streams) = (&self.in_flight, &self.log_streams);
+                diagnostics::act(process, in_flight, streams, now_ms, action, fields, request).await
             }
             NodeAction::OpenApi => Ok(Reply::bare(openapi::document(&base.kinds, fields))),
             NodeAction::Metrics => {

@@ -263,7 +263,7 @@ pub(super) async fn after_commit(
         // After a failure, the leader removes the secrets of the other parts.
         Next::Nothing | Next::RevokeLeases(_) => {}
         Next::Act(action, fields) => {
-            let acted = Box::pin(core.act(action, &fields, &request.client));
+            let acted = Box::pin(core.act(action, &fields, request));
             return acted.await.map(Then::Respond);
         }
         Next::CreateLease(id) => {

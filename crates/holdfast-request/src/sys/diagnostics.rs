@@ -1,13 +1,16 @@
 //! Routes for troubleshooting one node: its log, configuration, machine and current requests.
 
+use crate::base::request::Request;
 use crate::telemetry::host;
 use crate::telemetry::in_flight::InFlight;
+use crate::telemetry::log_stream::{LogReader, LogStreams};
 use holdfast_contract::{
-    DiagnoseAction, Field, FieldKind, Fields, Method, NodeAction, Object, Operation, Parts,
-    Refusal, Reply, Route,
+    DiagnoseAction, Field, FieldKind, Fields, Method, NodeAction, Object, Operation, Refusal,
+    Reply, Route,
 };
 use serde_json::Value as Json;
 use std::path::PathBuf;
+use std::sync::Arc;
 use tracing::Level;
 
 /// The parts of a node that belong to its process: the configuration and the log.
@@ -24,8 +27,8 @@ pub trait Process: Send + Sync {
     /// Sets the level of a logger, or of all. Without a level, the configured one applies again.
     fn set_level(&self, logger: Option<&str>, level: Option<Level>);
 
-    /// The lines of the log from now on, for a limited time. `None` if it has too many readers.
-    fn monitor(&self, level: Level, is_json: bool) -> Option<Parts>;
+    /// The lines of the log from now on. `None` if it has too many readers.
+    fn monitor(&self, level: Level, is_json: bool) -> Option<Box<dyn LogReader>>;
 }
 
 const fn action(operation: Operation, action: DiagnoseAction) -> Method {
@@ -80,7 +83,7 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "monitor",
-        "Streams the log of this node. The stream ends after 90 seconds, and clients connect again.",
+        "Streams the log of this node, until the token may no longer read it, or the node is sealed or stops.",
         &[
             Field::new(
                 "log_level",
@@ -103,9 +106,11 @@ pub(crate) static ROUTES: &[Route] = &[
 pub(crate) async fn act(
     process: Option<&dyn Process>,
     in_flight: &InFlight,
+    log_streams: &Arc<LogStreams>,
     now_ms: u64,
     action: DiagnoseAction,
     fields: &Fields,
+    request: &Request,
 ) -> Result<Reply, Refusal> {
     // Nodes in tests and in the simulator share a process.
     let process = process.ok_or(Refusal::Unsupported);
@@ -125,7 +130,10 @@ pub(crate) async fn act(
             set_level(process?, logger, Some(level))
         }
         DiagnoseAction::ResetLevel => set_level(process?, logger, None),
-        DiagnoseAction::Monitor => monitor(process?, fields),
+        DiagnoseAction::Monitor => {
+            let lines = log_streams.open(log_reader(process?, fields)?, request)?;
+            Ok(Reply::parts("text/plain; charset=utf-8", lines))
+        }
     }
 }
 
@@ -164,15 +172,14 @@ fn set_level(
     Ok(Reply::none())
 }
 
-fn monitor(process: &dyn Process, fields: &Fields) -> Result<Reply, Refusal> {
+fn log_reader(process: &dyn Process, fields: &Fields) -> Result<Box<dyn LogReader>, Refusal> {
     let level = level(fields, "log_level")?.unwrap_or(Level::INFO);
     let is_json = match fields.text("log_format").unwrap_or_default() {
         "" | "standard" => false,
         "json" => true,
         _ => return Err(Refusal::field("log_format", "must be standard or json")),
     };
-    let lines = process.monitor(level, is_json).ok_or_else(|| {
+    process.monitor(level, is_json).ok_or_else(|| {
         Refusal::Unavailable("too many clients monitor the log of this node".to_owned())
-    })?;
-    Ok(Reply::parts("text/plain; charset=utf-8", lines))
+    })
 }

@@ -81,13 +81,13 @@ const OWN: [Field; 12] = [
         REQUEST_HEADERS,
         FieldKind::TextList,
         "[]",
-        "There are no plugins: built-in engines and methods read the headers that their protocols need.",
+        "Built-in engines and methods read the headers that their protocols need.",
     ),
     Field::inert(
         RESPONSE_HEADERS,
         FieldKind::TextList,
         "[]",
-        "There are no plugins: built-in engines and methods set the headers that their protocols need.",
+        "Built-in engines and methods set the headers that their protocols need.",
     ),
     field(
         MANAGED_KEYS,
@@ -106,7 +106,7 @@ const PLUGIN_VERSION: Field = Field::inert(
     "plugin_version",
     FieldKind::Text,
     "\"\"",
-    "There are no plugins: all engines and methods are built in.",
+    "All engines and methods are built in.",
 );
 
 /// The settings in [`MountEntry::inert`].

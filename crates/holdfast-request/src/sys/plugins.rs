@@ -1,14 +1,17 @@
-//! `sys/plugins`: the catalog of what is built in. There are no external plugins.
+//! `sys/plugins`: the catalog of what is built in, and of external database plugins.
 
 use super::mounts::{OPENLDAP, PLUGIN_VERSION};
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route, mounts,
 };
+use holdfast_engines::plugin_catalog::{self, Program};
 use holdfast_types::uuid_v4;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 
-const TYPES: [&str; 3] = ["auth", "database", "secret"];
+/// The only type that can be external.
+const DATABASE: &str = "database";
+const TYPES: [&str; 3] = ["auth", DATABASE, "secret"];
 
 const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
     Field::new(name, kind, help).public()
@@ -20,31 +23,65 @@ const SCOPE: Field = Field::inert(
     "scope",
     FieldKind::Text,
     "\"\"",
-    "No node keeps a plugin's state in memory.",
+    "A reload always applies to all nodes.",
 );
+const NO_CONTAINERS: &str =
+    "Plugins do not run in containers; put the binary into the plugin directory.";
+
+static REGISTRATION: [Field; 10] = [
+    TYPE,
+    NAME,
+    field(
+        "version",
+        FieldKind::Text,
+        "Semantic version. A registration without one gets the version that the plugin reports.",
+    ),
+    field(
+        "command",
+        FieldKind::Text,
+        "Name of the file in `plugins.directory`. Without `args`, arguments can follow after spaces.",
+    ),
+    field(
+        "sha256",
+        FieldKind::Text,
+        "SHA-256 checksum of the file, in hexadecimal.",
+    )
+    .formerly(&["sha_256"]),
+    Field::new("args", FieldKind::StatementList, "Arguments of the plugin."),
+    Field::new(
+        "env",
+        FieldKind::StatementList,
+        "Environment variables of the plugin, as `NAME=value`. They are never returned.",
+    ),
+    Field::refused("oci_image", FieldKind::Text, "\"\"", NO_CONTAINERS).public(),
+    Field::refused("runtime", FieldKind::Text, "\"\"", NO_CONTAINERS).public(),
+    Field::refused(
+        "download",
+        FieldKind::Boolean,
+        "false",
+        "Plugins are not downloaded; put the binary into the plugin directory.",
+    )
+    .public(),
+];
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "plugins/catalog",
-        "Lists the built-in secrets engines, auth methods and database plugins.",
+        "Lists the secrets engines, auth methods and database plugins.",
         &[],
         &[Method::read(catalog)],
     ),
     Route::new(
         "plugins/catalog/{type}",
-        "Lists the built-in plugins of a type.",
+        "Lists the plugins of a type, except those that are registered with a version.",
         &[TYPE],
         &[Method::list(list)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "plugins/catalog/{type}/{name}",
-        "Shows a built-in plugin. Registering one is refused, and deleting changes nothing.",
-        &[
-            TYPE,
-            NAME,
-            field("version", FieldKind::Text, "The version to show."),
-        ],
+        "A plugin. Only database plugins can be registered, in the root namespace. Deleting a built-in plugin changes nothing.",
+        &REGISTRATION,
         &[
             Method::read(read),
             Method::write(register),
@@ -54,23 +91,23 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "plugins/reload/backend",
-        "Checks that a plugin or the mounts exist. They have no state in memory to reload.",
+        "Restarts an external plugin on all nodes. For built-in plugins and for mounts, only checks that they exist.",
         &[
             field("plugin", FieldKind::Text, "Name of the plugin."),
             field("mounts", FieldKind::TextList, "Paths of the mounts."),
             SCOPE,
         ],
-        &[Method::query(reload_backend)],
+        &[Method::write(reload_backend)],
     ),
     Route::new(
         "plugins/reload/{type}/{name}",
-        "Checks that a plugin exists. It has no state in memory to reload.",
+        "Restarts an external plugin on all nodes, if it starts on this one. For a built-in plugin, only checks that it exists.",
         &[TYPE, NAME, SCOPE],
-        &[Method::query(reload_plugin)],
+        &[Method::write(reload_plugin)],
     ),
 ];
 
-/// The names of the plugins of a type, sorted.
+/// The names of the built-in plugins of a type, sorted.
 fn names(ctx: &Context<'_>, of: &str) -> BTreeSet<&'static str> {
     let kinds = |class| {
         let kinds = ctx.kinds.iter().filter(move |kind| kind.class == class);
@@ -78,7 +115,7 @@ fn names(ctx: &Context<'_>, of: &str) -> BTreeSet<&'static str> {
     };
     match of {
         "auth" => kinds(Class::Auth).collect(),
-        "database" => holdfast_engines::database_plugins().collect(),
+        DATABASE => holdfast_engines::database_plugins().collect(),
         "secret" => kinds(Class::Secret).chain([OPENLDAP]).collect(),
         _ => BTreeSet::new(),
     }
@@ -94,38 +131,97 @@ fn described(of: &str, name: &str) -> Json {
     })
 }
 
+fn described_external(program: &Program) -> Json {
+    json!({
+        "type": DATABASE,
+        "name": program.name,
+        "version": program.version,
+        "builtin": false,
+        "sha256": program.sha256,
+    })
+}
+
+/// As in Vault, plugins with a version appear only in the detailed list.
+fn listed(ctx: &mut Context<'_>, of: &str) -> Result<Vec<String>, Refusal> {
+    let mut listed: Vec<String> = names(ctx, of).into_iter().map(str::to_owned).collect();
+    if of == DATABASE {
+        let external = plugin_catalog::all(ctx)?.into_iter();
+        let unversioned = external.filter(|program| program.version.is_empty());
+        listed.extend(unversioned.map(|program| program.name));
+        listed.sort_unstable();
+    }
+    Ok(listed)
+}
+
 fn catalog(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let (mut reply, mut detailed) = (Reply::none(), Vec::new());
     for of in TYPES {
-        let names = names(ctx, of);
-        detailed.extend(names.iter().map(|name| described(of, name)));
-        reply = reply.with(of, Vec::from_iter(names));
+        detailed.extend(names(ctx, of).iter().map(|name| described(of, name)));
+        if of == DATABASE {
+            detailed.extend(plugin_catalog::all(ctx)?.iter().map(described_external));
+        }
+        reply = reply.with(of, listed(ctx, of)?);
     }
     Ok(reply.with("detailed", detailed))
 }
 
 fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let names = names(ctx, call.param("type"));
-    Reply::keys(names.into_iter().map(str::to_owned).collect())
+    Reply::keys(listed(ctx, call.param("type"))?)
+}
+
+fn version(call: &Call) -> &str {
+    call.fields.text("version").unwrap_or_default()
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (of, name) = (call.param("type"), call.param("name"));
-    let version = call.fields.text("version").unwrap_or_default();
-    if !names(ctx, of).contains(name) || !["", PLUGIN_VERSION].contains(&version) {
+    if of == DATABASE
+        && let Some(program) = plugin_catalog::find(ctx, name, version(call))?
+    {
+        let reply = Reply::json(described_external(&program));
+        return Ok(reply
+            .with("args", program.args)
+            .with("command", program.command));
+    }
+    if !names(ctx, of).contains(name) || !["", PLUGIN_VERSION].contains(&version(call)) {
         return Err(Refusal::NotFound);
     }
     let reply = Reply::json(described(of, name)).with("args", Json::Null);
     Ok(reply.with("command", "").with("sha256", ""))
 }
 
-fn register(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let text = "Holdfast does not run external plugins; sys/plugins/catalog lists what is built in";
-    Err(Refusal::Invalid(text.to_owned()))
+fn register(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    if call.param("type") != DATABASE {
+        let text = "Holdfast does not run external plugins of this type, only database plugins; sys/plugins/catalog lists what is built in";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
+    let text = |name: &str| call.fields.text(name).unwrap_or_default();
+    let texts = |name: &str| call.fields.texts(name).unwrap_or_default().to_vec();
+    let mut words = text("command").split_whitespace().map(str::to_owned);
+    let (command, mut args) = (words.next().unwrap_or_default(), texts("args"));
+    if args.is_empty() {
+        args.extend(words);
+    } else if words.next().is_some() {
+        let why = "must not contain arguments if args is given";
+        return Err(Refusal::field("command", why));
+    }
+    let program = Program {
+        name: call.param("name").to_owned(),
+        version: version(call).to_owned(),
+        command,
+        sha256: text("sha256").to_owned(),
+        args,
+        env: texts("env"),
+        ..Program::default()
+    };
+    plugin_catalog::register(ctx, program).map(|()| Reply::none())
 }
 
 /// As in Vault, a built-in plugin stays.
-fn deregister(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn deregister(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    if call.param("type") == DATABASE {
+        plugin_catalog::deregister(ctx, call.param("name"), version(call))?;
+    }
     Ok(Reply::none())
 }
 
@@ -141,7 +237,9 @@ fn reloaded(ctx: &Context<'_>, exists: bool) -> Reply {
 }
 
 fn reload_plugin(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let exists = names(ctx, call.param("type")).contains(call.param("name"));
+    let (of, name) = (call.param("type"), call.param("name"));
+    let is_external = of == DATABASE && plugin_catalog::reload(ctx, name)?;
+    let exists = is_external || names(ctx, of).contains(name);
     Ok(reloaded(ctx, exists))
 }
 
@@ -157,6 +255,10 @@ fn reload_backend(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
             return Err(Refusal::field("mounts", "contains a path without a mount"));
         }
     }
-    let is_known = TYPES.iter().any(|of| names(ctx, of).contains(plugin));
-    Ok(reloaded(ctx, is_known || plugin.is_empty()))
+    let is_external = plugin_catalog::reload(ctx, plugin)?;
+    let is_built_in = TYPES.iter().any(|of| names(ctx, of).contains(plugin));
+    Ok(reloaded(
+        ctx,
+        is_external || is_built_in || plugin.is_empty(),
+    ))
 }

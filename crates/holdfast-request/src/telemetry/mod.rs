@@ -8,6 +8,7 @@
 pub(crate) mod host;
 pub(crate) mod in_flight;
 pub(crate) mod inventory;
+pub(crate) mod log_stream;
 pub(crate) mod probe;
 mod process;
 mod sheet;

@@ -2,7 +2,8 @@
 //!
 //! Invariants: only [`ClusterAuthority::issue_node`] and [`ClusterAuthority::certify_node`] put a node's name in a
 //! certificate, and only node certificates can authenticate a client. So an API listener's certificate gives no access to
-//! the peer port. All keys made here are ECDSA P-256, which every client supports.
+//! the peer port. A cross-certificate is limited to servers, and peers refuse every chain that contains one.
+//! All keys made here are ECDSA P-256, which every client supports.
 
 use super::names::{ClusterName, ClusterNameError};
 use super::request::CertificateRequest;
@@ -14,12 +15,15 @@ use rcgen::{
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use time::{Duration, OffsetDateTime};
+use x509_parser::certificate::X509Certificate;
 use zeroize::Zeroizing;
 
 /// How long before now certificates become valid, so that nodes with a slow clock accept them.
 const BACKDATE: Duration = Duration::days(30);
 /// How long the authority is valid. Replacing it affects every node, so it should outlive the cluster.
 const AUTHORITY_VALIDITY: Duration = Duration::days(30 * 365);
+/// How the common name of a generated authority begins.
+const AUTHORITY_NAME: &str = "Holdfast authority";
 /// How long issued certificates are valid.
 const LEAF_VALIDITY: Duration = Duration::days(10 * 365);
 
@@ -59,6 +63,11 @@ pub enum AuthorityError {
     /// The certificate request is malformed, or its signature is wrong.
     #[error("the certificate request is not a valid PEM request")]
     Request,
+    /// The authority allows no CA below it, or one of the two was not created by Holdfast.
+    #[error(
+        "the CA is from an earlier release and allows no CA below it, or one of the CAs is from another program"
+    )]
+    CrossSign,
     /// The certificate could not be signed.
     #[error("cannot create the certificate")]
     Issue(#[source] rcgen::Error),
@@ -85,22 +94,7 @@ impl ClusterAuthority {
     pub fn generate(cluster_name: &str) -> Result<Self, AuthorityError> {
         let cluster: ClusterName = cluster_name.parse()?;
         let key = KeyPair::generate().map_err(AuthorityError::Issue)?;
-        let mut params = CertificateParams::default();
-        // Distinguishes authorities of clusters with the same name in error messages.
-        let fingerprint: String = params
-            .key_identifier(&key)
-            .iter()
-            .take(4)
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
-        params.distinguished_name = name(&format!("Holdfast authority {fingerprint}"), &cluster);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![
-            KeyUsagePurpose::KeyCertSign,
-            KeyUsagePurpose::CrlSign,
-            KeyUsagePurpose::DigitalSignature,
-        ];
-        set_validity(&mut params, AUTHORITY_VALIDITY);
+        let params = authority_params(&cluster, &key);
         let cert_pem = params
             .self_signed(&key)
             .map_err(AuthorityError::Issue)?
@@ -217,6 +211,30 @@ impl ClusterAuthority {
         self.issue(&self.params("api", names, usages, 0)?)
     }
 
+    /// Certifies the CA of a cluster that replaces this one's, for servers only. With the result in their chain, clients
+    /// that trust this CA verify the successor's certificates. It gives this CA no power over those who trust the successor.
+    pub fn cross_sign(&self, successor: &Self) -> Result<String, AuthorityError> {
+        // OpenSSL and Go enforce the limit of a root. An organization's CA must not get a subordinate unasked.
+        let allows_successors = inspect(&self.cert_pem, |own| {
+            let constraints = own.basic_constraints().ok().flatten();
+            own.subject().to_string().contains(AUTHORITY_NAME)
+                && constraints.is_some_and(|found| found.value.path_len_constraint.is_none())
+        });
+        let mut params = authority_params(&successor.cluster, successor.issuer.key());
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        params.use_authority_key_identifier_extension = true;
+        // The default is derived from the subject's key, so it would repeat at a second restore.
+        let serial = OffsetDateTime::now_utc().unix_timestamp_nanos();
+        params.serial_number = Some(serial.to_be_bytes().to_vec().into());
+        let signed = params.signed_by(successor.issuer.key(), &self.issuer);
+        let signed = signed.map_err(AuthorityError::Issue)?.pem();
+        let subject = |pem: &str| inspect(pem, |found| found.subject().as_raw().to_vec());
+        if allows_successors != Some(true) || subject(&signed) != subject(&successor.cert_pem) {
+            return Err(AuthorityError::CrossSign);
+        }
+        Ok(signed)
+    }
+
     fn reject_node_names(&self, names: &[String]) -> Result<(), AuthorityError> {
         match names
             .iter()
@@ -265,6 +283,34 @@ impl ClusterAuthority {
     }
 }
 
+fn authority_params(cluster: &ClusterName, key: &KeyPair) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    // Distinguishes authorities of clusters with the same name in error messages.
+    let fingerprint: String = params
+        .key_identifier(key)
+        .iter()
+        .take(4)
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    params.distinguished_name = name(&format!("{AUTHORITY_NAME} {fingerprint}"), cluster);
+    // After disaster recovery, the CAs of later clusters are below this one.
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![
+        KeyUsagePurpose::KeyCertSign,
+        KeyUsagePurpose::CrlSign,
+        KeyUsagePurpose::DigitalSignature,
+    ];
+    set_validity(&mut params, AUTHORITY_VALIDITY);
+    params
+}
+
+/// Reads something from the first certificate in a PEM text.
+fn inspect<T>(cert_pem: &str, read: impl FnOnce(&X509Certificate<'_>) -> T) -> Option<T> {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes()).ok()?;
+    let certificate = pem.parse_x509().ok()?;
+    Some(read(&certificate))
+}
+
 fn name(common_name: &str, cluster: &ClusterName) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::OrganizationName, cluster.as_str());
@@ -276,4 +322,83 @@ fn set_validity(params: &mut CertificateParams, validity: Duration) {
     let now = OffsetDateTime::now_utc();
     params.not_before = now - BACKDATE;
     params.not_after = now + validity;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::certs::{Identity, node_of_chain};
+    use rustls::RootCertStore;
+    use rustls::client::WebPkiServerVerifier;
+    use rustls::client::danger::ServerCertVerifier as _;
+    use rustls_pki_types::{ServerName, UnixTime};
+    use std::sync::Arc;
+
+    fn generate() -> ClusterAuthority {
+        ClusterAuthority::generate("prod").unwrap()
+    }
+
+    /// An authority as earlier releases created it.
+    fn without_subordinates() -> ClusterAuthority {
+        let key = KeyPair::generate().unwrap();
+        let cluster: ClusterName = "prod".parse().unwrap();
+        let mut params = authority_params(&cluster, &key);
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        let cert_pem = params.self_signed(&key).unwrap().pem();
+        ClusterAuthority::load("prod", &cert_pem, &key.serialize_pem()).unwrap()
+    }
+
+    fn chain(pem: &str) -> Vec<CertificateDer<'static>> {
+        let all = CertificateDer::pem_slice_iter(pem.as_bytes());
+        all.map(Result::unwrap).collect()
+    }
+
+    fn verifies(authority: &ClusterAuthority, chain_pem: &str, name: &str) -> bool {
+        let mut roots = RootCertStore::empty();
+        roots.add(chain(authority.cert_pem()).remove(0)).unwrap();
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
+        let verifier = verifier.build().unwrap();
+        let (chain, name) = (chain(chain_pem), ServerName::try_from(name).unwrap());
+        let verified =
+            verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now());
+        verified.is_ok()
+    }
+
+    #[test]
+    fn successor_is_verified_by_its_predecessors_and_not_the_reverse() {
+        let all = [generate(), generate(), generate()];
+        let [first, second, third] = &all;
+        let crossed = [second.cross_sign(third), first.cross_sign(second)];
+        let crossed = crossed.map(Result::unwrap).concat();
+        let names = ["vault.example".to_owned()];
+        let served = |by: &ClusterAuthority| by.issue_api(&names).unwrap().cert_pem + &crossed;
+        for authority in &all {
+            assert!(verifies(authority, &served(third), "vault.example"));
+        }
+        for lost in [first, second] {
+            assert!(!verifies(third, &served(lost), "vault.example"));
+        }
+        let limited = without_subordinates().cross_sign(third);
+        assert!(matches!(limited, Err(AuthorityError::CrossSign)));
+    }
+
+    #[test]
+    fn cross_certificate_does_not_make_a_node_of_a_copy_a_peer() {
+        let (original, copy) = (generate(), generate());
+        let node = copy.issue_node(NodeId(2), &[]).unwrap();
+        let crossed = original.cross_sign(&copy).unwrap();
+        let extended = format!("{}{crossed}", node.cert_pem);
+        // TLS alone would accept it from the node that was dialed.
+        assert!(verifies(&original, &extended, "node-2.prod"));
+        assert_eq!(node_of_chain(&chain(&extended), &original.cluster), None);
+        let load = |by: &ClusterAuthority| {
+            let (ca, key) = (by.cert_pem().as_bytes(), node.key_pem.as_bytes());
+            Identity::load(ca, extended.as_bytes(), key, NodeId(2), "prod").ok()
+        };
+        assert!(load(&original).is_none());
+        let own = load(&copy).unwrap();
+        assert_eq!(node_of_chain(&own.chain, &copy.cluster), Some(NodeId(2)));
+        assert!(own.has_cross_certificates(&crossed) && !own.has_cross_certificates(""));
+    }
 }

@@ -3,7 +3,10 @@
 //! Invariant: [`node_of_certificate`] returns a node only if the certificate names exactly one node of the cluster.
 
 use holdfast_types::NodeId;
+use rustls_pki_types::{CertificateDer, DnsName};
+use std::collections::BTreeSet;
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 use x509_parser::prelude::GeneralName;
 
@@ -105,8 +108,63 @@ pub(super) fn dns_names(certificate_der: &[u8]) -> Vec<String> {
         .collect()
 }
 
+/// A DNS name or an IP address in the one form that certificates get. `None` for other texts, such as wildcards.
+#[must_use]
+pub fn normal_name(text: &str) -> Option<String> {
+    if let Ok(address) = text.parse::<IpAddr>() {
+        return Some(address.to_string());
+    }
+    let is_name = DnsName::try_from(text).is_ok() && !text.ends_with('.');
+    is_name.then(|| text.to_ascii_lowercase())
+}
+
+/// The DNS names and IP addresses of a certificate, except those of nodes.
+pub(super) fn api_names(certificate_der: &[u8], cluster: &ClusterName) -> BTreeSet<String> {
+    let Ok((_, certificate)) = x509_parser::parse_x509_certificate(certificate_der) else {
+        return BTreeSet::new();
+    };
+    let Ok(Some(names)) = certificate.subject_alternative_name() else {
+        return BTreeSet::new();
+    };
+    let names = names.value.general_names.iter();
+    names
+        .filter_map(|name| match name {
+            GeneralName::DNSName(name) => Some((*name).to_owned()),
+            GeneralName::IPAddress(bytes) => {
+                let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+                let address = v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+                address.ok().map(|address| address.to_string())
+            }
+            _ => None,
+        })
+        .filter(|name| cluster.node_of(name).is_none())
+        .collect()
+}
+
+/// Whether a CA's certificate is limited to servers, as one from [`super::ClusterAuthority::cross_sign`] is.
+pub(super) fn is_cross_certificate(certificate_der: &[u8]) -> bool {
+    let Ok((_, certificate)) = x509_parser::parse_x509_certificate(certificate_der) else {
+        // It cannot be shown to allow clients.
+        return true;
+    };
+    match certificate.extended_key_usage() {
+        Ok(usages) => usages.is_some_and(|usages| !usages.value.client_auth),
+        Err(_) => true,
+    }
+}
+
+/// The node that a peer's verified chain names. TLS accepts a cross-certificate from the dialed end, which would let a node
+/// of a restored copy pose as a member of the original.
+pub(crate) fn node_of_chain(chain: &[CertificateDer<'_>], cluster: &ClusterName) -> Option<NodeId> {
+    let (leaf, intermediates) = chain.split_first()?;
+    if intermediates.iter().any(|one| is_cross_certificate(one)) {
+        return None;
+    }
+    node_of_certificate(leaf, cluster)
+}
+
 /// The one node of `cluster` that a certificate names. The caller must have checked the certificate's signature.
-pub(crate) fn node_of_certificate(certificate_der: &[u8], cluster: &ClusterName) -> Option<NodeId> {
+pub(super) fn node_of_certificate(certificate_der: &[u8], cluster: &ClusterName) -> Option<NodeId> {
     let mut nodes = dns_names(certificate_der)
         .into_iter()
         .filter_map(|name| cluster.node_of(&name));

@@ -1,7 +1,7 @@
 //! State shared by all tasks of one transport: the endpoint, the peers, the handler and the two stages of shutdown.
 
 use super::link::Link;
-use crate::certs::{ClusterName, node_of_certificate};
+use crate::certs::{ClusterName, node_of_chain};
 use crate::contract::Handler;
 use crate::inbound_limits::InboundLimits;
 use crate::settings::Settings;
@@ -124,7 +124,7 @@ impl Core {
             .peer_identity()?
             .downcast::<Vec<CertificateDer<'static>>>()
             .ok()?;
-        node_of_certificate(chain.first()?, &self.cluster)
+        node_of_chain(&chain, &self.cluster)
     }
 
     /// A random number, for jitter.

@@ -23,7 +23,7 @@ pub(super) struct Admitted {
 pub(super) enum DialError {
     #[error("the transport is closed")]
     Closed,
-    #[error("no answer within {0} ms")]
+    #[error("no answer over UDP within {0} ms")]
     TimedOut(u128),
     #[error("cannot dial: {0}")]
     Connect(#[from] ConnectError),

@@ -113,7 +113,13 @@ fn connection(global: Global) -> Result<Connection, Failure> {
     let headers = crate::input::text_pairs(&global.request_header, "--request-header")?;
     let headers = headers.into_iter();
     let headers = headers.filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())));
+    let timeout = variable("CLIENT_TIMEOUT").map(|text| log_duration(&text));
+    let timeout = timeout.transpose();
+    let retries = variable("MAX_RETRIES").map(|text| text.parse::<u32>());
+    let retries = retries.transpose();
     Ok(Connection {
+        timeout: timeout.map_err(|why| Failure::local(format!("VAULT_CLIENT_TIMEOUT {why}")))?,
+        retries: retries.map_err(|_| Failure::local("VAULT_MAX_RETRIES must be a number"))?,
         addresses: global.addr,
         namespace: global.namespace,
         authority: global.ca_cert,

@@ -1,5 +1,6 @@
-//! `holdfast plugin` and `holdfast version-history`: what is built into the server, and since when.
+//! `holdfast plugin` and `holdfast version-history`: what the server can run, and since when.
 
+use super::external_plugin::ExternalPlugin;
 use super::paths::print_response;
 use crate::failure::Failure;
 use crate::response::{data_of, elements};
@@ -15,7 +16,7 @@ const TYPES: [&str; 3] = ["auth", "database", "secret"];
 
 #[derive(Subcommand)]
 pub(crate) enum Plugin {
-    /// List the built-in auth methods, database plugins and secrets engines.
+    /// List the auth methods, database plugins and secrets engines.
     List {
         /// List only the plugins of this type.
         #[arg(value_name = "TYPE", value_parser = TYPES)]
@@ -24,7 +25,7 @@ pub(crate) enum Plugin {
         #[arg(long)]
         detailed: bool,
     },
-    /// Show a built-in plugin.
+    /// Show a plugin.
     Info {
         /// Type of the plugin.
         #[arg(value_name = "TYPE", value_parser = TYPES)]
@@ -34,18 +35,31 @@ pub(crate) enum Plugin {
         /// Print only this field, without formatting.
         #[arg(long, value_name = "NAME")]
         field: Option<String>,
+        /// Semantic version of an external plugin, such as v1.2.3.
+        #[arg(long, value_name = "VERSION")]
+        version: Option<String>,
     },
+    #[command(flatten)]
+    External(ExternalPlugin),
 }
 
 impl Plugin {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let (kind, name, field) = match self {
+        let (kind, name, field, version) = match self {
             Self::List { kind, detailed } => return list(session, kind.as_deref(), detailed).await,
-            Self::Info { kind, name, field } => (kind, name, field),
+            Self::External(command) => return command.run(session).await,
+            Self::Info {
+                kind,
+                name,
+                field,
+                version,
+            } => (kind, name, field, version),
         };
-        let response = session
-            .read(Request::get(&format!("{CATALOG}/{kind}/{name}")))
-            .await?;
+        let mut request = Request::get(&format!("{CATALOG}/{kind}/{name}"));
+        if let Some(version) = version {
+            request = request.query("version", version);
+        }
+        let response = session.read(request).await?;
         if !vault::is_link() {
             return print_response(session, &response, field.as_deref());
         }

@@ -37,6 +37,16 @@ pub(crate) struct Invite {
     /// Join as a permanent non-voter, which replicates data and serves reads.
     #[arg(long)]
     standby: bool,
+    #[command(flatten)]
+    names: TlsNames,
+}
+
+#[derive(Args)]
+pub(crate) struct TlsNames {
+    /// Further DNS name or IP address for the new node's certificate, such as that of a load
+    /// balancer. Can be repeated.
+    #[arg(long = "tls-name", value_name = "NAME", value_delimiter = ',')]
+    tls_names: Vec<String>,
 }
 
 /// Create a cluster CA and node certificates, offline.
@@ -78,12 +88,20 @@ struct NodeRequest {
 impl Invite {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let body = json!({ "ttl": self.ttl, "standby": self.standby });
-        invite(session, body, "").await
+        invite(session, body, self.names, "").await
     }
 }
 
 /// Creates an invitation and prints the command for the new machine, then `note`.
-pub(crate) async fn invite(session: &Session, body: Json, note: &str) -> Result<(), Failure> {
+pub(crate) async fn invite(
+    session: &Session,
+    mut body: Json,
+    names: TlsNames,
+    note: &str,
+) -> Result<(), Failure> {
+    if !names.tls_names.is_empty() {
+        body["tls_names"] = names.tls_names.into();
+    }
     let members = session.get("sys/ha-status").await?;
     let members = members["nodes"].as_array().cloned().unwrap_or_default();
     // The leader is unsealed if any node is.

@@ -1,5 +1,4 @@
-//! `holdfast kubernetes`: the components that run inside a Kubernetes cluster. The manifests in `cluster-config/kubernetes` start
-//! them.
+//! `holdfast kubernetes`: the components that run inside a Kubernetes cluster. The chart in `cluster-config/helm` starts them.
 
 use super::server::shutdown_signal;
 use crate::failure::Failure;
@@ -56,6 +55,9 @@ pub(crate) struct Webhook {
     /// Private key of the TLS certificate (PEM).
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     key_file: Option<PathBuf>,
+    /// Admit pods with unknown or unsupported annotations, with a warning.
+    #[arg(long)]
+    ignore_unsupported_annotations: bool,
     #[command(flatten)]
     login: Login,
     #[command(flatten)]
@@ -126,6 +128,7 @@ impl Kubernetes {
                     image: webhook.image,
                     auth_mount: webhook.login.auth_path,
                     audience: webhook.login.audience,
+                    ignores_unsupported: webhook.ignore_unsupported_annotations,
                 };
                 let served = webhook::serve(webhook.listen, defaults, certificate, stop).await;
                 served.map_err(|error| Failure::caused_by("the webhook has stopped", &error))

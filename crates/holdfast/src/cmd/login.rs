@@ -30,7 +30,8 @@ use zeroize::Zeroizing;
 ///   oidc            role=NAME; optional: port=8250 skip_browser=true callback_mode=device
 ///   cert            name=ROLE; uses --client-cert
 ///   github          token=TOKEN; prompted for if omitted
-///   aws             role=NAME; signs with AWS_ACCESS_KEY_ID; optional: region= header_value=
+///   aws             role=NAME; signs with your AWS identity; optional: region= header_value=
+///   gcp             role=NAME; uses your Google identity; optional: service_account= jwt_exp=
 #[derive(Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Login {
@@ -70,6 +71,7 @@ enum Method {
     Cert,
     Github,
     Aws,
+    Gcp,
 }
 
 /// Where a pod finds the token of its service account.
@@ -174,7 +176,7 @@ impl Login {
                 let body = json!({ "password": password.as_str() });
                 (format!("login/{username}"), body)
             }
-            _ => ("login".to_owned(), self.fields()?.into()),
+            _ => ("login".to_owned(), self.fields().await?.into()),
         };
         let request = Request::post(&format!("auth/{mount}/{route}"), body);
         client.call(request).await.map_err(|error| {
@@ -189,7 +191,7 @@ impl Login {
     }
 
     /// The fields of a login request, from the arguments and the method's defaults.
-    fn fields(&self) -> Result<Map<String, Json>, Failure> {
+    async fn fields(&self) -> Result<Map<String, Json>, Failure> {
         let mut fields = input::credentials(&self.args)?;
         let default = match self.method {
             Method::Approle if !fields.contains_key("role_id") => {
@@ -206,7 +208,11 @@ impl Login {
             Method::Aws
                 if !fields.contains_key("iam_request_url") && !fields.contains_key("pkcs7") =>
             {
-                return signed_for_aws(&fields);
+                return signed_for_aws(&fields).await;
+            }
+            Method::Gcp if !fields.contains_key("jwt") => {
+                let body = holdfast_agent::gcp_login(&fields).await?;
+                return Ok(body.as_object().cloned().unwrap_or_default());
             }
             Method::Kubernetes if !fields.contains_key("jwt") => {
                 input::file_text(Path::new(POD_TOKEN))?
@@ -294,7 +300,7 @@ fn as_login(token: &Token, mut lookup: Response) -> Response {
 }
 
 /// The fields of a login with the AWS credentials in the environment.
-fn signed_for_aws(given: &Map<String, Json>) -> Result<Map<String, Json>, Failure> {
+async fn signed_for_aws(given: &Map<String, Json>) -> Result<Map<String, Json>, Failure> {
     let known = ["role", "region", "header_value"];
     if !given
         .iter()
@@ -306,7 +312,7 @@ fn signed_for_aws(given: &Map<String, Json>) -> Result<Map<String, Json>, Failur
     }
     let [role, region, header] = known.map(|name| given.get(name).and_then(Json::as_str));
     let region = region.unwrap_or("us-east-1");
-    let body = holdfast_agent::aws_login(role.unwrap_or_default(), region, header)?;
+    let body = holdfast_agent::aws_login(role.unwrap_or_default(), region, header).await?;
     Ok(body.as_object().cloned().unwrap_or_default())
 }
 

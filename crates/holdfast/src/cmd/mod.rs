@@ -9,8 +9,10 @@ mod catalog;
 mod ceremony;
 mod cluster;
 mod dashboard;
+mod debug;
 mod dev;
 mod device;
+mod external_plugin;
 mod import;
 mod incident;
 mod inventory;
@@ -21,6 +23,7 @@ mod login;
 mod login_browser;
 mod manual;
 mod mfa;
+mod monitor;
 mod mounts;
 mod namespace;
 mod operator;
@@ -51,9 +54,21 @@ use crate::session::Session;
 use crate::{explain, vault};
 use clap::Subcommand;
 use holdfast_client::Request;
-use holdfast_connectors::outbound::Asker;
+use holdfast_connectors::outbound::{Asker, Rules};
 use holdfast_memory::{DeathSignal, Hardening};
 use std::process::{ExitCode, Termination};
+
+/// The scope of a command that calls clouds. It follows `HTTPS_PROXY`, as their own commands do.
+fn behind_proxy() -> Asker {
+    let rules = Rules {
+        proxy_from_environment: true,
+        ..Rules::default()
+    };
+    if let Err(why) = rules.install_proxy() {
+        print_stderr(&format!("Warning: no proxy is used. {why}"));
+    }
+    Asker::process()
+}
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -62,6 +77,8 @@ pub(crate) enum Command {
     /// Show a node's seal status and leader. Exits with 2 if it is sealed.
     Status,
     Dashboard(dashboard::Dashboard),
+    Monitor(monitor::Monitor),
+    Debug(debug::DebugArgs),
     Login(login::Login),
     Logout(stored_token::Logout),
     /// Print the token that commands use.
@@ -141,7 +158,7 @@ pub(crate) enum Command {
     Kubernetes(kubernetes::Kubernetes),
     Completion(manual::Completion),
     Man(manual::Man),
-    /// List the auth methods, database plugins and secrets engines that are built in.
+    /// List what is built in, and manage external database plugins.
     #[command(subcommand)]
     Plugin(catalog::Plugin),
     /// List the versions that the cluster has run.
@@ -186,6 +203,7 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
     let out = global.output();
     let local = |done: Result<(), Failure>| done.map(Termination::report);
     match command {
+        Command::Server(c) if c.check => c.check_configuration(out),
         Command::Server(mut c) => {
             c.ca_cert = global.ca_cert;
             Ok(server::run(&c, hardening)?)
@@ -215,7 +233,7 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
             c.run(s).await
         }),
         Command::Import(c) => run_in(c.session(global)?, true, async |s| {
-            Asker::process().scope(Box::pin(c.run(s))).await
+            behind_proxy().scope(Box::pin(c.run(s))).await
         }),
         Command::Auth(c) => client(global, async |s| c.run(s, mounts::AUTH).await),
         Command::Secrets(c) => client(global, async |s| c.run(s, mounts::SECRETS).await),
@@ -230,6 +248,7 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
         Command::Approve(c) => client(global, async |s| c.run(s).await),
         Command::Audit(c) => client(global, async |s| c.run(s).await),
         Command::Dashboard(c) => client(global, async |s| c.run(s).await),
+        Command::Debug(c) => client(global, async |s| Box::pin(c.run(s)).await),
         Command::Delete(c) => client(global, async |s| c.run(s).await),
         Command::Diff(c) => client(global, async |s| c.run(s).await),
         Command::Elevate(c) => client(global, async |s| c.run(s).await),
@@ -240,6 +259,7 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
         Command::Lease(c) => client(global, async |s| c.run(s).await),
         Command::List(c) => client(global, async |s| c.run(s).await),
         Command::Mfa(c) => client(global, async |s| c.run(s).await),
+        Command::Monitor(c) => client(global, async |s| c.run(s).await),
         Command::Namespace(c) => client(global, async |s| c.run(s).await),
         Command::Operator(c) => client(global, async |s| c.run(s).await),
         Command::PathHelp(c) => client(global, async |s| c.run(s).await),

@@ -31,7 +31,7 @@ const GROUPS: [(&str, &str); 8] = [
     ),
     (
         "Operate a cluster",
-        "server cluster operator ceremony dashboard version-history",
+        "server cluster operator ceremony dashboard monitor debug version-history",
     ),
 ];
 /// Environment variables and exit codes.

@@ -3,6 +3,7 @@
 //! Each line on its standard input is a JSON value: first [`Open`], then [`Question`]s. Each gets an [`Answer`] on standard
 //! output. The process ends with its input, or after the module has failed.
 
+use super::nonce::{self, NONCE_LEN};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11 as Library};
 use cryptoki::error::{Error as LibraryError, RvError};
 use cryptoki::mechanism::aead::GcmParams;
@@ -19,8 +20,6 @@ use std::io::{BufRead, Write};
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-/// Length of the nonce before the ciphertext.
-const NONCE_LEN: usize = 12;
 const TAG_BITS: std::ffi::c_ulong = 128;
 /// The DER form of the curves' names.
 const CURVES: [(KeyType, &[u8]); 3] = [
@@ -350,26 +349,26 @@ impl Token {
         let [key] = keys[..] else {
             return missing("there must be one AES key with this key_label");
         };
-        let mut nonce = [0; NONCE_LEN];
-        let data = if encrypt {
-            getrandom::fill(&mut nonce)?;
-            data
-        } else {
-            let Some((stored, data)) = data.split_first_chunk::<NONCE_LEN>() else {
-                return refused("the stored key is damaged");
-            };
-            nonce = *stored;
-            data
-        };
-        let parameters = GcmParams::new(&mut nonce, cluster.as_bytes(), TAG_BITS.into())?;
-        let mechanism = Mechanism::AesGcm(parameters);
-        if !encrypt {
-            return Ok(self.session.decrypt(&mechanism, key, data)?);
+        if encrypt {
+            let mut random = [0; NONCE_LEN];
+            getrandom::fill(&mut random)?;
+            let encrypted = nonce::encrypt(random, |nonce| {
+                self.session.encrypt(&gcm(nonce, cluster)?, key, data)
+            });
+            return Ok(encrypted?);
         }
-        let ciphertext = self.session.encrypt(&mechanism, key, data)?;
-        // Some modules choose the nonce themselves and write it into the parameters.
-        Ok([&nonce[..], &ciphertext].concat())
+        let Some((stored, data)) = data.split_first_chunk::<NONCE_LEN>() else {
+            return refused("the stored key is damaged");
+        };
+        let mut stored = *stored;
+        Ok(self
+            .session
+            .decrypt(&gcm(&mut stored, cluster)?, key, data)?)
     }
+}
+
+fn gcm<'a>(nonce: &'a mut [u8], cluster: &'a str) -> Result<Mechanism<'a>, LibraryError> {
+    GcmParams::new(nonce, cluster.as_bytes(), TAG_BITS.into()).map(Mechanism::AesGcm)
 }
 
 /// A hash function as RSA mechanisms name it, and what PKCS#1 v1.5 puts before the hash (RFC 8017, section 9.2).

@@ -10,6 +10,7 @@
 //! A PIN that the module refused is not tried again: after a few wrong ones, modules lock the token.
 
 mod library;
+mod nonce;
 
 pub use library::answer_parent;
 

@@ -1,10 +1,10 @@
 //! The cluster CA, stored as an encrypted record: only unsealed nodes can issue certificates.
 
-use super::carried;
+use super::{carried, restored_ca};
 use crate::base::Base;
-use crate::base::transactions::DEADLINE;
-use holdfast_barrier::{BeginError, Freshness, Name, Stored, Txn, TxnError};
-use holdfast_contract::Refusal;
+use crate::cluster::own_state::OwnState;
+use holdfast_barrier::{BeginError, Name, Stored, Txn, TxnError};
+use holdfast_contract::{Refusal, mounts};
 use holdfast_transport::{AuthorityError, CertificateRequest, ClusterAuthority};
 use holdfast_types::{Class, NamespaceId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use std::time::Duration;
 pub struct Authority {
     /// Name of the cluster, as in the nodes' configurations and certificates.
     pub cluster: String,
-    /// Name of the preset for heartbeats and elections.
+    /// The timing preset when the authority was stored. Earlier releases give it to new nodes.
     pub timing: String,
     /// The authority's certificate, PEM.
     pub cert_pem: String,
@@ -64,33 +64,6 @@ impl Authority {
     }
 }
 
-/// Names of the API on each node, in addition to its address.
-const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-
-/// The names for the certificate of a node whose API has this host.
-#[must_use]
-pub fn certificate_names(api_host: &str) -> Vec<String> {
-    let host = api_host.trim_start_matches('[').trim_end_matches(']');
-    let mut names: Vec<String> = LOCAL_NAMES.map(str::to_owned).into();
-    if !LOCAL_NAMES.contains(&host) {
-        names.insert(0, host.to_owned());
-    }
-    names.extend(service_name(host));
-    names
-}
-
-/// The Service in Kubernetes through which clients reach all pods of a StatefulSet: `holdfast.NAMESPACE.svc` for
-/// `holdfast-0.SERVICE.NAMESPACE.svc`.
-fn service_name(host: &str) -> Option<String> {
-    let (pod, rest) = host.split_once('.')?;
-    let (_, rest) = rest.split_once('.')?;
-    let (_, domain) = rest.split_once('.')?;
-    let (name, ordinal) = pod.rsplit_once('-')?;
-    let is_pod = ordinal.parse::<u16>().is_ok() && !name.is_empty();
-    let is_cluster = domain == "svc" || domain.starts_with("svc.");
-    (is_pod && is_cluster).then(|| format!("{name}.{rest}"))
-}
-
 pub(super) fn refused(why: AuthorityError) -> Refusal {
     match why {
         AuthorityError::Request => {
@@ -103,21 +76,42 @@ pub(super) fn refused(why: AuthorityError) -> Refusal {
     }
 }
 
-/// Stores the certificate authority that this node and its peers trust. Another one came from a restored snapshot.
+/// Stores the certificate authority that this node and its peers trust. Another one came from a restored snapshot, or is
+/// being replaced.
 ///
 /// Fails when this node is sealed, the key does not belong to the certificate, or the state cannot be changed now.
-pub(crate) async fn store_authority(base: &Base, authority: &Authority) -> Result<(), Refusal> {
+pub(crate) async fn store_authority(
+    base: &Base,
+    own_state: &OwnState,
+    authority: &Authority,
+) -> Result<(), Refusal> {
     authority.open()?;
-    let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
-    match load(&mut txn)? {
-        Some(known) if known.cert_pem == authority.cert_pem => return Ok(()),
-        _ => replace(&mut txn, Some(authority))?,
-    }
-    base.barrier.commit(txn, DEADLINE).await?;
-    Ok(())
+    let discard = own_state.discards_restored_ca();
+    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+        if load(txn)?.is_some_and(|known| known.cert_pem == authority.cert_pem) {
+            return Ok(());
+        }
+        restored_ca::cross_sign(txn, authority, discard)?;
+        Ok(replace(txn, Some(authority))?)
+    })
+    .await
 }
 
-/// Issues a certificate for this node. Works without a leader, so that nodes whose certificates have expired can find
+/// Stores the authority that waits in a file for the first unseal. It is called before each response that can tell a client
+/// that the node is unsealed, so the client can invite nodes at once.
+pub(crate) async fn store_offered_authority(base: &Base, own_state: &OwnState) {
+    if base.barrier.is_sealed() {
+        return;
+    }
+    // Concurrent requests wait for the lock until it is stored.
+    let mut offered = own_state.offered_authority.lock().await;
+    if let Some(authority) = offered.take() {
+        // The node's maintenance tries again, and reports a failure.
+        drop(Box::pin(store_authority(base, own_state, &authority)).await);
+    }
+}
+
+/// Issues a certificate chain for a node. Works without a leader, so that nodes whose certificates have expired can find
 /// each other again. `None` if the cluster does not have the authority's key.
 ///
 /// Fails when this node is sealed, or the request is not valid.
@@ -125,7 +119,7 @@ pub(crate) fn certify_node(
     base: &Base,
     request_pem: &str,
     node: NodeId,
-    api_host: &str,
+    names: &[String],
     validity: Duration,
 ) -> Result<Option<String>, Refusal> {
     let mut txn = base.barrier.begin_local().map_err(|why| match why {
@@ -136,31 +130,9 @@ pub(crate) fn certify_node(
         return Ok(None);
     };
     let request = CertificateRequest::parse(request_pem).map_err(refused)?;
-    let issued =
-        authority
-            .open()?
-            .certify_node(&request, node, &certificate_names(api_host), validity);
-    issued.map(Some).map_err(refused)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pods_are_certified_for_their_service() {
-        for (host, service) in [
-            ("holdfast-0.nodes.prod.svc", Some("holdfast.prod.svc")),
-            (
-                "a-b-12.n.prod.svc.cluster.local",
-                Some("a-b.prod.svc.cluster.local"),
-            ),
-            ("holdfast.prod.svc", None),
-            ("holdfast-0.nodes.prod.example.com", None),
-            ("-0.nodes.prod.svc", None),
-            ("10.0.0.1", None),
-        ] {
-            assert_eq!(service_name(host).as_deref(), service, "{host}");
-        }
-    }
+    let issued = authority
+        .open()?
+        .certify_node(&request, node, names, validity);
+    let chain = restored_ca::chain(&mut txn)?;
+    Ok(Some(issued.map_err(refused)? + &chain))
 }

@@ -2,9 +2,10 @@
 //! node's intended role. The snapshot can be old, or of another cluster.
 
 use super::plans::{self, Plans};
-use super::{authority, invitations};
+use super::{authority, invitations, restored_ca};
 use crate::base::Base;
 use crate::base::transactions::DEADLINE;
+use crate::cluster::own_state::OwnState;
 use authority::Authority;
 use holdfast_barrier::{CommitError, Freshness, Txn, TxnError};
 use holdfast_contract::Refusal;
@@ -36,7 +37,11 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
 /// any member can write the row from which this is read, but not choose another authority.
 ///
 /// Fails when the state cannot be read or changed now.
-pub(crate) async fn restore_members(base: &Base, trusted_pem: &str) -> Result<(), Refusal> {
+pub(crate) async fn restore_members(
+    base: &Base,
+    own_state: &OwnState,
+    trusted_pem: &str,
+) -> Result<(), Refusal> {
     // Most calls end here, at the price of one read.
     let waits = |txn: Txn| txn.has_carried().unwrap_or_default();
     if !base.barrier.begin_local().is_ok_and(waits) {
@@ -51,6 +56,9 @@ pub(crate) async fn restore_members(base: &Base, trusted_pem: &str) -> Result<()
         let restored = authority::find(&mut txn)?.map(|known| (*known).clone());
         let mut known = carried.authority.into_iter().chain(restored);
         let trusted = known.find(|known| ClusterAuthority::is_among(&known.cert_pem, trusted_pem));
+        if let Some(own) = &trusted {
+            restored_ca::cross_sign(&mut txn, own, own_state.discards_restored_ca())?;
+        }
         authority::replace(&mut txn, trusted.as_ref())?;
     }
     match base.barrier.commit(txn, DEADLINE).await {

@@ -5,8 +5,9 @@
 //!   crash, and gets a new node id each time: ids are never reused.
 
 use super::authority;
+use super::names::check_tls_names;
 use super::plans::Plan;
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use holdfast_machine::NewMember;
 use holdfast_transport::Invitation;
@@ -31,6 +32,8 @@ struct Invitations {
     open: Vec<Open>,
     /// The next node id, unless a higher one was used.
     next_id: u64,
+    /// The further names for the new node's certificate, by the id of its invitation.
+    tls_names: Vec<([u8; 16], Vec<String>)>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -67,7 +70,11 @@ impl Guest {
 }
 
 impl Stored for Invitations {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 6,
+        members: &["tls_names"],
+    }];
 }
 
 fn name() -> Name {
@@ -120,11 +127,16 @@ pub(crate) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         .transpose()
         .map_err(|_| Refusal::field("replaces", "must be a node id"))?;
     let authority = authority::load(ctx.txn)?.ok_or_else(authority::missing)?;
+    let tls_names = call.fields.texts("tls_names").unwrap_or_default();
+    check_tls_names(tls_names, &authority.cluster)
+        .map_err(|why| Refusal::field("tls_names", &why))?;
     let fingerprint = Invitation::fingerprint(&authority.cert_pem);
     let fingerprint = fingerprint.ok_or(Refusal::Internal("certificate authority"))?;
     let now_ms = ctx.now_ms();
     let mut all = load(ctx.txn)?;
     all.open.retain(|open| open.expires_ms > now_ms);
+    all.tls_names
+        .retain(|(id, _)| all.open.iter().any(|open| open.id == *id));
     if all.open.len() >= INVITATIONS_MAX {
         let text = format!("there are {INVITATIONS_MAX} invitations; wait until some have expired");
         return Err(Refusal::Invalid(text));
@@ -147,6 +159,9 @@ pub(crate) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         used: None,
         admitted: false,
     });
+    if !tls_names.is_empty() {
+        all.tls_names.push((id, tls_names.to_vec()));
+    }
     ctx.txn.store(&name(), &all)?;
     Ok(Reply::json(json!({
         "token": token.to_text().as_str(),
@@ -202,6 +217,13 @@ pub(super) fn guest(txn: &mut Txn, token: &Invitation) -> Result<Guest, Refusal>
     let open = find(&mut all, token, now_ms);
     open.and_then(|open| open.used.clone())
         .ok_or(Refusal::Denied)
+}
+
+/// The further names that the creator of an invitation has granted. The new machine cannot ask for any.
+pub(super) fn tls_names(txn: &mut Txn, token: &Invitation) -> Result<Vec<String>, TxnError> {
+    let mut all = load(txn)?.tls_names.into_iter();
+    let found = all.find(|(id, _)| *id == token.id);
+    Ok(found.map(|(_, names)| names).unwrap_or_default())
 }
 
 fn find<'a>(all: &'a mut Invitations, token: &Invitation, now_ms: u64) -> Option<&'a mut Open> {

@@ -4,12 +4,15 @@ pub(crate) mod authority;
 mod autopilot;
 pub(crate) mod carried;
 mod invitations;
+mod names;
 mod plans;
+pub(crate) mod restored_ca;
 pub(crate) mod routes;
 mod show;
 
 use crate::base::Base;
 use crate::base::transactions::DEADLINE;
+use crate::cluster::own_state::OwnState;
 use autopilot::Observations;
 use holdfast_barrier::{Barrier, CommitError, Freshness, Txn};
 use holdfast_contract::{Fields, MembersAction, Refusal, Reply};
@@ -26,8 +29,9 @@ use serde_json::{Value as Json, json};
 use std::time::Duration;
 use tokio::time::Instant;
 
-pub use authority::{Authority, certificate_names};
+pub use authority::Authority;
 pub(crate) use invitations::create as invite;
+pub use names::{certificate_names, check_tls_names};
 pub(crate) use show::{read_settings, write_settings};
 
 /// Deadline of a change of the members.
@@ -48,11 +52,12 @@ pub(crate) struct Observed(Mutex<Observations>);
 pub(crate) async fn act_on_members(
     base: &Base,
     observed: &Observed,
+    own_state: &OwnState,
     action: MembersAction,
     fields: &Fields,
 ) -> Result<Reply, Refusal> {
     match action {
-        MembersAction::Join => join(base, fields).await,
+        MembersAction::Join => join(base, own_state, fields).await,
         MembersAction::Configuration => Ok(show::show_configuration(&base.barrier)),
         MembersAction::State => show::show_state(&base.barrier, observed),
         MembersAction::Promote => {
@@ -100,7 +105,7 @@ async fn change_member(
 }
 
 /// `sys/cluster/join`. A new machine first gets its identity. When it runs with it, it names its node id and becomes a member.
-async fn join(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+async fn join(base: &Base, own_state: &OwnState, fields: &Fields) -> Result<Reply, Refusal> {
     let token = fields.text("token").and_then(Invitation::parse);
     let token = token.ok_or(Refusal::Denied)?;
     let txn = base.begin(Freshness::Stale, DEADLINE).await?;
@@ -112,19 +117,22 @@ async fn join(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
         fields.text("certificate_request"),
         fields.integer("node_id"),
     ) {
-        (Some(request), None) => identify(base, &token, request, fields).await,
+        (Some(request), None) => identify(base, own_state, &token, request, fields).await,
         (request, node) => admit(base, &token, request, node).await,
     }
 }
 
+/// The new node inherits the settings that this node runs with.
 async fn identify(
     base: &Base,
+    own_state: &OwnState,
     token: &Invitation,
     request: &str,
     fields: &Fields,
 ) -> Result<Reply, Refusal> {
     let request = CertificateRequest::parse(request).map_err(authority::refused)?;
     let mut guest = read_guest(&request, fields)?;
+    let settings = own_state.settings.get();
     for _ in 0..TXN_ATTEMPTS_MAX {
         let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
         let status = base.barrier.replica().status();
@@ -153,13 +161,16 @@ async fn identify(
             &request,
             NodeId(guest.node),
             // Its address is confirmed when it becomes a member.
-            &certificate_names("localhost"),
+            &certificate_names("localhost", &[]),
             CERTIFICATE_LIFETIME,
         );
+        let tls_names = invitations::tls_names(&mut txn, token)?;
         let reply = json!({
             "node_id": guest.node,
             "cluster": authority.cluster,
-            "timing": authority.timing,
+            "timing": settings.map_or(&authority.timing, |settings| &settings.timing),
+            "home_region": settings.map_or("", |settings| settings.home_region.as_str()),
+            "tls_names": tls_names,
             "authority": authority.cert_pem,
             "certificate": certificate.map_err(authority::refused)?,
             "members": status.members.iter().map(show::address).collect::<Vec<Json>>(),
@@ -186,6 +197,7 @@ async fn admit(
 ) -> Result<Reply, Refusal> {
     let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
     let guest = invitations::guest(&mut txn, token)?;
+    let invited = invitations::tls_names(&mut txn, token)?;
     drop(txn);
     let outdated = || {
         let reason = "this machine has got another node id since";
@@ -208,7 +220,7 @@ async fn admit(
         // An earlier request has added it. Otherwise it needs another id and an empty store.
         Err(MemberChangeError::Refused(why)) => Some(why).filter(|_| !is_member()),
         Err(why) => Err(Refusal::Unavailable(format!(
-            "the leader does not reach the new node at {} (UDP), or is busy: {why}",
+            "the leader does not reach the new node at {}, or is busy ({why}); allow UDP to this port from all members",
             guest.peer_addr
         )))?,
     };
@@ -220,7 +232,7 @@ async fn admit(
         return outdated();
     }
     let request = request.filter(|_| refused.is_none());
-    let certificate = request.map(|request| certify_guest(base, &guest, request));
+    let certificate = request.map(|request| certify_guest(base, &guest, &invited, request));
     Ok(Reply::json(json!({
         "added": refused.is_none(),
         "reason": refused,
@@ -241,19 +253,24 @@ async fn close_invitation(base: &Base, token: &Invitation, node: u64) -> Result<
     Err(CommitError::Conflict.into())
 }
 
-fn certify_guest(base: &Base, guest: &Guest, request: &str) -> Result<String, Refusal> {
+fn certify_guest(
+    base: &Base,
+    guest: &Guest,
+    invited: &[String],
+    request: &str,
+) -> Result<String, Refusal> {
     let parsed = CertificateRequest::parse(request).map_err(authority::refused)?;
     if parsed.key_bytes() != guest.public_key {
         return Err(Refusal::Denied);
     }
     let host = api_host(&guest.api_addr).unwrap_or("localhost");
-    let issued = authority::certify_node(
-        base,
-        request,
-        NodeId(guest.node),
-        host,
-        CERTIFICATE_LIFETIME,
-    );
+    let members = base.barrier.replica().status().members;
+    let hosts = members
+        .iter()
+        .filter_map(|member| api_host(&member.api_addr));
+    let names = names::guest_names(host, invited, &hosts.collect::<Vec<_>>());
+    let node = NodeId(guest.node);
+    let issued = authority::certify_node(base, request, node, &names, CERTIFICATE_LIFETIME);
     issued?.ok_or_else(authority::missing)
 }
 

@@ -116,6 +116,11 @@ pub(crate) static ROUTES: &[Route] = &[
                 FieldKind::Integer,
                 "ID of a node to remove once the new node has caught up.",
             ),
+            field(
+                "tls_names",
+                FieldKind::TextList,
+                "Further DNS names and IP addresses for the new node's certificate, such as a load balancer's.",
+            ),
         ],
         &[Method::write(members::invite)],
     )

@@ -22,7 +22,7 @@ use holdfast_contract::{Client, Refusal, Reply, Upload};
 use holdfast_types::rfc3339;
 use loaded::Loaded;
 use parking_lot::Mutex;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -50,6 +50,8 @@ const OLD_STATE: &str = "before-restore-";
 const OLD_STATES_MAX: usize = 5;
 /// Longest wait for the newest state.
 const READ_TIME: Duration = Duration::from_secs(5);
+
+const SCHEDULES_PAUSED: &str = "snapshot schedules are paused after a restore; resume each with `holdfast operator snapshot schedule resume NAME`";
 
 /// What limits and stores snapshots on this node.
 pub(crate) struct Snapshots {
@@ -152,7 +154,9 @@ impl Snapshots {
             "node_id": base.barrier.replica().status().node.0,
             "old_state": old_state,
             "outbound_paused": is_paused,
+            "paused": paused(is_paused),
         }));
+        let reply = reply.warn(SCHEDULES_PAUSED);
         Ok(if is_paused { reply.warn(PAUSED) } else { reply })
     }
 
@@ -194,6 +198,24 @@ impl Snapshots {
         let name = format!(".upload-{}", hex::encode(random));
         Ok(self.directory()?.join(name))
     }
+}
+
+/// What a restore has paused, with the command and the path that resume it. The node is sealed, so it cannot tell which
+/// schedules the snapshot has.
+fn paused(is_outbound_paused: bool) -> Vec<Json> {
+    let mut paused = vec![json!({
+        "name": "snapshot_schedules",
+        "resume_command": "holdfast operator snapshot schedule resume NAME",
+        "resume_path": "sys/storage/raft/snapshot-auto/config/NAME",
+    })];
+    if is_outbound_paused {
+        paused.push(json!({
+            "name": "outbound_work",
+            "resume_command": "holdfast operator resume",
+            "resume_path": "sys/outbound/resume",
+        }));
+    }
+    paused
 }
 
 /// The state as this node has applied it.

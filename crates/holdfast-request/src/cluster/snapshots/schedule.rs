@@ -68,7 +68,11 @@ const SETTINGS: [Field; 17] = [
         FieldKind::Boolean,
         "Use path-style URLs. They are always used with `aws_s3_endpoint`.",
     ),
-    field("aws_access_key_id", FieldKind::Text, "AWS access key ID."),
+    field(
+        "aws_access_key_id",
+        FieldKind::Text,
+        "AWS access key ID. Without a key, the leader's AWS identity is used.",
+    ),
     Field::new(
         "aws_secret_access_key",
         FieldKind::Text,
@@ -180,7 +184,7 @@ pub(crate) struct Status {
     /// The last attempt.
     start_ms: u64,
     end_ms: u64,
-    /// Its error; empty if it succeeded.
+    /// Its error. If it succeeded: why older snapshots are left, or empty.
     error: String,
     /// Number of failures since the last success.
     failures: u32,
@@ -236,16 +240,21 @@ impl Status {
     }
 
     /// Notes the result and the time of the next snapshot. Failures are repeated sooner.
-    pub(crate) fn end(&mut self, schedule: &Schedule, now_ms: u64, result: Result<Saved, String>) {
+    pub(crate) fn end(
+        &mut self,
+        schedule: &Schedule,
+        now_ms: u64,
+        result: Result<(Saved, Option<String>), String>,
+    ) {
         let interval_ms = schedule.interval_s.saturating_mul(1000);
         let started_ms = std::mem::take(&mut self.running_ms);
         self.running_url.clear();
         (self.start_ms, self.end_ms) = (started_ms, now_ms);
         match result {
-            Ok(saved) => {
+            Ok((saved, warning)) => {
                 self.saved = Some(saved);
                 self.failures = 0;
-                self.error.clear();
+                self.error = warning.unwrap_or_default();
                 self.next_ms = started_ms.saturating_add(interval_ms).max(now_ms);
             }
             Err(error) => {
@@ -429,6 +438,11 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         bucket: bucket(call, known)?,
         set_ms: ctx.stamp_ms(),
     };
+    // A leader of an earlier version has no cloud identity, so its snapshots would fail.
+    let needs_identity = (schedule.bucket.as_ref()).is_some_and(|bucket| bucket.key_id.is_empty());
+    if needs_identity && ctx.txn.format()? < 6 {
+        return Err(TxnError::NeedsUpgrade("aws_access_key_id").into());
+    }
     if let Some(bucket) = schedule.bucket() {
         bucket
             .check()
@@ -496,8 +510,8 @@ fn bucket(call: &Call, known: Option<&Schedule>) -> Result<Option<StoredBucket>,
         let text = "is not supported; use an aws_s3_endpoint with http:// on this host";
         return Err(Refusal::field("aws_s3_disable_tls", text));
     }
-    if bucket.key_id.is_empty() || bucket.secret.is_empty() {
-        let text = "is required, with aws_secret_access_key";
+    if bucket.key_id.is_empty() != bucket.secret.is_empty() {
+        let text = "must be set together with aws_secret_access_key";
         return Err(Refusal::field("aws_access_key_id", text));
     }
     Ok(Some(bucket))
@@ -522,8 +536,12 @@ fn run_now(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn read_status(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let schedule = known(ctx, call)?;
     let mut status = load_status(ctx.txn, call.param("name"))?;
+    let mut warning = String::new();
+    if status.failures == 0 {
+        warning = std::mem::take(&mut status.error);
+    }
     if schedule.is_paused(ctx.txn) {
-        status.error = "paused, because a snapshot was restored: set the schedule again".to_owned();
+        status.error = "paused, because a snapshot was restored: set the schedule again, or run `holdfast operator snapshot schedule resume`".to_owned();
     } else if ctx.txn.is_outbound_paused()? {
         crate::base::outbound::PAUSED.clone_into(&mut status.error);
     }
@@ -539,6 +557,7 @@ fn read_status(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "last_snapshot_start": time(status.start_ms),
         "last_snapshot_end": time(status.end_ms),
         "last_snapshot_error": status.error,
+        "last_retention_warning": warning,
         "last_snapshot_url": saved.map_or("", |saved| saved.url.as_str()),
         "last_snapshot_time": time(saved.map_or(0, |saved| saved.time_ms)),
         "last_snapshot_index": saved.map(|saved| saved.index),

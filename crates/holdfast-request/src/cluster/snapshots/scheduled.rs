@@ -11,7 +11,7 @@ use crate::cluster::snapshots::Snapshots;
 use bytes::Bytes;
 use holdfast_barrier::Barrier;
 use holdfast_barrier::snapshot::{Snapshot, SnapshotWriter};
-use holdfast_connectors::aws::s3::{Bucket, PART_BYTES};
+use holdfast_connectors::aws::s3::{Bucket, Lock, PART_BYTES};
 use holdfast_contract::{Purpose, Refusal, mounts};
 use holdfast_types::NamespaceId;
 use std::time::Duration;
@@ -62,14 +62,26 @@ impl Snapshots {
         let result = asker
             .scope(Box::pin(self.save(&schedule, series, snapshot)))
             .await;
-        let result = result.map(|(header, records)| Saved {
-            url,
-            time_ms: header.time_ms,
-            index: header.index,
-            records,
+        let result = result.map(|(snapshot, warning)| {
+            let saved = Saved {
+                url,
+                time_ms: snapshot.header.time_ms,
+                index: snapshot.header.index,
+                records: snapshot.end.records,
+            };
+            (saved, warning)
         });
         match &result {
-            Ok(saved) => tracing::info!(schedule = name, url = saved.url, "snapshot saved"),
+            Ok((saved, warning)) => {
+                tracing::info!(schedule = name, url = saved.url, "snapshot saved");
+                if let Some(warning) = warning {
+                    tracing::warn!(
+                        schedule = name,
+                        warning,
+                        "cannot delete all older snapshots"
+                    );
+                }
+            }
             Err(error) => {
                 tracing::error!(schedule = name, error, "cannot save a scheduled snapshot")
             }
@@ -93,40 +105,63 @@ impl Snapshots {
         }
     }
 
-    /// Saves a snapshot, reads it back, and deletes older ones.
+    /// Saves a snapshot, reads it back, and deletes older ones. The text says why some of those are left.
     async fn save(
         &self,
         schedule: &Schedule,
         series: Series,
         snapshot: SnapshotWriter,
-    ) -> Result<(holdfast_barrier::snapshot::SnapshotHeader, u64), String> {
+    ) -> Result<(Snapshot, Option<String>), String> {
         let text = |why: Refusal| why.to_string();
         let keep = usize::try_from(schedule.retain).unwrap_or(usize::MAX);
-        let saved = if let Some(bucket) = schedule.bucket() {
+        if let Some(bucket) = schedule.bucket() {
             let saved = send(&bucket, &series.newest, snapshot).await?;
-            let old = bucket
-                .list(&series.prefix)
-                .await
-                .map_err(|why| why.to_string())?;
+            let deleted = delete_outdated(&bucket, &series, keep).await;
+            return Ok((saved, deleted.map_err(|why| why.to_string())?));
+        }
+        let directory = self.directory().map_err(text)?;
+        let work = move || {
+            let saved = files::write(&directory.join(&series.newest), snapshot);
+            let saved = saved.map_err(|why| why.to_string())?;
+            let old = files::list(&directory, &series.prefix).map_err(|why| why.to_string())?;
             for name in series.outdated(&old, keep) {
-                bucket.delete(name).await.map_err(|why| why.to_string())?;
+                std::fs::remove_file(directory.join(name)).map_err(|why| why.to_string())?;
             }
-            saved
-        } else {
-            let directory = self.directory().map_err(text)?;
-            let work = move || {
-                let saved = files::write(&directory.join(&series.newest), snapshot);
-                let saved = saved.map_err(|why| why.to_string())?;
-                let old = files::list(&directory, &series.prefix).map_err(|why| why.to_string())?;
-                for name in series.outdated(&old, keep) {
-                    std::fs::remove_file(directory.join(name)).map_err(|why| why.to_string())?;
-                }
-                Ok::<_, String>(saved)
-            };
-            blocking(work).await.map_err(text)??
+            Ok::<_, String>((saved, None))
         };
-        Ok((saved.header, saved.end.records))
+        blocking(work).await.map_err(text)?
     }
+}
+
+/// Deletes the snapshots beyond `keep`, oldest first, and reports those that Object Lock protects. S3 would accept their
+/// deletion, but only hide them from listings and restores.
+async fn delete_outdated(
+    bucket: &Bucket,
+    series: &Series,
+    keep: usize,
+) -> Result<Option<String>, holdfast_connectors::aws::Error> {
+    let objects = bucket.list(&series.prefix).await?;
+    let names: Vec<String> = objects.into_iter().map(|object| object.name).collect();
+    let outdated = series.outdated(&names, keep);
+    let mut left = outdated.len();
+    let mut reason = None;
+    for name in outdated {
+        match bucket.lock(name).await? {
+            None => {
+                bucket.delete(name).await?;
+                left -= 1;
+            }
+            Some(Lock::LegalHold) => reason = Some(format!("{name} has a legal hold")),
+            // Newer snapshots are locked longer, and there can be thousands.
+            Some(Lock::Until(time)) => {
+                reason = Some(format!("{name} is locked until {time}"));
+                break;
+            }
+        }
+    }
+    Ok(reason.map(|reason| {
+        format!("Object Lock keeps {left} more than the {keep} snapshots to retain: {reason}")
+    }))
 }
 
 async fn change_status(

@@ -25,7 +25,7 @@ const ALL_USERS: Source = ("config", "all users");
 
 fn sources(kind: &str) -> Option<&'static [Source]> {
     Some(match kind {
-        "approle" | "aws" | "jwt" | "kubernetes" | "oidc" => &[("role", "role")],
+        "approle" | "aws" | "azure" | "gcp" | "jwt" | "kubernetes" | "oidc" => &[("role", "role")],
         "cert" => &[("certs", "role")],
         "device" => &[("devices", "device")],
         "github" => &[ALL_USERS, ("map/teams", "team"), ("map/users", "user")],

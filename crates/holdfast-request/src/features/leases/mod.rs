@@ -52,9 +52,11 @@ pub(crate) async fn create_lease(
     let namespace = home.id;
     let mut done = Reply::none();
     let mut answers = 0;
+    let mut new_data = None;
     let created = base.until_committed(namespace, id.mount, |txn, lookups| {
         done = Reply::none();
         answers = lookups.count();
+        new_data = lookups.lease_data();
         if request.client.has_left() {
             let text = "the client has left, so it gets no secret with a lease";
             return Err(Refusal::Unavailable(text.to_owned()));
@@ -85,6 +87,13 @@ pub(crate) async fn create_lease(
     };
     // The secret may exist. If this commit fails too, the pending lease expires.
     let ended = base.until_committed(namespace, id.mount, |txn, _| {
+        if let Some(data) = &new_data
+            && let Some(lease) = leases::load(txn, namespace, &id)?
+        {
+            let (due_ms, mut lease) = (lease.due_ms, (*lease).clone());
+            lease.set_data(data.clone());
+            leases::store(txn, namespace, &mut lease, due_ms)?;
+        }
         Ok(leases::end(txn, namespace, &id)?)
     });
     if ended.await.is_err() {
@@ -123,9 +132,18 @@ fn try_create(
     ))?;
     lookups.pauses = true;
     let mut ctx = base.context(txn, lookups, namespace, &mount);
-    let data = create(&mut ctx, &lease)?;
+    let created = create(&mut ctx, &lease);
     let now_ms = ctx.stamp_ms();
     let mut lease = (*lease).clone();
+    if let Some(data) = lookups.lease_data() {
+        // The lease could not name both secrets.
+        if lookups.take_waiting().is_some() {
+            let text = "the settings changed while the secret was created; try again";
+            return Err(Refusal::Unavailable(text.to_owned()));
+        }
+        lease.set_data(data);
+    }
+    let data = created?;
     issue::activate(&mut lease, now_ms);
     let due_ms = Some(lease.expires_ms);
     leases::store(txn, namespace, &mut lease, due_ms)?;

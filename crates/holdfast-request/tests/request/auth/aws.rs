@@ -82,7 +82,10 @@ async fn answer(mut stream: TcpStream) {
         let expected = signature(key, &headers, SIGNED, body);
         given.contains(&format!("Credential={key}/")) && given.ends_with(&expected)
     });
+    let error =
+        |code: &str| json!({ "Error": { "Code": code, "Message": "canary", "Type": "Sender" } });
     let (status, answer) = match owner {
+        _ if given.contains("Credential=KEYBUSY/") => ("400 Bad Request", error("Throttling")),
         Some((key, arn)) => {
             let found = json!({ "Account": "123456789012", "Arn": arn, "UserId": format!("AROA{key}:i-1") });
             (
@@ -90,7 +93,7 @@ async fn answer(mut stream: TcpStream) {
                 json!({ "GetCallerIdentityResponse": { "GetCallerIdentityResult": found } }),
             )
         }
-        None => ("403 Forbidden", json!({})),
+        None => ("403 Forbidden", error("InvalidClientTokenId")),
     };
     let answer = answer.to_string();
     let length = answer.len();
@@ -136,8 +139,12 @@ impl Aws {
 
     /// A login with a valid request.
     fn request(&self, key: &str) -> Json {
+        Self::signed_for("http", &self.host, key)
+    }
+
+    fn signed_for(scheme: &str, host: &str, key: &str) -> Json {
         let mut headers: BTreeMap<String, String> = BTreeMap::new();
-        headers.insert("host".to_owned(), self.host.clone());
+        headers.insert("host".to_owned(), host.to_owned());
         headers.insert("x-amz-date".to_owned(), "20260101T000000Z".to_owned());
         headers.insert(ID.to_lowercase(), "here".to_owned());
         let signature = signature(key, &headers, SIGNED, BODY);
@@ -146,10 +153,10 @@ impl Aws {
         );
         json!({
             "iam_http_request_method": "POST",
-            "iam_request_url": STANDARD.encode(format!("http://{}/", self.host)),
+            "iam_request_url": STANDARD.encode(format!("{scheme}://{host}/")),
             "iam_request_body": STANDARD.encode(BODY),
             "iam_request_headers": {
-                "Host": self.host, "X-Amz-Date": ["20260101T000000Z"], ID: "here", "Authorization": authorization,
+                "Host": host, "X-Amz-Date": ["20260101T000000Z"], ID: "here", "Authorization": authorization,
             },
         })
     }
@@ -207,8 +214,32 @@ async fn principals_log_in_to_their_roles_only() {
     let refusal = expect_refusal(aws.login(aws.request("KEYUNKNOWN")).await);
     assert_eq!(
         refusal.to_string(),
-        "AWS does not accept the signed request"
+        "AWS does not accept the signed request (InvalidClientTokenId)"
     );
+}
+
+/// The double verifies the signature with the `Host` that it receives.
+#[tokio::test]
+async fn private_endpoint_gets_requests_that_are_signed_for_a_public_one() {
+    let aws = Aws::open().await;
+    let allowed = json!({ "allowed_sts_header_values": "Host" });
+    aws.cluster.post("auth/aws/config/client", allowed).await;
+    for host in ["sts.amazonaws.com", "sts.us-east-1.amazonaws.com"] {
+        let mut request = Aws::signed_for("https", host, "KEYWEB");
+        request["iam_request_headers"]["Host"] = json!("other.invalid");
+        expect_ok(aws.login(request).await);
+    }
+    let other = Aws::signed_for("https", "other.invalid", "KEYWEB");
+    let refusal = expect_refusal(aws.login(other).await).to_string();
+    assert!(refusal.contains("iam_request_url"), "{refusal}");
+    assert_eq!(aws.requests.load(Ordering::SeqCst), 2);
+}
+
+#[tokio::test]
+async fn throttling_is_not_reported_as_a_wrong_signature() {
+    let aws = Aws::open().await;
+    let refusal = expect_refusal(aws.login(aws.request("KEYBUSY")).await);
+    assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
 }
 
 /// CVE-2020-16250 and CVE-2020-16251: clients chose what was asked, and of whom.

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::https::{Double, serve};
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
-use rcgen::{KeyPair, PublicKeyData};
+use rcgen::{KeyPair, PKCS_RSA_SHA256, PublicKeyData};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -230,9 +230,13 @@ async fn provider(signer: &Signer) -> Double {
         }
         "GET /keys" => (200, json!({ "keys": [signer.jwk()] })),
         "GET /me" => (200, json!({ "sub": "alice", "groups": ["dev"], "exp": 0 })),
+        // As Google does.
+        "POST /device" if !received.body.contains("client_id=id") => {
+            (400, json!({ "error": "invalid_request" }))
+        }
         "POST /device" => {
             let device =
-                json!({ "device_code": "device", "user_code": "ABC", "verification_uri": url });
+                json!({ "device_code": "device", "user_code": "ABC", "verification_url": url });
             (200, device)
         }
         "POST /token" => {
@@ -241,10 +245,9 @@ async fn provider(signer: &Signer) -> Double {
                     .into_owned()
                     .collect();
             let secret = URL_SAFE_NO_PAD.encode("id:secret");
-            assert!(
-                received.headers.contains(&secret),
-                "authenticates the client"
-            );
+            if !received.headers.contains(&secret) {
+                return (401, json!({ "error": "invalid_client" }));
+            }
             let code = form
                 .get("code")
                 .or_else(|| form.get("device_code"))
@@ -256,7 +259,7 @@ async fn provider(signer: &Signer) -> Double {
                 "iss": url, "aud": "id", "sub": "alice", "iat": NOW_S, "exp": NOW_S + 60,
             });
             match code.split_once('.') {
-                None if count == 1 => return (400, json!({ "error": "authorization_pending" })),
+                None if count == 1 => return (428, json!({ "error": "authorization_pending" })),
                 None => {}
                 Some((nonce, challenge)) => {
                     let verifier = Sha256::digest(&form["code_verifier"]);
@@ -338,6 +341,95 @@ async fn browser_login_works_once_and_only_for_its_client() {
 }
 
 #[tokio::test]
+async fn wrong_issuer_and_wrong_client_secret_name_their_fields() {
+    let cluster = cluster_with_oidc("client").await;
+    let known = cluster.data("auth/oidc/config").await;
+    let url = known["oidc_discovery_url"].as_str().unwrap();
+    let mut config = json!({
+        "oidc_discovery_url": format!("{url}/"), "oidc_discovery_ca_pem": known["oidc_discovery_ca_pem"],
+        "oidc_client_id": "id", "oidc_client_secret": "canary", "default_role": "dev",
+    });
+    let text = expect_refusal(cluster.write("auth/oidc/config", config.clone()).await).to_string();
+    assert!(text.contains("without a slash"), "{text}");
+    config["oidc_discovery_url"] = json!(url);
+    cluster.post("auth/oidc/config", config).await;
+    let back = start(&cluster.node).await;
+    let path = format!("auth/oidc/oidc/callback?{back}&client_nonce=own");
+    let text = expect_refusal(cluster.other.read("", &path).await).to_string();
+    assert!(text.contains("oidc_client_secret"), "{text}");
+    assert!(!text.contains("canary"), "{text}");
+}
+
+/// The Directory API. Alice's second page has `team`, which is in `dev`, which is in `all`.
+async fn workspace() -> Double {
+    serve(|_, received| {
+        if received.line == "POST /token" {
+            let claims = received.body.split('.').nth(1).unwrap();
+            let claims: Json =
+                serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims).unwrap()).unwrap();
+            assert_eq!(claims["sub"], "admin@corp");
+            return (200, json!({ "access_token": "granted" }));
+        }
+        assert!(received.headers.contains("Bearer granted"));
+        let request = received.line.strip_prefix("GET /admin/directory/v1/");
+        let (request, _) = request.unwrap().split_once("&fields=").unwrap();
+        let group = |email: &str| json!({ "groups": [{ "email": email }] });
+        match request {
+            "groups?userKey=alice" => (200, json!({ "nextPageToken": "2" })),
+            "groups?userKey=alice&pageToken=2" => (200, group("team")),
+            "groups?userKey=team" => (200, group("dev")),
+            "groups?userKey=dev" => (200, group("all")),
+            "users/alice?projection=custom&customFieldMask=Job" => {
+                (200, json!({ "customSchemas": { "Job": { "site": "x" } } }))
+            }
+            _ => (404, json!({ "error": { "message": "Resource Not Found" } })),
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn google_workspace_adds_nested_groups_and_attributes() {
+    let (google, signer) = (workspace().await, Signer::new());
+    let key = json!({
+        "type": "service_account", "project_id": "p", "private_key_id": "canary", "client_email": "a@p",
+        "private_key": KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap().serialize_pem(),
+        "token_uri": format!("{}/token", google.url),
+    });
+    let mut config = json!({
+        "jwt_validation_pubkeys": signer.0.public_key_pem(), "oidc_discovery_ca_pem": google.ca_pem,
+        "provider_config": {
+            "provider": "gsuite", "gsuite_service_account": key.to_string(), "gsuite_endpoint": google.url,
+            "gsuite_admin_impersonate": "admin@corp", "fetch_groups": true, "fetch_user_info": true,
+            "user_custom_schemas": "Job",
+        },
+    });
+    let mut role = jwt_role();
+    role["claim_mappings"] = json!({ "/Job/site": "site" });
+    let cluster = cluster_with("jwt", config.clone(), role).await;
+    let shown = Json::from(cluster.data("auth/jwt/config").await).to_string();
+    assert!(shown.contains("admin@corp") && !shown.contains("canary"));
+    let group = json!({ "type": "external", "policies": "of-group" });
+    let group = cluster.post("identity/group", group).await.data.unwrap();
+    let accessor = &cluster.data("sys/auth/jwt").await["accessor"];
+    let alias = json!({ "name": "dev", "canonical_id": group["id"], "mount_accessor": accessor });
+    cluster.post("identity/group-alias", alias).await;
+    // The token itself names `dev`, but the directory decides.
+    let token = signer.sign(&claims("alice"));
+    for depth in [0, 1] {
+        config["provider_config"]["groups_recurse_max_depth"] = json!(depth);
+        cluster.post("auth/jwt/config", config.clone()).await;
+        let auth = expect_ok(login(&cluster, "dev", &token).await)
+            .auth
+            .unwrap();
+        assert_eq!(auth.identity_policies.len(), depth);
+        let site = ("site".to_owned(), "x".to_owned());
+        assert!(auth.metadata.unwrap().contains(&site));
+    }
+    expect_refusal(login(&cluster, "dev", &signer.sign(&claims("unknown"))).await);
+}
+
+#[tokio::test]
 async fn unknown_roles_and_addresses_get_no_login_page() {
     let cluster = cluster_with_oidc("client").await;
     let before = cluster.records();
@@ -390,6 +482,7 @@ async fn device_login_waits_for_the_user() {
         .await;
     let started = started.data.unwrap();
     assert_eq!(started["user_code"], json!("ABC"));
+    assert!(started["auth_url"].as_str().unwrap().starts_with("https:"));
     let body = json!({ "state": started["state"] });
     let poll = || cluster.other.write("", "auth/oidc/oidc/poll", body.clone());
     assert_eq!(

@@ -2,9 +2,11 @@
 
 pub(crate) mod approle;
 mod aws;
+mod azure;
 mod cert;
 mod device;
 pub(crate) mod fields;
+mod gcp;
 mod github;
 pub(crate) mod identity;
 mod identity_parity;

@@ -228,6 +228,37 @@ async fn temporary_credentials_have_requested_kind_and_validity() {
     assert!(text(&reply.data.unwrap(), "arn").contains("federated-user"));
 }
 
+/// This process has no identity. The system tests have nodes with one.
+#[tokio::test]
+async fn only_the_root_namespace_gets_as_far_as_the_identity_of_the_node() {
+    let cluster = TestCluster::open().await;
+    cluster.post("sys/namespaces/team", json!({})).await;
+    let endpoint = format!("http://127.0.0.1:{}", free_port());
+    for (namespace, mount, secret, expected) in [
+        ("", "none", "", "outbound.cloud_identity_hosts"),
+        ("", "half", "s", "\"access_key\""),
+        ("team", "tenant", "", "\"access_key\""),
+    ] {
+        let write = async |path: String, body: Json| {
+            let node = &cluster.node;
+            node.call_in(namespace, &cluster.root, Write, &path, body)
+                .await
+        };
+        expect_ok(write(format!("sys/mounts/{mount}"), json!({ "type": "aws" })).await);
+        let root =
+            json!({ "secret_key": secret, "iam_endpoint": endpoint, "sts_endpoint": endpoint });
+        expect_ok(write(format!("{mount}/config/root"), root).await);
+        let role = json!({ "credential_type": "iam_user", "policy_arns": POLICY });
+        expect_ok(write(format!("{mount}/roles/r"), role).await);
+        let refusal = expect_refusal(write(format!("{mount}/creds/r"), json!({})).await);
+        assert!(refusal.to_string().contains(expected), "{mount}: {refusal}");
+        let refusal = expect_refusal(write(format!("{mount}/config/rotate-root"), json!({})).await);
+        assert!(refusal.to_string().contains("access_key"), "{refusal}");
+    }
+    // No pending lease is left, which would have to be revoked first.
+    expect_ok(cluster.delete("sys/mounts/none").await);
+}
+
 #[tokio::test]
 async fn incomplete_role_is_stored_but_issues_nothing() {
     let cluster = TestCluster::open().await;

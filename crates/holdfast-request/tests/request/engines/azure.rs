@@ -171,3 +171,61 @@ async fn explicit_max_ttl_limits_the_lease() {
     let reply = expect_ok(new_secret(&cluster, "existing").await);
     assert_eq!(reply.lease.unwrap().duration_s, 1200);
 }
+
+#[tokio::test]
+async fn principal_is_created_once_graph_knows_its_application() {
+    let (cluster, microsoft) = open().await;
+    microsoft.lock().unwrap().unreplicated = 2;
+    expect_ok(new_secret(&cluster, "new").await);
+    let microsoft = microsoft.lock().unwrap();
+    assert_eq!((microsoft.unreplicated, microsoft.created()), (0, 3));
+}
+
+#[tokio::test]
+async fn concurrent_changes_of_one_application_are_repeated() {
+    let (cluster, microsoft) = open().await;
+    microsoft.lock().unwrap().conflicts = 2;
+    let create = || new_secret(&cluster, "existing");
+    let (first, second, third) = tokio::join!(create(), create(), create());
+    let replies = [first, second, third].map(expect_ok);
+    assert_eq!(microsoft.lock().unwrap().secrets("app").len(), 3);
+    microsoft.lock().unwrap().conflicts = 1;
+    revoke(&cluster, &replies[0]).await;
+    assert_eq!(microsoft.lock().unwrap().secrets("app").len(), 2);
+}
+
+#[tokio::test]
+async fn each_api_needs_one_token_until_it_refuses_that() {
+    let (cluster, microsoft) = open().await;
+    let reply = expect_ok(new_secret(&cluster, "new").await);
+    revoke(&cluster, &reply).await;
+    assert_eq!(microsoft.lock().unwrap().tokens, 2);
+    // Gives status 403, as a missing permission does.
+    microsoft.lock().unwrap().unreplicated = 1;
+    expect_ok(new_secret(&cluster, "new").await);
+    assert_eq!(microsoft.lock().unwrap().tokens, 3);
+}
+
+#[tokio::test]
+async fn only_the_root_namespace_gets_as_far_as_the_identity_of_the_node() {
+    let (microsoft, mut config) = microsoft::start().await;
+    config["client_secret"] = json!("");
+    let cluster = TestCluster::open().await;
+    cluster.post("sys/namespaces/team", json!({})).await;
+    for (namespace, expected) in [
+        ("", "outbound.cloud_identity_hosts"),
+        ("team", "root namespace"),
+    ] {
+        let write = |path: &'static str, body: Json| {
+            cluster
+                .node
+                .call_in(namespace, &cluster.root, Write, path, body)
+        };
+        expect_ok(write("sys/mounts/azure", json!({ "type": "azure" })).await);
+        expect_ok(write("azure/config", config.clone()).await);
+        let role = json!({ "application_object_id": "app" });
+        let text = expect_refusal(write("azure/roles/a", role).await).to_string();
+        assert!(text.contains(expected), "{text}");
+    }
+    assert_eq!(microsoft.lock().unwrap().tokens, 0);
+}

@@ -1,6 +1,7 @@
 //! Settings and roles of the AWS, Azure, Google Cloud, Kubernetes and RabbitMQ engines, with
 //! Vault's results.
 
+use super::pki_vault::set_format;
 use crate::fixture::{Read, TestCluster, Write, expect_not_found, expect_ok, expect_refusal};
 use serde_json::json;
 use std::sync::{Arc, Mutex};
@@ -114,7 +115,7 @@ async fn incomplete_settings_are_refused_when_they_are_used() {
     }
     for (path, body, expected) in [
         ("aws/creds/r", json!({}), "role_arns"),
-        ("aws/creds/user", json!({}), "access_key"),
+        ("aws/creds/user", json!({}), "set credentials"),
         ("azure/rotate-root", json!({}), "client_id"),
         ("gcp/config/rotate-root", json!({}), "credentials"),
         (
@@ -212,4 +213,54 @@ async fn sts_gets_group_policies_and_mfa_codes_at_a_fallback_endpoint() {
         .await;
     let refusal = expect_refusal(cluster.read("aws/sts/federated").await);
     assert!(refusal.to_string().contains("no policies"), "{refusal}");
+}
+
+/// This process has no identity, and the endpoint is not listed for it.
+#[tokio::test]
+async fn mount_of_an_earlier_format_uses_the_identity_of_the_node_only_when_asked() {
+    let cluster = open().await;
+    let role = json!({ "credential_type": "iam_user", "policy_arns": "a" });
+    cluster.post("aws/roles/user", role).await;
+    let url = "https://127.0.0.1:1";
+    let account = json!({ "service_account_email": "a@b", "secret_type": "service_account_key" });
+    let mounts = [
+        (
+            "aws/config/root",
+            json!({ "iam_endpoint": url, "sts_endpoint": url }),
+            "access_key",
+            "aws/creds/user",
+            json!({}),
+        ),
+        (
+            "azure/config",
+            json!({ "endpoint": url }),
+            "client_secret",
+            "azure/roles/a",
+            json!({ "application_object_id": "app" }),
+        ),
+        (
+            "gcp/config",
+            json!({ "endpoint": url }),
+            "credentials",
+            "gcp/static-account/a",
+            account,
+        ),
+    ];
+    set_format(&cluster, 5).await;
+    for (config, settings, _, path, body) in mounts.clone() {
+        let refusal = expect_refusal(cluster.write(path, body).await).to_string();
+        assert!(refusal.contains("to use the node"), "{refusal}");
+        cluster.post(config, settings).await;
+    }
+    set_format(&cluster, 6).await;
+    for (config, settings, field, path, body) in mounts {
+        for (change, expected) in [
+            (settings, "to use the node"),
+            (json!({ field: "" }), "cloud_identity_hosts"),
+        ] {
+            cluster.post(config, change).await;
+            let refusal = expect_refusal(cluster.write(path, body.clone()).await).to_string();
+            assert!(refusal.contains(expected), "{path}: {refusal}");
+        }
+    }
 }

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{Refusal, Reply};
 use holdfast_doubles::google::{self, APP, ROOT, Shared};
-use rcgen::{KeyPair, PublicKeyData};
+use rcgen::{KeyPair, PKCS_RSA_SHA256, PublicKeyData};
 use serde_json::{Value as Json, json};
 
 /// The number of uploaded keys that exist.
@@ -184,7 +184,7 @@ async fn invalid_accounts_are_refused() {
         ),
         (
             "impersonated-account/a",
-            json!({ "service_account_email": "no@canary", "token_scopes": "https://x" }),
+            json!({ "service_account_email": "no@proj.iam.gserviceaccount.com", "token_scopes": "https://x" }),
             "Unknown service account",
         ),
     ] {
@@ -325,4 +325,129 @@ async fn static_account_has_its_bindings_until_it_is_deleted() {
     assert_eq!(cluster.data(path).await["bindings"], expected);
     expect_ok(cluster.delete(path).await);
     assert!(google.lock().unwrap().viewers.is_empty());
+}
+
+#[tokio::test]
+async fn key_of_a_replaced_account_is_revoked() {
+    let (cluster, google) = open().await;
+    let roleset = json!({
+        "project": "proj", "secret_type": "service_account_key",
+        "bindings": "resource \"projects/proj\" { roles = [\"roles/viewer\"] }",
+    });
+    cluster.post("gcp/roleset/ci", roleset).await;
+    let lease = expect_ok(cluster.read("gcp/roleset/ci/key").await)
+        .lease
+        .unwrap();
+    cluster.post("gcp/roleset/ci/rotate", json!({})).await;
+    let body = json!({ "lease_id": lease.lease_id });
+    cluster.post("sys/leases/revoke", body).await;
+    assert_eq!(uploaded(&google), 0);
+    assert!(
+        google.lock().unwrap().policies.is_empty(),
+        "keys need no impersonation"
+    );
+}
+
+#[tokio::test]
+async fn bindings_reach_the_service_of_each_resource() {
+    let (cluster, google) = open().await;
+    let bindings = [
+        "buckets/files",
+        "projects/proj/topics/events",
+        "projects/proj/datasets/sales",
+        "//run.googleapis.com/projects/proj/locations/europe-west1/services/web",
+    ]
+    .map(|name| format!("resource \"{name}\" {{ roles = [\"roles/bigquery.dataViewer\"] }}"));
+    let account = json!({
+        "service_account_email": APP, "secret_type": "service_account_key", "bindings": bindings.join("\n"),
+    });
+    let holders = || {
+        let google = google.lock().unwrap();
+        let policies = google.policies.values();
+        let count = policies
+            .filter(|policy| policy.to_string().contains(APP))
+            .count();
+        (count, google.access.clone())
+    };
+    let mut access = google::dataset_access();
+    let entry = json!({ "role": "READER", "userByEmail": APP });
+    access.as_array_mut().unwrap().push(entry);
+    // The second write must recognize the role under its legacy name.
+    for _ in 0..2 {
+        cluster
+            .post("gcp/static-account/bound", account.clone())
+            .await;
+        assert_eq!(holders(), (3, access.clone()));
+    }
+    expect_ok(cluster.delete("gcp/static-account/bound").await);
+    assert_eq!(holders(), (0, google::dataset_access()));
+}
+
+#[tokio::test]
+async fn only_the_tokens_of_a_new_roleset_wait_for_its_role() {
+    let (cluster, google) = open().await;
+    expect_ok(write_roleset(&cluster, "projects/proj").await);
+    google.lock().unwrap().late_tokens = 1;
+    assert_eq!(cluster.data("gcp/token/My_Team").await["token"], "3600s");
+    cluster.set_time_ms(60 * MINUTE_MS).await;
+    google.lock().unwrap().late_tokens = 1;
+    let refusal = expect_refusal(cluster.read("gcp/token/My_Team").await);
+    assert!(
+        refusal.to_string().contains("serviceAccountTokenCreator"),
+        "{refusal}"
+    );
+}
+
+#[tokio::test]
+async fn access_token_is_reused_only_with_its_private_key_and_until_it_is_rejected() {
+    let (google, mut config) = google::start().await;
+    let cluster = TestCluster::open().await;
+    cluster
+        .post("sys/mounts/gcp", json!({ "type": "gcp" }))
+        .await;
+    cluster.post("gcp/config", config.clone()).await;
+    let account = json!({ "service_account_email": APP, "secret_type": "service_account_key" });
+    for (is_revoked, grants) in [(false, 1), (false, 1), (true, 1), (false, 2)] {
+        google.lock().unwrap().is_revoked = is_revoked;
+        let written = cluster.write("gcp/static-account/a", account.clone()).await;
+        assert_eq!(written.is_err(), is_revoked);
+        assert_eq!(google.lock().unwrap().count("POST /token"), grants);
+    }
+    let mut file: Json = serde_json::from_str(config["credentials"].as_str().unwrap()).unwrap();
+    file["private_key"] = json!(
+        KeyPair::generate_for(&PKCS_RSA_SHA256)
+            .unwrap()
+            .serialize_pem()
+    );
+    config["credentials"] = json!(file.to_string());
+    cluster.post("gcp/config", config).await;
+    let refusal = expect_refusal(cluster.write("gcp/static-account/a", account).await);
+    assert!(refusal.to_string().contains("Invalid JWT"), "{refusal}");
+}
+
+/// This process has no identity. The system tests have nodes with one.
+#[tokio::test]
+async fn only_empty_credentials_in_the_root_namespace_get_as_far_as_the_identity_of_the_node() {
+    let (google, config) = google::start().await;
+    let cluster = TestCluster::open().await;
+    cluster.post("sys/namespaces/team", json!({})).await;
+    let federation = r#"{"type": "external_account"}"#;
+    for (namespace, mount, credentials, expected) in [
+        ("", "none", "", "outbound.cloud_identity_hosts"),
+        ("", "unusable", federation, "must be a service account key"),
+        ("team", "tenant", "", "must be a service account key"),
+    ] {
+        let write = async |path: String, body: Json| {
+            let node = &cluster.node;
+            node.call_in(namespace, &cluster.root, Write, &path, body)
+                .await
+        };
+        expect_ok(write(format!("sys/mounts/{mount}"), json!({ "type": "gcp" })).await);
+        let settings = json!({ "credentials": credentials, "endpoint": config["endpoint"] });
+        expect_ok(write(format!("{mount}/config"), settings).await);
+        let account = json!({ "service_account_email": APP, "secret_type": "service_account_key" });
+        let refusal = expect_refusal(write(format!("{mount}/static-account/a"), account).await);
+        assert!(refusal.to_string().contains(expected), "{mount}: {refusal}");
+    }
+    assert!(google.lock().unwrap().lines.is_empty());
 }

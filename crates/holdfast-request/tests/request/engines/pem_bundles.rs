@@ -75,7 +75,10 @@ async fn block_that_a_route_cannot_use_is_refused_with_its_number() {
             (certificate.replace("CERTIFICATE", "PKCS7"), "PKCS7"),
             (key.replace("EC PRIVATE", "ENCRYPTED PRIVATE"), "encrypted"),
         ] {
-            let body = json!({ field: format!("{certificate}\n{second}") });
+            let mut body = json!({ field: format!("{certificate}\n{second}") });
+            if path.starts_with("database/") {
+                body["plugin_name"] = json!("postgresql-database-plugin");
+            }
             let why = expect_refusal(node.call(root, Write, path, body).await).to_string();
             assert!(
                 why.contains("block 2") && why.contains(cause),

@@ -185,6 +185,38 @@ async fn template_that_grows_for_one_secret_parks_only_that_one() {
 }
 
 #[tokio::test]
+async fn gitlab_gets_unmasked_and_file_variables_only_with_the_settings() {
+    const NAME: &str = "APP_DB_PASSWORD";
+    let copies = Copies::open().await;
+    let path = "sys/sync/destinations/gitlab/prod";
+    let wrong = json!({ "variable_type": "folder" });
+    let refusal = expect_refusal(copies.cluster.write(path, wrong).await);
+    assert!(refusal.to_string().contains("variable_type"), "{refusal}");
+    let file = json!({ "variable_type": "file", "access_token": "canary-token" });
+    copies.post(path, file).await;
+    assert_eq!(copies.set("gitlab", false).await, "SYNCED");
+    // Eight bytes, but four characters.
+    copies.put("äöüß").await;
+    copies.leader().await;
+    assert_eq!(copies.stored(NAME).as_deref(), Some("canary-1"));
+    let shown = copies.cluster.data(&format!("{path}/associations")).await;
+    assert!(Json::from(shown).to_string().contains("allow_unmasked"));
+    copies.post(path, json!({ "allow_unmasked": true })).await;
+    for (value, is_masked) in [
+        ("app", false),
+        ("a key\nin lines\n", false),
+        ("canary-2", true),
+    ] {
+        copies.put(value).await;
+        assert_eq!(copies.set("gitlab", false).await, "SYNCED", "{value}");
+        let variable = copies.stores.lock().unwrap().gitlab_variables[NAME].clone();
+        assert_eq!(variable["value"], value);
+        assert_eq!(variable["masked"], is_masked, "{value}");
+        assert_eq!(variable["variable_type"], "file");
+    }
+}
+
+#[tokio::test]
 async fn association_that_outgrows_its_record_is_parked() {
     let copies = Copies::open().await;
     let put = async |letter: &str| {
@@ -262,6 +294,23 @@ async fn status_404_without_access_does_not_count_as_deleted() {
         copies.stores.lock().unwrap().delete(name);
         expect_ok(copies.remove(kind, delete.clone()).await);
     }
+}
+
+#[tokio::test]
+async fn deleted_copy_in_key_vault_is_recovered_and_replaced() {
+    let copies = Copies::open().await;
+    assert_eq!(copies.set("azure-kv", false).await, "SYNCED");
+    let delete = json!({ "delete_copy": true });
+    expect_ok(copies.remove("azure-kv", delete).await);
+    copies.put("canary-2").await;
+    copies.stores.lock().unwrap().denies_recovery = true;
+    assert_ne!(copies.set("azure-kv", false).await, "SYNCED");
+    let path = "sys/sync/destinations/azure-kv/prod/associations";
+    let shown = Json::from(copies.cluster.data(path).await).to_string();
+    assert!(shown.contains("recover secrets"), "{shown}");
+    copies.stores.lock().unwrap().denies_recovery = false;
+    assert_eq!(copies.set("azure-kv", false).await, "SYNCED");
+    assert_eq!(copies.stored("app-db"), Some(in_object("canary-2")));
 }
 
 #[tokio::test]

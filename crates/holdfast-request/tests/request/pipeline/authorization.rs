@@ -11,6 +11,7 @@ use serde_json::{Value as Json, json};
 const OPEN: &[&str] = &[
     "/auth/approle/login",
     "/auth/aws/login",
+    "/auth/azure/login",
     "/auth/cert/login",
     "/auth/device/ca",
     "/auth/device/enroll",
@@ -19,6 +20,7 @@ const OPEN: &[&str] = &[
     "/auth/device/server/{fingerprint}",
     "/auth/device/tpm",
     "/auth/directory/login",
+    "/auth/gcp/login",
     "/auth/github/login",
     "/auth/jwt/login",
     "/auth/jwt/oidc/auth_url",

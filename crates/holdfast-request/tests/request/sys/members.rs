@@ -1,21 +1,27 @@
 //! Tests of invitations and of the settings for members.
 
 use crate::fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal};
-use holdfast_request::Authority;
+use holdfast_machine::testing::MemoryReplica;
+use holdfast_request::{Authority, ClusterSettings};
 use holdfast_transport::{ClusterAuthority, Invitation, NodeKey};
 use serde_json::{Value as Json, json};
+use std::sync::Arc;
 use x509_parser::extensions::GeneralName;
 
-/// A cluster that can issue certificates.
-pub(crate) async fn cluster() -> TestCluster {
-    let cluster = TestCluster::open().await;
+pub(crate) fn new_authority() -> Authority {
     let made = ClusterAuthority::generate("tests").unwrap();
-    let authority = Authority {
+    Authority {
         cluster: "tests".to_owned(),
         timing: "lan".to_owned(),
         cert_pem: made.cert_pem().to_owned(),
         key_pem: made.key_pem().to_string(),
-    };
+    }
+}
+
+/// A cluster that can issue certificates.
+pub(crate) async fn cluster() -> TestCluster {
+    let cluster = TestCluster::open().await;
+    let authority = new_authority();
     let refusal = expect_refusal(cluster.write("sys/cluster/invite", json!({})).await);
     assert!(refusal.to_string().contains("ca_key_file"), "{refusal}");
     for _ in 0..2 {
@@ -59,14 +65,74 @@ async fn invitation_is_for_one_machine() {
     assert_eq!(authority["certificate"], identity["authority"]);
 }
 
-/// Whether a certificate is valid for 10.0.0.2.
-fn names_the_address(certificate: &Json) -> bool {
+fn has_name(certificate: &Json, name: &GeneralName<'_>) -> bool {
     let pem = certificate.as_str().unwrap().as_bytes();
     let (_, pem) = x509_parser::pem::parse_x509_pem(pem).unwrap();
     let certificate = pem.parse_x509().unwrap();
     let names = certificate.subject_alternative_name().unwrap().unwrap();
-    let address = GeneralName::IPAddress(&[10, 0, 0, 2]);
-    names.value.general_names.contains(&address)
+    names.value.general_names.iter().any(|one| one == name)
+}
+
+/// Whether a certificate is valid for 10.0.0.2.
+fn names_the_address(certificate: &Json) -> bool {
+    has_name(certificate, &GeneralName::IPAddress(&[10, 0, 0, 2]))
+}
+
+#[tokio::test]
+async fn joining_node_gets_only_the_names_of_its_invitation() {
+    let cluster = cluster().await;
+    let path = "sys/cluster/invite";
+    for name in ["node-1.tests", "*.example"] {
+        let refusal = expect_refusal(cluster.write(path, json!({ "tls_names": name })).await);
+        assert!(refusal.to_string().contains("tls_names"), "{refusal}");
+    }
+    let names = json!({ "tls_names": ["vault.example"] });
+    let made = cluster.post(path, names).await.data.unwrap();
+    // A later invitation must not change the names of the first.
+    invite(&cluster).await;
+    let mut body = request(
+        made["token"].as_str().unwrap(),
+        &NodeKey::generate().unwrap(),
+    );
+    body["tls_names"] = json!(["own-choice.example"]);
+    let (node, path) = (&cluster.other, "sys/cluster/join");
+    let issued = node.post("", path, body.clone()).await.data.unwrap();
+    assert_eq!(issued["tls_names"], json!(["vault.example"]));
+    let granted = GeneralName::DNSName("vault.example");
+    assert!(!has_name(&issued["certificate"], &granted));
+    body["node_id"] = issued["node_id"].clone();
+    let added = node.post("", path, body).await.data.unwrap();
+    assert!(has_name(&added["certificate"], &granted));
+    let chosen = GeneralName::DNSName("own-choice.example");
+    assert!(!has_name(&added["certificate"], &chosen));
+}
+
+#[tokio::test]
+async fn joining_node_inherits_the_current_settings() {
+    let cluster = cluster().await;
+    cluster.other.0.set_cluster_settings(ClusterSettings {
+        timing: "wan".to_owned(),
+        home_region: "north".to_owned(),
+        discard_restored_ca: false,
+    });
+    let body = request(&invite(&cluster).await, &NodeKey::generate().unwrap());
+    let identity = cluster.other.post("", "sys/cluster/join", body).await;
+    let identity = identity.data.unwrap();
+    assert_eq!(identity["timing"], "wan");
+    assert_eq!(identity["home_region"], "north");
+}
+
+#[tokio::test]
+async fn invitation_works_at_once_after_the_first_unseal() {
+    let node = Node::over(Arc::new(MemoryReplica::new()));
+    node.0.offer_authority(new_authority()).await;
+    let shares = json!({ "secret_shares": 1, "secret_threshold": 1 });
+    let made = node.post("", "sys/init", shares).await.data.unwrap();
+    let share = json!({ "key": made["keys"][0] });
+    node.post("", "sys/unseal", share).await;
+    let root = made["root_token"].as_str().unwrap();
+    let invitation = node.post(root, "sys/cluster/invite", json!({})).await;
+    assert!(invitation.data.unwrap()["token"].is_string());
 }
 
 #[tokio::test]

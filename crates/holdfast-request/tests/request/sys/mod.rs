@@ -10,6 +10,7 @@ mod mount_fields;
 mod mounts;
 mod namespaces;
 mod node;
+mod plugins;
 mod read_times;
 mod restore_pause;
 pub(crate) mod snapshots;

@@ -8,6 +8,7 @@ use futures::future::{join_all, pending};
 use holdfast_barrier::snapshot::{Keep, Restorer, Snapshot};
 use holdfast_contract::{Refusal, Reply, Upload};
 use holdfast_machine::testing::MemoryReplica;
+use holdfast_request::ClusterSettings;
 use holdfast_transport::NodeKey;
 use serde_json::json;
 use std::io::{Error, Read};
@@ -213,4 +214,49 @@ async fn members_outlive_the_restore_of_other_states() {
         let now = node.data("", "sys/cluster/authority").await;
         assert_eq!(now["certificate"], authority);
     }
+}
+
+#[tokio::test]
+async fn restored_authority_cross_signs_unless_an_operator_discards_or_replaces_it() {
+    let lost = members::cluster().await;
+    let old = lost.node.data("", "sys/cluster/authority").await;
+    let old = old["certificate"].as_str().unwrap();
+    let file = save(&lost.node);
+    for discard_restored_ca in [false, true] {
+        let (replica, dir) = (Arc::new(MemoryReplica::new()), tempfile::tempdir().unwrap());
+        replica.set_time_ms(2 * MINUTE_MS);
+        let (new, own) = (node(&replica, &dir), members::new_authority());
+        new.0.set_cluster_settings(ClusterSettings {
+            discard_restored_ca,
+            ..ClusterSettings::default()
+        });
+        new.0.offer_authority(own.clone()).await;
+        let restored = expect_ok(restore(&new, "", "10.0.0.1", &file, true).await);
+        let paused = &restored.data.as_ref().unwrap()["paused"];
+        assert_eq!(paused[0]["name"], "snapshot_schedules");
+        assert_eq!(paused[1]["resume_command"], "holdfast operator resume");
+        assert_eq!(restored.warnings.len(), 2);
+        new.post("", "sys/unseal", json!({ "key": lost.share }))
+            .await;
+        // New nodes never get a certificate from the lost cluster's CA.
+        let now = new.data("", "sys/cluster/authority").await;
+        assert_eq!(now["certificate"], own.cert_pem.as_str());
+        let chain = new.0.cross_certificates().unwrap();
+        if discard_restored_ca {
+            assert_eq!(chain, "");
+        } else {
+            assert_eq!(issuer_and_subject(&chain).0, issuer_and_subject(old).1);
+            let own = issuer_and_subject(&own.cert_pem);
+            assert_eq!(issuer_and_subject(&chain).1, own.1);
+        }
+        let replacement = members::new_authority();
+        new.0.store_authority(&replacement).await.unwrap();
+        assert_eq!(new.0.cross_certificates().unwrap(), "");
+    }
+}
+
+fn issuer_and_subject(pem: &str) -> (String, String) {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).unwrap();
+    let found = pem.parse_x509().unwrap();
+    (found.issuer().to_string(), found.subject().to_string())
 }

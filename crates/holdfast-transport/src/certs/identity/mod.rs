@@ -3,7 +3,9 @@
 //! Invariant: an [`Identity`] exists only if the certificate was issued by this authority to this node of this
 //! cluster, was valid when loaded, can be used at both ends of a connection, and matches the key.
 
-use super::names::{ClusterName, ClusterNameError, dns_names, node_of_certificate};
+use super::names::{
+    ClusterName, ClusterNameError, api_names, dns_names, is_cross_certificate, node_of_certificate,
+};
 use holdfast_types::NodeId;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
@@ -13,6 +15,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,6 +92,8 @@ pub struct Identity {
     authorities: Vec<CertificateDer<'static>>,
     pub(crate) roots: Arc<RootCertStore>,
     pub(crate) chain: Vec<CertificateDer<'static>>,
+    /// They follow the chain in its file, for API clients. Peers would refuse them.
+    cross_certificates: Vec<CertificateDer<'static>>,
     pub(crate) key: PrivateKeyDer<'static>,
     pub(crate) provider: Arc<CryptoProvider>,
 }
@@ -132,7 +137,10 @@ impl Identity {
     ) -> Result<Self, IdentityError> {
         let cluster: ClusterName = cluster_name.parse()?;
         let authorities = certificates(ca_pem).ok_or(IdentityError::Authority)?;
-        let chain = certificates(cert_pem).ok_or(IdentityError::Certificate)?;
+        let mut chain = certificates(cert_pem).ok_or(IdentityError::Certificate)?;
+        let cross_certificates = chain
+            .extract_if(1.., |one| is_cross_certificate(one))
+            .collect();
         let key = PrivateKeyDer::from_pem_slice(key_pem).map_err(|_| IdentityError::Key)?;
         let mut roots = RootCertStore::empty();
         for authority in &authorities {
@@ -147,6 +155,7 @@ impl Identity {
             authorities,
             roots: Arc::new(roots),
             chain,
+            cross_certificates,
             key,
             provider,
         };
@@ -172,6 +181,19 @@ impl Identity {
         let leaf = self.chain.first();
         let parsed = leaf.and_then(|leaf| x509_parser::parse_x509_certificate(leaf).ok());
         parsed.map_or(0, |(_, leaf)| leaf.validity().not_after.timestamp())
+    }
+
+    /// The DNS names and IP addresses in the node's certificate, except the name that identifies it to peers.
+    #[must_use]
+    pub fn api_names(&self) -> BTreeSet<String> {
+        let leaf = self.chain.first();
+        leaf.map_or_else(BTreeSet::new, |leaf| api_names(leaf, &self.cluster))
+    }
+
+    /// Whether the node's certificate file has exactly these cross-certificates.
+    #[must_use]
+    pub fn has_cross_certificates(&self, pem: &str) -> bool {
+        self.cross_certificates == certificates(pem.as_bytes()).unwrap_or_default()
     }
 
     /// Checks the certificate as of a point in time.

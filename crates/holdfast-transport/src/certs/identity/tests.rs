@@ -37,6 +37,9 @@ fn certificates_from_new_and_reloaded_authority_are_accepted() {
         NodeId(3)
     );
 
+    let identity = load(&authority, &issued, 3, "prod").ok().unwrap();
+    assert_eq!(identity.api_names(), BTreeSet::from(extra));
+
     let reloaded =
         ClusterAuthority::load("prod", authority.cert_pem(), &authority.key_pem()).unwrap();
     let issued = reloaded.issue_node(NodeId(4), &[]).unwrap();

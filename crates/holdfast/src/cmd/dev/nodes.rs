@@ -112,7 +112,14 @@ impl Drop for Nodes {
 
 fn spawn(config: &Path, log: &Path) -> anyhow::Result<Child> {
     let log = OpenOptions::new().create(true).append(true).open(log)?;
-    let child = Command::new(std::env::current_exe()?)
+    let mut command = Command::new(std::env::current_exe()?);
+    // The variables of a real node must not give these nodes its data directory or its ports.
+    for name in holdfast_node::variables_in_use() {
+        if holdfast_node::key_of_variable(&name).is_some_and(|key| !key.starts_with("log.")) {
+            command.env_remove(name);
+        }
+    }
+    let child = command
         .args(["server", "--die-with-parent", "--config"])
         .arg(config)
         .stdin(Stdio::null())

@@ -2,6 +2,7 @@
 
 use super::Secret;
 use super::history::Values;
+use super::summary::Summary;
 use crate::document::{Member, Value, parse_yaml};
 use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, PAD, STANDARD};
@@ -18,9 +19,11 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 #[derive(Default)]
 pub(super) struct Manifests {
     /// By namespace and name.
-    pub(super) secrets: BTreeMap<String, Secret>,
+    secrets: BTreeMap<String, Secret>,
     /// Kinds and names of the objects that are not Secrets.
-    pub(super) others: Vec<String>,
+    others: Vec<String>,
+    /// The secrets that are credentials of the Kubernetes cluster itself, and what each is.
+    credentials: Vec<(String, &'static str)>,
 }
 
 pub(super) fn parse(text: &str) -> Result<Manifests, String> {
@@ -66,7 +69,41 @@ fn at(line: usize, what: &str) -> String {
     }
 }
 
+/// What a Secret is, if it gives control of the Kubernetes cluster and is no secret of an application.
+fn credential(object: &Value, name: &str) -> Option<&'static str> {
+    let has_ca_key = || {
+        object
+            .get("data")
+            .is_some_and(|data| data.get("ca.key").is_some())
+    };
+    match text_of(object, "type") {
+        Some("kubernetes.io/service-account-token") => Some("the token of a service account"),
+        Some("bootstrap.kubernetes.io/token") => Some("a bootstrap token"),
+        _ if name.ends_with("-webhook") && has_ca_key() => Some("the CA key of a webhook"),
+        _ => None,
+    }
+}
+
 impl Manifests {
+    /// The secrets to import. Names the rest in the summary.
+    pub(super) fn select(
+        mut self,
+        with_credentials: bool,
+        summary: &mut Summary,
+    ) -> BTreeMap<String, Secret> {
+        for other in &self.others {
+            summary.leave_out(other, "it is not a Secret".to_owned());
+        }
+        if !with_credentials {
+            for (path, what) in &self.credentials {
+                self.secrets.remove(path);
+                let why = format!("it is {what}; --cluster-credentials imports it");
+                summary.leave_out(path, why);
+            }
+        }
+        self.secrets
+    }
+
     fn add(&mut self, object: &Value, default_kind: &str, line: usize) -> Result<(), String> {
         let kind = text_of(object, "kind").unwrap_or(default_kind);
         let metadata = |key| text_of(object.get("metadata")?, key);
@@ -87,6 +124,9 @@ impl Manifests {
         let secret = secret(object, line).map_err(wrong)?;
         if self.secrets.insert(path.clone(), secret).is_some() {
             return Err(wrong((line, "this Secret is given twice".to_owned())));
+        }
+        if let Some(what) = credential(object, name) {
+            self.credentials.push((path, what));
         }
         Ok(())
     }
@@ -197,6 +237,22 @@ mod tests {
         let expected = json!([{ "zip": "01067", "country": "NO", "v": "1.10" }]);
         assert_eq!(json!(typed.history.values()), expected);
         assert_eq!(typed.left_out, ["stringdata is not a field of a Secret"]);
+    }
+
+    #[test]
+    fn credentials_of_the_cluster_are_imported_only_on_request() {
+        let text = format!(
+            "{YAML}---\nkind: Secret\ntype: kubernetes.io/service-account-token\nmetadata: {{name: admin}}\n\
+             ---\nkind: Secret\ntype: bootstrap.kubernetes.io/token\nmetadata: {{name: join}}\n\
+             ---\nkind: Secret\nmetadata: {{name: holdfast-webhook}}\ndata: {{ca.key: YQ==}}\n\
+             ---\nkind: Secret\nmetadata: {{name: slack-webhook}}\ndata: {{url: YQ==}}\n"
+        );
+        let selected = |all: bool| -> Vec<String> {
+            let secrets = parse(&text).unwrap().select(all, &mut Summary::default());
+            secrets.into_keys().collect()
+        };
+        assert_eq!(selected(false), ["default/slack-webhook", "prod/db"]);
+        assert_eq!(selected(true).len(), 5);
     }
 
     #[test]

@@ -23,7 +23,7 @@ use copy::Copier;
 use futures::StreamExt;
 use holdfast_connectors::aws::{Error, Key, Secrets};
 use holdfast_connectors::azure::{Client as AzureClient, Cloud, Tenant};
-use holdfast_connectors::google::{KeyFile, Project, ServiceAccount};
+use holdfast_connectors::google::{Project, ServiceAccount};
 use holdfast_connectors::http;
 use holdfast_types::CanonPath;
 use mounts::Mounts;
@@ -76,12 +76,15 @@ enum Origin {
     Kubernetes {
         /// Manifests, or the output of `kubectl get secret -o json` or `-o yaml`, or `-` for standard input.
         file: PathBuf,
+        /// Also import service account tokens, bootstrap tokens and the CA keys of webhooks.
+        #[arg(long)]
+        cluster_credentials: bool,
         #[command(flatten)]
         target: Target,
     },
     /// Import from AWS Secrets Manager.
     ///
-    /// Uses AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and AWS_REGION.
+    /// Uses AWS_REGION, and the credentials of the environment, the profile, the pod or the machine.
     Aws {
         /// Only import secrets whose name has this prefix.
         #[arg(default_value = "")]
@@ -91,12 +94,12 @@ enum Origin {
     },
     /// Import the latest version of each secret from Google Secret Manager.
     ///
-    /// Uses the service account key file in GOOGLE_APPLICATION_CREDENTIALS.
+    /// Uses GOOGLE_APPLICATION_CREDENTIALS, gcloud's application default login, or the metadata server.
     Gcp {
         /// Only import secrets whose name has this prefix.
         #[arg(default_value = "")]
         prefix: String,
-        /// Project ID. Defaults to the service account's project.
+        /// Project ID. Defaults to that of the key file, GOOGLE_CLOUD_PROJECT or the machine.
         #[arg(long, value_name = "ID")]
         project: Option<String>,
         #[command(flatten)]
@@ -104,7 +107,7 @@ enum Origin {
     },
     /// Import from Azure Key Vault.
     ///
-    /// Uses AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET.
+    /// Uses AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET, or the identity of the pod or the machine.
     Azure {
         /// URL of the key vault, such as `https://NAME.vault.azure.net`.
         vault: String,
@@ -243,12 +246,14 @@ impl Import {
                 let secrets = [(String::new(), Secret::from_values(found.values))];
                 (Source::Read(secrets.into()), target)
             }
-            Origin::Kubernetes { file, target } => {
+            Origin::Kubernetes {
+                file,
+                cluster_credentials,
+                target,
+            } => {
                 let found = parsed(&file, kubernetes::parse)?;
-                for other in &found.others {
-                    summary.leave_out(other, "it is not a Secret".to_owned());
-                }
-                (Source::Read(found.secrets), target)
+                let secrets = found.select(cluster_credentials, &mut summary);
+                (Source::Read(secrets), target)
             }
             Origin::Aws { prefix, target } => (Source::Aws(aws(prefix)?), target),
             Origin::Gcp {
@@ -256,11 +261,12 @@ impl Import {
                 project,
                 target,
             } => {
-                let (found, own) = google()?;
-                account = found;
-                let client = account.client().await;
-                let client = client.map_err(|why| Failure::caused_by("cannot log in", &why))?;
-                let project = Project::new(client, &project.unwrap_or(own));
+                account = ServiceAccount {
+                    // The variable of Google's own tools.
+                    endpoint: self::address("CLOUDSDK_API_ENDPOINT_OVERRIDES_SECRETMANAGER")?,
+                    ..ServiceAccount::default()
+                };
+                let project = google(&account, project).await?;
                 (Source::Google(project, prefix), target)
             }
             Origin::Azure {
@@ -302,56 +308,45 @@ fn address(name: &str) -> Result<String, Failure> {
     Err(Failure::local(text))
 }
 
-/// The service account, and the id of its project.
-fn google() -> Result<(ServiceAccount, String), Failure> {
-    const FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
-    let path = variable(FILE);
-    if path.is_empty() {
-        let text = format!("set {FILE} to the path of a service account key file");
-        return Err(Failure::local(text));
-    }
-    let wrong = |what: &str| Failure::local(format!("{FILE}: {what}"));
-    let file = KeyFile::parse(&input::file_text(Path::new(&path))?).map_err(wrong)?;
-    // The variable of Google's own tools.
-    let endpoint = address("CLOUDSDK_API_ENDPOINT_OVERRIDES_SECRETMANAGER")?;
-    Ok((file.account(&endpoint, "").map_err(wrong)?, file.project))
+/// The secrets of a project, by default of the one that the identity of this process belongs to.
+async fn google(account: &ServiceAccount, id: Option<String>) -> Result<Project<'_>, Failure> {
+    let failed = |why: http::Error| Failure::caused_by("cannot log in", &why);
+    let client = account.client().await.map_err(failed)?;
+    let id = match id {
+        None => client.project_of_process().await.map_err(failed)?,
+        given => given,
+    };
+    let id = id.ok_or_else(|| Failure::local("the credentials name no project; set --project"))?;
+    Ok(Project::new(client, &id))
 }
 
 fn azure(vault: &str) -> Result<Tenant, Failure> {
-    let tenant = Tenant {
-        id: variable("AZURE_TENANT_ID"),
-        client_id: variable("AZURE_CLIENT_ID"),
-        client_secret: variable("AZURE_CLIENT_SECRET").into(),
-        cloud: Cloud::of_vault(vault),
-        endpoint: address("AZURE_AUTHORITY_HOST")?,
-        ca_pem: String::new(),
-    };
-    if tenant.id.is_empty() || tenant.client_id.is_empty() || tenant.client_secret.is_empty() {
-        let text = "set AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET";
-        return Err(Failure::local(text));
-    }
     if !http::is_protected(vault) {
         let text = "the key vault's URL must have the form https://NAME.vault.azure.net";
         return Err(Failure::local(text));
     }
-    Ok(tenant)
+    // Without credentials, it is the identity of this process.
+    Ok(Tenant {
+        id: String::new(),
+        client_id: String::new(),
+        client_secret: String::new().into(),
+        cloud: Cloud::of_vault(vault),
+        endpoint: String::new(),
+        ca_pem: String::new(),
+    })
 }
 
 fn aws(prefix: String) -> Result<Secrets, Failure> {
-    let key = Key {
-        id: variable("AWS_ACCESS_KEY_ID"),
-        secret: variable("AWS_SECRET_ACCESS_KEY").into(),
-        token: variable("AWS_SESSION_TOKEN").into(),
-    };
     let region = Some(variable("AWS_REGION")).filter(|region| !region.is_empty());
     let region = region.unwrap_or_else(|| variable("AWS_DEFAULT_REGION"));
-    if key.id.is_empty() || key.secret.is_empty() || region.is_empty() {
-        let text = "set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION";
+    if region.is_empty() {
+        let text = "set AWS_REGION";
         return Err(Failure::local(text));
     }
     let endpoint = variable("AWS_ENDPOINT_URL");
     Ok(Secrets {
-        key,
+        // The identity of this process.
+        key: Key::default(),
         region,
         endpoint,
         prefix,

@@ -1,7 +1,7 @@
 //! `holdfast operator members`.
 
 use super::members_wait;
-use crate::cmd::cluster::{Invite, invite};
+use crate::cmd::cluster::{Invite, TlsNames, invite};
 use crate::failure::Failure;
 use crate::output::plain_text;
 use crate::response::elements;
@@ -37,7 +37,12 @@ enum Command {
     /// Permanently remove a node. Its certificate is rejected at once, and its ID is never reused.
     Remove(Node),
     /// Replace a failed or quarantined node: invite a new one, and remove the old one after it.
-    Replace(Node),
+    Replace {
+        /// Node ID.
+        node: u64,
+        #[command(flatten)]
+        names: TlsNames,
+    },
 }
 
 #[derive(Args)]
@@ -63,7 +68,7 @@ impl Members {
             Some(Command::Remove(Node { node })) => {
                 change(session, "remove-peer", node, "is removed").await
             }
-            Some(Command::Replace(Node { node })) => replace(session, node).await,
+            Some(Command::Replace { node, names }) => replace(session, node, names).await,
         }
     }
 }
@@ -75,7 +80,7 @@ async fn change(session: &Session, path: &str, node: u64, done: &str) -> Result<
     session.out.done(&format!("Node {node} {done}."))
 }
 
-async fn replace(session: &Session, node: u64) -> Result<(), Failure> {
+async fn replace(session: &Session, node: u64, names: TlsNames) -> Result<(), Failure> {
     let status = session.get("sys/ha-status").await?;
     let nodes = elements(&status["nodes"]);
     if !nodes.iter().any(|member| member["node_id"] == node) {
@@ -94,7 +99,7 @@ async fn replace(session: &Session, node: u64) -> Result<(), Failure> {
     };
     let note =
         format!("\n\nAutopilot removes node {node} once the new node has caught up. {machine}");
-    invite(session, json!({ "replaces": node }), &note).await
+    invite(session, json!({ "replaces": node }), names, &note).await
 }
 
 pub(super) async fn list(session: &Session) -> Result<(), Failure> {

@@ -22,6 +22,13 @@ const ASK_TIME: Duration = Duration::from_secs(2);
 pub(super) async fn prepare(args: &ServerArgs) -> anyhow::Result<Option<Config>> {
     let dir = NodeDir::new(&args.data_dir);
     dir.check_owner()?;
+    let shown = args.data_dir.display();
+    let restricted = holdfast_node::remove_group_access(&args.data_dir);
+    if restricted.with_context(|| format!("cannot make {shown} private"))? {
+        print_stderr(&format!(
+            "warning: the files in {shown} were writable by their group, and are private again."
+        ));
+    }
     let address = args.address.as_deref().map(parse_address).transpose()?;
     let known = dir.config()?;
     let (Some(file), Some(own)) = (&args.token_file, &address) else {
@@ -97,6 +104,8 @@ fn existing(
         args.data_dir.display(),
         own.map_or("", |own| own.api_addr.as_str())
     );
+    dir.add_tls_names(&args.tls_names)?;
+    let config = created(dir)?;
     let is_in_region = |config: &Config| config.member().is_some_and(|own| own.region == region);
     if region.is_empty() || is_in_region(&config) {
         return Ok(config);
@@ -111,32 +120,52 @@ fn existing(
     Ok(config)
 }
 
-/// Creates the cluster if this is its first node, and otherwise joins it as soon as there is an invitation.
+/// Creates the cluster if this is its first node, and otherwise joins it as soon as there is a valid invitation. The file
+/// outlives the node's disk, so it can contain a used invitation, or a placeholder that keeps the first node from creating a
+/// second cluster.
 async fn first_start_of_service(
     dir: &NodeDir,
     file: &Path,
     address: &NodeAddress,
     args: &ServerArgs,
 ) -> anyhow::Result<Config> {
-    if dir.is_joining() {
+    let mut was_interrupted = dir.is_joining();
+    if was_interrupted {
         // Also completes a reset that was interrupted.
         dir.reset()?;
     }
     let nodes = addresses(&args.join)?;
     let mut may_create = nodes.first() == Some(address);
     let mut is_waiting = false;
+    let mut refused = Zeroizing::new(String::new());
     loop {
+        // Meanwhile, somebody can run `holdfast server --join` by hand in the same directory.
+        if dir.is_joining() && !was_interrupted {
+            tokio::time::sleep(FILE_INTERVAL).await;
+            continue;
+        }
+        if let Some(config) = dir.config()? {
+            return existing(dir, config, Some(address), args);
+        }
         let token = match holdfast_text::read(file) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 return Err(error).with_context(|| format!("cannot read {}", file.display()));
             }
             read => read.unwrap_or_default(),
         };
-        if !token.trim().is_empty() {
-            let token = Zeroizing::new(token.trim().to_owned());
-            return join(dir, token, Some(address.clone()), args).await;
+        let token = Zeroizing::new(token.trim().to_owned());
+        if !token.is_empty() && token != refused {
+            let joined = join(dir, token.clone(), Some(address.clone()), args).await;
+            let error = joined.as_ref().err();
+            let why = match error.and_then(|error| error.downcast_ref::<SetupError>()) {
+                Some(SetupError::Token) => "contains no invitation",
+                Some(SetupError::Invitation) => "contains a used or expired invitation",
+                _ => return joined,
+            };
+            print_stderr(&format!("{} {why}.", file.display()));
+            (refused, may_create, is_waiting) = (token, false, false);
         }
-        if dir.is_joining() {
+        if std::mem::take(&mut was_interrupted) && dir.is_joining() {
             return start_over(args).await;
         }
         // A first node that has lost its disk must not create a second cluster, also if the others stop later.
@@ -176,7 +205,7 @@ async fn exists(nodes: &[NodeAddress]) -> bool {
 }
 
 fn create(dir: &NodeDir, address: &NodeAddress, args: &ServerArgs) -> anyhow::Result<Config> {
-    dir.create_cluster(address, &args.region)?;
+    dir.create_cluster(address, &args.region, &args.tls_names)?;
     show_next_steps(&args.data_dir, address);
     created(dir)
 }
@@ -213,6 +242,7 @@ async fn join(
             token: token.clone(),
             address: address.clone(),
             region: args.region.clone(),
+            tls_names: args.tls_names.clone(),
             api_authorities: api_authorities.clone(),
         };
         match (dir.join(Some(options)).await, others.next()) {

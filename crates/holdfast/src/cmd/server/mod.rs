@@ -1,5 +1,6 @@
 //! `holdfast server`: runs one node.
 
+mod check;
 mod first_start;
 
 use crate::signals;
@@ -25,6 +26,9 @@ const STACK_BYTES: usize = 2 * 1024 * 1024;
 /// configuration, holdfast.toml, are in --data-dir, so later starts need no other flags. By
 /// default, clients use TCP port 8200, and peers use the next port over UDP.
 ///
+/// Environment variables override the keys of the configuration: HOLDFAST_LOG_LEVEL sets `level`
+/// in `[log]`. See docs/reference/configuration.md.
+///
 /// SIGHUP reopens the audit logs, and reloads the certificates and the log level.
 #[derive(Args)]
 pub(crate) struct ServerArgs {
@@ -43,7 +47,8 @@ pub(crate) struct ServerArgs {
     token: Option<String>,
     /// File with the invitation token, for services with fixed flags, such as pods. Without the
     /// file, the first node in --join bootstraps the cluster unless another reports that it exists,
-    /// and the others wait for the file. Later starts ignore --join.
+    /// and the others wait for the file. Later starts ignore --join. While the file has anything
+    /// but a valid invitation, such as `none`, every node waits, also the first.
     #[arg(
         long,
         value_name = "FILE",
@@ -55,15 +60,35 @@ pub(crate) struct ServerArgs {
     /// Region of this node. A later start can change it.
     #[arg(long, value_name = "NAME", default_value = "")]
     region: String,
+    /// Further DNS name or IP address for this node's certificate, such as that of a load balancer.
+    /// Can be repeated. It is added to `peer.tls_names`, also at a later start.
+    #[arg(
+        long = "tls-name",
+        value_name = "NAME",
+        value_delimiter = ',',
+        conflicts_with_all = ["config", "check"]
+    )]
+    tls_names: Vec<String>,
     /// Configuration file (TOML), for a node whose certificates you manage yourself.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["data_dir", "addr", "join", "token", "token_file", "region"])]
     config: Option<PathBuf>,
+    /// Validate the configuration, its environment variables and the files that it names, then
+    /// exit. Changes nothing, and works while the node runs.
+    #[arg(long, conflicts_with_all = ["addr", "join", "token", "token_file", "region"])]
+    pub(super) check: bool,
     /// The flag that all commands have: who issued the certificate of the API through which this node joins.
     #[arg(skip)]
     pub(super) ca_cert: Option<PathBuf>,
     /// Exit when the parent process exits. For development clusters and tests.
     #[arg(long, hide = true)]
     die_with_parent: bool,
+}
+
+impl ServerArgs {
+    fn config_file(&self) -> PathBuf {
+        let own = || NodeDir::new(&self.data_dir).file("holdfast.toml");
+        self.config.clone().unwrap_or_else(own)
+    }
 }
 
 /// Runs until SIGTERM, SIGINT or a storage failure.
@@ -97,11 +122,9 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
     }
     let reload = Arc::new(Notify::new());
     let (started, running) = watch::channel(config.clone());
-    let own_file = || NodeDir::new(&args.data_dir).file("holdfast.toml");
-    let file = args.config.clone().unwrap_or_else(own_file);
     runtime.spawn(reload_on_hangup(
         hangups,
-        file,
+        args.config_file(),
         running,
         Arc::clone(&reload),
     ));

@@ -78,7 +78,7 @@ impl Checked {
 type Rule = fn(&Facts) -> Part<Checked>;
 
 /// All checks. Among findings of the same weight, the first ones are shown first.
-const RULES: [(&str, Rule); 16] = [
+const RULES: [(&str, Rule); 17] = [
     ("voters", rules_of_nodes::voters),
     ("nodes", rules_of_nodes::nodes),
     ("disks", rules_of_nodes::disks),
@@ -94,6 +94,7 @@ const RULES: [(&str, Rule); 16] = [
     ("monitoring", rules_of_nodes::monitoring),
     ("clocks", rules_of_nodes::clocks),
     ("places", rules_of_nodes::places),
+    ("cluster settings", rules_of_nodes::cluster_settings),
     ("versions", rules_of_nodes::versions),
 ];
 

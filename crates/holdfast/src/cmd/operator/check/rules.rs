@@ -163,6 +163,15 @@ fn schedules(facts: &Facts) -> Part<Checked> {
         );
         let interval_s = schedule["interval"].as_i64().unwrap_or_default();
         let age_s = seconds(&status["last_snapshot_time"]).map(|time| facts.now_s - time);
+        let warning = status["last_retention_warning"].as_str();
+        if let Some(warning) = warning.filter(|warning| !warning.is_empty()) {
+            checked.add(
+                Weight::Advice,
+                format!("Schedule {name} cannot delete its older snapshots ({warning})"),
+                "the bucket keeps more snapshots than the schedule says",
+                "raise --keep of the schedule to cover the bucket's retention period",
+            );
+        }
         let error = status["last_snapshot_error"].as_str().unwrap_or_default();
         let what = match age_s {
             _ if !error.is_empty() => {
@@ -176,7 +185,7 @@ fn schedules(facts: &Facts) -> Part<Checked> {
             Some(_) => continue,
         };
         let fix = match error.starts_with("paused") {
-            true => format!("holdfast operator snapshot schedule set {name} … (as before)"),
+            true => format!("holdfast operator snapshot schedule resume {name}"),
             false => format!("holdfast operator snapshot schedule run {name}"),
         };
         checked.add(Weight::Serious, what, "newer data cannot be restored", fix);

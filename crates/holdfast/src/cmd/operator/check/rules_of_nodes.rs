@@ -292,12 +292,51 @@ pub(super) fn places(facts: &Facts) -> Part<Checked> {
         (region, zone) => format!("All nodes are in region {region}, zone {zone}"),
     };
     let fix = if region.is_empty() {
-        "add --region NAME to ExecStart in the service of each node, then systemctl daemon-reload && systemctl restart holdfast"
+        "add --region NAME to SERVER_FLAGS in /etc/holdfast/holdfast.env on each node, then systemctl restart holdfast"
     } else {
         "holdfast cluster invite, for a machine elsewhere: add --region NAME to the printed command"
     };
     let why = "one failure of power or network may stop all of them";
     checked.add(Weight::Advice, what, why, fix);
+    Ok(checked)
+}
+
+pub(super) fn cluster_settings(facts: &Facts) -> Part<Checked> {
+    let mut checked = Checked::default();
+    let known = facts.nodes.iter().filter_map(|node| {
+        let own = checked.known(node, &node.own)?;
+        Some((node.id, own))
+    });
+    let known: Vec<(u64, &Json)> = known.collect();
+    for (key, why) in [
+        (
+            "timing",
+            "a node with shorter timeouts starts needless elections",
+        ),
+        ("home_region", "leadership moves between the regions"),
+    ] {
+        let mut values: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (id, own) in &known {
+            // Earlier releases do not report it. The check of the versions names them.
+            if let Some(value) = own[key].as_str() {
+                values.entry(value).or_default().push(id.to_string());
+            }
+        }
+        if values.len() > 1 {
+            let shown = values.iter().map(|(value, nodes)| {
+                let nodes = nodes.join(", ");
+                format!("{value:?} (nodes: {nodes})")
+            });
+            let shown: Vec<String> = shown.collect();
+            checked.add(
+                Weight::Serious,
+                format!("The nodes differ in cluster.{key}: {}", shown.join("; ")),
+                why,
+                format!("set the same {key} in [cluster] of each holdfast.toml, and restart the nodes one at a time"),
+            );
+        }
+    }
+    facts.members.as_ref()?;
     Ok(checked)
 }
 

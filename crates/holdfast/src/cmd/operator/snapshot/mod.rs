@@ -1,5 +1,6 @@
 //! `holdfast operator snapshot`.
 
+mod s3;
 mod schedule;
 mod secrets;
 
@@ -27,10 +28,11 @@ When the other cluster is out of service, resume it with: holdfast operator resu
 pub(crate) enum SnapshotCommand {
     /// Save a snapshot to a new file, without interrupting the cluster.
     Save(OneFile),
-    /// Show a snapshot's metadata, offline.
-    Inspect(OneFile),
-    /// Verify the integrity of a whole snapshot, offline.
-    Verify(OneFile),
+    List(s3::List),
+    /// Show a snapshot's metadata, without a cluster.
+    Inspect(Source),
+    /// Verify the integrity of a whole snapshot, without a cluster.
+    Verify(Source),
     Restore(Restore),
     /// Manage automated snapshots.
     #[command(subcommand)]
@@ -44,6 +46,23 @@ pub(crate) struct OneFile {
     file: PathBuf,
 }
 
+#[derive(Args)]
+pub(crate) struct Source {
+    /// Snapshot file, or s3://BUCKET/KEY, which this machine reads with its own AWS credentials.
+    file: PathBuf,
+    #[command(flatten)]
+    storage: s3::Storage,
+}
+
+impl Source {
+    async fn open(&self) -> Result<File, Failure> {
+        match self.file.to_str().filter(|url| url.starts_with(s3::SCHEME)) {
+            Some(url) => self.storage.fetch(url).await,
+            None => File::open(&self.file).map_err(cannot("open", &self.file)),
+        }
+    }
+}
+
 /// Restore the cluster from a snapshot, or individual secrets with --path.
 ///
 /// The current state is first saved on the restoring node. The cluster is then sealed, and the
@@ -51,11 +70,12 @@ pub(crate) struct OneFile {
 /// accounts in external systems, such as database users, remain. If the command fails midway, run
 /// it again against any node.
 ///
-/// Restoring another cluster's snapshot pauses outbound work until `holdfast operator resume`.
+/// A restore pauses the snapshot schedules until `holdfast operator snapshot schedule resume`.
+/// Restoring another cluster's snapshot also pauses outbound work until `holdfast operator resume`.
 #[derive(Args)]
 pub(crate) struct Restore {
-    /// Snapshot file.
-    file: PathBuf,
+    #[command(flatten)]
+    source: Source,
     /// Allow a snapshot from another cluster, or one that needs previous key shares. An
     /// uninitialized cluster does not need this flag.
     #[arg(long)]
@@ -99,15 +119,16 @@ impl SnapshotCommand {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Save(save) => save.save(session).await,
+            Self::List(list) => list.run(session).await,
             Self::Inspect(inspect) => {
-                let file = open(&inspect.file)?;
+                let file = inspect.open().await?;
                 let length = length_of(&file);
                 let (header, end) =
                     Snapshot::peek(&file).map_err(|why| invalid(&inspect.file, &why))?;
                 show(session, &described(&header, &end, length))
             }
             Self::Verify(verify) => {
-                let file = open(&verify.file)?;
+                let file = verify.open().await?;
                 show(
                     session,
                     &verified(&check(&verify.file, &file)?, length_of(&file)),
@@ -122,6 +143,10 @@ impl SnapshotCommand {
 
 impl OneFile {
     async fn save(&self, session: &Session) -> Result<(), Failure> {
+        if self.file.to_string_lossy().starts_with(s3::SCHEME) {
+            let hint = "A schedule saves to S3: holdfast operator snapshot schedule set";
+            return Err(Failure::local("this command saves only to a file").with_hint(hint));
+        }
         // Vault's CLI replaces the file. That happens here once the new snapshot is verified.
         if self.file.exists() && !(vault::is_link() && self.file.is_file()) {
             let text = format!(
@@ -168,11 +193,11 @@ impl OneFile {
 
 impl Restore {
     async fn run(self, session: &Session) -> Result<(), Failure> {
-        let file = open(&self.file)?;
+        let (file, name) = (self.source.open().await?, &self.source.file);
         let length = length_of(&file);
-        let snapshot = check(&self.file, &file)?;
+        let snapshot = check(name, &file)?;
         if let Some(path) = &self.path {
-            let body = FileBody::new(file, |_| {}).map_err(cannot("read", &self.file))?;
+            let body = FileBody::new(file, |_| {}).map_err(cannot("read", name))?;
             return secrets::restore(session, body, path, self.dry_run).await;
         }
         let question = format!(
@@ -188,7 +213,7 @@ impl Restore {
                 progress.end();
             }
         });
-        let body = body.map_err(cannot("read", &self.file))?;
+        let body = body.map_err(cannot("read", name))?;
         let path = if self.force {
             "sys/storage/raft/snapshot-force"
         } else {
@@ -213,7 +238,7 @@ impl Restore {
             snapshot.seal.active.shares.threshold(),
             snapshot.seal.active.shares.count(),
         ))?;
-        session.out.line("Snapshot schedules are paused until you set them again: holdfast operator snapshot schedule set")?;
+        session.out.line("Snapshot schedules are paused. Resume each with: holdfast operator snapshot schedule resume NAME")?;
         if data.is_some_and(|data| data["outbound_paused"] == true) {
             session.out.line(PAUSED)?;
         }
@@ -225,10 +250,6 @@ impl Restore {
             rfc3339(snapshot.header.time_ms)
         ))
     }
-}
-
-fn open(path: &Path) -> Result<File, Failure> {
-    File::open(path).map_err(cannot("open", path))
 }
 
 fn length_of(file: &File) -> u64 {

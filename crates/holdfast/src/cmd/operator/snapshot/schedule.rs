@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use crate::input;
-use crate::output::plain_text;
+use crate::output::{one_line, plain_text, print_stderr};
 use crate::response::short_time;
 use crate::session::Session;
 use clap::{Args, Subcommand};
@@ -20,6 +20,11 @@ pub(crate) enum Schedule {
     List,
     /// Save a scheduled snapshot now.
     Run {
+        /// Name of the schedule.
+        name: String,
+    },
+    /// Resume a schedule that a restore has paused, with its settings unchanged.
+    Resume {
         /// Name of the schedule.
         name: String,
     },
@@ -52,6 +57,7 @@ pub(crate) struct Set {
     #[arg(long, value_name = "URL", default_value = "")]
     endpoint: String,
     /// Access key ID. The secret access key is prompted for, or read from standard input.
+    /// A schedule without a key uses the leader's AWS identity.
     #[arg(long, value_name = "ID")]
     access_key: Option<String>,
 }
@@ -65,6 +71,13 @@ impl Schedule {
                 let request = Request::post(&format!("{RUN}/{name}"), json!({}));
                 session.call(request).await?;
                 session.out.done("The leader saves it now. `holdfast operator snapshot schedule list` shows the result.")
+            }
+            Self::Resume { name } => {
+                let path = format!("{CONFIG}/{name}");
+                // A write would create a schedule that does not exist.
+                session.call(Request::get(&path)).await?;
+                session.call(Request::post(&path, json!({}))).await?;
+                session.out.done("Resumed. `holdfast operator snapshot schedule list` shows the next snapshot, or why it waits.")
             }
             Self::Delete { name } => {
                 let request = Request::delete(&format!("{CONFIG}/{name}"));
@@ -109,7 +122,8 @@ fn stdin_unless_terminal() -> Option<&'static str> {
     (!std::io::stdin().is_terminal()).then_some("-")
 }
 
-async fn list(session: &Session) -> Result<(), Failure> {
+/// Each schedule with its name, its settings and its status.
+pub(super) async fn all(session: &Session) -> Result<Vec<Json>, Failure> {
     let names = session.client.list(CONFIG).await?;
     let mut all = Vec::new();
     for name in names {
@@ -124,6 +138,11 @@ async fn list(session: &Session) -> Result<(), Failure> {
         shown.insert("name".to_owned(), name.into());
         all.push(Json::Object(shown));
     }
+    Ok(all)
+}
+
+async fn list(session: &Session) -> Result<(), Failure> {
+    let all = all(session).await?;
     if session.out.is_json() {
         return session.out.json(&Json::Array(all));
     }
@@ -142,5 +161,15 @@ async fn list(session: &Session) -> Result<(), Failure> {
     };
     let rows: Vec<_> = all.iter().map(row).collect();
     let headings = ["Name", "Every", "Last (UTC)", "File", "Next (UTC)", "Error"];
-    session.out.table(&headings, &rows)
+    session.out.table(&headings, &rows)?;
+    for one in &all {
+        let warning = one["last_retention_warning"].as_str().unwrap_or_default();
+        if !warning.is_empty() {
+            print_stderr(&one_line(&format!(
+                "{}: {warning}",
+                plain_text(&one["name"])
+            )));
+        }
+    }
+    Ok(())
 }

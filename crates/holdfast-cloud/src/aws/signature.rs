@@ -9,35 +9,48 @@ use time::macros::format_description;
 use zeroize::Zeroizing;
 
 /// What a signature is valid for.
-pub(super) struct Scope<'a> {
-    pub(super) region: &'a str,
-    pub(super) service: &'a str,
-    pub(super) host: &'a str,
+pub struct Scope<'a> {
+    pub region: &'a str,
+    pub service: &'a str,
+    pub host: &'a str,
     /// The header `X-Amz-Target`; empty for none.
-    pub(super) target: &'a str,
-    pub(super) time: OffsetDateTime,
+    pub target: &'a str,
+    pub time: OffsetDateTime,
 }
 
-/// The headers that sign a POST, in the order of their names, to the path `/`.
-pub(super) fn headers(key: &Key, scope: &Scope<'_>, body: &str) -> Vec<(&'static str, String)> {
+/// The headers that sign a POST to the path `/`.
+#[must_use]
+pub fn headers(key: &Key, scope: &Scope<'_>, body: &str) -> Vec<(&'static str, String)> {
+    headers_with(key, scope, body, Vec::new())
+}
+
+/// Like [`headers`], and also signs and returns `own`, whose names are in lower case.
+#[must_use]
+pub fn headers_with(
+    key: &Key,
+    scope: &Scope<'_>,
+    body: &str,
+    own: Vec<(&'static str, String)>,
+) -> Vec<(&'static str, String)> {
     let body = HEXLOWER.encode(&Sha256::digest(body));
-    sign_request(key, scope, "POST\n/\n\n", &body, Vec::new())
+    sign_request(key, scope, "POST\n/\n\n", &body, own)
 }
 
 /// A request for S3, as it is signed.
-pub(super) struct Signed<'a> {
-    pub(super) method: &'a str,
-    pub(super) path: &'a str,
+pub struct Signed<'a> {
+    pub method: &'a str,
+    pub path: &'a str,
     /// Encoded, with the names in order.
-    pub(super) query: &'a str,
-    pub(super) headers: &'a [(&'static str, String)],
+    pub query: &'a str,
+    pub headers: &'a [(&'static str, String)],
     /// SHA-256, hexadecimal.
-    pub(super) body: String,
+    pub body: String,
 }
 
 impl Signed<'_> {
     /// All headers, with the signature.
-    pub(super) fn headers(self, key: &Key, scope: &Scope<'_>) -> Vec<(&'static str, String)> {
+    #[must_use]
+    pub fn headers(self, key: &Key, scope: &Scope<'_>) -> Vec<(&'static str, String)> {
         let start = format!("{}\n{}\n{}\n", self.method, self.path, self.query);
         let mut headers = self.headers.to_vec();
         headers.push(("x-amz-content-sha256", self.body.clone()));
@@ -103,7 +116,7 @@ fn mac(key: &[u8], text: &str) -> Zeroizing<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use super::sign;
+    use super::*;
 
     /// The example in AWS's documentation.
     #[test]
@@ -115,5 +128,32 @@ mod tests {
             sign("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", path, &text),
             "5d672d79c15b13162d9279b0855cfba6789a8edb4c82c400e06b5924a6f2b5d7"
         );
+    }
+
+    /// The request of `vault login -method=aws region=cn-north-1 header_value=here`, version 2.0.1.
+    #[test]
+    fn signature_equals_that_of_the_go_sdk() {
+        let key = Key {
+            id: "AKIAEXAMPLE".to_owned(),
+            secret: Zeroizing::new("secret".to_owned()),
+            token: Zeroizing::new("session".to_owned()),
+        };
+        let scope = Scope {
+            region: "cn-north-1",
+            service: "sts",
+            host: "sts.cn-north-1.amazonaws.com.cn",
+            target: "",
+            time: time::macros::datetime!(2026-12-26 16:19:09 UTC),
+        };
+        let form = "application/x-www-form-urlencoded; charset=utf-8";
+        let own = vec![
+            ("x-vault-aws-iam-server-id", "here".to_owned()),
+            ("content-type", form.to_owned()),
+            ("content-length", "43".to_owned()),
+        ];
+        let body = "Action=GetCallerIdentity&Version=2011-06-15";
+        let (_, authorization) = headers_with(&key, &scope, body, own).pop().unwrap();
+        let expected = "ea728ebdd0272f381f55210d7cfc1b0ad4e1d5575f968aff722c5689f47a7a96";
+        assert!(authorization.ends_with(expected), "{authorization}");
     }
 }

@@ -1,0 +1,186 @@
+# The defaults run three nodes on three machines. docs/guides/kubernetes.md has the commands for the first start.
+
+# Name of the StatefulSet and its Service, and the prefix of all other names. Each release in a cluster needs its own.
+name: holdfast
+
+# Adds the release's Namespace, with the Pod Security level `restricted`. For `helm template`; `helm install` needs an
+# existing namespace or --create-namespace.
+createNamespace: false
+
+image:
+  repository: holdfast
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets with registry credentials.
+  pullSecrets: []
+
+# URL at which agents, the controller and the CSI provider reach Holdfast. Defaults to this release's Service.
+address: ""
+
+# The CA certificate that they trust.
+ca:
+  # ConfigMap with the key ca.pem, in the release's namespace and in csi.namespace. With "", they trust the system's CAs.
+  configMap: holdfast-ca
+  # If set, the chart creates that ConfigMap: --set-file ca.certificate=ca.pem
+  certificate: ""
+
+# How the controller and injected agents log in.
+auth:
+  # Mount path of the Kubernetes auth method.
+  path: kubernetes
+  # Audience of service account tokens. Defaults to that of the API server.
+  audience: ""
+
+# Of all pods except the CSI provider's. On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+server:
+  enabled: true
+  # Each further node needs an invitation. Before you lower the number, remove the nodes from the cluster.
+  replicas: 3
+  # `required` puts each node on its own machine. With `preferred`, nodes share machines if there are too few.
+  antiAffinity: required
+  # Kubernetes does not let an upgrade change these.
+  storage:
+    size: 10Gi
+    # Defaults to the cluster's default StorageClass.
+    className: ""
+  # Auto-unseal: the [[seal]] tables of docs/reference/configuration.md. Refer to credentials in `secrets`.
+  #   - type: transit
+  #     name: hub
+  #     address: https://hub.example.com:8200
+  #     key_name: production
+  #     token_file: /etc/holdfast/secrets/hub/token
+  seals: []
+  # Names of Secrets. Each is mounted at /etc/holdfast/secrets/NAME.
+  secrets: []
+  # Further DNS names and addresses for the nodes' certificates, such as that of a load balancer.
+  tlsNames: []
+  log:
+    level: info
+    format: text
+  service:
+    type: ClusterIP
+    annotations: {}
+  # For cloud workload identities, such as eks.amazonaws.com/role-arn.
+  serviceAccountAnnotations: {}
+  # Any configuration key can be set as HOLDFAST_SECTION_KEY.
+  env: []
+  envFrom: []
+  volumes: []
+  volumeMounts: []
+  resources:
+    requests:
+      cpu: 250m
+      memory: 512Mi
+    limits:
+      memory: 2Gi
+  podLabels: {}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+# What the nodes may do in Kubernetes. All namespaces that are named here must exist.
+rbac:
+  # The Kubernetes auth method validates tokens with the TokenReview API.
+  tokenReview: true
+  # For namespace selectors in roles of the auth method and of the secrets engine.
+  readNamespaces: false
+  # For use_annotations_as_alias_metadata of the auth method.
+  readServiceAccounts: false
+  # The Kubernetes secrets engine.
+  engine:
+    # By namespace:
+    #   prod:
+    #     serviceAccounts: [deployer]   # for service_account_name
+    #     revocableTokens: true         # for revocable_tokens; creates and deletes Secrets
+    #     roles: [reader]               # for kubernetes_role_name
+    #     clusterRoles: [view]          # the same, with kubernetes_role_type=ClusterRole
+    #     generatedRoles: true          # for generated_role_rules; gives every right in the namespace
+    # The last three also allow tokens for every service account of the namespace.
+    namespaces: {}
+    # All of these in every namespace, and ClusterRoleBindings. It is equivalent to cluster-admin.
+    clusterWide: false
+  # Secrets sync can read and write all Secrets in these namespaces.
+  sync:
+    namespaces: []
+
+# The agent injector. It acts in namespaces with the label holdfast.dev/inject=enabled.
+webhook:
+  enabled: false
+  replicas: 2
+  # Acts without the label too. This takes all annotated pods from Vault's injector.
+  allNamespaces: false
+  # While the webhook is down, `Fail` refuses pods that ask for secrets, and `Ignore` starts them without secrets.
+  failurePolicy: Fail
+  # Image of the injected agents, with `holdfast` on its PATH. Defaults to `image`.
+  agentImage: ""
+  # Admits pods with unknown or unsupported annotations, with a warning.
+  ignoreUnsupportedAnnotations: false
+  resources:
+    requests:
+      cpu: 20m
+      memory: 32Mi
+    limits:
+      memory: 256Mi
+  podLabels: {}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+# Syncs HoldfastSecret resources to Kubernetes Secrets.
+controller:
+  enabled: false
+  # One replica is active, and the others are standbys.
+  replicas: 2
+  # The namespaces in which it may write Secrets and restart workloads, each with the service accounts that it may use:
+  #   prod: [app, worker]
+  serviceAccounts: {}
+  # Gives it these rights for all service accounts in all namespaces. It is equivalent to cluster-admin.
+  allServiceAccounts: false
+  resources:
+    requests:
+      cpu: 20m
+      memory: 32Mi
+    limits:
+      memory: 512Mi
+  podLabels: {}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+# The provider for the Secrets Store CSI driver. Install the driver with `tokenRequests` for the audience `vault`.
+csi:
+  enabled: false
+  # It needs a host directory, so it has its own namespace with the Pod Security level `privileged`.
+  namespace: holdfast-csi
+  createNamespace: true
+  # The directory in which the driver looks for providers.
+  providersDirectory: /etc/kubernetes/secrets-store-csi-providers
+  # Also serves `provider: vault`. Uninstall Vault's provider first.
+  replaceVaultProvider: false
+  # Lets it create tokens for all service accounts, for a driver without `tokenRequests`. It is equivalent to cluster-admin.
+  allServiceAccounts: false
+  resources:
+    requests:
+      cpu: 20m
+      memory: 32Mi
+    limits:
+      memory: 128Mi
+  podLabels: {}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations:
+    - operator: Exists
+  priorityClassName: ""

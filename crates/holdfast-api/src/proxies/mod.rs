@@ -1,0 +1,217 @@
+//! Trusted proxies: the client's address behind a load balancer.
+//!
+//! A PROXY header replaces the address of a connection. `X-Forwarded-For` then replaces the address of one request, if
+//! the connection's address is trusted for it. So a client behind a TCP proxy cannot send `X-Forwarded-For` in the proxy's
+//! name. All other code sees only the result, in `Origin::remote`.
+
+mod forwarded_for;
+mod protocol;
+
+use crate::slots::Source;
+use holdfast_contract::Refusal;
+use http::Request;
+use ipnet::IpNet;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+/// Minimum time between two equal warnings about proxies, which any client can cause.
+const WARNING_INTERVAL_MIN: Duration = Duration::from_secs(60);
+/// The paths of health checks, which a balancer sends in its own name.
+const HEALTH_CHECKS: [&str; 2] = ["/v1/sys/health", "/holdfast.v1.Health/Check"];
+const PROTOCOL_ADDRS: &str = "api.proxy_protocol_authorized_addrs";
+
+/// The proxies that may name the client's address. By default, there are none.
+#[derive(Clone, Debug, Default)]
+pub struct TrustedProxies {
+    /// Proxies that terminate TLS.
+    pub forwarded_for: ForwardedFor,
+    /// Proxies that pass TCP through.
+    pub protocol: ProxyProtocol,
+}
+
+/// The rules for the `X-Forwarded-For` header.
+#[derive(Clone, Debug, Default)]
+pub struct ForwardedFor {
+    /// The addresses whose header is used. Without any, the other rules do not apply.
+    pub authorized: Vec<IpNet>,
+    /// Number of entries at the end of the header that are proxies.
+    pub hop_skips: usize,
+    /// Whether a header from another address is rejected instead of ignored.
+    pub reject_not_authorized: bool,
+    /// Whether requests without the header are rejected, except health checks.
+    pub reject_not_present: bool,
+}
+
+/// The rules for the PROXY protocol.
+#[derive(Clone, Debug, Default)]
+pub struct ProxyProtocol {
+    /// The addresses whose connections may begin with a PROXY header.
+    pub authorized: Vec<IpNet>,
+    /// Whether connections from other addresses are closed.
+    pub deny_unauthorized: bool,
+}
+
+/// The other end of a connection.
+#[derive(Clone, Copy)]
+pub(crate) struct Peer {
+    /// Never an IPv4-mapped address, so that a client has one address on every kind of socket.
+    pub(crate) address: SocketAddr,
+    /// It is trusted for the PROXY protocol, but sent no header.
+    lacks_header: bool,
+}
+
+impl Peer {
+    pub(crate) fn new(address: SocketAddr) -> Self {
+        Self {
+            address: canonical(address),
+            lacks_header: false,
+        }
+    }
+
+    fn is_in(self, networks: &[IpNet]) -> bool {
+        let address = self.address.ip();
+        networks.iter().any(|network| network.contains(&address))
+    }
+}
+
+/// Applies the rules for one listener.
+pub(crate) struct Proxies {
+    trusted: TrustedProxies,
+    /// When each warning was last logged.
+    warned: Mutex<BTreeMap<&'static str, Instant>>,
+}
+
+impl Proxies {
+    pub(crate) fn new(trusted: TrustedProxies) -> Self {
+        Self {
+            trusted,
+            warned: Mutex::default(),
+        }
+    }
+
+    /// Whether a new connection is served.
+    pub(crate) fn accepts(&self, peer: Peer) -> bool {
+        let rules = &self.trusted.protocol;
+        let is_denied = rules.deny_unauthorized && !peer.is_in(&rules.authorized);
+        if is_denied {
+            let message = "connection closed: only trusted proxies may connect";
+            self.warn(peer, "api.proxy_protocol_behavior", message);
+        }
+        !is_denied
+    }
+
+    /// The source whose limit a connection counts toward.
+    pub(crate) fn source(&self, peer: Peer) -> Source {
+        let trusted = &self.trusted;
+        if peer.is_in(&trusted.protocol.authorized) || peer.is_in(&trusted.forwarded_for.authorized)
+        {
+            Source::PROXY
+        } else {
+            Source::of(peer.address.ip())
+        }
+    }
+
+    /// Waits for the first bytes of a connection, and consumes its PROXY header if it has one. Returns the client that the
+    /// header names, and otherwise the peer itself.
+    pub(crate) async fn read_header(&self, stream: &mut TcpStream, peer: Peer) -> io::Result<Peer> {
+        let is_trusted = peer.is_in(&self.trusted.protocol.authorized);
+        let Some(version) = protocol::peek(stream, is_trusted).await? else {
+            return Ok(Peer {
+                lacks_header: is_trusted,
+                ..peer
+            });
+        };
+        if !is_trusted {
+            let message = "connection closed: PROXY header from an address that is not trusted";
+            self.warn(peer, PROTOCOL_ADDRS, message);
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        let client = protocol::read(stream, version).await.inspect_err(|error| {
+            if error.kind() == io::ErrorKind::InvalidData {
+                let message = "connection closed: PROXY header is malformed or too long";
+                self.warn(peer, PROTOCOL_ADDRS, message);
+            }
+        })?;
+        Ok(client.map_or(peer, Peer::new))
+    }
+
+    /// The client that a trusted proxy names in `X-Forwarded-For`; `None` if the request is the peer's own.
+    pub(crate) fn forwarded_client<B>(
+        &self,
+        request: &Request<B>,
+        peer: Peer,
+    ) -> Result<Option<SocketAddr>, Refusal> {
+        let (rules, headers) = (&self.trusted.forwarded_for, request.headers());
+        let is_health_check = || HEALTH_CHECKS.contains(&request.uri().path());
+        // The texts of the errors begin with Vault's.
+        let refuse = |setting: &'static str, text: &'static str| {
+            self.warn(peer, setting, text);
+            Refusal::Invalid(format!("{text}; see {setting} in the node's configuration"))
+        };
+        let is_enabled = !rules.authorized.is_empty();
+        if is_enabled && headers.contains_key(forwarded_for::HEADER) {
+            if peer.is_in(&rules.authorized) {
+                let client = forwarded_for::client(headers, rules.hop_skips, peer.address.port())
+                    .map_err(|text| refuse("api.x_forwarded_for_hop_skips", text))?;
+                return Ok(Some(canonical(client)));
+            }
+            if rules.reject_not_authorized {
+                return Err(refuse(
+                    "api.x_forwarded_for_reject_not_authorized",
+                    "client address not authorized for x-forwarded-for and configured to reject connection",
+                ));
+            }
+            let message = "x-forwarded-for header ignored: the address is not trusted";
+            self.warn(peer, "api.x_forwarded_for_authorized_addrs", message);
+        } else if is_enabled && rules.reject_not_present && !is_health_check() {
+            return Err(refuse(
+                "api.x_forwarded_for_reject_not_present",
+                "missing x-forwarded-for header and configured to reject when not present",
+            ));
+        }
+        if peer.lacks_header && !is_health_check() {
+            let message = "trusted proxy sent no PROXY header, using its own address";
+            self.warn(peer, PROTOCOL_ADDRS, message);
+        }
+        Ok(None)
+    }
+
+    fn warn(&self, peer: Peer, setting: &'static str, message: &'static str) {
+        if self.is_due(message, Instant::now()) {
+            tracing::warn!(remote = %peer.address, setting, "{message}");
+        }
+    }
+
+    fn is_due(&self, message: &'static str, now: Instant) -> bool {
+        let mut warned = self.warned.lock();
+        let last = warned.get(message);
+        let is_due = last.is_none_or(|last| now >= *last + WARNING_INTERVAL_MIN);
+        if is_due {
+            warned.insert(message, now);
+        }
+        is_due
+    }
+}
+
+fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_warning_is_logged_once_per_interval() {
+        let (proxies, start) = (Proxies::new(TrustedProxies::default()), Instant::now());
+        assert!(proxies.is_due("a", start));
+        assert!(!proxies.is_due("a", start + WARNING_INTERVAL_MIN / 2));
+        assert!(proxies.is_due("b", start + WARNING_INTERVAL_MIN / 2));
+        assert!(proxies.is_due("a", start + WARNING_INTERVAL_MIN));
+    }
+}

@@ -1,0 +1,415 @@
+//! Vault's external database plugins: programs that serve the gRPC service `dbplugin.v5.Database`.
+//!
+//! - Each task initializes its own instance of the plugin and closes it, as the drivers close their
+//!   connections. So no instance has outdated settings, or those of another connection.
+//! - A plugin that multiplexes serves all instances in one process. Any other gets a process for
+//!   each task.
+//! - A plugin chooses the name of a new account from its `username_template`. The instance that
+//!   creates an account gets the name of the committed lease as its template.
+//! - A plugin opens its own connections, so `outbound` cannot check them. Plugins therefore run
+//!   only in the scope of [`Plugins`], which only the root namespace gets.
+
+mod file;
+mod pool;
+mod process;
+mod redaction;
+mod rpc;
+
+pub use pool::Plugins;
+
+use super::{Action, SLACK, TIME_MAX, Task, slot};
+use crate::gate;
+use data_encoding::HEXLOWER;
+use holdfast_proto::dbplugin::{
+    ChangeExpiration, ChangePassword, DeleteUserRequest, Empty, InitializeRequest, NewUserRequest,
+    NewUserResponse, Statements, Timestamp, UpdateUserRequest, UsernameConfig, VersionReply,
+};
+use process::Process;
+use serde_json::{Map, Value as Json};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
+use zeroize::Zeroizing;
+
+const INITIALIZE: &str = "/dbplugin.v5.Database/Initialize";
+const NEW_USER: &str = "/dbplugin.v5.Database/NewUser";
+const UPDATE_USER: &str = "/dbplugin.v5.Database/UpdateUser";
+const DELETE_USER: &str = "/dbplugin.v5.Database/DeleteUser";
+const CLOSE: &str = "/dbplugin.v5.Database/Close";
+const VERSION: &str = "/logical.PluginVersion/Version";
+
+/// Maximum time that a database plugin may take to close a connection. After it, the plugin's
+/// process is replaced.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(5);
+/// Maximum size in bytes of the account name that a database plugin returns.
+const NAME_BYTES_MAX: usize = 1024;
+/// The end of the year 9999, after which Go refuses a timestamp.
+const LAST_SECOND: i64 = 253_402_300_799;
+
+/// A registered plugin. Has no `Debug`, because its environment may contain secrets.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Program {
+    /// The name in the catalog.
+    pub name: String,
+    /// The version in the catalog; empty if it has none.
+    pub version: String,
+    /// The name of the file in the plugin directory.
+    pub command: String,
+    /// The checksum of the file, in lower-case hexadecimal.
+    pub sha256: String,
+    /// The arguments.
+    pub args: Vec<String>,
+    /// Environment variables, as `NAME=value`.
+    pub env: Vec<String>,
+    /// Differs after each registration and reload. A process of another revision is replaced.
+    pub revision: String,
+}
+
+/// How a plugin connects to a database. Has no `Debug`, because it contains passwords.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Database {
+    /// The plugin.
+    pub program: Program,
+    /// The plugin's settings, without `password`.
+    pub settings: Map<String, Json>,
+    /// See [`super::Server::passwords`]. An empty one is not sent.
+    pub passwords: Vec<Zeroizing<String>>,
+    /// The texts in the settings that errors must not contain.
+    pub secrets: Vec<String>,
+    /// Whether the plugin verifies the connection before each change.
+    pub verifies: bool,
+    /// Maximum number of instances on this node.
+    pub connections_max: usize,
+}
+
+/// What a plugin is told about a new account, besides the [`Task`].
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct NewAccount {
+    /// The display name of the client's token.
+    pub display_name: String,
+    /// The name of the role.
+    pub role_name: String,
+    /// Statements that undo a creation that failed halfway.
+    pub rollback: Vec<String>,
+}
+
+/// Why a plugin did not do a task.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The work runs outside the scope of [`Plugins`].
+    #[error("external plugins are available only in the root namespace")]
+    RootOnly,
+    /// The file is missing or was changed, or the program is no database plugin.
+    #[error("node {node} cannot start the plugin {plugin}: {why}")]
+    Start {
+        /// The node that tried.
+        node: u64,
+        /// The name in the catalog.
+        plugin: String,
+        /// The cause, and what to do.
+        why: String,
+    },
+    /// The connection to the process broke on this node. A change may have been made.
+    #[error("the plugin on node {0} exited before it answered; the next request starts it again")]
+    Lost(u64),
+    /// The plugin refused its settings, or could not log in.
+    #[error("the plugin cannot connect to the database: {0}")]
+    Connect(String),
+    /// The plugin returned an error. A change may have been made.
+    #[error("the plugin reported an error: {0}")]
+    Refused(String),
+    /// No answer in time.
+    #[error("no answer from the plugin within {} seconds", TIME_MAX.as_secs())]
+    Timeout,
+    /// The name of a new account cannot be used.
+    #[error("the plugin returned no valid name for the new account")]
+    Name,
+}
+
+impl Program {
+    /// Checks the command and the environment, without reading the file.
+    ///
+    /// # Errors
+    /// The field that is wrong, and what to change.
+    pub fn check(&self) -> Result<(), (&'static str, &'static str)> {
+        if ["", ".", ".."].contains(&self.command.as_str()) || self.command.contains(['/', '\0']) {
+            let why = "must be the name of a file in the plugin directory, without a path";
+            return Err(("command", why));
+        }
+        if self.args.iter().any(|argument| argument.contains('\0')) {
+            return Err(("args", "must not contain a zero character"));
+        }
+        for entry in &self.env {
+            let name = entry.split_once('=').map_or("", |(name, _)| name);
+            if name.is_empty() || entry.contains('\0') {
+                return Err(("env", "must have entries of the form NAME=value"));
+            }
+            // `LD_PRELOAD` and its like would run code that the checksum does not cover.
+            let loads_code = name.starts_with("LD_") && name != "LD_LIBRARY_PATH";
+            if loads_code || process::RESERVED.contains(&name) {
+                let why = "must not set TMPDIR, a variable of the plugin protocol, or an LD_ variable other than LD_LIBRARY_PATH";
+                return Err(("env", why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a new process on this node and stops it again. Returns the version that the plugin
+    /// reports; empty if it reports none.
+    ///
+    /// # Errors
+    /// When the plugin does not start or does not answer.
+    pub async fn probe(&self) -> Result<String, Error> {
+        let probe = async {
+            let process = Plugins::current()?.start(self).await?;
+            match process.call(VERSION, None, Empty {}).await {
+                Ok(VersionReply { plugin_version }) => Ok(plugin_version),
+                // Older plugins lack the method.
+                Err(Error::Refused(_)) => Ok(String::new()),
+                Err(other) => Err(other),
+            }
+        };
+        let probed = timeout(TIME_MAX, probe).await;
+        probed.unwrap_or(Err(Error::Timeout))
+    }
+
+    fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.env.iter().filter_map(|entry| entry.split_once('='))
+    }
+
+    fn secrets(&self) -> Vec<&str> {
+        let values = self.variables().map(|(_, value)| value);
+        values.filter(|value| redaction::is_long(value)).collect()
+    }
+}
+
+impl Database {
+    /// Tells databases apart, for the limits on concurrent work.
+    #[must_use]
+    pub fn identity(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.program.name.hash(&mut hasher);
+        let settings = Json::from(self.settings.clone());
+        settings.to_string().hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// Does a task, and returns the name of the account. That of a new account differs from the
+    /// task's if the plugin ignores its template. [`Action::Check`] only connects, because the
+    /// protocol cannot ask whether an account exists.
+    ///
+    /// # Errors
+    /// When the plugin does not start, does not answer in time, or reports an error.
+    pub async fn run(&self, task: &Task, new: &NewAccount) -> Result<String, Error> {
+        match timeout(TIME_MAX, self.with_each_password(task, new)).await {
+            Ok(Err(Error::Connect(text))) => Err(Error::Connect(self.redacted(&text, task))),
+            Ok(Err(Error::Refused(text))) => Err(Error::Refused(self.redacted(&text, task))),
+            Ok(done) => done,
+            Err(_) => Err(Error::Timeout),
+        }
+    }
+
+    async fn with_each_password(&self, task: &Task, new: &NewAccount) -> Result<String, Error> {
+        let mut failed = Error::Connect("no password".to_owned());
+        for password in &self.passwords {
+            let why = match self.attempt(task, new, password).await {
+                Err(why @ Error::Connect(_)) => why,
+                // Some plugins log in only for a change. All changes but a creation can be repeated.
+                Err(why @ Error::Refused(_)) if task.action != Action::Create => why,
+                done => return done,
+            };
+            if !matches!(failed, Error::Refused(_)) {
+                failed = why;
+            }
+        }
+        Err(failed)
+    }
+
+    async fn attempt(
+        &self,
+        task: &Task,
+        new: &NewAccount,
+        password: &str,
+    ) -> Result<String, Error> {
+        let mut opened = self.open(task, password).await;
+        // A shared process may have died just before, and nothing was changed yet.
+        if matches!(opened, Err(Error::Lost(_))) {
+            opened = self.open(task, password).await;
+        }
+        let instance = opened?;
+        if task.action != Action::Check {
+            gate::pass().await;
+        }
+        instance.perform(task, new).await
+    }
+
+    async fn open(&self, task: &Task, password: &str) -> Result<Instance, Error> {
+        let plugins = Plugins::current()?;
+        let key = format!("plugin {}", self.identity());
+        let permit = slot(key, self.connections_max).await;
+        let mut id = [0; 16];
+        getrandom::fill(&mut id).expect("the operating system provides random bytes");
+        let instance = Instance {
+            process: plugins.process(&self.program).await?,
+            id: HEXLOWER.encode(&id),
+            permit,
+        };
+        let mut settings = self.settings.clone();
+        if !password.is_empty() {
+            settings.insert("password".to_owned(), password.into());
+        }
+        if task.action == Action::Create {
+            settings.insert("username_template".to_owned(), task.name.as_str().into());
+        }
+        let must_log_in = task.action == Action::Check || self.passwords.len() > 1;
+        let request = InitializeRequest {
+            config_data: Some(rpc::to_struct(&settings)),
+            verify_connection: self.verifies || must_log_in,
+        };
+        let initialized = instance.call(INITIALIZE, request).await;
+        match initialized {
+            Ok(()) => Ok(instance),
+            Err(Error::Refused(text)) => Err(Error::Connect(text)),
+            Err(other) => Err(other),
+        }
+    }
+
+    fn redacted(&self, text: &str, task: &Task) -> String {
+        let mut secrets = self.program.secrets();
+        secrets.push(task.password.as_str());
+        secrets.extend(self.passwords.iter().map(|password| password.as_str()));
+        secrets.extend(self.secrets.iter().map(String::as_str));
+        // Statements may contain a fixed password, and are quoted with their placeholders replaced.
+        for statement in &task.statements {
+            let parts = statement.split(['{', '}', ';']).map(str::trim);
+            let parts = parts.filter(|part| !["username", "password", "expiration"].contains(part));
+            secrets.extend(parts.filter(|part| redaction::is_long(part)));
+        }
+        redaction::apply(text, &secrets)
+    }
+}
+
+/// A plugin's connection to a database. It is closed when it is dropped, also if its task is.
+struct Instance {
+    process: Arc<Process>,
+    id: String,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Instance {
+    async fn call<Q: rpc::Message>(&self, method: &'static str, request: Q) -> Result<(), Error> {
+        let id = Some(self.id.as_str());
+        let _: Empty = self.process.call(method, id, request).await?;
+        Ok(())
+    }
+
+    async fn perform(&self, task: &Task, new: &NewAccount) -> Result<String, Error> {
+        let (username, statements) = (task.name.clone(), Some(listed(&task.statements)));
+        match task.action {
+            Action::Check => {}
+            Action::Create => return self.create(task, new).await,
+            Action::Renew => {
+                let expiration = ChangeExpiration {
+                    new_expiration: Some(expiration(task)),
+                    statements,
+                };
+                let request = UpdateUserRequest {
+                    username,
+                    password: None,
+                    expiration: Some(expiration),
+                };
+                self.call(UPDATE_USER, request).await?;
+            }
+            Action::SetPassword => {
+                let password = ChangePassword {
+                    new_password: String::clone(&task.password),
+                    statements,
+                };
+                let request = UpdateUserRequest {
+                    username,
+                    password: Some(password),
+                    expiration: None,
+                };
+                self.call(UPDATE_USER, request).await?;
+            }
+            Action::Remove => {
+                let request = DeleteUserRequest {
+                    username,
+                    statements,
+                };
+                self.call(DELETE_USER, request).await?;
+            }
+        }
+        Ok(task.name.clone())
+    }
+
+    async fn create(&self, task: &Task, new: &NewAccount) -> Result<String, Error> {
+        let request = NewUserRequest {
+            username_config: Some(UsernameConfig {
+                display_name: plain(&new.display_name),
+                role_name: plain(&new.role_name),
+            }),
+            password: String::clone(&task.password),
+            expiration: Some(expiration(task)),
+            statements: Some(listed(&task.statements)),
+            rollback_statements: Some(listed(&new.rollback)),
+        };
+        let id = Some(self.id.as_str());
+        let created: NewUserResponse = self.process.call(NEW_USER, id, request).await?;
+        let name = created.username;
+        // The name is logged.
+        let reveals = name.contains(task.password.as_str()) && redaction::is_long(&task.password);
+        let is_text = !name.is_empty() && !name.contains(char::is_control);
+        if reveals || !is_text || name.len() > NAME_BYTES_MAX {
+            return Err(Error::Name);
+        }
+        if name != task.name {
+            // Until the lease has the name, this is the only record of the account.
+            tracing::info!(account = %name, "database plugin chose the name of an account");
+        }
+        Ok(name)
+    }
+}
+
+impl Drop for Instance {
+    fn drop(&mut self) {
+        let Ok(runtime) = Handle::try_current() else {
+            return;
+        };
+        let (process, id) = (Arc::clone(&self.process), std::mem::take(&mut self.id));
+        runtime.spawn(close(process, id, self.permit.take()));
+    }
+}
+
+async fn close(process: Arc<Process>, id: String, _permit: Option<OwnedSemaphorePermit>) {
+    let closed = process.call(CLOSE, Some(id.as_str()), Empty {});
+    // It hangs, or it keeps the instance with its password and connections.
+    if !matches!(timeout(CLOSE_TIME_MAX, closed).await, Ok(Ok(Empty {}))) {
+        process.retire();
+    }
+}
+
+fn listed(statements: &[String]) -> Statements {
+    Statements {
+        commands: statements.to_vec(),
+    }
+}
+
+fn expiration(task: &Task) -> Timestamp {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let end = (now + SLACK).as_secs().saturating_add(task.valid_s);
+    Timestamp {
+        seconds: i64::try_from(end).map_or(LAST_SECOND, |end| end.min(LAST_SECOND)),
+    }
+}
+
+/// Plugins put names into statements without escaping them.
+fn plain(name: &str) -> String {
+    name.replace(
+        |c: char| !c.is_ascii_alphanumeric() && !"-_.@".contains(c),
+        "_",
+    )
+}

@@ -1,0 +1,276 @@
+//! The registered external database plugins. Other namespaces than the root see none.
+//!
+//! Nothing here is in a node's memory. A node compares the revision of its process with the
+//! catalog's before each task, so a change applies to all nodes with the transaction.
+
+use super::database_plugins;
+use holdfast_barrier::{Name, Stored};
+use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Work};
+use holdfast_types::{Class, NamespaceId, uuid_v4};
+use semver::Version;
+use serde::{Deserialize, Serialize};
+
+pub use holdfast_connectors::database::plugin::Program;
+
+/// The first data format with external plugins.
+const FORMAT: u32 = 6;
+/// Maximum number of registered database plugins.
+const PLUGINS_MAX: usize = 64;
+/// Maximum number of registered versions of a database plugin.
+const PLUGIN_VERSIONS_MAX: usize = 16;
+/// Maximum size of the name or the version of a database plugin in bytes.
+const NAME_BYTES_MAX: usize = 128;
+/// Maximum total size of the command, arguments and environment of a database plugin in bytes.
+const COMMAND_BYTES_MAX: usize = 32 * 1024;
+
+/// Has no `Debug`, because environments may contain secrets.
+#[derive(Serialize, Deserialize)]
+struct Plugin {
+    /// Sorted: the one without a version, then from the lowest to the highest.
+    versions: Vec<Registration>,
+}
+
+impl Stored for Plugin {
+    const VERSION: u8 = 1;
+}
+
+/// See [`Program`].
+#[derive(Serialize, Deserialize)]
+struct Registration {
+    version: String,
+    command: String,
+    sha256: String,
+    args: Vec<String>,
+    env: Vec<String>,
+    revision: String,
+}
+
+/// Starts a plugin on this node. The answer is the version that it reports.
+#[derive(Clone, PartialEq)]
+struct Probe(Program);
+
+impl Lookup for Probe {
+    type Answer = String;
+    const WORK: Work = Work::Network;
+
+    fn run(&self) -> BoxFuture<'_, Result<String, LookupError>> {
+        Box::pin(async { self.0.probe().await.map_err(LookupError::failed) })
+    }
+}
+
+fn folder() -> Name {
+    Name::new(NamespaceId::ROOT, Class::Config).with("database plugins")
+}
+
+fn is_name(name: &str) -> bool {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(plain)
+}
+
+/// Like Vault, accepts a leading `v` and missing numbers, as in `v1.2`.
+fn parse_version(text: &str) -> Option<Version> {
+    let text = text.strip_prefix('v').unwrap_or(text);
+    let (numbers, rest) = text.split_at(text.find(['-', '+']).unwrap_or(text.len()));
+    let missing = ".0".repeat(2_usize.saturating_sub(numbers.matches('.').count()));
+    let version = Version::parse(&format!("{numbers}{missing}{rest}")).ok();
+    version.filter(|_| text.len() < NAME_BYTES_MAX)
+}
+
+/// A version as the catalog has it, or an empty text for an empty one.
+fn normal_version(text: &str) -> Option<String> {
+    if text.is_empty() {
+        return Some(String::new());
+    }
+    parse_version(text).map(|version| format!("v{version}"))
+}
+
+/// All registered plugins, sorted by name and version.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn all(ctx: &mut Context<'_>) -> Result<Vec<Program>, Refusal> {
+    let mut all = Vec::new();
+    for child in ctx.txn.list(&folder())? {
+        all.extend(versions(ctx, &child.segment)?);
+    }
+    Ok(all)
+}
+
+fn versions(ctx: &mut Context<'_>, name: &str) -> Result<Vec<Program>, Refusal> {
+    if ctx.namespace != NamespaceId::ROOT || !is_name(name) {
+        return Ok(Vec::new());
+    }
+    let Some(plugin) = ctx.txn.load::<Plugin>(&folder().with(name))? else {
+        return Ok(Vec::new());
+    };
+    let programs = plugin.versions.iter().map(|stored| Program {
+        name: name.to_owned(),
+        version: stored.version.clone(),
+        command: stored.command.clone(),
+        sha256: stored.sha256.clone(),
+        args: stored.args.clone(),
+        env: stored.env.clone(),
+        revision: stored.revision.clone(),
+    });
+    Ok(programs.collect())
+}
+
+fn store(ctx: &mut Context<'_>, name: &str, mut programs: Vec<Program>) -> Result<(), Refusal> {
+    let name = folder().with(name);
+    if programs.is_empty() {
+        return Ok(ctx.txn.delete(&name)?);
+    }
+    programs.sort_by_key(|program| parse_version(&program.version));
+    let versions = programs.into_iter().map(|program| Registration {
+        version: program.version,
+        command: program.command,
+        sha256: program.sha256,
+        args: program.args,
+        env: program.env,
+        revision: program.revision,
+    });
+    let versions = versions.collect();
+    Ok(ctx.txn.store(&name, &Plugin { versions })?)
+}
+
+fn new_revision(ctx: &Context<'_>) -> String {
+    let mut random = [0; 16];
+    ctx.txn.fill_random(&mut random);
+    uuid_v4(random)
+}
+
+/// The plugin with exactly this version. An empty one names the plugin without a version.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn find(ctx: &mut Context<'_>, name: &str, version: &str) -> Result<Option<Program>, Refusal> {
+    let version = normal_version(version);
+    let mut programs = versions(ctx, name)?.into_iter();
+    Ok(programs.find(|program| Some(&program.version) == version.as_ref()))
+}
+
+/// Like [`find`], but an empty version falls back to the highest.
+pub(super) fn choose(
+    ctx: &mut Context<'_>,
+    name: &str,
+    version: &str,
+) -> Result<Option<Program>, Refusal> {
+    match find(ctx, name, version)? {
+        None if version.is_empty() => Ok(versions(ctx, name)?.pop()),
+        found => Ok(found),
+    }
+}
+
+fn check(program: &Program) -> Result<(), Refusal> {
+    if !is_name(&program.name) {
+        let text = format!("must have at most {NAME_BYTES_MAX} letters, digits and `-_.`");
+        return Err(Refusal::field("name", &text));
+    }
+    if database_plugins().any(|built_in| built_in == program.name) {
+        let text = "is that of a built-in plugin, which cannot be replaced; choose another name";
+        return Err(Refusal::field("name", text));
+    }
+    if program.sha256.len() != 64 || !program.sha256.bytes().all(|c| c.is_ascii_hexdigit()) {
+        let text = "must be the file's SHA-256 checksum as 64 hexadecimal digits";
+        return Err(Refusal::field("sha256", text));
+    }
+    let texts = program.args.iter().chain(&program.env);
+    let bytes: usize = texts.map(|text| text.len() + 1).sum();
+    if program.command.len() + bytes > COMMAND_BYTES_MAX {
+        return Err(Refusal::Invalid(format!(
+            "command, args and env have more than {COMMAND_BYTES_MAX} bytes"
+        )));
+    }
+    let checked = program.check();
+    checked.map_err(|(field, why)| Refusal::field(field, why))
+}
+
+/// Registers a plugin, or replaces the one with its name and version, if it starts on this node.
+/// Without a version, it gets the one that it reports.
+///
+/// # Errors
+/// [`Refusal::Invalid`] when a field is wrong or the plugin does not start.
+pub fn register(ctx: &mut Context<'_>, mut program: Program) -> Result<(), Refusal> {
+    ctx.require_root_namespace()?;
+    check(&program)?;
+    program.sha256.make_ascii_lowercase();
+    let wrong = || Refusal::field("version", "is not a valid semantic version, such as v1.2.3");
+    program.version = normal_version(&program.version).ok_or_else(wrong)?;
+    if ctx.txn.format()? < FORMAT {
+        let text = "external plugins need a newer version of Holdfast on all nodes; finish the upgrade first";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
+    let reported = match ctx.lookup(&Probe(program.clone())) {
+        Err(Refusal::Upstream(why)) => return Err(Refusal::Invalid(why)),
+        // Development builds report texts that are not versions.
+        reported => normal_version(&reported?).unwrap_or_default(),
+    };
+    if program.version.is_empty() {
+        program.version = reported;
+    } else if !reported.is_empty() && reported != program.version {
+        let text = format!("differs from {reported}, which the plugin reports (version mismatch)");
+        return Err(Refusal::field("version", &text));
+    }
+    let name = program.name.clone();
+    let mut programs = versions(ctx, &name)?;
+    let is_full =
+        programs.is_empty() && ctx.txn.count_below(&folder(), PLUGINS_MAX)? >= PLUGINS_MAX;
+    programs.retain(|other| other.version != program.version);
+    if is_full || programs.len() >= PLUGIN_VERSIONS_MAX {
+        return Err(Refusal::Invalid(format!(
+            "at most {PLUGINS_MAX} plugins with {PLUGIN_VERSIONS_MAX} versions each can be registered; deregister one"
+        )));
+    }
+    program.revision = new_revision(ctx);
+    programs.push(program);
+    store(ctx, &name, programs)
+}
+
+/// Removes the plugin that [`find`] finds, if there is one.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn deregister(ctx: &mut Context<'_>, name: &str, version: &str) -> Result<(), Refusal> {
+    let Some(found) = find(ctx, name, version)? else {
+        return Ok(());
+    };
+    let mut programs = versions(ctx, name)?;
+    programs.retain(|other| other.version != found.version);
+    store(ctx, name, programs)
+}
+
+/// Makes all nodes replace their processes of a plugin. Returns whether it is registered.
+///
+/// # Errors
+/// [`Refusal::Upstream`] when one of its versions does not start on this node. Nothing is replaced then.
+pub fn reload(ctx: &mut Context<'_>, name: &str) -> Result<bool, Refusal> {
+    let mut programs = versions(ctx, name)?;
+    if programs.is_empty() {
+        return Ok(false);
+    }
+    for program in &mut programs {
+        ctx.lookup(&Probe(program.clone()))?;
+        program.revision = new_revision(ctx);
+    }
+    store(ctx, name, programs).map(|()| true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_normalized_and_ordered_as_in_vault() {
+        for (given, expected) in [
+            ("", Some("")),
+            ("1.10", Some("v1.10.0")),
+            ("v2-rc.1+a", Some("v2.0.0-rc.1+a")),
+            ("v1.2.3", Some("v1.2.3")),
+            ("latest", None),
+        ] {
+            assert_eq!(normal_version(given).as_deref(), expected);
+        }
+        let ordered = ["", "v1.2.3", "v1.10.0-rc.1", "v1.10.0"].map(parse_version);
+        assert!(ordered.is_sorted());
+    }
+}

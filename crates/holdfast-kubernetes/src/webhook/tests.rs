@@ -1,0 +1,170 @@
+//! Annotations, from the pod to its patch.
+
+use super::Defaults;
+use super::review::{Injection, injection};
+use crate::connection::Connection;
+use serde_json::{Value as Json, json};
+
+fn defaults() -> Defaults {
+    Defaults {
+        connection: Connection {
+            addresses: vec!["https://holdfast:8200".to_owned()],
+            ca_pem: Some(b"PEM".to_vec()),
+            ..Connection::default()
+        },
+        image: "holdfast:1".to_owned(),
+        auth_mount: "kubernetes".to_owned(),
+        audience: String::new(),
+        ignores_unsupported: false,
+    }
+}
+
+/// A pod that asks for the secret `a`. `changes` has further annotations of Vault as `NAME VALUE & NAME VALUE`.
+fn pod(changes: &str) -> Json {
+    let mut annotations = json!({});
+    let all = format!("agent-inject true & role app & agent-inject-secret-a secret/a & {changes}");
+    for annotation in all.split(" & ").filter(|text| !text.is_empty()) {
+        let (name, value) = annotation.split_once(' ').unwrap_or((annotation, ""));
+        annotations[format!("vault.hashicorp.com/{name}")] = json!(value);
+    }
+    let token = json!({ "serviceAccountToken": { "path": "jwt" } });
+    json!({
+        "metadata": { "annotations": annotations },
+        "spec": {
+            "initContainers": [{ "name": "migrate" }],
+            "containers": [{
+                "name": "app", "securityContext": { "runAsUser": 1234 },
+                "volumeMounts": [{ "name": "data", "mountPath": "/data" }],
+            }],
+            "volumes": [{ "name": "identity", "projected": { "sources": [token] } }],
+        },
+    })
+}
+
+fn injected(pod: &Json) -> Injection {
+    injection(pod, &defaults()).unwrap().unwrap()
+}
+
+/// The patch, or what happens instead.
+fn outcome(changes: &str) -> String {
+    match injection(&pod(changes), &defaults()) {
+        Ok(Some(found)) => Json::Array(found.operations)
+            .to_string()
+            .replace(['"', '\\'], ""),
+        Ok(None) => "no agent".to_owned(),
+        Err(why) => format!("refused: {why}"),
+    }
+}
+
+#[test]
+fn each_annotation_of_vault_works_or_is_refused() {
+    let plain = outcome("");
+    let lines = include_str!("vault_annotations.txt").lines();
+    for line in lines.filter(|line| !line.starts_with('#')) {
+        let (changes, expected) = line.split_once(" | ").unwrap();
+        let found = outcome(changes);
+        let name = changes.split(' ').next().unwrap();
+        let is_right = match expected {
+            "inert" => found == plain,
+            "refused" => {
+                found.starts_with(&format!("refused: annotation {name}: is not supported"))
+            }
+            text => found.contains(text) && !plain.contains(text),
+        };
+        assert!(is_right, "{line}\n{found}");
+    }
+}
+
+#[test]
+fn defaults_suit_quotas_and_applications_that_write() {
+    let plain = outcome("");
+    for expected in [
+        "limits:{cpu:500m,memory:128Mi}",
+        "path:/spec/containers/0/volumeMounts/-,value:{name:holdfast-secrets,mountPath:/vault/secrets}}",
+        "name:VAULT_CACERT,value:/holdfast/config/ca.pem",
+        "contents:{{ with secret secret/a }}{{ range $k, $v := .Data }}{{ $k }}: {{ $v }}",
+    ] {
+        assert!(plain.contains(expected), "{expected}\n{plain}");
+    }
+    assert!(outcome("agent-limits-cpu").contains("limits:{memory:128Mi}"));
+    // The default template has the default delimiters.
+    assert_eq!(outcome("agent-template-left-delim-a [["), plain);
+}
+
+#[test]
+fn both_injectors_learn_that_the_pod_has_its_agent() {
+    let operations = injected(&pod("")).operations;
+    for domain in ["holdfast.dev", "vault.hashicorp.com"] {
+        let path = format!("/metadata/annotations/{domain}~1agent-inject-status");
+        let expected = json!({ "op": "add", "path": path, "value": "injected" });
+        assert!(operations.contains(&expected), "{domain}");
+    }
+}
+
+#[test]
+fn own_annotations_override_those_of_vault() {
+    let mut pod = pod("agent-image hashicorp/vault:2.0.1");
+    pod["metadata"]["annotations"]["holdfast.dev/agent-image"] = json!("holdfast:2");
+    let patch = Json::Array(injected(&pod).operations).to_string();
+    assert!(patch.contains("holdfast:2") && !patch.contains("hashicorp/vault"));
+    pod["metadata"]["annotations"]["holdfast.dev/agent-inject"] = json!("false");
+    assert!(injection(&pod, &defaults()).unwrap().is_none());
+}
+
+#[test]
+fn invalid_annotations_are_refused_by_name() {
+    for changes in [
+        "agent-inject perhaps",
+        "role",
+        "agent-inject-file-a ../x",
+        "agent-inject-perms-a rw",
+        "agent-inject-perms-other 0400",
+        "agent-injetc-token true",
+        "agent-run-as-user 0",
+        "secret-volume-path relative",
+        "secret-volume-path-a /",
+        "agent-image registry.example/hashicorp/vault:2.0.1",
+        "agent-inject-containers app,other",
+        "agent-copy-volume-mounts other",
+        "agent-service-account-token-volume-name data",
+        "agent-cache-listener-port 0",
+        "agent-json-patch [{\"op\":\"add\",\"path\":\"/a\"}]",
+        "auth-type device",
+        "auth-max-backoff soon",
+        "log-level loud",
+        "template-lease-renewal-threshold 2",
+        "role app & agent-configmap own",
+    ] {
+        let (name, found) = (changes.split(' ').next().unwrap(), outcome(changes));
+        assert!(found.starts_with("refused: "), "{changes}: {found}");
+        assert!(found.contains(&format!("annotation {name}: ")), "{found}");
+    }
+}
+
+#[test]
+fn pod_is_refused_if_its_agent_would_not_work() {
+    for (changes, expected) in [
+        ("agent-inject-template-a {{ nope }}", "nope"),
+        ("auth-type kerberos", "the method must be"),
+        ("auth-config-color canary", "config.color"),
+        ("agent-inject-secret-A secret/b", "two secrets"),
+        ("agent-inject-secret-a", "asks for no secret"),
+    ] {
+        let found = outcome(changes);
+        assert!(found.starts_with("refused: "), "{changes}: {found}");
+        assert!(found.contains(expected), "{found}");
+        assert!(!found.contains("canary"), "{found}");
+    }
+}
+
+#[test]
+fn unsupported_annotations_can_be_ignored_with_a_warning() {
+    let lenient = Defaults {
+        ignores_unsupported: true,
+        ..defaults()
+    };
+    let found = injection(&pod("proxy-address http://proxy"), &lenient);
+    let warnings = found.unwrap().unwrap().warnings;
+    assert!(warnings.len() == 1 && warnings[0].contains("proxy-address"));
+    assert!(injection(&pod("agent-run-as-user 0"), &lenient).is_err());
+}

@@ -1,0 +1,228 @@
+//! Keeps a node's certificates current: renews them, follows `peer.tls_names`, and uses changed files.
+
+use crate::address::NodeAddress;
+use crate::config::{Config, ConfigError, TlsChoice};
+use crate::node_dir::certificate_file;
+use crate::start::load_identity;
+use holdfast_api::{LiveTls, TlsFiles};
+use holdfast_request::{Certificates, Core, certificate_names, check_tls_names};
+use holdfast_transport::{
+    Identity, NodeKey, QuicTransport, certificate_expires_at, replace_secret_file,
+};
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// Identifies the content of a file: inode, time of the last change, size.
+type Stamp = Option<(u64, i64, i64, u64)>;
+
+fn stamp(path: &Path) -> Stamp {
+    let found = std::fs::metadata(path).ok()?;
+    Some((found.ino(), found.mtime(), found.mtime_nsec(), found.size()))
+}
+
+/// Validates `peer.tls_names`.
+pub(crate) fn check_names(config: &Config) -> Result<(), ConfigError> {
+    let names = &config.peer.tls_names;
+    let checked = if names.is_empty() || config.peer.certificate_lifetime.is_some() {
+        check_tls_names(names, &config.cluster.name)
+    } else {
+        let text = "requires peer.certificate_lifetime; for certificates that you create yourself, use `holdfast cluster certs --host`";
+        Err(text.to_owned())
+    };
+    checked.map_err(|message| ConfigError::Value {
+        key: "peer.tls_names",
+        message,
+    })
+}
+
+/// The files that the API serves; `None` for plain HTTP.
+pub(crate) fn api_files(config: &Config) -> Option<TlsFiles> {
+    let TlsChoice::Files(files) = &config.api.tls else {
+        return None;
+    };
+    Some(TlsFiles {
+        cert_file: files.cert_file.clone(),
+        key_file: files.key_file.clone(),
+    })
+}
+
+/// The certificates of a running node.
+pub(crate) struct Renewal {
+    config: Config,
+    core: Arc<Core>,
+    transport: Arc<QuicTransport>,
+    /// Of each API listener with TLS.
+    listeners: Vec<Arc<LiveTls>>,
+    /// The one that the transport uses.
+    identity: Identity,
+    files: Vec<Stamp>,
+    config_file: Stamp,
+    /// It was logged that other names wait for the unseal.
+    awaits_unseal: bool,
+}
+
+impl Renewal {
+    pub(crate) fn new(
+        config: &Config,
+        core: &Arc<Core>,
+        transport: &Arc<QuicTransport>,
+        listeners: Vec<Arc<LiveTls>>,
+        identity: Identity,
+    ) -> Self {
+        let renewal = Self {
+            config: config.clone(),
+            core: Arc::clone(core),
+            transport: Arc::clone(transport),
+            listeners,
+            identity,
+            files: stamps(config),
+            config_file: None,
+            awaits_unseal: false,
+        };
+        renewal.report();
+        renewal
+    }
+
+    /// Does all that is due. Returns the result of each step.
+    pub(crate) fn round(&mut self) -> Vec<Result<(), String>> {
+        let mut results = vec![self.reload_if_changed()];
+        // A joining node gets its certificate from the cluster.
+        let is_joining = self.config.joining.as_deref().is_some_and(Path::exists);
+        if let Some(lifetime) = self.config.certificate_lifetime()
+            && !is_joining
+        {
+            results.extend([
+                self.read_names(),
+                self.renew(lifetime),
+                self.reload_if_changed(),
+            ]);
+        }
+        results
+    }
+
+    fn reload_if_changed(&mut self) -> Result<(), String> {
+        let now = stamps(&self.config);
+        if now == self.files {
+            return Ok(());
+        }
+        self.files = now;
+        self.reload()
+    }
+
+    /// Uses the current certificate files for new connections.
+    pub(crate) fn reload(&mut self) -> Result<(), String> {
+        let identity = load_identity(&self.config).map_err(|error| error.to_string())?;
+        let renewed = self.transport.renew(&identity);
+        renewed.map_err(|error| error.to_string())?;
+        self.identity = identity;
+        if let Some(files) = api_files(&self.config) {
+            for live in &self.listeners {
+                live.reload(&files).map_err(|error| error.to_string())?;
+            }
+        }
+        self.report();
+        tracing::info!("using new certificates");
+        Ok(())
+    }
+
+    /// Tells operators when the certificates expire.
+    fn report(&self) {
+        let api = api_files(&self.config);
+        let api = api.and_then(|files| holdfast_text::read_pem(&files.cert_file).ok());
+        self.core.set_certificates(Certificates {
+            peer: Some(self.identity.expires_at()),
+            api: api.and_then(|pem| certificate_expires_at(&pem)),
+        });
+    }
+
+    /// Reads `peer.tls_names` again if the configuration file has changed.
+    fn read_names(&mut self) -> Result<(), String> {
+        let Some(file) = self.config.file.clone() else {
+            return Ok(());
+        };
+        let now = stamp(&file);
+        if now == self.config_file {
+            return Ok(());
+        }
+        self.config_file = now;
+        match Config::load(&file) {
+            Ok(config) => {
+                self.config.peer.tls_names = config.peer.tls_names;
+                Ok(())
+            }
+            Err(error @ ConfigError::Value { .. }) => {
+                Err(format!("the changed configuration is not valid: {error}"))
+            }
+            // A syntax error quotes its line, which can contain the credentials of a seal.
+            Err(_) => Err(format!("cannot read or parse {}", file.display())),
+        }
+    }
+
+    fn wanted_names(&self) -> Vec<String> {
+        let member = self.config.member();
+        let address = member.and_then(|member| member.api_addr.parse::<NodeAddress>().ok());
+        let host = address.as_ref().map_or("localhost", NodeAddress::host);
+        certificate_names(host, &self.config.peer.tls_names)
+    }
+
+    /// Writes a new certificate when a third of the old one's lifetime has passed, or its names or cross-certificates are
+    /// outdated. Only unsealed nodes can.
+    fn renew(&mut self, lifetime: Duration) -> Result<(), String> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX);
+        let seconds = i64::try_from(lifetime.as_secs()).unwrap_or(i64::MAX);
+        let left = self.identity.expires_at().saturating_sub(now);
+        // A certificate that is valid for too long is from before the setting was changed.
+        let is_fresh = left > seconds / 3 * 2 && left <= seconds;
+        let names = self.wanted_names();
+        let has_names = self.identity.api_names() == names.iter().cloned().collect::<BTreeSet<_>>();
+        let is_sealed = self.core.barrier().is_sealed();
+        let awaited = std::mem::replace(&mut self.awaits_unseal, is_sealed && !has_names);
+        if self.awaits_unseal && !awaited {
+            tracing::info!(
+                ?names,
+                "the certificate gets its names when this node is unsealed"
+            );
+        }
+        if is_sealed && left < seconds / 6 {
+            let text = "the certificate expires soon: unseal this node, so that it can renew it";
+            return Err(text.to_owned());
+        }
+        // Unknown until a restore is complete.
+        let lacks_chain = |pem: String| !self.identity.has_cross_certificates(&pem);
+        if is_sealed
+            || (is_fresh && has_names && !self.core.cross_certificates().is_ok_and(lacks_chain))
+        {
+            return Ok(());
+        }
+        let text = |error: &dyn std::error::Error| format!("cannot renew the certificate: {error}");
+        let key = NodeKey::generate().map_err(|error| text(&error))?;
+        let request = key.request().map_err(|error| text(&error))?;
+        let id = self.config.node_id();
+        let issued = self.core.certify_node(&request, id, &names, lifetime);
+        let certificate = issued.map_err(|error| text(&error))?.ok_or(
+            "cannot renew the certificate: the cluster does not have the key of its authority; set peer.ca_key_file on one node",
+        )?;
+        let bundle = certificate_file(&key, &certificate);
+        let ca =
+            holdfast_text::read_pem(&self.config.peer.ca_file).map_err(|error| text(&error))?;
+        // After another cluster's snapshot was restored, the state contains that cluster's authority.
+        let pem = bundle.as_bytes();
+        Identity::load(&ca, pem, pem, id, &self.config.cluster.name)
+            .map_err(|error| text(&error))?;
+        replace_secret_file(&self.config.peer.cert_file, pem).map_err(|error| text(&error))
+    }
+}
+
+/// The files with certificates and keys.
+fn stamps(config: &Config) -> Vec<Stamp> {
+    let (peer, api) = (&config.peer, api_files(config));
+    let mut files = vec![&peer.ca_file, &peer.cert_file, &peer.key_file];
+    if let Some(api) = &api {
+        files.extend([&api.cert_file, &api.key_file]);
+    }
+    files.into_iter().map(|file| stamp(file)).collect()
+}

@@ -1,0 +1,194 @@
+//! Checks a configuration and the files that it names, as the current user.
+//!
+//! It only reads: it opens no port, does not lock the data directory, and contacts no seal. So it
+//! can run beside the node.
+
+use crate::config::{Config, TlsChoice};
+use crate::reload::without_excerpt;
+use crate::start::load_identity;
+use holdfast_api::TlsFiles;
+use holdfast_connectors::seal::{Seal, check_secret_file};
+use holdfast_transport::certificate_expires_at;
+use rustix::fs::{Access, access};
+use std::error::Error;
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+use toml::Value;
+use zeroize::Zeroizing;
+
+/// Keys whose files have checks of their own. The node erases the one of `peer.ca_key_file`.
+const CHECKED: [&str; 6] = [
+    "peer.ca_file",
+    "peer.ca_key_file",
+    "peer.cert_file",
+    "peer.key_file",
+    "api.tls.cert_file",
+    "api.tls.key_file",
+];
+/// Keys of seals whose files contain credentials.
+const SECRET_FILES: [&str; 3] = ["token_file", "pin_file", "credentials_file"];
+/// A certificate that expires within this many days gets a warning.
+const EXPIRY_DAYS: i64 = 30;
+
+/// What is wrong with a configuration. Each text begins with the key, variable or file.
+#[derive(Debug, Default)]
+pub struct Preflight {
+    /// What prevents the node from starting, or a seal or a variable from working.
+    pub errors: Vec<String>,
+    /// What the node starts in spite of.
+    pub warnings: Vec<String>,
+}
+
+impl Preflight {
+    /// Checks a configuration file, with the keys that environment variables set.
+    pub async fn of(file: &Path) -> Self {
+        let mut found = Self::default();
+        match Config::load(file) {
+            Err(error) => found.errors.push(without_excerpt(&with_causes(&error))),
+            Ok(config) => {
+                found.errors.clone_from(&config.ignored_variables);
+                found.certificates(&config);
+                found.directories(&config);
+                if let Ok(all) = Value::try_from(&config) {
+                    found.references("", &all);
+                }
+                found.key_files(&config).await;
+            }
+        }
+        found
+    }
+
+    fn fail(&mut self, key: &str, error: &dyn Error) {
+        let text = with_causes(error);
+        self.errors.push(if text.starts_with(key) {
+            text
+        } else {
+            format!("{key}: {text}")
+        });
+    }
+
+    fn certificates(&mut self, config: &Config) {
+        match load_identity(config) {
+            Ok(identity) => self.expiry("peer.cert_file", identity.expires_at()),
+            Err(error) => self.fail("peer", &error),
+        }
+        let TlsChoice::Files(files) = &config.api.tls else {
+            return;
+        };
+        let tls = TlsFiles {
+            cert_file: files.cert_file.clone(),
+            key_file: files.key_file.clone(),
+        };
+        if let Err(error) = tls.check() {
+            self.fail("api.tls", &error);
+        }
+        let pem = holdfast_text::read_pem(&files.cert_file).ok();
+        if let Some(expires_at) = pem.and_then(|pem| certificate_expires_at(&pem)) {
+            self.expiry("api.tls.cert_file", expires_at);
+        }
+    }
+
+    fn expiry(&mut self, key: &str, expires_at: i64) {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX);
+        let state = match expires_at.saturating_sub(now).div_euclid(86_400) {
+            ..0 => "has expired".to_owned(),
+            EXPIRY_DAYS.. => return,
+            _ => format!("expires within {EXPIRY_DAYS} days"),
+        };
+        self.warnings
+            .push(format!("{key}: the certificate {state}"));
+    }
+
+    fn directories(&mut self, config: &Config) {
+        let data_dir = &config.node.data_dir;
+        if let Err(error) = holdfast_store::check_owner(data_dir) {
+            self.fail("node.data_dir", &error);
+        } else if let Err(why) = check_writable(data_dir) {
+            self.errors.push(format!("node.data_dir: {why}"));
+        }
+        let audit = config
+            .audit
+            .directory
+            .iter()
+            .map(|dir| ("audit.directory", dir));
+        let allowed = config.audit.allowed_directories.iter();
+        let allowed = allowed.map(|dir| ("audit.allowed_directories", dir));
+        let snapshots = config.snapshots.directory.iter();
+        let snapshots = snapshots.map(|dir| ("snapshots.directory", dir));
+        for (key, directory) in audit.chain(allowed).chain(snapshots) {
+            if let Err(why) = check_writable(directory) {
+                self.warnings.push(format!("{key}: {why}"));
+            }
+        }
+    }
+
+    /// Checks the other files and variables that keys name. It knows them by the ends of the keys.
+    fn references(&mut self, key: &str, value: &Value) {
+        match value {
+            Value::Table(table) => {
+                for (name, value) in table {
+                    self.references(format!("{key}.{name}").trim_start_matches('.'), value);
+                }
+            }
+            Value::Array(items) => {
+                for (at, item) in items.iter().enumerate() {
+                    self.references(&format!("{key}[{at}]"), item);
+                }
+            }
+            Value::String(text) if !CHECKED.contains(&key) => self.reference(key, text),
+            _ => {}
+        }
+    }
+
+    fn reference(&mut self, key: &str, text: &str) {
+        let (name, path) = (key.rsplit('.').next().unwrap_or(key), Path::new(text));
+        if key.starts_with("seal[") && SECRET_FILES.contains(&name) {
+            if let Err(error) = check_secret_file(path) {
+                self.fail(key, &error);
+            }
+        } else if name.ends_with("_file") || name == "library" || key == "plugins.directory" {
+            if let Err(error) = access(path, Access::READ_OK) {
+                self.errors
+                    .push(format!("{key}: cannot read {text}: {error}"));
+            }
+        } else if name.ends_with("_env") && std::env::var_os(text).is_none() {
+            // Without the name, in whose place an operator may have written the credential.
+            let why = "the environment variable that it names is not set";
+            self.errors.push(format!("{key}: {why}"));
+        }
+    }
+
+    /// A `key-file` seal is the only one that can be tried without another system.
+    async fn key_files(&mut self, config: &Config) {
+        let key = Zeroizing::new([0; 32]);
+        for (at, seal) in config.seals.iter().enumerate() {
+            if matches!(seal, Seal::KeyFile(_))
+                && let Err(error) = Box::pin(seal.encrypt("", &key)).await
+            {
+                self.fail(&format!("seal[{at}].path"), &error);
+            }
+        }
+    }
+}
+
+/// Whether this user can write in a directory, or create it.
+fn check_writable(directory: &Path) -> Result<(), String> {
+    let existing = directory.ancestors().find(|path| path.exists());
+    let existing = existing.unwrap_or_else(|| Path::new("."));
+    if !existing.is_dir() {
+        return Err(format!("{} is not a directory", existing.display()));
+    }
+    access(existing, Access::WRITE_OK | Access::EXEC_OK)
+        .map_err(|error| format!("cannot write to {}: {error}", existing.display()))
+}
+
+fn with_causes(error: &dyn Error) -> String {
+    let mut texts = vec![error.to_string()];
+    let mut cause = error.source();
+    while let Some(next) = cause {
+        texts.push(next.to_string());
+        cause = next.source();
+    }
+    texts.join(": ")
+}

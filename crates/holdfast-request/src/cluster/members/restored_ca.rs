@@ -1,0 +1,84 @@
+//! Lets the clients of a lost cluster verify the cluster that restored its snapshot.
+//!
+//! The CA in the snapshot cross-signs the cluster's own once, and is then discarded. Nodes serve that certificate after
+//! theirs. The cluster never trusts the restored CA, so its key is of no use against nodes, invitations or clients with the
+//! new `ca.pem`.
+
+use super::authority::{self, Authority};
+use super::carried;
+use crate::base::Base;
+use holdfast_barrier::{Name, Stored, Txn};
+use holdfast_contract::Refusal;
+use holdfast_transport::ClusterAuthority;
+use holdfast_types::{Class, NamespaceId};
+use serde::{Deserialize, Serialize};
+
+/// Maximum number of earlier clusters whose CA verifies a cluster after repeated disaster recovery.
+/// Beyond it, the oldest is dropped.
+const PREDECESSORS_MAX: usize = 4;
+
+#[derive(Serialize, Deserialize)]
+struct CrossCertificates {
+    /// In PEM. The first certifies the cluster CA, and each further one the issuer of the one before it.
+    chain: Vec<String>,
+    /// Restores before this time were considered, milliseconds since the Unix epoch.
+    considered_ms: u64,
+}
+
+impl Stored for CrossCertificates {
+    const VERSION: u8 = 1;
+}
+
+fn name() -> Name {
+    Name::new(NamespaceId::ROOT, Class::Config).with("cross-certificates")
+}
+
+/// Called before `own` replaces the stored authority, which cross-signs it if a restore brought it. If an operator replaces
+/// the CA instead, clients are meant to stop trusting the earlier ones.
+pub(super) fn cross_sign(txn: &mut Txn, own: &Authority, discard: bool) -> Result<(), Refusal> {
+    let stored = txn.load::<CrossCertificates>(&name())?;
+    let considered_ms = stored.as_ref().map_or(0, |stored| stored.considered_ms);
+    let is_restored = txn.was_restored_since(considered_ms);
+    if !is_restored && stored.is_none() {
+        return Ok(());
+    }
+    let mut chain = Vec::new();
+    if is_restored
+        && !discard
+        && let Some(restored) = authority::find(txn)?
+    {
+        chain = stored.map_or_else(Vec::new, |stored| stored.chain.clone());
+        if !ClusterAuthority::is_among(&restored.cert_pem, &own.cert_pem) {
+            match sign(&restored, own) {
+                Ok(signed) => chain.insert(0, signed),
+                Err(error) => {
+                    tracing::warn!(%error, "the snapshot's CA cannot cross-sign, so its clients need this cluster's ca.pem");
+                    chain.clear();
+                }
+            }
+        }
+    }
+    chain.truncate(PREDECESSORS_MAX);
+    let record = CrossCertificates {
+        chain,
+        considered_ms: txn.now_ms() + 1,
+    };
+    Ok(txn.store(&name(), &record)?)
+}
+
+fn sign(restored: &Authority, own: &Authority) -> Result<String, Refusal> {
+    let signed = restored.open()?.cross_sign(&own.open()?);
+    signed.map_err(|why| Refusal::Invalid(why.to_string()))
+}
+
+/// The certificates that follow a node's own, in PEM. Empty unless the cluster has replaced another.
+pub(super) fn chain(txn: &mut Txn) -> Result<String, Refusal> {
+    carried::check(txn)?;
+    let stored = txn.load::<CrossCertificates>(&name())?;
+    Ok(stored.map_or_else(String::new, |stored| stored.chain.concat()))
+}
+
+/// [`chain`] in the local state, also without a leader.
+pub(crate) fn cross_certificates(base: &Base) -> Result<String, Refusal> {
+    chain(&mut base.begin_local()?)
+}

@@ -1,0 +1,292 @@
+//! Three nodes behind HAProxy, with the configurations in `cluster-config/haproxy`.
+
+use holdfast_client::{Client, Event, Token};
+use holdfast_proto::v1::GetRequest;
+use holdfast_tests::{Cluster, Process, are_installed, eventually, free_tcp_port, until};
+use prost::Message as _;
+use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
+use std::fs;
+use std::future::ready;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const HAPROXY: &str = "/usr/sbin/haproxy";
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../cluster-config/haproxy");
+/// The address from which HAProxy connects to the nodes.
+const BALANCER: &str = "127.0.0.50";
+/// The only address that the role admits.
+const CLIENT: &str = "127.0.0.100";
+const STRANGER: &str = "127.0.0.101";
+const STEP_TIME: Duration = Duration::from_secs(20);
+
+struct Balancer {
+    url: String,
+    log: PathBuf,
+    _process: Process,
+}
+
+impl Balancer {
+    /// Runs an example, in which only addresses, paths and the user are changed.
+    fn start(cluster: &Cluster, example: &str) -> Self {
+        let (dir, port) = (cluster.dir(), free_tcp_port());
+        let bundle = ["certs/node-1.pem", "certs/node-1.key"].map(|name| read(&dir.join(name)));
+        fs::write(dir.join("holdfast.pem"), bundle.join("\n")).expect("a file");
+        fs::copy(dir.join("certs/ca.pem"), dir.join("holdfast-ca.pem")).expect("a file");
+        let mut text = read(&Path::new(EXAMPLES).join(example))
+            .replace("    user haproxy\n    group haproxy\n", "")
+            .replace("/etc/haproxy", &dir.to_string_lossy())
+            .replace("bind :8200", &format!("bind 127.0.0.1:{port}"))
+            .replace(
+                "default-server",
+                &format!("default-server source {BALANCER}"),
+            );
+        for node in &cluster.nodes {
+            let name = format!("node{}.example.com", node.id);
+            let address = node.api.trim_start_matches("https://");
+            text = text
+                .replace(&format!("{name}:8200"), address)
+                .replace(&name, "localhost");
+        }
+        let (config, log) = (dir.join("haproxy.cfg"), dir.join("haproxy.log"));
+        fs::write(&config, text).expect("a file");
+        let mut command = Command::new(HAPROXY);
+        command.args(["-db", "-n", "100", "-f"]).arg(&config);
+        Self {
+            url: format!("https://127.0.0.1:{port}"),
+            _process: Process::start(command, &log),
+            log,
+        }
+    }
+
+    async fn wait_for(&self, line: &str) {
+        until(line, STEP_TIME, || {
+            let log = read(&self.log);
+            ready(log.contains(line).then_some(()).ok_or(log))
+        })
+        .await;
+    }
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).expect("a text file")
+}
+
+/// A cluster with an audit device, whose nodes have the key in `[api]` that the example names.
+async fn cluster_for(example: &str) -> Cluster {
+    let text = read(&Path::new(EXAMPLES).join(example));
+    let key = text.lines().find_map(|line| line.strip_prefix("#   "));
+    let key = key.expect("a key").replace("10.0.0.50", BALANCER);
+    let cluster = Cluster::configured_for_load(3);
+    for node in &cluster.nodes {
+        let config = read(&node.config).replace("[api]\n", &format!("[api]\n{key}\n"));
+        fs::write(&node.config, config).expect("a file");
+    }
+    let cluster = cluster.made_ready().await;
+    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
+    cluster
+        .root(1)
+        .post("sys/audit/file", device)
+        .await
+        .expect(204);
+    cluster
+}
+
+/// Creates a role whose logins and tokens are bound to [`CLIENT`]. Returns the body of a login.
+async fn bound_role(cluster: &Cluster) -> Json {
+    let (root, cidr) = (cluster.root(1), format!("{CLIENT}/32"));
+    let method = json!({ "type": "approle" });
+    root.post("sys/auth/approle", method).await.expect(204);
+    let role =
+        json!({ "role_id": "app", "secret_id_bound_cidrs": cidr, "token_bound_cidrs": cidr });
+    root.post("auth/approle/role/app", role).await.expect(204);
+    let made = root
+        .post("auth/approle/role/app/secret-id", json!({}))
+        .await;
+    json!({ "role_id": "app", "secret_id": made.expect(200).body["data"]["secret_id"] })
+}
+
+/// A client at an address. It opens a connection for each request, and always claims to be `claimed`.
+fn client_at(cluster: &Cluster, address: &str, claimed: &str) -> reqwest::Client {
+    let ca = cluster.api_ca.as_deref().expect("a CA");
+    let mut headers = reqwest::header::HeaderMap::new();
+    headers.insert("x-forwarded-for", claimed.parse().expect("a value"));
+    reqwest::Client::builder()
+        .no_proxy()
+        .timeout(STEP_TIME)
+        .pool_max_idle_per_host(0)
+        .local_address(address.parse::<IpAddr>().expect("an address"))
+        .default_headers(headers)
+        .tls_certs_only([reqwest::Certificate::from_pem(ca.as_bytes()).expect("a certificate")])
+        .build()
+        .expect("a client")
+}
+
+/// The token, or the status of the refusal.
+async fn log_in(client: &reqwest::Client, url: &str, login: &Json) -> Result<String, u16> {
+    let request = client.post(format!("{url}/v1/auth/approle/login"));
+    let response = request.json(login).send().await.expect("a response");
+    let status = response.status().as_u16();
+    let body: Json = response.json().await.unwrap_or_default();
+    let token = body["auth"]["client_token"].as_str();
+    token.map(str::to_owned).ok_or(status)
+}
+
+/// Each node and client address with a request below this path in the audit logs.
+fn audited(cluster: &Cluster, prefix: &str) -> BTreeSet<(usize, String)> {
+    let mut found = BTreeSet::new();
+    for node in &cluster.nodes {
+        let log = fs::read_to_string(node.data.join("audit/audit.log")).unwrap_or_default();
+        // The last line can be incomplete.
+        for record in log
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Json>(line).ok())
+        {
+            let text = |name: &str| record["request"][name].as_str().unwrap_or("").to_owned();
+            if text("path").starts_with(prefix) {
+                found.insert((node.id, text("remote_address")));
+            }
+        }
+    }
+    found
+}
+
+fn audited_addresses(cluster: &Cluster, prefix: &str) -> Vec<String> {
+    let found = audited(cluster, prefix).into_iter();
+    let addresses: BTreeSet<String> = found.map(|(_, address)| address).collect();
+    addresses.into_iter().collect()
+}
+
+async fn check_bound_logins(cluster: &Cluster, url: &str, login: &Json) {
+    let client = client_at(cluster, CLIENT, "10.9.9.9");
+    let stranger = client_at(cluster, STRANGER, CLIENT);
+    let mut token = String::new();
+    // HAProxy takes the nodes in turn.
+    for _ in &cluster.nodes {
+        token = log_in(&client, url, login).await.expect("a token");
+    }
+    let expected: BTreeSet<_> = (1..=3).map(|id| (id, CLIENT.to_owned())).collect();
+    assert_eq!(audited(cluster, "auth/approle/login"), expected);
+    for target in [url, cluster.nodes[0].api.as_str()] {
+        assert_eq!(log_in(&stranger, target, login).await, Err(400));
+        for (client, status) in [(&client, 200), (&stranger, 403)] {
+            let request = client.get(format!("{target}/v1/auth/token/lookup-self"));
+            let response = request.header("x-vault-token", &token).send().await;
+            assert_eq!(response.expect("a response").status().as_u16(), status);
+        }
+    }
+    let addresses = audited_addresses(cluster, "auth/approle/login");
+    assert_eq!(addresses, [CLIENT, STRANGER]);
+}
+
+async fn check_grpc_and_events(cluster: &Cluster, url: &str) {
+    let token = cluster.keys.root_token.as_str();
+    let ca = cluster.api_ca.clone().expect("a CA");
+    let sdk = Client::builder()
+        .addr(url)
+        .ca_cert(ca)
+        .token(Token::new(token));
+    let sdk = sdk.build().expect("a client");
+    let mut watch = sdk.watch("secret/");
+    watch.connect().await.expect("a subscription");
+    let secret = json!({ "data": { "a": "b" } });
+    cluster
+        .root(1)
+        .post("secret/data/a", secret)
+        .await
+        .expect(200);
+    let event = timeout(STEP_TIME, watch.next()).await;
+    assert!(matches!(event, Ok(Ok(Event::Changed(_)))), "{event:?}");
+    let addresses = audited_addresses(cluster, "sys/events/subscribe");
+    assert_eq!(addresses, ["127.0.0.1"]);
+
+    let get = GetRequest {
+        mount: "secret".to_owned(),
+        path: "by-grpc".to_owned(),
+        ..GetRequest::default()
+    };
+    let mut frame = vec![
+        0,
+        0,
+        0,
+        0,
+        u8::try_from(get.encoded_len()).expect("a short message"),
+    ];
+    frame.extend(get.encode_to_vec());
+    let call = client_at(cluster, CLIENT, "10.9.9.9")
+        .post(format!("{url}/holdfast.v1.KvV2/Get"))
+        .header("content-type", "application/grpc")
+        .header("x-vault-token", token)
+        .body(frame);
+    let response = call.send().await.expect("a response");
+    assert_eq!(response.headers()["grpc-status"], "5", "not found");
+    assert_eq!(audited_addresses(cluster, "secret/data/by-grpc"), [CLIENT]);
+}
+
+async fn check_example(example: &str) {
+    let mut cluster = cluster_for(example).await;
+    let login = bound_role(&cluster).await;
+    let balancer = Balancer::start(&cluster, example);
+    for id in 1..=3 {
+        let passed = format!("nodes/node{id} succeeded, reason: Layer7 check passed, code: 200");
+        balancer.wait_for(&passed).await;
+    }
+    check_bound_logins(&cluster, &balancer.url, &login).await;
+    check_grpc_and_events(&cluster, &balancer.url).await;
+
+    // A restarted node is sealed, and gets no requests.
+    let follower = cluster.followers().await[0];
+    cluster.node(follower).stop();
+    balancer
+        .wait_for(&format!("nodes/node{follower} is DOWN"))
+        .await;
+    cluster.start(follower).await;
+    let sealed = format!("nodes/node{follower} failed, reason: Layer7 wrong status, code: 503");
+    balancer.wait_for(&sealed).await;
+    let client = client_at(&cluster, CLIENT, "10.9.9.9");
+    for _ in &cluster.nodes {
+        log_in(&client, &balancer.url, &login)
+            .await
+            .expect("a token");
+    }
+}
+
+#[tokio::test]
+async fn nodes_see_the_client_behind_an_http_balancer() {
+    if are_installed(&[HAPROXY]) {
+        Box::pin(check_example("http.cfg")).await;
+    }
+}
+
+#[tokio::test]
+async fn nodes_see_the_client_behind_a_tcp_balancer() {
+    if are_installed(&[HAPROXY]) {
+        Box::pin(check_example("passthrough.cfg")).await;
+    }
+}
+
+#[tokio::test]
+async fn unexpected_proxy_header_is_logged_once_with_the_setting() {
+    if !are_installed(&[HAPROXY]) {
+        return;
+    }
+    let cluster = Cluster::ready_for_load(3).await;
+    let balancer = Balancer::start(&cluster, "passthrough.cfg");
+    balancer.wait_for("nodes/node1 is DOWN").await;
+    let warnings = || {
+        let log = read(&cluster.nodes[0].log);
+        let lines = log.lines().filter(|line| line.contains(BALANCER));
+        lines
+            .filter(|line| line.contains("api.proxy_protocol_authorized_addrs"))
+            .count()
+    };
+    eventually("the warning", || ready(warnings() > 0)).await;
+    // Another balancer sends one more header from the same address.
+    drop(balancer);
+    let balancer = Balancer::start(&cluster, "passthrough.cfg");
+    balancer.wait_for("nodes/node1 is DOWN").await;
+    assert_eq!(warnings(), 1);
+}

@@ -1,0 +1,298 @@
+//! `cargo xtask dist`: makes a tarball, a Debian package, a container image, an SBOM and their checksums.
+//!
+//! Invariant: the same binary, commit and Debian packages give the same bytes, whoever runs it, wherever and whenever.
+
+mod deb;
+mod dependencies;
+mod image;
+mod verify;
+
+use std::env;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use rustix::fs::Mode;
+
+use crate::args::Args;
+use crate::cargo;
+use crate::child::Progress;
+use crate::install::install;
+use crate::places::Places;
+use dependencies::Dependencies;
+
+/// Time limit for each program. Compressing the binary takes longest.
+const LIMIT: Duration = Duration::from_mins(10);
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const CHECKSUMS: &str = "SHA256SUMS";
+/// The unit, below `/usr` or `/usr/local`.
+const UNIT: &str = "lib/systemd/system/holdfast.service";
+const COMPLETIONS: [(&str, &str); 3] = [
+    ("bash", "share/bash-completion/completions/holdfast"),
+    ("fish", "share/fish/vendor_completions.d/holdfast.fish"),
+    ("zsh", "share/zsh/site-functions/_holdfast"),
+];
+
+/// The names of the artifacts.
+struct Names {
+    /// As Debian and OCI name it.
+    architecture: &'static str,
+    /// The directory in the tarball.
+    stem: String,
+    tarball: String,
+    deb: String,
+    oci: String,
+    docker: String,
+    sbom: String,
+}
+
+impl Names {
+    fn new() -> Result<Self> {
+        let architecture = match env::consts::ARCH {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            other => bail!("there are no packages for the architecture {other}"),
+        };
+        let stem = format!("holdfast_{VERSION}_{architecture}");
+        Ok(Self {
+            architecture,
+            tarball: format!("{stem}.tar.gz"),
+            deb: format!("{stem}.deb"),
+            oci: format!("{stem}.oci.tar"),
+            docker: format!("{stem}.docker.tar"),
+            sbom: format!("{stem}.cdx.json"),
+            stem,
+        })
+    }
+}
+
+/// The commit that is checked out.
+struct Commit {
+    hash: String,
+    /// Seconds since 1970. All files get this time.
+    epoch: String,
+    /// The same time in RFC 3339.
+    time: String,
+}
+
+impl Commit {
+    fn read(places: &Places, progress: &mut Progress) -> Result<Self> {
+        let mut git = Command::new("git");
+        git.args(["log", "-1", "--no-show-signature", "--format=%H %ct %cd"])
+            .arg("--date=format-local:%Y-%m-%dT%H:%M:%SZ")
+            .env("TZ", "UTC")
+            .current_dir(&places.root);
+        let line = progress.output("dist", LIMIT, &mut git)?;
+        let [hash, epoch, time] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+            bail!("git log printed {line:?} instead of a commit");
+        };
+        Ok(Self {
+            hash: hash.to_owned(),
+            epoch: epoch.to_owned(),
+            time: time.to_owned(),
+        })
+    }
+}
+
+/// One run of the packaging.
+struct Dist<'a> {
+    places: &'a Places,
+    progress: &'a mut Progress,
+    names: Names,
+    commit: Commit,
+    /// gzip's level.
+    level: u8,
+    out: &'a Path,
+    /// For intermediate files. Programs run in it.
+    work: PathBuf,
+}
+
+pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
+    if let Some(artifact) = args.value::<String>(verify::ISOLATED)? {
+        return verify::isolated(&artifact);
+    }
+    let binary: Option<PathBuf> = args.value("--binary")?;
+    let (fast, verify) = (args.flag("--fast"), args.flag("--verify"));
+    args.finish()?;
+    ensure!(!verify || is_root(), "`--verify` needs root, for chroot");
+    let binary = match binary {
+        Some(binary) => binary,
+        None => cargo::build_for_others(places)?,
+    };
+    let out = places.target.join("dist");
+    let mut progress = Progress::start(places, "dist");
+    let mut result = make(places, &mut progress, &binary, &out, fast);
+    if verify {
+        result = result.and_then(|()| verify::all(places, &mut progress, &out));
+    }
+    progress.end(result.is_ok(), "");
+    result?;
+    println!("{}", out.display());
+    Ok(())
+}
+
+/// Packages the tests' binary and tries the artifacts. Returns a note for the summary.
+pub(crate) fn ci(places: &Places, binary: &Path, progress: &mut Progress) -> Result<String> {
+    let out = places.target.join("dist-ci");
+    make(places, progress, binary, &out, true)?;
+    let note = if is_root() || env::var_os("CI").is_some() {
+        verify::all(places, progress, &out)?;
+        ""
+    } else {
+        "built, but not installed: that needs root"
+    };
+    fs::remove_dir_all(out)?;
+    Ok(note.to_owned())
+}
+
+fn is_root() -> bool {
+    rustix::process::geteuid().is_root()
+}
+
+/// Replaces the directory `out` with one that has all artifacts.
+fn make(
+    places: &Places,
+    progress: &mut Progress,
+    binary: &Path,
+    out: &Path,
+    fast: bool,
+) -> Result<()> {
+    let binary = fs::canonicalize(binary).with_context(|| format!("no {}", binary.display()))?;
+    // The modes of directories must not depend on the user.
+    rustix::process::umask(Mode::WGRP | Mode::WOTH);
+    install(places, "packaging", progress)?;
+    let dependencies = Dependencies::read(places, progress)?;
+    let mut dist = Dist {
+        names: Names::new()?,
+        commit: Commit::read(places, progress)?,
+        level: if fast { 1 } else { 9 },
+        work: out.join("work"),
+        places,
+        progress,
+        out,
+    };
+    if out.exists() {
+        fs::remove_dir_all(out).with_context(|| format!("cannot remove {}", out.display()))?;
+    }
+    let tree = dist.work.join(&dist.names.stem);
+    fs::create_dir_all(tree.join("bin"))?;
+    dist.add_program(&tree, &binary)?;
+    dist.add_documents(&tree, &dependencies)?;
+    dist.tarball()?;
+    deb::make(&mut dist, &tree)?;
+    image::make(&mut dist, &tree)?;
+    fs::remove_dir_all(&dist.work)?;
+    dist.checksums()
+}
+
+impl Dist<'_> {
+    /// Runs a program that must succeed, and returns its output.
+    fn run(&mut self, command: &mut Command) -> Result<String> {
+        if command.get_current_dir().is_none() {
+            command.current_dir(&self.work);
+        }
+        command.env("SOURCE_DATE_EPOCH", &self.commit.epoch);
+        self.progress.output("dist", LIMIT, command)
+    }
+
+    /// A file of the repository.
+    fn source(&self, name: &str) -> Result<String> {
+        read(&self.places.root.join(name))
+    }
+
+    /// tar, with nothing in its archive that depends on this machine or this moment.
+    fn tar(&self, owner: u32) -> Command {
+        let mut tar = Command::new("tar");
+        tar.args(["--format=gnu", "--sort=name", "--numeric-owner"])
+            .args([format!("--owner={owner}"), format!("--group={owner}")])
+            .arg(format!("--mtime=@{}", self.commit.epoch));
+        tar
+    }
+
+    /// Makes `to` a directory with hard links to the files of `from`.
+    fn link_tree(&mut self, from: &Path, to: &Path) -> Result<()> {
+        fs::create_dir_all(to)?;
+        let mut copy = Command::new("cp");
+        self.run(copy.arg("-alT").args([from, to])).map(drop)
+    }
+
+    /// Adds the binary, the files that it generates, and its unit.
+    fn add_program(&mut self, tree: &Path, binary: &Path) -> Result<()> {
+        let program = tree.join("bin/holdfast");
+        // The symbols stay, for backtraces and profilers.
+        let mut strip = Command::new("strip");
+        self.run(strip.args(["--strip-debug", "-o"]).args([&program, binary]))?;
+        fs::set_permissions(&program, Permissions::from_mode(0o755))?;
+        let version = self.run(Command::new(&program).arg("--version"))?;
+        ensure!(
+            version.split_whitespace().take(2).eq(["holdfast", VERSION]),
+            "{} is not holdfast {VERSION}; pass a binary of this commit",
+            binary.display()
+        );
+        for (shell, file) in COMPLETIONS {
+            let script = self.run(Command::new(&program).args(["completion", shell]))?;
+            write(&tree.join(file), &script)?;
+        }
+        let pages = tree.join("share/man/man1");
+        self.run(Command::new(&program).args(["man", "--dir"]).arg(&pages))?;
+        self.run(Command::new("gzip").arg("-9nr").arg(&pages))?;
+        let unit = self.source("packaging/holdfast.service")?;
+        let unit = unit.replace("=/usr/bin/holdfast", "=/usr/local/bin/holdfast");
+        write(&tree.join(UNIT), &unit)
+    }
+
+    fn add_documents(&mut self, tree: &Path, dependencies: &Dependencies) -> Result<()> {
+        let documents = tree.join("share/doc/holdfast");
+        for (from, to) in [
+            ("LICENSE", "copyright"),
+            ("CHANGELOG.md", "CHANGELOG.md"),
+            ("packaging/holdfast.env", "holdfast.env"),
+        ] {
+            write(&documents.join(to), &self.source(from)?)?;
+        }
+        let licenses = dependencies.licenses()?;
+        write(&documents.join("licenses-of-dependencies.txt"), &licenses)?;
+        let mut rustc = Command::new("rustc");
+        let sysroot = self.run(rustc.arg("--print=sysroot").current_dir(&self.places.root))?;
+        let rust = read(&Path::new(sysroot.trim()).join("share/doc/rust/COPYRIGHT-library.html"))?;
+        write(&documents.join("licenses-of-rust.html"), &rust)?;
+        let sbom = format!("{:#}\n", dependencies.sbom(&self.commit.time));
+        write(&documents.join("sbom.cdx.json"), &sbom)?;
+        write(&self.out.join(&self.names.sbom), &sbom)
+    }
+
+    fn tarball(&mut self) -> Result<()> {
+        let mut tar = self.tar(0);
+        tar.arg(format!("--use-compress-program=gzip -n{}", self.level))
+            .arg("-cf")
+            .arg(self.out.join(&self.names.tarball))
+            .arg(&self.names.stem);
+        self.run(&mut tar).map(drop)
+    }
+
+    fn checksums(&mut self) -> Result<()> {
+        let mut files = Vec::new();
+        for entry in fs::read_dir(self.out)? {
+            files.push(entry?.file_name());
+        }
+        files.sort();
+        let sums = self.run(Command::new("sha256sum").args(files).current_dir(self.out))?;
+        write(&self.out.join(CHECKSUMS), &sums)
+    }
+}
+
+fn read(file: &Path) -> Result<String> {
+    let bytes = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    // Some licenses are in Latin-1.
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Writes a file, and creates its directory.
+fn write(file: &Path, text: &str) -> Result<()> {
+    let folder = file.parent().map_or(Ok(()), fs::create_dir_all);
+    let written = folder.and_then(|()| fs::write(file, text));
+    written.with_context(|| format!("cannot write {}", file.display()))
+}
