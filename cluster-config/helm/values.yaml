@@ -1,6 +1,7 @@
 # The defaults run three nodes on three machines. docs/guides/kubernetes.md has the commands for the first start.
 
 # Name of the StatefulSet and its Service, and the prefix of all other names. Each release in a cluster needs its own.
+# Enable the webhook and the controller in only one release.
 name: holdfast
 
 # Adds the release's Namespace, with the Pod Security level `restricted`. For `helm template`; `helm install` needs an
