@@ -13,7 +13,8 @@ image:
   # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
-  # Names of Secrets with registry credentials.
+  # Names of Secrets with registry credentials, in the release's namespace and in csi.namespace. Pods with an injected agent
+  # need their own.
   pullSecrets: []
 
 # URL at which agents, the controller and the CSI provider reach Holdfast. Defaults to this release's Service.
