@@ -25,7 +25,7 @@ pub(super) fn injection(pod: &Json, defaults: &Defaults) -> Result<Option<Inject
     let warnings = all.unused();
     if !warnings.is_empty() && !defaults.ignores_unsupported {
         return Err(format!(
-            "{}. Remove such annotations, or start the webhook with --ignore-unsupported-annotations",
+            "{}. Remove such annotations, or start the webhook with --ignore-unsupported-annotations (in Helm, webhook.ignoreUnsupportedAnnotations)",
             warnings.join("; ")
         ));
     }
