@@ -142,7 +142,11 @@ fn refused(refusal: ServerRefusal) -> Failure {
 }
 
 fn connection_hint(text: &str) -> &'static str {
-    if text.contains("certificate") || text.contains("UnknownIssuer") {
+    if text.contains("certificate not valid for name") {
+        "Connect to a name that the certificate has, or add this one to it: `peer.tls_names` for a node's own certificate."
+    } else if text.contains("CaUsedAsEndEntity") {
+        "The server presents a CA certificate as its own. Give it a certificate with basicConstraints=CA:FALSE."
+    } else if text.contains("certificate") || text.contains("UnknownIssuer") {
         "The server's certificate is not trusted: pass its CA certificate with --ca-cert FILE or HOLDFAST_CACERT."
     } else if text.contains("https://")
         && (text.contains("InvalidContentType") || text.contains("corrupt message"))
@@ -224,6 +228,10 @@ mod tests {
     #[test]
     fn connection_errors_include_a_hint() {
         assert!(connection_hint("invalid peer certificate: UnknownIssuer").contains("--ca-cert"));
+        let name = "invalid peer certificate: certificate not valid for name \"lb\"";
+        assert!(connection_hint(name).contains("peer.tls_names"));
+        let authority = "invalid peer certificate: Other(OtherError(CaUsedAsEndEntity))";
+        assert!(connection_hint(authority).contains("CA:FALSE"));
         assert!(
             connection_hint("https://h: received corrupt message of type InvalidContentType")
                 .contains("http://")
