@@ -25,7 +25,7 @@ pub(super) enum DialError {
     Closed,
     #[error("no answer over UDP within {0} ms")]
     TimedOut(u128),
-    #[error("cannot dial: {0}")]
+    #[error("cannot dial: {}", describe_connect(.0))]
     Connect(#[from] ConnectError),
     #[error("{}", describe(.0))]
     Connection(#[from] ConnectionError),
@@ -33,6 +33,18 @@ pub(super) enum DialError {
     WrongNode,
     #[error("the peer did not admit this node")]
     NotAdmitted,
+}
+
+/// Quinn calls an IPv6 address invalid if the socket has only IPv4.
+fn describe_connect(error: &ConnectError) -> String {
+    match error {
+        ConnectError::InvalidRemoteAddress(SocketAddr::V6(address))
+            if address.port() != 0 && !address.ip().is_unspecified() =>
+        {
+            "the peer has an IPv6 address, but this node's peer.listen has only IPv4".to_owned()
+        }
+        other => other.to_string(),
+    }
 }
 
 impl From<WriteError> for DialError {
