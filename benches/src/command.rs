@@ -2,7 +2,7 @@
 
 use crate::compare::{self, Peers};
 use crate::report::{Figures, progress};
-use crate::{access, chart, disk, engines, failover, growth, report, scale, store};
+use crate::{access, chart, disk, engines, failover, growth, migrate, report, scale, store};
 use clap::{Parser, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -44,6 +44,8 @@ struct Args {
     /// Maximum number of mounts, and of policies, in the part `growth`; 0 skips these steps.
     #[arg(long, value_name = "COUNT", default_value_t = 10_000)]
     mounts: u64,
+    #[command(flatten)]
+    migrate: migrate::Options,
     /// Write the results as JSON to this file.
     #[arg(long)]
     json: Option<PathBuf>,
@@ -65,6 +67,8 @@ enum Part {
     Growth,
     /// New nodes, restarts and snapshots with many secrets. Runs only if it is named.
     Scale,
+    /// `holdfast migrate` with many secrets and tokens. Runs only if it is named.
+    Migrate,
 }
 
 /// A name to look up in `PATH`, or a path. That is made absolute, because the peers run in directories of their own.
@@ -81,7 +85,7 @@ pub(crate) async fn run() -> anyhow::Result<()> {
     let args = Args::parse();
     let span = Duration::from_secs(args.seconds);
     let runs = |part| match &args.only[..] {
-        [] => !matches!(part, Part::Growth | Part::Scale),
+        [] => !matches!(part, Part::Growth | Part::Scale | Part::Migrate),
         only => only.contains(&part),
     };
     let mut figures = Figures::default();
@@ -108,6 +112,9 @@ pub(crate) async fn run() -> anyhow::Result<()> {
     }
     if runs(Part::Scale) {
         figures.scale = Some(scale::measure(args.secrets).await?);
+    }
+    if runs(Part::Migrate) {
+        figures.migrations = migrate::measure(&args.vault, &args.migrate).await?;
     }
     let text = report::markdown(&figures);
     report::print(&text);

@@ -14,6 +14,7 @@ mod failover;
 mod growth;
 mod kv;
 mod load;
+mod migrate;
 mod report;
 mod scale;
 mod store;

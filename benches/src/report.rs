@@ -2,6 +2,7 @@
 
 use crate::compare::{Phases, System};
 use crate::growth::Step;
+use crate::migrate::Migration;
 use crate::scale::WithSecrets;
 use crate::store::{Kind, Phase};
 use crate::usage::Usage;
@@ -64,6 +65,7 @@ pub(crate) struct Figures {
     pub(crate) growth: Vec<Step>,
     /// Operations on a cluster with many secrets.
     pub(crate) scale: Option<WithSecrets>,
+    pub(crate) migrations: Vec<Migration>,
 }
 
 impl Figures {
@@ -125,6 +127,9 @@ pub(crate) fn markdown(figures: &Figures) -> String {
     }
     if let Some(scale) = &figures.scale {
         whole_state(&mut out, scale).expect(fault);
+    }
+    if !figures.migrations.is_empty() {
+        migrations(&mut out, &figures.migrations).expect(fault);
     }
     out
 }
@@ -373,6 +378,29 @@ fn whole_state(out: &mut String, with: &WithSecrets) -> std::fmt::Result {
         ),
     ] {
         writeln!(out, "- {what}: {value:.1} {unit}")?;
+    }
+    Ok(())
+}
+
+fn migrations(out: &mut String, sizes: &[Migration]) -> std::fmt::Result {
+    writeln!(
+        out,
+        "\n## Migration from Vault\n\n\
+         | Secrets, and tokens | Time | Repeated run | Peak of the command | Peak of the server | Time per item, relative |\n\
+         |---:|---:|---:|---:|---:|---:|"
+    )?;
+    let per_item = |size: &Migration| size.first.seconds / f64::from(size.count);
+    for size in sizes {
+        writeln!(
+            out,
+            "| {} | {:.1} s | {:.1} s | {:.0} MiB | {:.0} MiB | {:.2} |",
+            size.count,
+            size.first.seconds,
+            size.repeated.seconds,
+            size.first.peak_mib.max(size.repeated.peak_mib),
+            size.server_mib,
+            per_item(size) / per_item(&sizes[0]),
+        )?;
     }
     Ok(())
 }

@@ -96,6 +96,16 @@ pub(crate) async fn send_all(
 ) -> anyhow::Result<()> {
     let running = cluster.nodes.iter().filter(|node| node.runs());
     let nodes: Vec<Http> = running.map(|node| cluster.root(node.id)).collect();
+    send_to(&nodes, clients, numbers, request).await
+}
+
+/// Like [`send_all`], for any servers.
+pub(crate) async fn send_to(
+    nodes: &[Http],
+    clients: usize,
+    numbers: std::ops::Range<u64>,
+    request: impl Fn(u64) -> (String, Value) + Send + Sync + 'static,
+) -> anyhow::Result<()> {
     let next = Arc::new(AtomicU64::new(numbers.start));
     let request = Arc::new(request);
     let clients = (0..clients).map(|client| {

@@ -1,8 +1,8 @@
-//! A three-node Vault cluster with integrated storage and TLS.
+//! Vault with integrated storage and TLS: a cluster of three nodes, or a single node.
 
 use crate::etcd::certificates;
 use crate::kv::Kv;
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use holdfast_tests::{Http, Process, free_tcp_port, try_until};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -64,6 +64,64 @@ impl Vault {
     }
 }
 
+/// One node, as the source of a migration. It ends when this is dropped.
+pub(crate) struct Single {
+    pub(crate) root: Http,
+    /// The only unseal key.
+    pub(crate) share: String,
+    address: String,
+    token: String,
+    _process: Process,
+    dir: TempDir,
+}
+
+impl Single {
+    /// Its data is in a new directory below `parent`.
+    pub(crate) async fn start(program: &Path, parent: &Path) -> anyhow::Result<Self> {
+        let mut dir = tempfile::Builder::new();
+        let dir = dir.prefix("holdfast-bench-vault-").tempdir_in(parent)?;
+        let ca = certificates(dir.path())?;
+        let (process, address) = start_node(program, dir.path(), 0)?;
+        let node = Http::trusting(&address, Some(&ca));
+        let shares = json!({ "secret_shares": 1, "secret_threshold": 1 });
+        let keys = when_ready(&node, "sys/init", shares).await?;
+        let text = |value: &Value| {
+            value
+                .as_str()
+                .map(str::to_owned)
+                .context("Vault gave no keys")
+        };
+        let (share, token) = (text(&keys["keys_base64"][0])?, text(&keys["root_token"])?);
+        when_ready(&node, "sys/unseal", json!({ "key": share })).await?;
+        Ok(Self {
+            root: node.with_token(&token),
+            share,
+            address,
+            token,
+            _process: process,
+            dir,
+        })
+    }
+
+    /// Repeats a write until it succeeds.
+    pub(crate) async fn write(&self, path: &str, body: Value) -> anyhow::Result<()> {
+        when_ready(&self.root, path, body).await.map(drop)
+    }
+
+    pub(crate) fn save(&self, program: &Path, file: &Path) -> anyhow::Result<()> {
+        let status = Command::new(program)
+            .args(["operator", "raft", "snapshot", "save"])
+            .arg(file)
+            .env("VAULT_ADDR", &self.address)
+            .env("VAULT_TOKEN", &self.token)
+            .env("VAULT_CACERT", self.dir.path().join("ca.pem"))
+            .env("VAULT_CLIENT_TIMEOUT", "30m")
+            .status()?;
+        ensure!(status.success(), "Vault could not save a snapshot");
+        Ok(())
+    }
+}
+
 /// Returns the process and the address of its API.
 fn start_node(program: &Path, dir: &Path, number: usize) -> anyhow::Result<(Process, String)> {
     let [api, cluster] = [(); 2].map(|()| format!("127.0.0.1:{}", free_tcp_port()));
@@ -85,6 +143,7 @@ fn start_node(program: &Path, dir: &Path, number: usize) -> anyhow::Result<(Proc
     command.args(["server", &format!("-config={name}.json")]);
     command.current_dir(dir).stdout(Stdio::null());
     command.env("AWS_EC2_METADATA_DISABLED", "true");
+    command.env("CHECKPOINT_DISABLE", "1");
     let process = Process::start(command, &dir.join(format!("{name}.log")));
     Ok((process, address))
 }

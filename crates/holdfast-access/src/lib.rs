@@ -47,7 +47,7 @@ pub fn revoke_mount_tokens(txn: &mut Txn, mount: MountId) -> Result<(), TxnError
 /// # Errors
 /// As [`revoke_mount_tokens`].
 pub fn revoke_token(txn: &mut Txn, token: &str) -> Result<(), TxnError> {
-    token::revoke(txn, &token::token_key(txn, token)).map(drop)
+    token::stored_key(txn, token).and_then(|key| token::revoke(txn, &key).map(drop))
 }
 
 /// Revokes all tokens of a namespace.

@@ -1,7 +1,10 @@
 //! Looking up the records of tokens, and revoking all of one user.
 
 pub use crate::token::create_user_root;
+pub use crate::token::imported::batch::close_batch_keys;
+pub use crate::token::imported::no_state;
 
+use crate::token::imported::spelling;
 use crate::token::{
     TokenRecord, by_accessor, children_name, find as find_anywhere, is_anchor, load, mount_anchor,
     revoke, token_key, tokens_name, user_anchor, validate,
@@ -25,10 +28,21 @@ pub fn revoke_user(txn: &mut Txn, mount: MountId, alias: &str) -> Result<(), Txn
     revoke(txn, &user_anchor(mount, alias)).map(drop)
 }
 
-/// The keyed hash under which the records of a token are stored.
+/// A keyed hash that identifies a token, in whichever spelling.
 #[must_use]
 pub fn key(txn: &Txn, token: &str) -> String {
-    token_key(txn, token)
+    match spelling::short(token) {
+        Some(short) => token_key(txn, &short),
+        None => token_key(txn, token),
+    }
+}
+
+/// The keyed hash under which the records of a token are stored.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn stored_key(txn: &mut Txn, token: &str) -> Result<String, TxnError> {
+    crate::token::stored_key(txn, token)
 }
 
 /// Whether the token with this keyed hash is valid.

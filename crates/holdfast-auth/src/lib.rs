@@ -11,6 +11,7 @@ mod device;
 mod fields;
 mod gcp;
 mod github;
+mod import;
 mod jwt;
 mod kubernetes;
 mod ldap;

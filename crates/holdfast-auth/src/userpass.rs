@@ -24,6 +24,7 @@ pub(crate) static USERPASS: Kind = Kind::new(
     "Log in with a username and password.",
     &[ROUTES],
 )
+.imports(&[&[crate::import::record(crate::import::put)]])
 .renew_login(renew)
 .resume_login(resume);
 

@@ -13,6 +13,7 @@ use crate::txn::{Txn, TxnError};
 use holdfast_machine::Key;
 use holdfast_types::limits::LIST_KEYS_MAX;
 use holdfast_types::{Class, NamespaceId};
+use std::collections::BTreeSet;
 
 /// Number of keys to read at once.
 pub(crate) const PAGE: usize = 128;
@@ -109,6 +110,20 @@ impl Txn {
             }
         }
         found.sort_unstable();
+        Ok(found)
+    }
+
+    /// The last segments of the names below a name that this transaction has written or deleted.
+    ///
+    /// # Errors
+    /// When the disk fails or a key cannot be decrypted.
+    pub fn written_below(&mut self, name: &Name) -> Result<BTreeSet<String>, TxnError> {
+        let keys = self.namespace_keys(name.namespace)?;
+        let path = self.encrypt_name(name)?;
+        let mut found = BTreeSet::new();
+        for key in self.writes.keys().filter(|key| key.starts_with(&path.key)) {
+            found.extend(decrypt_segments(&keys.names, path.iv, key, path.key.len())?.pop());
+        }
         Ok(found)
     }
 

@@ -5,6 +5,7 @@
 
 use crate::context::{Context, Object};
 use crate::events::Events;
+use crate::import::Import;
 use crate::lease::Lease;
 use crate::login::{Issuer, Login, TokenSettings};
 use crate::refusal::Refusal;
@@ -58,6 +59,8 @@ pub struct Kind {
     pub stored: Option<&'static StoredSecrets>,
     /// Describes changes in its mounts to subscribers.
     pub events: Option<&'static Events>,
+    /// Tables of the records that `holdfast migrate` can bring.
+    pub imports: &'static [&'static [Import]],
     /// The warning for a path that has no route, in place of an error text.
     pub path_hint: Option<&'static str>,
 }
@@ -88,6 +91,7 @@ impl Kind {
             rotations: None,
             stored: None,
             events: None,
+            imports: &[],
             path_hint: None,
         }
     }
@@ -188,6 +192,13 @@ impl Kind {
             (Refusal::NotFound, None) => Refusal::NoRoute("unsupported path".to_owned()),
             (other, _) => other,
         }
+    }
+
+    /// Adds imports.
+    #[must_use]
+    pub const fn imports(mut self, imports: &'static [&'static [Import]]) -> Self {
+        self.imports = imports;
+        self
     }
 
     /// Adds events.

@@ -11,6 +11,7 @@ mod decode;
 mod events;
 mod field;
 mod identity;
+mod import;
 mod inert;
 mod kind;
 mod lease;
@@ -33,6 +34,7 @@ pub use events::{Event, Events, MountEvent, News, Notice, Notices, Subscription}
 pub use field::{Field, FieldKind, Place, Sensitivity, Support, Value, join};
 pub use holdfast_keys::{KeyModules, NoModules};
 pub use identity::{Alias, Group, Identity};
+pub use import::{Import, described};
 pub use inert::InertFields;
 pub use kind::{
     Class, CreateSecret, Job, Kind, Kinds, LeaseHandlers, ListRotations, LoginRole, NextSecrets,

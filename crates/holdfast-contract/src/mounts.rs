@@ -3,6 +3,7 @@
 //! ```text
 //! path/<segments>  MountEntry   the mount at this path; finding a mount reads one record per path segment
 //! id/<mount id>    Place        the mount's path; for a removed mount, its entry until its data is deleted
+//! imported/<accessor>           empty; `holdfast migrate` brought the mount with this accessor
 //! generation       Generation   written by every change of the table
 //! ```
 //! Mounts cannot be nested. Two concurrent changes that would nest mounts conflict, because both write the generation.
@@ -18,6 +19,7 @@ use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use zeroize::Zeroizing;
 
 /// The system's default and maximum time to live in seconds: 768 hours.
 pub const SYSTEM_TTL_S: u64 = 768 * 3600;
@@ -494,6 +496,7 @@ pub fn replace(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Res
 pub fn remove(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Result<(), TxnError> {
     change_generation(txn, namespace)?;
     txn.delete(&entry_name(namespace, &entry.path))?;
+    unmark_imported(txn, namespace, &entry.accessor)?;
     txn.store(
         &place_name(namespace, entry.id),
         &Place::Removed(Box::new(entry.clone())),
@@ -506,6 +509,54 @@ pub fn remove(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Resu
 /// As [`find`].
 pub fn forget(txn: &mut Txn, namespace: NamespaceId, id: MountId) -> Result<(), TxnError> {
     txn.delete(&place_name(namespace, id))
+}
+
+fn imported_name(namespace: NamespaceId, accessor: &str) -> Name {
+    Name::new(namespace, Class::Mount)
+        .with("imported")
+        .with(accessor)
+}
+
+/// Whether a mount with this accessor exists that came from another server.
+///
+/// # Errors
+/// As [`find`].
+pub fn is_imported(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    accessor: &str,
+) -> Result<bool, TxnError> {
+    txn.contains(&imported_name(namespace, accessor))
+}
+
+/// See [`is_imported`].
+///
+/// # Errors
+/// As [`find`].
+pub fn mark_imported(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    accessor: &str,
+) -> Result<(), TxnError> {
+    txn.put(
+        &imported_name(namespace, accessor),
+        Zeroizing::new(Vec::new()),
+    )
+}
+
+/// See [`is_imported`].
+///
+/// # Errors
+/// As [`find`].
+pub fn unmark_imported(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    accessor: &str,
+) -> Result<(), TxnError> {
+    if is_imported(txn, namespace, accessor)? {
+        txn.delete(&imported_name(namespace, accessor))?;
+    }
+    Ok(())
 }
 
 fn generation_name(namespace: NamespaceId) -> Name {

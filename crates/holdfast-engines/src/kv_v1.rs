@@ -8,12 +8,14 @@ use crate::support::object;
 use crate::support::place::{readable, segments, writable};
 use holdfast_barrier::{ChangedRecord, Name, RecordChange, Txn};
 use holdfast_contract::{
-    Call, Class, Context, Events, Kind, LeaseReply, Method, MountEvent, Object, Refusal, Reply,
-    Route, StoredSecret, StoredSecrets,
+    Call, Class, Context, Events, Import, Kind, LeaseReply, Method, MountEvent, Object, Refusal,
+    Reply, Route, StoredSecret, StoredSecrets, described,
 };
 use holdfast_types::limits::LIST_KEYS_MAX;
-use holdfast_types::parse_duration;
+use holdfast_types::{CanonPath, parse_duration};
+use serde::Deserialize;
 use serde_json::Value as Json;
+use zeroize::Zeroizing;
 
 /// The KV v1 engine.
 pub(crate) static KV_V1: Kind = Kind::new(
@@ -23,6 +25,7 @@ pub(crate) static KV_V1: Kind = Kind::new(
     &[ROUTES],
 )
 .version("1")
+.imports(&[IMPORTS])
 .stored(&StoredSecrets {
     list: stored,
     written_ms,
@@ -54,6 +57,51 @@ static ROUTES: &[Route] = &[Route::new(
 )
 .payload()
 .exists(exists)];
+
+static IMPORTS: &[Import] = &[Import {
+    name: "object",
+    state: |ctx, key| {
+        let name = name(ctx.root(), &addressable(ctx, "", key)?);
+        Ok(object::read(ctx.txn, &name)?.map(Json::Object))
+    },
+    put: |ctx, key, data| {
+        let name = name(ctx.root(), &addressable(ctx, "", key)?);
+        let Described { value } = described(data)?;
+        put_text(ctx.txn, &name, &value)
+    },
+    remove: |ctx, key| {
+        let name = name(ctx.root(), &addressable(ctx, "", key)?);
+        Ok(ctx.txn.delete(&name)?)
+    },
+}];
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Described {
+    /// JSON text, so that the limits of a request on depth and members do not apply to it.
+    value: String,
+}
+
+/// The path of an imported secret as requests name it. `route` stands between it and the mount.
+pub(crate) fn addressable(ctx: &Context<'_>, route: &str, key: &str) -> Result<String, Refusal> {
+    let why = match CanonPath::parse(&format!("{}{route}{key}", ctx.mount.path)) {
+        Ok(path) if !path.is_directory() => return Ok(CanonPath::normalise(key).into_owned()),
+        Ok(_) => "path ends in a slash".to_owned(),
+        Err(why) => why.to_string(),
+    };
+    Err(Refusal::Invalid(format!(
+        "no request could name this secret ({why}); rename it in the source"
+    )))
+}
+
+/// Stores an imported object as it is written.
+pub(crate) fn put_text(txn: &mut Txn, name: &Name, text: &str) -> Result<(), Refusal> {
+    if serde_json::from_str::<Object>(text).is_err() {
+        let text = "the value is not a JSON object, or is nested too deeply";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
+    Ok(txn.put(name, Zeroizing::new(text.as_bytes().to_vec()))?)
+}
 
 /// The segment below the mount's name that contains the objects.
 pub(crate) const OBJECTS: &str = "object";

@@ -25,7 +25,7 @@ const fn target(name: &'static str, run: fn(&[u8]), samples: fn() -> Vec<Vec<u8>
 }
 
 /// All targets.
-pub static TARGETS: [Target; 10] = [
+pub static TARGETS: [Target; 11] = [
     target("hcl", text::hcl, samples::hcl),
     target("policy", text::policy, samples::policies),
     target(
@@ -37,6 +37,11 @@ pub static TARGETS: [Target; 10] = [
     target("path", text::path, samples::paths),
     target("der", binary::der, samples::der),
     target("snapshot", binary::snapshot, samples::snapshots),
+    target(
+        "vault-snapshot",
+        holdfast_migrate::fuzz::snapshot,
+        holdfast_migrate::fuzz::samples,
+    ),
     target("peer", binary::peer, samples::peer),
     target(
         "postgres",

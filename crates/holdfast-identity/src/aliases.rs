@@ -49,7 +49,7 @@ const BY_ID: [Field; 5] = [
     CUSTOM_METADATA,
 ];
 /// Only aliases of entities have them. Terraform replaces an alias if they read back differently.
-const INERT: [Field; 2] = [
+pub(crate) const INERT: [Field; 2] = [
     Field::inert(
         "external_id",
         FieldKind::Text,

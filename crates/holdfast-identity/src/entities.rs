@@ -28,7 +28,7 @@ const DISABLED: Field = public(
     FieldKind::Boolean,
     "Refuse logins and requests of the entity. Its tokens are not revoked.",
 );
-const EXTERNAL_ID: Field = Field::inert(
+pub(crate) const EXTERNAL_ID: Field = Field::inert(
     "external_id",
     FieldKind::Text,
     "\"\"",

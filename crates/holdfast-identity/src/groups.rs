@@ -194,10 +194,23 @@ impl Managed for Group {
 
     /// Memberships of entities in the deleted group become invalid. Entities forget them at the next login.
     fn remove(&self, store: &mut Store<'_>) -> Result<bool, Refusal> {
-        let members = store.root().with("member").with(self.subject.id.clone());
-        if store.txn.delete_below(&members, DELETED_AT_ONCE)? == DELETED_AT_ONCE {
+        if self.delete_members(store)? == DELETED_AT_ONCE {
             return Ok(false);
         }
+        self.delete(store)?;
+        Ok(true)
+    }
+}
+
+impl Group {
+    /// Deletes as many records of members as fit in the transaction, and returns their number.
+    pub(crate) fn delete_members(&self, store: &mut Store<'_>) -> Result<usize, TxnError> {
+        let members = store.root().with("member").with(self.subject.id.clone());
+        store.txn.delete_below(&members, DELETED_AT_ONCE)
+    }
+
+    /// Deletes the group, also from its parents and member groups.
+    pub(crate) fn delete(&self, store: &mut Store<'_>) -> Result<(), Refusal> {
         let own = &self.subject.id;
         for child in &self.member_groups {
             change(store, child, |child| child.parents.retain(|id| id != own))?;
@@ -207,8 +220,7 @@ impl Managed for Group {
                 parent.member_groups.retain(|id| id != own);
             })?;
         }
-        store.delete(self)?;
-        Ok(true)
+        Ok(store.delete(self)?)
     }
 }
 
@@ -217,7 +229,7 @@ const fn kind(external: bool) -> &'static str {
 }
 
 /// The type of a group after a write. Refuses members that the type cannot have.
-fn is_external(call: &Call, known: Option<&Group>) -> Result<bool, Refusal> {
+pub(crate) fn is_external(call: &Call, known: Option<&Group>) -> Result<bool, Refusal> {
     let external = match text(call, "type") {
         None => known.is_some_and(|known| known.external),
         Some("internal") => false,
@@ -287,7 +299,7 @@ fn unique(ids: &[String]) -> Vec<String> {
 }
 
 /// Updates the member groups' records after a change of `group.member_groups`.
-fn set_member_groups(
+pub(crate) fn set_member_groups(
     store: &mut Store<'_>,
     group: &Group,
     before: &[String],

@@ -4,6 +4,7 @@ mod aliases;
 mod entities;
 mod groups;
 mod holders;
+mod import;
 mod input;
 mod logins;
 mod members;
@@ -13,7 +14,7 @@ mod records;
 mod store;
 
 pub use holders::{Holder, holders};
-pub use logins::{find, load, login, remove_aliases, update_groups};
+pub use logins::{find, has_aliases, load, login, remove_aliases, update_groups};
 pub use mfa::{
     Codes, PendingLogin, Resumed, check as check_factors, check_request, lockout as mfa_lockout,
     resume_login,
@@ -38,4 +39,5 @@ pub static IDENTITY: Kind = Kind::new(
         oidc::PROVIDER_ROUTES,
         oidc::FLOW_ROUTES,
     ],
-);
+)
+.imports(&[import::IMPORTS, mfa::IMPORTS, oidc::IMPORTS]);

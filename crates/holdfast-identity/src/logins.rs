@@ -192,6 +192,21 @@ fn identity(store: &mut Store<'_>, entity: &Entity) -> Result<Arc<Identity>, Ref
     }))
 }
 
+/// Whether an entity or a group has a committed alias with this accessor.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn has_aliases(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    accessor: &str,
+) -> Result<bool, TxnError> {
+    let store = Store::new(txn, namespace);
+    let entities = store.names::<Entity>("-login").with(accessor);
+    let groups = store.names::<Group>("-login").with(accessor);
+    Ok(store.txn.count_below(&entities, 1)? + store.txn.count_below(&groups, 1)? > 0)
+}
+
 /// Removes some of the aliases on a removed auth mount. Returns whether there may be more.
 ///
 /// # Errors

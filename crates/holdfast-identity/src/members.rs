@@ -144,7 +144,17 @@ fn set_member(
 ) -> Result<(), Refusal> {
     let known = store.get::<Entity>(id)?;
     let known = known.ok_or_else(|| Refusal::field(FIELD, UNKNOWN))?;
-    let mut entity = (*known).clone();
+    let mut entity = with_membership(&known, membership, is_member)?;
+    store.put(Some(&*known), &mut entity)
+}
+
+/// An entity after it has joined or left a group.
+pub(crate) fn with_membership(
+    known: &Entity,
+    membership: &Membership,
+    is_member: bool,
+) -> Result<Entity, Refusal> {
+    let mut entity = known.clone();
     entity.groups.retain(|of| of != membership);
     if is_member {
         if entity.groups.len() >= GROUPS_MAX {
@@ -154,5 +164,5 @@ fn set_member(
         entity.groups.push(membership.clone());
         entity.groups.sort();
     }
-    store.put(Some(&*known), &mut entity)
+    Ok(entity)
 }

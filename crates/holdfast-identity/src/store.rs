@@ -363,6 +363,11 @@ impl<'a> Store<'a> {
     pub(crate) fn write<T: Record>(&mut self, old: Option<&T>, new: &mut T) -> Result<(), Refusal> {
         new.changed();
         new.subject_mut().updated_ms = self.txn.stamp_ms();
+        self.replace(old, new)
+    }
+
+    /// Like [`Self::write`], but keeps the record's time and its number of changes.
+    pub(crate) fn replace<T: Record>(&mut self, old: Option<&T>, new: &T) -> Result<(), Refusal> {
         let before = old.map(|old| self.index(old)).unwrap_or_default();
         let after = self.index(new);
         for name in before.difference(&after) {

@@ -294,9 +294,26 @@ fn covering(
 /// # Errors
 /// As [`get`].
 pub fn take(txn: &mut Txn, namespace: NamespaceId, counted: Counted<'_>) -> Result<bool, TxnError> {
+    increase(txn, namespace, counted, true)
+}
+
+/// Counts an imported lease or token, also beyond a limit: it already exists.
+///
+/// # Errors
+/// As [`get`].
+pub fn add(txn: &mut Txn, namespace: NamespaceId, counted: Counted<'_>) -> Result<(), TxnError> {
+    increase(txn, namespace, counted, false).map(drop)
+}
+
+fn increase(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    counted: Counted<'_>,
+    is_limited: bool,
+) -> Result<bool, TxnError> {
     for name in covering(txn, namespace, counted)? {
         if let Some(known) = txn.load::<LeaseLimits>(&name)? {
-            if known.limits.iter().any(|(_, max)| known.used >= *max) {
+            if is_limited && known.limits.iter().any(|(_, max)| known.used >= *max) {
                 return Ok(false);
             }
             let used = known.used + 1;

@@ -36,6 +36,7 @@ mod lifecycle;
 mod load_balancer;
 mod manual;
 mod members;
+mod migrate;
 mod monitoring;
 mod oidc;
 mod operating;

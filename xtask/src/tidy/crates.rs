@@ -2,7 +2,7 @@
 
 /// All layers, from top to bottom, without `holdfast-`. A crate can depend only on those after it. Add new crates here.
 const LAYERS: [&str; 7] = [
-    "libfuzzer fuzz sim holdfast node format0 api request engines auth identity access lease audit contract",
+    "libfuzzer fuzz sim holdfast migrate node format0 api request engines auth identity access lease audit contract",
     // Only these can decrypt.
     "barrier crypto",
     // Replication handles only ciphertext.

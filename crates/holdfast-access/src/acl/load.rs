@@ -55,7 +55,9 @@ pub fn acl_with(
     for (name, stored) in load_all(txn, namespace, names)? {
         if !is_given(&name) {
             let policy = stored.policy();
-            let policy = policy.ok_or(Refusal::Internal("stored policy cannot be parsed"))?;
+            let policy = policy.ok_or(Refusal::DeniedWith(
+                "a policy of this token is invalid; an administrator must write it again",
+            ))?;
             policies.push((name, Arc::clone(policy)));
         }
     }

@@ -1,7 +1,7 @@
 //! The table of token routes below `auth/token/`.
 
 use super::{token_create, token_lookup, token_renew, token_revoke, token_roles};
-use crate::token::accessors;
+use crate::token::{accessors, imported};
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Guard, Kind, Method, Refusal, Reply, Route,
     Sensitivity, join,
@@ -12,8 +12,9 @@ pub static TOKENS: Kind = Kind::new(
     "token",
     Class::Builtin,
     "Tokens: create, look up, renew and revoke.",
-    &[TOKEN_ROUTES, token_roles::ROUTES],
-);
+    &[TOKEN_ROUTES, token_roles::ROUTES, imported::batch::ROUTES],
+)
+.imports(&[imported::IMPORTS]);
 
 static TOKEN_ROUTES: &[Route] = &[
     Route::new(

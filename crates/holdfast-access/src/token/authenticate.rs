@@ -1,8 +1,8 @@
 //! Validates tokens and identifies callers.
 
-use super::batch;
-use super::keys::{load, namespace_anchor, token_key, token_name};
+use super::keys::{load, namespace_anchor, stored_key, token_name};
 use super::record::{Expiry, State, TokenRecord};
+use super::{batch, imported};
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{Caller, Refusal, admits, namespaces};
 use holdfast_lease::{Expiring, reschedule};
@@ -99,14 +99,17 @@ pub fn authenticate(
 /// # Errors
 /// When the state cannot be read.
 pub(crate) fn find(txn: &mut Txn, token: &str) -> Result<Option<Valid>, TxnError> {
-    if batch::is_batch(token)
-        && let Some(record) = batch::open(txn, token)?
-    {
+    let opened = if batch::is_batch(token) {
+        batch::open(txn, token)?
+    } else {
+        imported::batch::open(txn, token)?
+    };
+    if let Some(record) = opened {
         let (key, record) = (String::new(), Arc::new(record));
         return Ok(Some(Valid { key, record }));
     }
     // A token whose ID the client chose may have the prefix of batch tokens.
-    let key = token_key(txn, token);
+    let key = stored_key(txn, token)?;
     validate(txn, key)
 }
 

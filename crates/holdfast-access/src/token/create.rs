@@ -2,7 +2,7 @@
 
 use super::batch;
 use super::keys::{
-    accessor_name, child_name, cubbyhole_name, load, mount_anchor, namespace_anchor, token_key,
+    accessor_name, child_name, cubbyhole_name, load, mount_anchor, namespace_anchor, stored_key,
     token_name, user_anchor,
 };
 use super::lifetime::{Bounds, Lifetime, LifetimeRequest};
@@ -120,7 +120,7 @@ pub(crate) fn create(txn: &mut Txn, mut new: NewToken) -> Result<Created, Refusa
             "must be printable characters without spaces",
         ));
     }
-    let key = token_key(txn, &token);
+    let key = stored_key(txn, &token)?;
     if load(txn, &key)?.is_some() {
         return Err(Refusal::Invalid(
             "cannot create a token with a duplicate ID".to_owned(),
@@ -160,7 +160,12 @@ pub(crate) fn create(txn: &mut Txn, mut new: NewToken) -> Result<Created, Refusa
 /// began earlier but commits later does not see the child. The child is then invalid, because its parent is gone, and
 /// its records are deleted when it expires. The records of a child that never expires would remain forever; so for such
 /// a child this transaction also writes the parent's record, which makes the revocation conflict.
-fn add_child(txn: &mut Txn, parent_key: &str, key: &str, expiry: Expiry) -> Result<u16, Refusal> {
+pub(super) fn add_child(
+    txn: &mut Txn,
+    parent_key: &str,
+    key: &str,
+    expiry: Expiry,
+) -> Result<u16, Refusal> {
     let parent = super::validate(txn, parent_key.to_owned())?.ok_or(Refusal::Denied)?;
     let depth = parent.record.depth.saturating_add(1);
     if depth > TOKEN_DEPTH_MAX {
@@ -220,7 +225,7 @@ pub fn create_user_root(
 }
 
 /// The parent of the tokens of a login.
-fn login_anchor(txn: &mut Txn, issuer: &Issuer) -> Result<String, TxnError> {
+pub(super) fn login_anchor(txn: &mut Txn, issuer: &Issuer) -> Result<String, TxnError> {
     let own = user_anchor(issuer.mount, &issuer.alias);
     Ok(match load(txn, &own)? {
         Some(_) => own,

@@ -3,6 +3,7 @@
 //! The tokens of all namespaces are stored in the root namespace: a token's text does not say where it belongs, and its
 //! parent may belong to another namespace. Revoking the anchor of a namespace or mount revokes all its tokens.
 
+use super::imported::spelling;
 use super::record::{AccessorRecord, TokenRecord};
 use holdfast_barrier::{Name, Txn, TxnError};
 use holdfast_contract::mounts::CUBBYHOLE;
@@ -15,6 +16,18 @@ use zeroize::Zeroizing;
 pub(crate) fn token_key(txn: &Txn, token: &str) -> String {
     let message = Zeroizing::new([b"token\0", token.as_bytes()].concat());
     hex::encode(txn.token_hmac(&message))
+}
+
+/// The keyed hash under which a token is stored. All spellings of an imported token have that of its short form.
+pub(crate) fn stored_key(txn: &mut Txn, token: &str) -> Result<String, TxnError> {
+    if let Some(short) = spelling::short(token) {
+        let key = token_key(txn, &short);
+        // Otherwise a client may have chosen the long form as the ID of a token.
+        if txn.contains(&token_name(&key))? {
+            return Ok(key);
+        }
+    }
+    Ok(token_key(txn, token))
 }
 
 pub(crate) fn token_name(key: &str) -> Name {

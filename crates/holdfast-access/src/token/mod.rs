@@ -17,6 +17,7 @@ mod batch;
 mod child;
 mod create;
 mod expire;
+pub(crate) mod imported;
 mod keys;
 mod lifetime;
 mod record;
@@ -41,7 +42,7 @@ pub(crate) use child::{ChildPolicies, child_policies};
 pub(crate) use create::{NewToken, ROOT_PATH, WRAPPING_POLICY, create};
 pub(crate) use keys::{
     accessors, by_accessor, children_name, is_anchor, load, mount_anchor, namespace_anchor,
-    token_key, token_name, tokens_name, user_anchor,
+    stored_key, token_key, token_name, tokens_name, user_anchor,
 };
 pub(crate) use lifetime::{Bounds, Lifetime, LifetimeRequest};
 pub(crate) use record::{Expiry, State};

@@ -7,8 +7,10 @@
 //! Records are deleted from the leaves up, so that all remaining records can still be reached from the marked one.
 
 use super::authenticate::validate;
+use super::imported::service::remember;
 use super::keys::{
-    accessor_name, child_name, children_name, cubbyhole_name, load, namespace_anchor, token_name,
+    accessor_name, child_name, children_name, cubbyhole_name, is_anchor, load, namespace_anchor,
+    token_name,
 };
 use super::record::{State, TokenRecord};
 use holdfast_barrier::{Txn, TxnError};
@@ -232,6 +234,7 @@ fn delete_one(
         if !record.accessor.is_empty() {
             txn.delete(&accessor_name(record.namespace, &record.accessor))?;
         }
+        remember(txn, record, parent.is_some_and(is_anchor))?;
         txn.delete(&token_name(key))?;
     }
     let parent = parent.or_else(|| record.as_ref().and_then(|record| record.parent.as_deref()));

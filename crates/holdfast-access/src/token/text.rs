@@ -11,7 +11,7 @@ const BODY_LEN: usize = 43;
 /// 62⁶ > 2³².
 const CHECK_LEN: usize = 6;
 /// 62²² > 2¹²⁸.
-const ACCESSOR_LEN: usize = 22;
+pub(super) const ACCESSOR_LEN: usize = 22;
 
 /// Length of a random service token.
 pub const TOKEN_LEN: usize = PREFIX.len() + BODY_LEN + CHECK_LEN;

@@ -48,7 +48,10 @@ fn verify(ctx: &mut Context<'_>, role_id: &str, secret_id: &str) -> Result<Optio
     let mut found = None;
     if role.as_ref().is_none_or(|role| role.bind_secret_id) {
         let key = role.as_ref().map_or("unknown role", |role| &role.key);
-        let accessor = secret_id::accessor(ctx, key, secret_id);
+        let accessor = match &role {
+            Some(role) => secret_id::accessor(ctx, role, secret_id)?,
+            None => secret_id::own_accessor(ctx, key, secret_id),
+        };
         let Some(secret) = secret_id::load(ctx, key, &accessor)? else {
             return Ok(None);
         };
@@ -74,7 +77,7 @@ fn verify(ctx: &mut Context<'_>, role_id: &str, secret_id: &str) -> Result<Optio
         return Ok(None);
     }
     if let Some((accessor, secret)) = &found {
-        secret_id::take_use(ctx, &role.key, accessor, secret)?;
+        secret_id::take_uses(ctx, &role.key, accessor, secret, 1)?;
     }
     metadata.retain(|(key, _)| key != "role_name");
     metadata.push(("role_name".to_owned(), role.name.clone()));

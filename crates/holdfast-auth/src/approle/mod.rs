@@ -4,6 +4,7 @@
 //! name/<role>                     RoleId     the role's ID
 //! role/<role ID>                  Role
 //! secret/<role key>/<accessor>    SecretId
+//! imported/<role key>/<HMAC>      Link       the accessor of an imported secret ID
 //! ```
 //! - A login reads two records, the role and the secret ID. It writes one only if the secret ID has limited uses; two
 //!   logins with the last use conflict, so that one fails.
@@ -13,6 +14,7 @@
 //! - Failed logins do not lock a role out by default: secret IDs cannot be guessed, and role IDs are no secret, so anyone
 //!   could stop the services that use the role.
 
+mod import;
 mod login;
 mod role;
 mod secret_id;
@@ -29,6 +31,7 @@ pub(crate) static APPROLE: Kind = Kind::new(
     "Log in with a role ID and a secret ID, for services.",
     &[ROLE_ROUTES, SECRET_ID_ROUTES],
 )
+.imports(&[import::IMPORTS])
 .renew_login(login::renew)
 .login_role(login::role_name)
 .without_lockout();

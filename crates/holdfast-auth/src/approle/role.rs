@@ -1,6 +1,6 @@
 //! Roles: their record and the routes that change it.
 
-use super::secret_id;
+use super::{import, secret_id};
 use crate::fields::CustomMetadata;
 use crate::requests::{names_below, role_stored};
 use crate::written::{Written, deprecated_name};
@@ -33,10 +33,12 @@ pub(super) struct Role {
     pub(super) settings: TokenSettings,
     pub(super) alias_metadata: CustomMetadata,
     written: Written,
+    /// The key with which the server that the role was imported from hashed secret IDs; empty if it was not imported.
+    pub(super) imported_hmac_key: String,
 }
 
 impl Stored for Role {
-    const VERSION: u8 = 3;
+    const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
             format: 3,
@@ -45,6 +47,10 @@ impl Stored for Role {
         Appended {
             format: 4,
             members: &["written"],
+        },
+        Appended {
+            format: 7,
+            members: &["imported_hmac_key"],
         },
     ];
 }
@@ -73,7 +79,11 @@ pub(super) fn record_name(root: Name, role_id: &str) -> Name {
 
 /// The role that the call's path names.
 pub(super) fn find(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = names(ctx).with(call.param("role_name"));
+    named(ctx, call.param("role_name"))
+}
+
+pub(super) fn named(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
+    let name = names(ctx).with(name);
     let Some(id) = ctx.txn.load::<RoleId>(&name)? else {
         return Ok(None);
     };
@@ -107,6 +117,7 @@ impl Role {
             settings: TokenSettings::default(),
             alias_metadata: CustomMetadata::default(),
             written: Written::default(),
+            imported_hmac_key: String::new(),
         })
     }
 
@@ -245,16 +256,47 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     })
 }
 
-pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let Some(role) = find(ctx, call)? else {
-        return Ok(Reply::none());
+/// Stores an imported role. The secret IDs of the previous one stay only if it was imported from the same role.
+pub(super) fn replace(
+    ctx: &mut Context<'_>,
+    call: &Call,
+    previous: Option<&Role>,
+    imported_hmac_key: String,
+) -> Result<(), Refusal> {
+    let mut role = Role {
+        local_secret_ids: call.fields.boolean("local_secret_ids").unwrap_or(false),
+        imported_hmac_key,
+        ..Role::new(ctx, call.param("role_name"))?
     };
+    role.update(ctx, &call.fields)?;
+    match previous {
+        Some(same) if same.imported_hmac_key == role.imported_hmac_key => {
+            role.key.clone_from(&same.key);
+        }
+        Some(other) => remove_secret_ids(ctx, other)?,
+        None => {}
+    }
+    role.store(ctx, previous).map(drop)
+}
+
+pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    if let Some(role) = find(ctx, call)? {
+        remove(ctx, &role)?;
+    }
+    Ok(Reply::none())
+}
+
+pub(super) fn remove(ctx: &mut Context<'_>, role: &Role) -> Result<(), Refusal> {
     let name = names(ctx).with(role.name.as_str());
     let record = record_name(ctx.root(), &role.role_id);
     ctx.txn.delete(&name)?;
     ctx.txn.delete(&record)?;
+    remove_secret_ids(ctx, role)
+}
+
+fn remove_secret_ids(ctx: &mut Context<'_>, role: &Role) -> Result<(), Refusal> {
     secret_id::delete_all(ctx, &role.key)?;
-    Ok(Reply::none())
+    Ok(import::delete_links(ctx, role)?)
 }
 
 pub(super) fn read_role_id(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -1,10 +1,11 @@
 //! Secret IDs: create, show and destroy them.
 
+use super::import;
 use super::role::{self, Role};
 use crate::requests::names_below;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::{Name, Stored, TxnError};
+use holdfast_barrier::{Appended, Name, Stored, TxnError};
 use holdfast_contract::{
     Call, Context, Refusal, Reply, check_networks, contains_networks, value_of,
 };
@@ -21,26 +22,49 @@ pub(super) const SECRET_ID_BYTES_MAX: usize = 4096;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct SecretId {
-    created_ms: u64,
-    updated_ms: u64,
+    pub(super) created_ms: u64,
+    pub(super) updated_ms: u64,
     /// 0 = does not expire.
-    expires_ms: u64,
-    ttl_s: u64,
+    pub(super) expires_ms: u64,
+    pub(super) ttl_s: u64,
     /// Remaining logins, 0 = unlimited.
-    uses: u64,
+    pub(super) uses: u64,
     pub(super) metadata: Vec<(String, String)>,
     /// Networks from which it can be used; empty means any.
     pub(super) cidrs: Vec<String>,
     /// Networks of issued tokens; empty means those of the role.
     pub(super) token_cidrs: Vec<String>,
+    /// 0 = not imported.
+    pub(super) imported_ms: u64,
 }
 
 impl Stored for SecretId {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 7,
+        members: &["imported_ms"],
+    }];
 }
 
-/// The accessor of a secret ID: a keyed hash, in the form of a UUID.
-pub(super) fn accessor(ctx: &Context<'_>, role_key: &str, secret_id: &str) -> String {
+impl SecretId {
+    /// Since when this cluster has it. Earlier restores do not concern it.
+    fn known_since_ms(&self) -> u64 {
+        self.created_ms.max(self.imported_ms)
+    }
+}
+
+/// The accessor under which a secret ID is stored, or would be.
+pub(super) fn accessor(
+    ctx: &mut Context<'_>,
+    role: &Role,
+    secret_id: &str,
+) -> Result<String, Refusal> {
+    let imported = import::accessor(ctx, role, secret_id)?;
+    Ok(imported.unwrap_or_else(|| own_accessor(ctx, &role.key, secret_id)))
+}
+
+/// The accessor of a secret ID that was not imported: a keyed hash, in the form of a UUID.
+pub(super) fn own_accessor(ctx: &Context<'_>, role_key: &str, secret_id: &str) -> String {
     let parts = [
         b"approle\0",
         role_key.as_bytes(),
@@ -86,7 +110,7 @@ pub(super) fn load(
         return Ok(None);
     };
     let credential = credential(ctx, role_key, accessor);
-    let ended = ctx.txn.has_ended(&credential, found.created_ms)?;
+    let ended = ctx.txn.has_ended(&credential, found.known_since_ms())?;
     Ok((!ended).then_some(found))
 }
 
@@ -124,24 +148,36 @@ fn end(
     remove(ctx, role_key, accessor, secret_id)
 }
 
-/// Whether a snapshot was restored since the secret ID was created, so that its remaining logins are not known.
-pub(super) fn may_be_used_up(ctx: &Context<'_>, secret_id: &SecretId) -> bool {
-    secret_id.uses > 0 && ctx.txn.was_restored_since(secret_id.created_ms)
+pub(super) fn end_if_valid(
+    ctx: &mut Context<'_>,
+    role_key: &str,
+    accessor: &str,
+) -> Result<(), TxnError> {
+    match load(ctx, role_key, accessor)? {
+        Some(found) => end(ctx, role_key, accessor, &found),
+        None => Ok(()),
+    }
 }
 
-/// Counts a login.
-pub(super) fn take_use(
+/// Whether a snapshot was restored since the secret ID was created, so that its remaining logins are not known.
+pub(super) fn may_be_used_up(ctx: &Context<'_>, secret_id: &SecretId) -> bool {
+    secret_id.uses > 0 && ctx.txn.was_restored_since(secret_id.known_since_ms())
+}
+
+/// Counts logins.
+pub(super) fn take_uses(
     ctx: &mut Context<'_>,
     role_key: &str,
     accessor: &str,
     secret_id: &SecretId,
+    count: u64,
 ) -> Result<(), TxnError> {
     match secret_id.uses {
         0 => Ok(()),
-        1 => remove(ctx, role_key, accessor, secret_id),
+        uses if uses <= count => remove(ctx, role_key, accessor, secret_id),
         uses => {
             let used = SecretId {
-                uses: uses - 1,
+                uses: uses - count,
                 updated_ms: ctx.stamp_ms(),
                 ..secret_id.clone()
             };
@@ -183,24 +219,18 @@ fn add(ctx: &mut Context<'_>, call: &Call, role: &Role, text: &str) -> Result<Re
         format!("the TTL of the secret ID is reduced to {max_s} seconds, the mount's max_lease_ttl")
     });
     secret_id.ttl_s = secret_id.ttl_s.min(max_s);
-    let accessor = accessor(ctx, &role.key, text);
+    let accessor = accessor(ctx, role, text)?;
     if load(ctx, &role.key, &accessor)?.is_some() {
         let text = "exists already (SecretID is already registered)";
         return Err(Refusal::field("secret_id", text));
-    }
-    let name = names(ctx, &role.key).with(accessor.as_str());
-    if let Some(expired) = ctx.txn.load::<SecretId>(&name)? {
-        remove(ctx, &role.key, &accessor, &expired)?;
     }
     secret_id.created_ms = ctx.stamp_ms();
     secret_id.updated_ms = secret_id.created_ms;
     if secret_id.ttl_s > 0 {
         let ttl_ms = secret_id.ttl_s.saturating_mul(1000);
         secret_id.expires_ms = secret_id.created_ms.saturating_add(ttl_ms);
-        let what = entry(ctx, &format!("{}/{accessor}", role.key));
-        schedule(ctx.txn, ctx.namespace, secret_id.expires_ms, &what)?;
     }
-    ctx.txn.store(&name, &secret_id)?;
+    insert(ctx, &role.key, &accessor, &secret_id)?;
     let mut reply = Reply::json(json!({
         "secret_id": text,
         "secret_id_accessor": accessor,
@@ -209,6 +239,24 @@ fn add(ctx: &mut Context<'_>, call: &Call, role: &Role, text: &str) -> Result<Re
     }));
     reply.warnings.extend(warning);
     Ok(reply)
+}
+
+/// Stores a new secret ID, possibly in place of one that has expired.
+pub(super) fn insert(
+    ctx: &mut Context<'_>,
+    role_key: &str,
+    accessor: &str,
+    secret_id: &SecretId,
+) -> Result<(), TxnError> {
+    let name = names(ctx, role_key).with(accessor);
+    if let Some(expired) = ctx.txn.load::<SecretId>(&name)? {
+        remove(ctx, role_key, accessor, &expired)?;
+    }
+    if secret_id.expires_ms > 0 {
+        let what = entry(ctx, &format!("{role_key}/{accessor}"));
+        schedule(ctx.txn, ctx.namespace, secret_id.expires_ms, &what)?;
+    }
+    ctx.txn.store(&name, secret_id)
 }
 
 /// The requested settings, within those of the role.
@@ -248,6 +296,7 @@ fn requested(call: &Call, role: &Role) -> Result<SecretId, Refusal> {
         metadata: metadata(call)?,
         cidrs: networks("cidr_list", &role.secret_id_cidrs)?,
         token_cidrs: networks("token_bound_cidrs", &role.settings.bound_cidrs)?,
+        imported_ms: 0,
     })
 }
 
@@ -267,6 +316,11 @@ fn metadata(call: &Call) -> Result<Vec<(String, String)>, Refusal> {
         let text = "must be an object with string values, or its JSON text, or key=value pairs (failed to parse metadata)";
         return Err(Refusal::field("metadata", text));
     };
+    limited(pairs)
+}
+
+/// The metadata, unless it is too large for a token.
+pub(super) fn limited(pairs: Vec<(String, String)>) -> Result<Vec<(String, String)>, Refusal> {
     let bytes: usize = pairs
         .iter()
         .map(|(key, value)| key.len() + value.len())
@@ -310,20 +364,20 @@ pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     Reply::keys(names_below(ctx, &names(ctx, &role.key))?)
 }
 
-/// The accessor of the secret ID in the call.
-fn given(ctx: &Context<'_>, call: &Call, role: &Role) -> Result<String, Refusal> {
+/// The secret ID in the call.
+fn given(call: &Call) -> Result<&str, Refusal> {
     match call.fields.text("secret_id").unwrap_or_default() {
         "" => Err(Refusal::field(
             "secret_id",
             "is required (missing secret_id)",
         )),
-        text => Ok(accessor(ctx, &role.key, text)),
+        text => Ok(text),
     }
 }
 
 pub(super) fn look_up(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::known(ctx, call)?;
-    let accessor = given(ctx, call, &role)?;
+    let accessor = accessor(ctx, &role, given(call)?)?;
     let found = load(ctx, &role.key, &accessor)?;
     // Vault answers 204 to unknown secret IDs, but 404 to unknown accessors.
     Ok(found.map_or_else(Reply::none, |found| shown(&accessor, &found)))
@@ -355,9 +409,11 @@ pub(super) fn look_up_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Rep
 
 pub(super) fn destroy(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::known(ctx, call)?;
-    let accessor = given(ctx, call, &role)?;
-    if let Some(found) = load(ctx, &role.key, &accessor)? {
-        end(ctx, &role.key, &accessor, &found)?;
+    let text = given(call)?;
+    // A custom secret ID may have been added both here and on the server that the role was imported from.
+    let own = own_accessor(ctx, &role.key, text);
+    for accessor in import::accessor(ctx, &role, text)?.into_iter().chain([own]) {
+        end_if_valid(ctx, &role.key, &accessor)?;
     }
     Ok(Reply::none())
 }

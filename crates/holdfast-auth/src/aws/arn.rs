@@ -47,9 +47,14 @@ pub(super) fn covers(bound: &str, canonical: &str) -> bool {
     if bound.ends_with('*') {
         return pattern::matches(bound, canonical);
     }
-    match bound.split_once(":role/") {
-        Some((account, path)) => format!("{account}:role/{}", short_name(path)) == canonical,
-        None => bound == canonical,
+    without_path(bound, ":role/") == canonical
+}
+
+/// The ARN without its path if it is of this kind, `:role/` or `:user/`.
+pub(super) fn without_path(arn: &str, kind: &str) -> String {
+    match arn.split_once(kind) {
+        Some((account, path)) => format!("{account}{kind}{}", short_name(path)),
+        None => arn.to_owned(),
     }
 }
 

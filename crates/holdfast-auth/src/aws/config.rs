@@ -131,10 +131,12 @@ pub(super) struct Config {
     /// The ID of the key that an unfinished rotation replaces.
     pub(super) retiring_key: String,
     written: Written,
+    /// Vault's rule, which keeps the entities of a migrated mount: a user's `canonical_arn` has no path.
+    pub(super) omits_user_paths: bool,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 3;
+    const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
             format: 3,
@@ -149,6 +151,10 @@ impl Stored for Config {
                 "retiring_key",
                 "written",
             ],
+        },
+        Appended {
+            format: 7,
+            members: &["omits_user_paths"],
         },
     ];
 }
@@ -169,6 +175,7 @@ impl Default for Config {
             secret_key: String::new(),
             retiring_key: String::new(),
             written: Written::default(),
+            omits_user_paths: false,
         }
     }
 }
@@ -327,6 +334,7 @@ fn delete_client(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         iam_alias: known.iam_alias,
         iam_metadata: known.iam_metadata,
         inert_of_identity: known.inert_of_identity,
+        omits_user_paths: known.omits_user_paths,
         ..Config::default()
     };
     reset.store(ctx)?;

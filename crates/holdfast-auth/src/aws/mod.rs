@@ -4,6 +4,7 @@ mod accounts;
 mod arn;
 mod config;
 mod endpoint;
+mod import;
 mod request;
 mod role;
 mod rotation;
@@ -32,6 +33,7 @@ pub(crate) static AWS: Kind = Kind::new(
         role::ROUTES,
     ],
 )
+.imports(&[&[crate::import::record(import::put)]])
 .renew_login(renew)
 .without_lockout();
 
@@ -81,16 +83,21 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         role.ok_or_else(|| refused("the role does not exist, or is not for this AWS principal"))?;
     let unique_id = signer.user_id.split(':').next().unwrap_or_default();
     role.check_unique_id(ctx, &name, &principal, unique_id)?;
+    let canonical = if config.omits_user_paths {
+        arn::without_path(&principal, ":user/")
+    } else {
+        principal.clone()
+    };
     let alias = match config.iam_alias.as_str() {
         "unique_id" => unique_id,
-        "canonical_arn" => &principal,
+        "canonical_arn" => &canonical,
         "full_arn" => &signer.arn,
         _ => &role.id,
     };
     // For a session, the names of the role and of the session.
     let session = signer.arn.split_once(":assumed-role/");
     let user = session.map_or_else(|| arn::short_name(&principal), |(_, names)| names);
-    let of_alias = metadata(&config, signer, &principal);
+    let of_alias = metadata(&config, signer, &canonical);
     let role_id = ("role_id".to_owned(), role.id.clone());
     Ok(Reply::login(Login {
         alias: alias.to_owned(),

@@ -127,6 +127,33 @@ pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>
     Ok(ctx.txn.load(&name)?)
 }
 
+/// Gives an imported role its ID, and the unique IDs of its bound ARNs without wildcards.
+pub(super) fn set_ids(
+    ctx: &mut Context<'_>,
+    name: &str,
+    id: &str,
+    unique_ids: &[String],
+) -> Result<(), Refusal> {
+    let mut role = Arc::unwrap_or_clone(load(ctx, name)?.ok_or(Refusal::NotFound)?);
+    if !short("role_id", id)?.is_empty() {
+        id.clone_into(&mut role.id);
+    }
+    let exact = role.bound.iter().filter(|bound| !bound.ends_with('*'));
+    if role.resolve_aws_unique_ids {
+        if exact.clone().count() != unique_ids.len() {
+            let text = "must have one ID for each bound ARN without a wildcard";
+            return Err(Refusal::field("unique_ids", text));
+        }
+        for (bound, id) in exact.zip(unique_ids) {
+            let id = short("unique_ids", id)?.to_owned();
+            role.unique_ids
+                .insert(arn::without_path(bound, ":role/"), id);
+        }
+    }
+    let name = stored_name(ctx, name);
+    Ok(ctx.txn.store(&name, &role)?)
+}
+
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
     let name = stored_name(ctx, call.param("role"));
     Ok(ctx.txn.contains(&name)?)

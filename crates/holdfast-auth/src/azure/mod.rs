@@ -29,6 +29,7 @@ pub(crate) static AZURE: Kind = Kind::new(
     &[config::ROUTES, rotation::ROUTES, role::ROUTES, ROUTES],
 )
 .since_format(6)
+.imports(&[&[crate::import::record(crate::import::put)]])
 .renew_login(renew)
 .without_lockout();
 

@@ -3,6 +3,7 @@
 //! The listener accepts any certificate and proves that the client has its key. The roles decide whom they trust.
 
 mod certificate;
+mod import;
 mod ocsp;
 mod role;
 mod trust;
@@ -37,6 +38,7 @@ pub(crate) static CERT: Kind = Kind::new(
     "Log in with a TLS client certificate.",
     &[ROUTES],
 )
+.imports(&[&[crate::import::record(import::put)]])
 .renew_login(renew)
 .without_lockout();
 
@@ -237,15 +239,18 @@ fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "is required (one of 'crl' or 'url' must be provided)";
         return Err(Refusal::field("crl", text));
     };
+    store_crl(ctx, name, &parse_crl(pem)?)?;
+    Ok(Reply::none())
+}
+
+fn store_crl(ctx: &mut Context<'_>, name: &str, crl: &Crl) -> Result<(), Refusal> {
     let others = names(ctx, "crl")?;
     if others.len() >= CRLS_MAX && !others.iter().any(|other| other == name) {
         let text = format!("there are already {CRLS_MAX} revocation lists");
         return Err(Refusal::Invalid(text));
     }
-    let crl = parse_crl(pem)?;
     let name = ctx.root().with("crl").with(name);
-    ctx.txn.store(&name, &crl)?;
-    Ok(Reply::none())
+    Ok(ctx.txn.store(&name, crl)?)
 }
 
 fn parse_crl(pem: &str) -> Result<Crl, Refusal> {
@@ -402,6 +407,14 @@ fn fingerprint(chain: &[Vec<u8>]) -> String {
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// The serial number and the key IDs of the client's certificate. They are the proof of a token from Vault, which stores
+/// no fingerprint.
+fn identifiers(chain: &[Vec<u8>]) -> Option<String> {
+    let metadata = Certificate::parse(chain.first()?)?.metadata(&[]);
+    let ids = metadata.into_iter().filter(|(key, _)| key != "common_name");
+    Some(ids.map(|(_, id)| id).collect::<Vec<_>>().join(" "))
+}
+
 /// A token is renewed only with its certificate, and while the role accepts that and has the same policies.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
     let refused = |text: &str| Refusal::Invalid(text.to_owned());
@@ -413,7 +426,8 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
     if config(ctx)?.disable_binding {
         return Ok(role.settings.clone());
     }
-    if fingerprint(&ctx.client.certificates) != issuer.proof {
+    let chain = &ctx.client.certificates;
+    if fingerprint(chain) != issuer.proof && identifiers(chain).as_ref() != Some(&issuer.proof) {
         return Err(refused(
             "the token can be renewed only with the certificate that it was issued for",
         ));

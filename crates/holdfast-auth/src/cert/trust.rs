@@ -20,7 +20,7 @@ const CHAIN_MAX: usize = 8;
 /// A certificate revocation list. An operator uploaded it, so its signature does not matter.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Crl {
-    /// See [`Certificate::issuer`].
+    /// See [`Certificate::issuer`]. Empty in an imported list, which applies to every issuer.
     pub(super) issuer: String,
     /// Serial numbers as in certificates, sorted.
     pub(super) serials: Vec<Vec<u8>>,
@@ -32,7 +32,7 @@ impl Crl {
         let found = self
             .serials
             .binary_search_by(|known| known.as_slice().cmp(serial));
-        found.is_ok() && self.issuer == certificate.issuer()
+        found.is_ok() && (self.issuer.is_empty() || self.issuer == certificate.issuer())
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod claims;
 mod config;
+mod import;
 mod lookups;
 mod role;
 mod rotation;
@@ -32,6 +33,7 @@ pub(crate) static GCP: Kind = Kind::new(
     &[config::ROUTES, rotation::ROUTES, ROUTES, role::ROUTES],
 )
 .since_format(6)
+.imports(&[&[crate::import::record(import::put)]])
 .renew_login(renew)
 .without_lockout();
 

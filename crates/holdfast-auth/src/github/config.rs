@@ -1,17 +1,18 @@
 //! The configuration: the organization, the API, and the settings of issued tokens.
 
 use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, text, update_settings};
+use crate::import::{self, Description};
 use crate::short;
 use crate::written::Written;
 use holdfast_barrier::Stored;
 use holdfast_connectors::github_users::Api;
 use holdfast_connectors::http::is_protected;
 use holdfast_contract::{
-    BoxFuture, Call, Context, Field, FieldKind, Lookup, LookupError, Method, Refusal, Reply, Route,
-    TokenSettings, Work, join,
+    BoxFuture, Call, Context, Field, FieldKind, Fields, Lookup, LookupError, Method, Refusal,
+    Reply, Route, TokenSettings, Work, described, join,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
 static FIELDS: [Field; 3 + LOGIN_FIELDS.len()] = join(
@@ -40,6 +41,7 @@ pub(super) static ROUTES: &[Route] = &[Route::new(
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Config {
     pub(super) organization: String,
+    /// 0 in an imported configuration without one, until the first login.
     pub(super) organization_id: i64,
     base_url: String,
     pub(super) settings: TokenSettings,
@@ -108,10 +110,7 @@ fn base_url(given: &str) -> Result<String, Refusal> {
     ))
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let fields = &call.fields;
-    let known = Config::load(ctx)?.unwrap_or_default();
-    let mut config = Config::clone(&known);
+fn updated(ctx: &Context<'_>, mut config: Config, fields: &Fields) -> Result<Config, Refusal> {
     if let Some(name) = fields.text("organization") {
         short("organization", name)?.clone_into(&mut config.organization);
     }
@@ -126,21 +125,54 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     update_settings(&mut config.settings, fields)?;
     config.alias_metadata.update(fields)?;
     config.written.update(ctx, fields, &config.settings)?;
-    config.organization_id = match fields
-        .integer("organization_id")
-        .unwrap_or(known.organization_id)
-    {
-        ..0 => return Err(Refusal::field("organization_id", "must not be negative")),
-        0 => {
-            let found = ctx.lookup(&FindId(config.api(), config.organization.clone()))?;
-            (*found).clone().map_err(|why| {
-                Refusal::Invalid(format!(
-                    "unable to fetch the organization_id, you must manually set it in the config: {why}"
-                ))
-            })?
-        }
-        id => id,
-    };
+    match fields.integer("organization_id") {
+        Some(..0) => return Err(Refusal::field("organization_id", "must not be negative")),
+        Some(id) => config.organization_id = id,
+        None => {}
+    }
+    Ok(config)
+}
+
+/// Imports a record. The configuration is stored without asking GitHub.
+pub(super) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+    if key != "config" {
+        return import::put(ctx, key, data);
+    }
+    let (_, call) = import::request(ctx, key, described::<Description>(data)?.fields)?;
+    let config = updated(ctx, Config::default(), &call.fields)?;
+    let name = ctx.root().with("config");
+    Ok(ctx.txn.store(&name, &config)?)
+}
+
+/// Asks for the organization's ID and stores it, if it is not known yet.
+pub(super) fn with_id(ctx: &mut Context<'_>, config: Arc<Config>) -> Result<Arc<Config>, Refusal> {
+    if config.organization_id != 0 {
+        return Ok(config);
+    }
+    let mut config = Arc::unwrap_or_clone(config);
+    let found = ctx.lookup(&FindId(config.api(), config.organization.clone()))?;
+    config.organization_id = (*found).clone().map_err(|why| {
+        // Only the log says why: anyone can ask for a login.
+        tracing::warn!(%why, "request to GitHub failed");
+        Refusal::Upstream("unable to fetch the organization_id; set it in the config".to_owned())
+    })?;
+    let name = ctx.root().with("config");
+    ctx.txn.store(&name, &config)?;
+    Ok(Arc::new(config))
+}
+
+fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let fields = &call.fields;
+    let known = Config::load(ctx)?.unwrap_or_default();
+    let mut config = updated(ctx, Config::clone(&known), fields)?;
+    if config.organization_id == 0 {
+        let found = ctx.lookup(&FindId(config.api(), config.organization.clone()))?;
+        config.organization_id = (*found).clone().map_err(|why| {
+            Refusal::Invalid(format!(
+                "unable to fetch the organization_id, you must manually set it in the config: {why}"
+            ))
+        })?;
+    }
     let name = ctx.root().with("config");
     ctx.txn.store(&name, &config)?;
     if config.organization_id == known.organization_id

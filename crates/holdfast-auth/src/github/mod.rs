@@ -30,6 +30,7 @@ pub(crate) static GITHUB: Kind = Kind::new(
     &[config::ROUTES, mapping::ROUTES, ROUTES],
 )
 .since_format(4)
+.imports(&[&[crate::import::record(config::put)]])
 .renew_login(renew)
 .without_lockout();
 
@@ -88,7 +89,8 @@ fn refused(text: &str) -> Refusal {
 }
 
 fn configured(ctx: &mut Context<'_>) -> Result<Arc<Config>, Refusal> {
-    Config::load(ctx)?.ok_or_else(|| refused("configuration has not been set"))
+    let config = Config::load(ctx)?.ok_or_else(|| refused("configuration has not been set"))?;
+    config::with_id(ctx, config)
 }
 
 fn verify(ctx: &mut Context<'_>, config: &Config, token: &str) -> Result<Verified, Refusal> {

@@ -3,6 +3,7 @@
 use super::lookups::{Check, Discover, Source};
 use super::provider::ProviderConfig;
 use crate::fields::{flag, list, public, text};
+use crate::import::{self, Description};
 use crate::requests::{pem_list, texts};
 use crate::written::Written;
 use holdfast_barrier::{Appended, Name, Stored};
@@ -10,7 +11,7 @@ use holdfast_connectors::documents::Document;
 use holdfast_connectors::jwt::{ALGORITHMS, Keys, check_public_keys};
 use holdfast_connectors::oidc::Provider;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route, join,
+    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route, described, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -385,6 +386,19 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     ctx.txn.store(&name, &config)?;
     Ok(reply)
+}
+
+/// Imports a record. The configuration is stored without asking the provider.
+pub(super) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+    if key != "config" {
+        return import::put(ctx, key, data);
+    }
+    let (_, call) = import::request(ctx, key, described::<Description>(data)?.fields)?;
+    let (provider, account) = ProviderConfig::parse(call.fields.json("provider_config"))?;
+    let mut config = Config::of(&call, provider, None)?;
+    config.gsuite_service_account = account;
+    let name = stored_name(ctx);
+    Ok(ctx.txn.store(&name, &config)?)
 }
 
 fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {

@@ -33,6 +33,7 @@ pub(crate) static JWT: Kind = Kind::new(
     "Log in with a JWT, or in a browser with OIDC.",
     TABLES,
 )
+.imports(&[&[crate::import::record(config::put)]])
 .renew_login(renew)
 .jobs(browser::JOBS);
 
@@ -43,6 +44,7 @@ pub(crate) static OIDC: Kind = Kind::new(
     "Log in with OIDC in a browser, or with a JWT.",
     TABLES,
 )
+.imports(&[&[crate::import::record(config::put)]])
 .renew_login(renew)
 .jobs(browser::JOBS);
 

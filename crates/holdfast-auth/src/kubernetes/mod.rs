@@ -34,6 +34,7 @@ pub(crate) static KUBERNETES: Kind = Kind::new(
     "Log in with a Kubernetes service account.",
     &[ROUTES],
 )
+.imports(&[&[crate::import::record(crate::import::put)]])
 .renew_login(renew);
 
 const SELECTOR: &str = "bound_service_account_namespace_selector";

@@ -208,10 +208,13 @@ pub(super) struct Config {
     /// The password of an unfinished rotation. The directory may have it already.
     pub(super) next_bindpass: String,
     written: Written,
+    /// Vault's rules, which keep the entities and policies of a migrated mount: the alias is the first value of `userattr`,
+    /// also with `upndomain`, and `users/` has the names that users type.
+    pub(super) has_vault_names: bool,
 }
 
 impl Stored for Config {
-    const VERSION: u8 = 3;
+    const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
             format: 3,
@@ -231,6 +234,10 @@ impl Stored for Config {
                 "next_bindpass",
                 "written",
             ],
+        },
+        Appended {
+            format: 7,
+            members: &["has_vault_names"],
         },
     ];
 }
@@ -278,6 +285,7 @@ impl Default for Config {
             confirmed_rotation_url: none(),
             next_bindpass: none(),
             written: Written::default(),
+            has_vault_names: false,
         }
     }
 }

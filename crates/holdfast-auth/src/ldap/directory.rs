@@ -160,7 +160,9 @@ impl Ask {
     /// The directory ignores more differences between names than case. Its own spelling gives each user one identity and
     /// one count of failed logins.
     fn alias(&self, entry: Option<&Entry>) -> String {
-        let typed = self.config.username_as_alias || !self.config.upndomain.is_empty();
+        let config = &self.config;
+        let typed =
+            config.username_as_alias || !(config.upndomain.is_empty() || config.has_vault_names);
         let Some(entry) = entry.filter(|_| !typed) else {
             return self.username.clone();
         };
@@ -168,6 +170,9 @@ impl Ask {
             .texts(&self.config.userattr)
             .map(normal_name)
             .collect();
+        if let Some(first) = names.first().filter(|_| config.has_vault_names) {
+            return first.clone();
+        }
         if names.contains(&self.username) {
             return self.username.clone();
         }

@@ -9,6 +9,7 @@ mod rotation;
 mod template;
 
 use crate::fields::public;
+use crate::import;
 use crate::password::PASSWORD_BYTES_MAX;
 use crate::requests::{check_policies, display_name, names_below, texts};
 use crate::short;
@@ -17,11 +18,11 @@ use directory::{Ask, Found};
 use holdfast_barrier::Stored;
 use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method,
-    Refusal, Reply, Route, TokenSettings, normal_name,
+    Refusal, Reply, Route, TokenSettings, described, normal_name,
 };
 use holdfast_types::CanonPath;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -33,6 +34,7 @@ pub(crate) static LDAP: Kind = Kind::new(
     "Log in with an LDAP username and password.",
     &[ROUTES],
 )
+.imports(&[&[import::record(put)]])
 .renew_login(renew);
 
 const USERNAME: Field = public("username", FieldKind::Name, "Name of the user.").in_path();
@@ -131,6 +133,21 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Ok(Reply::none().warn(text));
     }
     Ok(Reply::none())
+}
+
+/// Imports a record.
+fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+    if !is_case_sensitive(ctx)? {
+        import::check_case(key)?;
+    }
+    import::replace(ctx, key, described(data)?)?;
+    if key == "config" {
+        let mut imported = Arc::unwrap_or_clone(config(ctx)?.unwrap_or_default());
+        imported.has_vault_names = true;
+        let name = ctx.root().with("config");
+        ctx.txn.store(&name, &imported)?;
+    }
+    Ok(())
 }
 
 fn list(ctx: &mut Context<'_>, class: &str) -> Result<Reply, Refusal> {
@@ -315,9 +332,12 @@ fn rights(
 ) -> Result<(TokenSettings, Vec<String>), Refusal> {
     let mut settings = config.settings.clone();
     let mut groups = found.groups.clone();
-    let is_typed = config.case_sensitive && normal_name(typed) == found.alias;
-    let user = if is_typed { typed } else { &found.alias };
-    if let Some(user) = grant(ctx, "user", user)? {
+    let user = match normal_name(typed) {
+        name if name != found.alias && !config.has_vault_names => found.alias.clone(),
+        _ if config.case_sensitive => typed.to_owned(),
+        name => name,
+    };
+    if let Some(user) = grant(ctx, "user", &user)? {
         settings.policies.extend_from_slice(&user.policies);
         groups.extend_from_slice(&user.groups);
     }

@@ -158,6 +158,28 @@ impl Client<'_> {
         Ok(!found.is_empty())
     }
 
+    /// Deletes an application and its principal by their object ids, as far as they exist.
+    ///
+    /// # Errors
+    /// When Microsoft refuses.
+    pub async fn delete_by_id(
+        &self,
+        application: &str,
+        principal: &str,
+        for_good: bool,
+    ) -> Result<(), Error> {
+        for (collection, id) in [
+            ("servicePrincipals", principal),
+            ("applications", application),
+        ] {
+            if !id.is_empty() {
+                let object = json!({ "id": id });
+                self.discard(collection, &object, for_good).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn discard(&self, collection: &str, object: &Json, for_good: bool) -> Result<(), Error> {
         let id = escape(&text(object, "id"));
         self.delete(&format!("/v1.0/{collection}/{id}")).await?;
@@ -217,6 +239,18 @@ impl Client<'_> {
             self.remove_secret_id(id, key_id).await?;
         }
         Ok(!found.is_empty())
+    }
+
+    /// Removes the secret with this key id, if the application has it.
+    ///
+    /// # Errors
+    /// When Microsoft refuses.
+    pub async fn remove_secret_by_id(&self, id: &str, key_id: &str) -> Result<(), Error> {
+        let found = self.secrets(id, |secret| secret["keyId"] == key_id).await?;
+        if found.is_empty() {
+            return Ok(());
+        }
+        self.remove_secret_id(id, key_id).await
     }
 
     /// The id of a secret, if Microsoft shows it for only one. It shows the first three characters.

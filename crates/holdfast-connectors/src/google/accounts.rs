@@ -244,7 +244,16 @@ impl Client<'_> {
     /// # Errors
     /// When Google does not answer, or refuses.
     pub async fn delete_own_key(&self, project: &str, id: &str) -> Result<(), Error> {
-        let account = account_path(project, &self.email().await?.unwrap_or_default());
+        let email = self.email().await?.unwrap_or_default();
+        self.delete_key(project, &email, id).await
+    }
+
+    /// Deletes the key with this id, if the account has it.
+    ///
+    /// # Errors
+    /// When Google does not answer, or refuses.
+    pub async fn delete_key(&self, project: &str, email: &str, id: &str) -> Result<(), Error> {
+        let account = account_path(project, email);
         self.delete(&format!("{account}/keys/{}", escape(id))).await
     }
 

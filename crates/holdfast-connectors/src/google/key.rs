@@ -1,5 +1,6 @@
 //! Keys of service accounts, and their cached access tokens.
 
+use super::AccessToken;
 use crate::http::{Error, Request};
 use crate::outbound::Filter;
 use holdfast_cloud::google::{ALL_APIS, Token};
@@ -60,6 +61,20 @@ impl Key {
     }
 
     async fn grant(&self, ca_pem: &str) -> Result<Expiring<Token>, Error> {
+        let granted = self.access_token(ALL_APIS, ca_pem).await?;
+        let expires = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(granted.expires_s));
+        let token = Token {
+            secret: granted.token,
+            domain: self.domain.clone(),
+        };
+        Ok(Expiring::new(token, expires))
+    }
+
+    /// A new access token. Spaces separate the scopes.
+    ///
+    /// # Errors
+    /// When Google does not answer, or refuses the key.
+    pub async fn access_token(&self, scopes: &str, ca_pem: &str) -> Result<AccessToken, Error> {
         #[derive(Deserialize)]
         struct Granted {
             access_token: String,
@@ -67,7 +82,7 @@ impl Key {
         }
         let now_s = get_current_timestamp();
         let claims = json!({
-            "iss": self.email, "scope": ALL_APIS, "aud": self.token_uri,
+            "iss": self.email, "scope": scopes, "aud": self.token_uri,
             "iat": now_s, "exp": now_s + ASSERTION_S,
         });
         let mut header = Header::new(Algorithm::RS256);
@@ -82,11 +97,9 @@ impl Key {
         let request = Request::post(&self.token_uri).trust(ca_pem).idempotent();
         let answer = request.form(&form).send().await?.accepted()?;
         let granted: Granted = answer.json()?;
-        let expires = SystemTime::now().checked_add(Duration::from_secs(granted.expires_in));
-        let token = Token {
-            secret: Zeroizing::new(granted.access_token),
-            domain: self.domain.clone(),
-        };
-        Ok(Expiring::new(token, expires))
+        Ok(AccessToken {
+            token: Zeroizing::new(granted.access_token),
+            expires_s: get_current_timestamp().saturating_add(granted.expires_in),
+        })
     }
 }

@@ -59,7 +59,17 @@ impl AwsKms {
         Ok(Zeroizing::new(key))
     }
 
-    /// Sends a request and returns the bytes in a field of the answer.
+    /// Decrypts what was encrypted without a context. An empty key stands for the identity of the process.
+    pub(super) async fn decrypt_as(
+        &self,
+        key: &Key,
+        encrypted: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, Error> {
+        let body = json!({ "CiphertextBlob": STANDARD.encode(encrypted) });
+        let plaintext = self.call_as(key, "Decrypt", body, "Plaintext").await?;
+        Ok(Zeroizing::new(plaintext))
+    }
+
     async fn call(
         &self,
         action: &'static str,
@@ -68,9 +78,21 @@ impl AwsKms {
         field: &str,
     ) -> Result<Vec<u8>, Error> {
         body["EncryptionContext"] = json!({ "holdfast_cluster": cluster });
+        self.call_as(&self.credentials()?, action, body, field)
+            .await
+    }
+
+    /// Sends a request and returns the bytes in a field of the answer.
+    async fn call_as(
+        &self,
+        key: &Key,
+        action: &'static str,
+        body: Json,
+        field: &str,
+    ) -> Result<Vec<u8>, Error> {
         let kms = Api {
             service: KMS,
-            key: &self.credentials()?,
+            key,
             region: &self.region,
             endpoint: &self.endpoint,
         };

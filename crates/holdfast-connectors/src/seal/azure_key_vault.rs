@@ -97,6 +97,24 @@ impl AzureKeyVault {
         Ok(vault.use_key(name, version, "unwrapkey", wrapped).await?)
     }
 
+    /// An empty secret stands for the identity of the process.
+    pub(super) async fn decrypt_as(
+        &self,
+        secret: &Zeroizing<String>,
+        version: &str,
+        wrapped: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, Error> {
+        if !is_name(version, "") {
+            return Err(Error::refused(
+                "the stored key was not encrypted by Key Vault",
+            ));
+        }
+        let mut access = self.access()?;
+        access.tenant.client_secret = secret.clone();
+        let (vault, name) = (access.client().await?, self.key_name.as_str());
+        Ok(vault.use_key(name, version, "unwrapkey", wrapped).await?)
+    }
+
     fn cloud(&self) -> Result<Cloud, Error> {
         let text =
             "environment must be AzurePublicCloud, AzureUSGovernmentCloud or AzureChinaCloud";

@@ -6,6 +6,7 @@
 mod aws_kms;
 mod azure_key_vault;
 mod child;
+mod foreign;
 mod gcp_kms;
 mod key_file;
 mod pkcs11;
@@ -14,6 +15,7 @@ mod transit;
 
 pub use aws_kms::AwsKms;
 pub use azure_key_vault::AzureKeyVault;
+pub use foreign::{Ciphertext, Given};
 pub use gcp_kms::GcpKms;
 pub use key_file::KeyFile;
 pub use pkcs11::{Modules, Pkcs11, answer_parent};

@@ -81,9 +81,8 @@ impl Transit {
     pub(super) async fn encrypt(&self, cluster: &str, key: &[u8; 32]) -> Result<Encrypted, Error> {
         let by_cluster = self.other_cluster(cluster).await?;
         let text = Zeroizing::new(STANDARD.encode(key));
-        let answer = self
-            .use_key("encrypt", json!({ "plaintext": text.as_str() }))
-            .await?;
+        let body = json!({ "plaintext": text.as_str() });
+        let answer = self.use_key(&self.token()?, "encrypt", body).await?;
         let ciphertext = answer["data"]["ciphertext"].as_str();
         let ciphertext = ciphertext.ok_or_else(|| Error::refused("it returned no ciphertext"))?;
         Ok(Encrypted {
@@ -93,20 +92,26 @@ impl Transit {
     }
 
     pub(super) async fn decrypt(&self, encrypted: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let ciphertext = String::from_utf8_lossy(encrypted);
-        let answer = self
-            .use_key("decrypt", json!({ "ciphertext": ciphertext }))
-            .await?;
+        self.decrypt_as(&self.token()?, encrypted).await
+    }
+
+    pub(super) async fn decrypt_as(
+        &self,
+        token: &str,
+        encrypted: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, Error> {
+        let body = json!({ "ciphertext": String::from_utf8_lossy(encrypted) });
+        let answer = self.use_key(token, "decrypt", body).await?;
         let text = answer["data"]["plaintext"].as_str().unwrap_or_default();
         let key = STANDARD.decode(text);
         key.map(Zeroizing::new)
             .map_err(|_| Error::refused("it returned something that is no key"))
     }
 
-    async fn use_key(&self, action: &str, body: Json) -> Result<Json, Error> {
+    async fn use_key(&self, token: &str, action: &str, body: Json) -> Result<Json, Error> {
         let mount = self.mount_path.trim_matches('/');
         let path = format!("{mount}/{action}/{}", self.key_name);
-        Ok(self.call(&path, Some(&body)).await?.json()?)
+        Ok(self.call_as(token, &path, Some(&body)).await?.json()?)
     }
 
     /// The id of the other cluster. Refuses one that needs this cluster to unseal itself: after a power failure, neither
@@ -154,9 +159,21 @@ impl Transit {
         Ok(())
     }
 
-    /// Sends a request to the first address that answers: POST if there is a body, otherwise GET.
+    fn token(&self) -> Result<Zeroizing<String>, Error> {
+        secret(self.token_file.as_ref(), self.token_env.as_ref())
+    }
+
     async fn call(&self, path: &str, body: Option<&Json>) -> Result<Response, Error> {
-        let token = secret(self.token_file.as_ref(), self.token_env.as_ref())?;
+        self.call_as(&self.token()?, path, body).await
+    }
+
+    /// Sends a request to the first address that answers: POST if there is a body, otherwise GET.
+    async fn call_as(
+        &self,
+        token: &str,
+        path: &str,
+        body: Option<&Json>,
+    ) -> Result<Response, Error> {
         let read = |path: &PathBuf| {
             holdfast_text::read(path).map_err(|why| Error::File(path.clone(), why.to_string()))
         };
@@ -170,7 +187,7 @@ impl Transit {
             };
             // `sys/seal-status` needs neither, and exists only in the root namespace.
             if !path.starts_with("sys/") {
-                request = request.header(HeaderName::from_static("x-vault-token"), &**token);
+                request = request.header(HeaderName::from_static("x-vault-token"), token);
                 if !self.namespace.is_empty() {
                     let name = HeaderName::from_static("x-vault-namespace");
                     request = request.header(name, self.namespace.as_str());

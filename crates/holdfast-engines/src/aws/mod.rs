@@ -9,6 +9,7 @@
 //! AWS generates the secrets, so an answer that is lost loses a key. Each step therefore begins by deleting keys that an
 //! interrupted one may have left.
 
+mod import;
 mod names;
 mod role;
 mod root;
@@ -37,7 +38,8 @@ pub(crate) static AWS: Kind = Kind::new(
     every: Duration::from_secs(24 * 60 * 60),
     run: rotation::run_job::<StaticRole>,
 }])
-.rotations(rotation::list::<StaticRole>);
+.rotations(rotation::list::<StaticRole>)
+.imports(&[import::IMPORTS]);
 
 /// The name of the job.
 const ROTATE: &str = "rotate";

@@ -102,7 +102,7 @@ impl Stored for Root {
     ];
 }
 
-const ROOT: Singleton<Root> = Singleton::new("root");
+pub(super) const ROOT: Singleton<Root> = Singleton::new("root");
 
 /// Seconds; 0 = those of the mount.
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -8,6 +8,7 @@
 //! creation.
 
 mod config;
+mod import;
 mod role;
 mod secret;
 mod upstream;
@@ -23,7 +24,8 @@ pub(crate) static AZURE: Kind = Kind::new(
     "Dynamic service principals and client secrets for Azure.",
     &[ROUTES],
 )
-.leases(&secret::LEASES);
+.leases(&secret::LEASES)
+.imports(&[import::IMPORTS]);
 
 static ROUTES: &[Route] = &[
     Route::new(

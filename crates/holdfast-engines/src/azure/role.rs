@@ -131,47 +131,8 @@ impl Named for Role {
     }
 
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-        let fields = &call.fields;
         let mut role = Self::ALL.draft(ctx, call.param("name"))?;
-        input::text(fields, "application_object_id", &mut role.object_id)?;
-        entries(fields, "azure_roles", &mut role.roles)?;
-        entries(fields, "azure_groups", &mut role.groups)?;
-        input::ttls(fields, input::TTLS, &mut role.ttl_s, &mut role.max_ttl_s)?;
-        input::seconds(fields, "explicit_max_ttl", &mut role.explicit_max_ttl_s);
-        if role.explicit_max_ttl_s > 0 && role.ttl_s.max(role.max_ttl_s) > role.explicit_max_ttl_s {
-            return Err(Refusal::field(
-                "explicit_max_ttl",
-                "must not be shorter than ttl and max_ttl",
-            ));
-        }
-        input::text(fields, "sign_in_audience", &mut role.sign_in_audience)?;
-        // Nodes before format 4 create applications only with the first audience.
-        let known = if ctx.txn.format()? >= 4 {
-            &AUDIENCES[..]
-        } else {
-            &AUDIENCES[..1]
-        };
-        if !role.sign_in_audience.is_empty() && !known.contains(&role.sign_in_audience.as_str()) {
-            let what = format!("must be one of {}", known.join(", "));
-            return Err(Refusal::field("sign_in_audience", &what));
-        }
-        input::list(fields, "tags", &mut role.tags)?;
-        input::flag(fields, "permanently_delete", &mut role.for_good);
-        if role.object_id.is_empty() && role.roles.is_empty() && role.groups.is_empty() {
-            let text = "one of these is required";
-            return Err(Refusal::field(
-                "application_object_id, azure_roles, azure_groups",
-                text,
-            ));
-        }
-        for azure in &role.roles {
-            if !is_resource(&azure.scope)
-                || !azure.role_id.is_empty() && !is_resource(&azure.role_id)
-            {
-                let text = "needs for each role a scope such as /subscriptions/ID, and a role_name or role_id";
-                return Err(Refusal::field("azure_roles", text));
-            }
-        }
+        role.update(ctx, &call.fields)?;
         let tenant = config::tenant(ctx)?;
         let found = ask(ctx, &tenant, Find::of(&role))?;
         let found = (*found).clone().map_err(Refusal::Invalid)?;
@@ -180,6 +141,52 @@ impl Named for Role {
         role.groups = found.groups;
         Self::ALL.store(ctx, call.param("name"), &role)?;
         Ok(Reply::none())
+    }
+}
+
+impl Role {
+    /// Applies and checks the fields, without looking up the IDs.
+    pub(super) fn update(&mut self, ctx: &Context<'_>, fields: &Fields) -> Result<(), Refusal> {
+        input::text(fields, "application_object_id", &mut self.object_id)?;
+        entries(fields, "azure_roles", &mut self.roles)?;
+        entries(fields, "azure_groups", &mut self.groups)?;
+        input::ttls(fields, input::TTLS, &mut self.ttl_s, &mut self.max_ttl_s)?;
+        input::seconds(fields, "explicit_max_ttl", &mut self.explicit_max_ttl_s);
+        if self.explicit_max_ttl_s > 0 && self.ttl_s.max(self.max_ttl_s) > self.explicit_max_ttl_s {
+            return Err(Refusal::field(
+                "explicit_max_ttl",
+                "must not be shorter than ttl and max_ttl",
+            ));
+        }
+        input::text(fields, "sign_in_audience", &mut self.sign_in_audience)?;
+        // Nodes before format 4 create applications only with the first audience.
+        let known = if ctx.txn.format()? >= 4 {
+            &AUDIENCES[..]
+        } else {
+            &AUDIENCES[..1]
+        };
+        if !self.sign_in_audience.is_empty() && !known.contains(&self.sign_in_audience.as_str()) {
+            let what = format!("must be one of {}", known.join(", "));
+            return Err(Refusal::field("sign_in_audience", &what));
+        }
+        input::list(fields, "tags", &mut self.tags)?;
+        input::flag(fields, "permanently_delete", &mut self.for_good);
+        if self.object_id.is_empty() && self.roles.is_empty() && self.groups.is_empty() {
+            let text = "one of these is required";
+            return Err(Refusal::field(
+                "application_object_id, azure_roles, azure_groups",
+                text,
+            ));
+        }
+        for azure in &self.roles {
+            if !is_resource(&azure.scope)
+                || !azure.role_id.is_empty() && !is_resource(&azure.role_id)
+            {
+                let text = "needs for each role a scope such as /subscriptions/ID, and a role_name or role_id";
+                return Err(Refusal::field("azure_roles", text));
+            }
+        }
+        Ok(())
     }
 }
 

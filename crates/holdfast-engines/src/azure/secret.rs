@@ -4,7 +4,7 @@ use super::config;
 use super::role::Role;
 use super::upstream::{
     Add, Assignment, Authenticate, CreateApplication, CreatePrincipal, DeletePrincipal, Grant,
-    Remove,
+    Imported, Remove, RemoveImported,
 };
 use crate::pki;
 use crate::support::cloud::{self, ask};
@@ -47,6 +47,9 @@ struct Secret {
     audience: String,
     #[serde(default)]
     tags: Vec<String>,
+    /// Set if another server has created the secret. Its name is then unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    imported: Option<Imported>,
 }
 
 /// Chooses all names and ids. The pipeline commits them, then calls [`create`].
@@ -100,6 +103,7 @@ impl Secret {
             for_good: role.for_good,
             audience: role.sign_in_audience.clone(),
             tags: role.tags.clone(),
+            imported: None,
         }
     }
 }
@@ -156,6 +160,15 @@ fn create_principal(
 fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let secret: Secret = lease.data()?;
     let tenant = config::tenant(ctx)?;
+    if let Some(imported) = secret.imported {
+        let remove = RemoveImported {
+            imported,
+            application: secret.application,
+            for_good: secret.for_good,
+            roles: secret.roles,
+        };
+        return ask(ctx, &tenant, remove).map(drop);
+    }
     let found = if secret.application.is_empty() {
         let delete = DeletePrincipal {
             name: secret.name,

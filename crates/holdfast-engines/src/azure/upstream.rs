@@ -190,12 +190,53 @@ impl Task<Tenant> for DeletePrincipal {
         // The application first, because that ends the validity of its secret.
         let client = tenant.client(Api::Graph).await?;
         let found = client.delete_principal(&self.name, self.for_good).await?;
-        if !self.roles.is_empty() {
-            let client = tenant.client(Api::Management).await?;
-            for role in &self.roles {
-                client.remove_assignment(&role.scope, &role.id).await?;
+        unassign(tenant, &self.roles).await?;
+        Ok(found)
+    }
+}
+
+async fn unassign(tenant: &Tenant, roles: &[Assignment]) -> Result<(), Error> {
+    if !roles.is_empty() {
+        let client = tenant.client(Api::Management).await?;
+        for role in roles {
+            client.remove_assignment(&role.scope, &role.id).await?;
+        }
+    }
+    Ok(())
+}
+
+/// What another server has created for a lease.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Imported {
+    /// A secret of an existing application.
+    Secret { key_id: String },
+    /// The application, and its principal with this object id.
+    Application { principal: String },
+}
+
+/// Removes what an imported lease names, as far as it exists.
+#[derive(Clone, PartialEq)]
+pub(super) struct RemoveImported {
+    pub(super) imported: Imported,
+    /// Its object id.
+    pub(super) application: String,
+    pub(super) for_good: bool,
+    pub(super) roles: Vec<Assignment>,
+}
+
+impl Task<Tenant> for RemoveImported {
+    type Answer = ();
+    const WORK: Work = Work::Change;
+
+    async fn run(&self, tenant: &Tenant) -> Result<(), Error> {
+        let client = tenant.client(Api::Graph).await?;
+        let id = &self.application;
+        match &self.imported {
+            Imported::Secret { key_id } => client.remove_secret_by_id(id, key_id).await?,
+            Imported::Application { principal } => {
+                client.delete_by_id(id, principal, self.for_good).await?;
             }
         }
-        Ok(found)
+        unassign(tenant, &self.roles).await
     }
 }

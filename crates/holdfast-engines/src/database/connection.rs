@@ -79,21 +79,26 @@ pub(super) fn reload(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
 }
 
 pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = call.param("name");
+    forget(ctx, call.param("name"))?;
+    Ok(Reply::none())
+}
+
+/// Deletes a connection, but keeps it for the leases of the mount.
+pub(super) fn forget(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
     let Some(found) = load(ctx, name)? else {
-        return Ok(Reply::none());
+        return Ok(());
     };
     root_rotation::stop(ctx, name)?;
     if leases::count(ctx.txn, ctx.namespace, ctx.mount.id, 1)? == 0 {
         ALL.delete(ctx, name)?;
-        return Ok(Reply::none());
+        return Ok(());
     }
     let mut found = Connection::clone(&found);
     found.deleted = true;
     ALL.store(ctx, name, &found)?;
     let at_ms = ctx.now_ms().saturating_add(DELETED_CHECK_MS);
     jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, ROTATE, at_ms)?;
-    Ok(Reply::none())
+    Ok(())
 }
 
 /// Erases deleted connections that no lease needs. Returns when to do this again.
@@ -117,28 +122,40 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let name = call.param("name");
     let known = load(ctx, name)?;
     let mut connection = known.as_deref().cloned().unwrap_or_default();
-    let version = plugin_version(ctx, &call.fields, &connection)?;
-    connection.update(&call.fields)?;
+    let reply = update(ctx, &mut connection, &call.fields)?;
+    ALL.store(ctx, name, &connection)?;
+    let has_new_password = known.is_some_and(|known| known.password != connection.password);
+    root_rotation::plan(ctx, name, &connection, has_new_password)?;
+    Ok(reply)
+}
+
+/// Applies and checks the fields, by default also by connecting. The reply has the warnings.
+pub(super) fn update(
+    ctx: &mut Context<'_>,
+    connection: &mut Connection,
+    fields: &Fields,
+) -> Result<Reply, Refusal> {
+    let version = plugin_version(ctx, fields, connection)?;
+    connection.update(fields)?;
     if !connection.is_external() && ctx.txn.format()? >= 4 {
-        connection.remember(&call.fields);
+        connection.remember(fields);
     }
     let mut reply = Reply::none();
     // Names need not be unique for a built-in driver: see `Account::may_be_taken`.
     let not_unique = incomplete::check_template(ctx, connection.template())?;
     if let Some(server) = connection.server() {
-        reply.warnings = check_built_in(&server, &call.fields)?;
+        reply.warnings = check_built_in(&server, fields)?;
     } else {
         connection.plugin_version = version;
         reply.warnings.extend(not_unique);
     }
-    let verifies = call
-        .fields
+    let verifies = fields
         .boolean("verify_connection")
         .unwrap_or(!connection.unverified);
     // It is only read back, which is no reason to refuse a write during an upgrade.
     connection.unverified = !verifies && ctx.txn.format()? >= 3;
     if verifies {
-        let verified = upstream::check(ctx, &connection, "").map_err(|why| match why {
+        let verified = upstream::check(ctx, connection, "").map_err(|why| match why {
             Refusal::Upstream(why) => Refusal::Invalid(format!(
                 "error creating database object: error verifying connection: {why}"
             )),
@@ -153,9 +170,6 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         reply =
             reply.warn("tls has no effect together with a connection_url; request TLS in the URL");
     }
-    ALL.store(ctx, name, &connection)?;
-    let has_new_password = known.is_some_and(|known| known.password != connection.password);
-    root_rotation::plan(ctx, name, &connection, has_new_password)?;
     Ok(reply)
 }
 

@@ -12,6 +12,7 @@
 mod connection;
 mod credential;
 mod fields;
+mod import;
 pub mod plugin_catalog;
 mod plugin_settings;
 mod role;
@@ -46,7 +47,8 @@ pub(crate) static DATABASE: Kind = Kind::new(
     every: Duration::from_secs(24 * 60 * 60),
     run: run_job,
 }])
-.rotations(list_rotations);
+.rotations(list_rotations)
+.imports(&[import::IMPORTS]);
 
 /// The name of the job.
 const ROTATE: &str = "rotate";

@@ -162,6 +162,12 @@ impl Static for StaticRole {
         Ok(())
     }
 
+    fn adopt(&mut self, _: &mut Context<'_>, call: &Call, _: &str) -> Result<(), Refusal> {
+        let skips = call.fields.boolean("skip_import_rotation");
+        self.skipped_import = skips == Some(true) || !self.rotation.is_set();
+        Ok(())
+    }
+
     fn skipped_import(&self) -> Option<&str> {
         self.skipped_import.then_some(self.username.as_str())
     }

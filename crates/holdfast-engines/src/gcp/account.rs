@@ -4,7 +4,7 @@
 
 use super::bindings::{self, Bindings};
 use super::upstream::{Bind, Describe, Impersonate};
-use super::{NAME, config};
+use super::{NAME, config, token_key};
 use crate::support::cloud::ask;
 use crate::support::fields::{duration, public, text};
 use crate::support::input;
@@ -86,12 +86,15 @@ fn is_impersonated(call: &Call) -> bool {
     call.path.as_str().starts_with("impersonated-account")
 }
 
+pub(super) const STATIC: Collection<Account> = Collection::new("static-account");
+pub(super) const IMPERSONATED: Collection<Account> = Collection::new("impersonated-account");
+
 fn all(call: &Call) -> Collection<Account> {
-    Collection::new(if is_impersonated(call) {
-        "impersonated-account"
+    if is_impersonated(call) {
+        IMPERSONATED
     } else {
-        "static-account"
-    })
+        STATIC
+    }
 }
 
 /// The account of a request for a secret.
@@ -119,6 +122,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     if let Some(account) = all(call).load(ctx, call.param("name"))? {
         account.bind(ctx, &Bindings::new())?;
     }
+    token_key::delete(ctx, all(call).folder, call.param("name"))?;
     all(call).delete(ctx, call.param("name"))?;
     Ok(Reply::none())
 }
@@ -153,13 +157,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let fields = &call.fields;
     let known = all(call).load(ctx, call.param("name"))?;
     let mut account = known.as_deref().cloned().unwrap_or_default();
-    input::text(fields, "service_account_email", &mut account.email)?;
-    check_email("service_account_email", &account.email)?;
-    update_secrets(fields, &mut account.has_keys, &mut account.scopes)?;
-    input::seconds(fields, "ttl", &mut account.ttl_s);
-    if account.ttl_s > TOKEN_S_MAX {
-        return Err(Refusal::field("ttl", "must be at most 12 hours"));
-    }
+    account.update(fields)?;
     if let Some(known) = &known
         && (&known.email, known.has_keys) != (&account.email, account.has_keys)
     {
@@ -233,10 +231,22 @@ pub(super) fn check_email(field: &str, email: &str) -> Result<(), Refusal> {
 /// `{account}/token`.
 pub(super) fn token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let account = of_call(ctx, call)?;
-    account.token(ctx, false)
+    account.token(ctx, all(call).folder, call.param("name"), false)
 }
 
 impl Account {
+    /// Applies and checks the fields, except `bindings`.
+    pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
+        input::text(fields, "service_account_email", &mut self.email)?;
+        check_email("service_account_email", &self.email)?;
+        update_secrets(fields, &mut self.has_keys, &mut self.scopes)?;
+        input::seconds(fields, "ttl", &mut self.ttl_s);
+        if self.ttl_s > TOKEN_S_MAX {
+            return Err(Refusal::field("ttl", "must be at most 12 hours"));
+        }
+        Ok(())
+    }
+
     /// Adds roles to [`Self::granted`]. Returns whether one was missing.
     fn note(&mut self, wanted: &Bindings) -> bool {
         let before = self.granted.clone();
@@ -266,7 +276,13 @@ impl Account {
     }
 
     /// The response with an access token. `is_new` says that the account was just created at Google.
-    pub(super) fn token(&self, ctx: &mut Context<'_>, is_new: bool) -> Result<Reply, Refusal> {
+    pub(super) fn token(
+        &self,
+        ctx: &mut Context<'_>,
+        folder: &str,
+        name: &str,
+        is_new: bool,
+    ) -> Result<Reply, Refusal> {
         if self.has_keys {
             let text = "the secret_type of this account is service_account_key";
             return Err(Refusal::Invalid(text.to_owned()));
@@ -278,7 +294,10 @@ impl Account {
             ttl_s: if self.ttl_s == 0 { TOKEN_S } else { self.ttl_s },
             is_new,
         };
-        let token = ask(ctx, &by, impersonate)?;
+        let token = match token_key::load(ctx, folder, name)? {
+            Some(key) => key.token(ctx, &by, &self.scopes)?,
+            None => ask(ctx, &by, impersonate)?,
+        };
         Ok(Reply::json(json!({
             "token": *token.token,
             "expires_at_seconds": token.expires_s,

@@ -1,7 +1,7 @@
 //! `{account}/key`: keys of service accounts, removed when their lease ends.
 
 use super::account::{self, Account};
-use super::upstream::{Remove, Upload};
+use super::upstream::{Remove, RemoveById, Upload};
 use super::{NAME, config, roleset};
 use crate::pki;
 use crate::support::cloud::{self, ask};
@@ -57,6 +57,9 @@ struct Key {
     /// The roleset of the account; empty for a static account, and in leases of earlier versions.
     #[serde(default)]
     roleset: String,
+    /// The ID of a key that Google has generated for another server. It has no digest.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    id: String,
 }
 
 /// Generates a key. The pipeline commits it, then calls [`create`].
@@ -86,6 +89,7 @@ pub(super) fn lease(
         unique_id: account.unique_id.clone(),
         digest: HEXLOWER.encode(&Sha256::digest(public.spki_der())),
         roleset: roleset.to_owned(),
+        id: String::new(),
     });
     lease.secret = key.pkcs8_pem();
     lease.ttl_s = call.fields.seconds("ttl").unwrap_or(config.ttl_s);
@@ -129,6 +133,14 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
 fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let key: Key = lease.data()?;
     let account = config::load(ctx)?.service_account()?;
+    if !key.id.is_empty() {
+        let remove = RemoveById {
+            project: key.project,
+            email: key.email,
+            id: key.id,
+        };
+        return ask(ctx, &account, remove).map(drop);
+    }
     let remove = Remove {
         project: key.project,
         email: key.email.clone(),

@@ -5,6 +5,7 @@
 //! static-account/{name}        Account    an existing service account
 //! impersonated-account/{name}  Account    the same, for access tokens only
 //! roleset/{name}               Roleset    a service account that is created here
+//! token-key/{folder/name}      TokenKey   the key of an imported account that issues access tokens
 //! ```
 //! Google never sees a private key. A key is generated and committed here, then its certificate is uploaded. So after a crash
 //! it is known, and is removed with its lease. Access tokens cannot be revoked, so they have no lease.
@@ -12,15 +13,15 @@
 mod account;
 mod bindings;
 mod config;
+mod import;
 mod key;
 mod roleset;
+mod token_key;
 mod upstream;
 
 use crate::support::fields::in_path;
 use crate::support::listing::{AFTER, LIMIT};
-use holdfast_contract::{
-    Call, Class, Context, Field, Handler, Job, Kind, Method, Refusal, Reply, Route,
-};
+use holdfast_contract::{Class, Field, Handler, Job, Kind, Method, Route};
 use std::time::Duration;
 
 /// The engine.
@@ -35,7 +36,8 @@ pub(crate) static GCP: Kind = Kind::new(
     name: roleset::CLEAN,
     every: Duration::from_secs(24 * 60 * 60),
     run: roleset::clean,
-}]);
+}])
+.imports(&[import::IMPORTS]);
 
 const NAME: Field = in_path("name", "Name of the account.");
 
@@ -64,13 +66,6 @@ const fn token(pattern: &'static str) -> Route {
     let methods = const { &issue(account::token) };
     let summary = "Gets an access token of the account. It cannot be revoked.";
     Route::new(pattern, summary, &[NAME], methods)
-}
-
-/// Vault stores a key of each account to sign for its tokens. Success would claim that one was replaced.
-fn rotate_key(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let text = "there is no key to rotate: access tokens are issued by impersonation. Use \
-                config/rotate-root for the key that requests them, or roleset/NAME/rotate to replace an account";
-    Err(Refusal::Invalid(text.to_owned()))
 }
 
 static ROUTES: &[Route] = &[
@@ -107,9 +102,9 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "static-account/{name}/rotate-key",
-        "Always refused: access tokens are issued without a key of the account.",
+        "Deletes the key of an account that was migrated from Vault, if the mount can impersonate the account. Other accounts have no such key.",
         &[NAME],
-        &[Method::write(rotate_key)],
+        &[Method::write(token_key::rotate)],
     ),
     list("impersonated-accounts"),
     list("impersonated-account"),
@@ -150,9 +145,9 @@ static ROUTES: &[Route] = &[
     ),
     Route::new(
         "roleset/{name}/rotate-key",
-        "Always refused: access tokens are issued without a key of the account.",
+        "Deletes the key of an account that was migrated from Vault, if the mount can impersonate the account. Other accounts have no such key.",
         &[roleset::NAME],
-        &[Method::write(rotate_key)],
+        &[Method::write(token_key::rotate)],
     ),
     Route::new(
         "roleset/{name}/token",

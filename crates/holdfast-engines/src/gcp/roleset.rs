@@ -9,7 +9,7 @@
 use super::account::{self, Account, update_secrets};
 use super::bindings::{self, Bindings};
 use super::upstream::{CreateAccount, DeleteAccount};
-use super::{config, key};
+use super::{config, key, token_key};
 use crate::support::cloud::ask;
 use crate::support::fields::{in_path, public, text};
 use crate::support::input;
@@ -88,7 +88,7 @@ struct Created {
 /// Includes deleted rolesets whose accounts may still exist.
 pub(super) const ALL: Collection<Roleset> = Collection::new("roleset");
 
-fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Roleset>>, Refusal> {
+pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Roleset>>, Refusal> {
     let found = ALL.load(ctx, name)?;
     Ok(found.filter(|roleset| !roleset.deleted))
 }
@@ -130,10 +130,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (fields, name) = (&call.fields, call.param("name"));
     let known = ALL.load(ctx, name)?;
-    if known.is_none() && ALL.has_at_least(ctx, ROLESETS_MAX)? {
-        let text = format!("a mount can have {ROLESETS_MAX} rolesets; use another mount");
-        return Err(Refusal::Invalid(text));
-    }
+    check_number(ctx, known.is_none())?;
     let mut roleset = known.map_or_else(Roleset::default, |known| (*known).clone());
     if std::mem::take(&mut roleset.deleted) {
         roleset = Roleset {
@@ -143,10 +140,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     }
     let before = (roleset.project.clone(), roleset.has_keys);
     input::text(fields, "project", &mut roleset.project)?;
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-.:".contains(c);
-    if roleset.project.is_empty() || !roleset.project.chars().all(plain) {
-        return Err(Refusal::field("project", "is required and must be an id"));
-    }
+    check_project(&roleset.project)?;
     update_secrets(fields, &mut roleset.has_keys, &mut roleset.scopes)?;
     if roleset.current.is_some() && before != (roleset.project.clone(), roleset.has_keys) {
         let text = "cannot be changed later; delete the roleset first";
@@ -164,6 +158,47 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         return finish(ctx, name, roleset);
     }
     replace(ctx, name, roleset, wanted)
+}
+
+fn check_number(ctx: &mut Context<'_>, is_new: bool) -> Result<(), Refusal> {
+    if is_new && ALL.has_at_least(ctx, ROLESETS_MAX)? {
+        let text = format!("a mount can have {ROLESETS_MAX} rolesets; use another mount");
+        return Err(Refusal::Invalid(text));
+    }
+    Ok(())
+}
+
+pub(super) fn check_project(project: &str) -> Result<(), Refusal> {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-.:".contains(c);
+    if project.is_empty() || !project.chars().all(plain) {
+        return Err(Refusal::field("project", "is required and must be an id"));
+    }
+    Ok(())
+}
+
+/// Makes an account that exists with its roles the current one of a roleset.
+pub(super) fn adopt(ctx: &mut Context<'_>, name: &str, account: Account) -> Result<(), Refusal> {
+    if account.bindings.is_empty() {
+        return Err(Refusal::field("bindings", "is required"));
+    }
+    let known = ALL.load(ctx, name)?;
+    check_number(ctx, known.is_none())?;
+    let mut roleset = known.map(Arc::unwrap_or_clone).unwrap_or_default();
+    // The job still deletes the other accounts that await it.
+    roleset.left.extend(roleset.next.take());
+    roleset.left.extend(roleset.old.take());
+    roleset.left.retain(|left| left.email != account.email);
+    roleset.project = account.project;
+    roleset.has_keys = account.has_keys;
+    roleset.scopes = account.scopes;
+    roleset.deleted = false;
+    roleset.current = Some(Created {
+        email: account.email,
+        unique_id: account.unique_id,
+        bindings: account.bindings,
+        until_ms: 0,
+    });
+    store(ctx, name, &roleset)
 }
 
 /// `roleset/{name}/rotate`: replaces the account, which ends all secrets of the old one.
@@ -219,6 +254,7 @@ fn replace(
     }
     roleset.left.extend(roleset.old.take());
     roleset.old = roleset.current.replace(next);
+    token_key::store(ctx, ALL.folder, name, None)?;
     if let Some(old) = &mut roleset.old {
         old.until_ms = until_ms;
     }
@@ -265,6 +301,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let mut roleset = (*known).clone();
     if !roleset.deleted {
         roleset.deleted = true;
+        token_key::store(ctx, ALL.folder, name, None)?;
         let accounts = [
             roleset.current.take(),
             roleset.next.take(),
@@ -369,7 +406,7 @@ pub(super) fn token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     let (roleset, now_ms) = (of_call(ctx, call)?, ctx.now_ms());
     let created = roleset.current.as_ref();
     let is_new = created.is_some_and(|created| now_ms < created.until_ms);
-    current(ctx, call)?.token(ctx, is_new)
+    current(ctx, call)?.token(ctx, ALL.folder, call.param("name"), is_new)
 }
 
 /// `roleset/{name}/key`.

@@ -2,7 +2,7 @@
 
 use super::bindings::Bindings;
 use crate::support::cloud::Task;
-use holdfast_connectors::google::{AccessToken, Account, Resource, ServiceAccount};
+use holdfast_connectors::google::{AccessToken, Account, Key, Resource, ServiceAccount};
 use holdfast_connectors::http::Error;
 use holdfast_contract::Work;
 
@@ -24,6 +24,23 @@ impl Task<ServiceAccount> for Impersonate {
         let client = by.client().await?;
         let token = client.impersonate(&self.email, &self.scopes, self.ttl_s, self.is_new);
         token.await
+    }
+}
+
+/// An access token of the account that has this key.
+#[derive(Clone, PartialEq)]
+pub(super) struct SignIn {
+    pub(super) key: Key,
+    pub(super) scopes: Vec<String>,
+}
+
+impl Task<ServiceAccount> for SignIn {
+    type Answer = AccessToken;
+    const WORK: Work = Work::Network;
+
+    async fn run(&self, by: &ServiceAccount) -> Result<AccessToken, Error> {
+        let scopes = self.scopes.join(" ");
+        self.key.access_token(&scopes, &by.ca_pem).await
     }
 }
 
@@ -86,6 +103,26 @@ impl Task<ServiceAccount> for Remove {
         let client = by.client().await?;
         client
             .remove_key(&self.project, &self.email, &self.digest)
+            .await
+    }
+}
+
+/// Removes the key with this id, if it exists.
+#[derive(Clone, PartialEq)]
+pub(super) struct RemoveById {
+    pub(super) project: String,
+    pub(super) email: String,
+    pub(super) id: String,
+}
+
+impl Task<ServiceAccount> for RemoveById {
+    type Answer = ();
+    const WORK: Work = Work::Change;
+
+    async fn run(&self, by: &ServiceAccount) -> Result<(), Error> {
+        let client = by.client().await?;
+        client
+            .delete_key(&self.project, &self.email, &self.id)
             .await
     }
 }

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 const FORMAT: u32 = 4;
 /// Maximum number of changes of author, and of deletions, that the metadata of a KV v2 secret
 /// remembers. Older versions show no author.
-const AUTHORS_MAX: usize = 256;
+pub(super) const AUTHORS_MAX: usize = 256;
 /// Maximum length in characters of the display name in the metadata of a KV v2 secret. Longer names
 /// are truncated.
 const ACTOR_CHARS_MAX: usize = 128;
@@ -98,6 +98,42 @@ impl Author {
             ClientId::Policies(hash) => shown["client_id"] = BASE64.encode(hash).into(),
         }
         shown
+    }
+}
+
+/// An author in an import, with the members that responses have.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DescribedAuthor {
+    actor: String,
+    operation: String,
+    entity_id: String,
+    client_id: String,
+}
+
+impl DescribedAuthor {
+    pub(super) fn author(&self) -> Author {
+        let limited = |text: &str| -> String { text.chars().take(ACTOR_CHARS_MAX).collect() };
+        let hash = BASE64.decode(self.client_id.as_bytes()).ok();
+        let client = match hash.and_then(|hash| <[u8; 32]>::try_from(hash).ok()) {
+            _ if !self.entity_id.is_empty() => ClientId::Entity(limited(&self.entity_id)),
+            Some(hash) => ClientId::Policies(hash),
+            None => ClientId::None,
+        };
+        let action = match self.operation.as_str() {
+            "create" => Action::Create,
+            "patch" => Action::Patch,
+            "delete" => Action::Delete,
+            "undelete" => Action::Undelete,
+            "upgrade" => Action::Upgrade,
+            // Vault's name for all other writes.
+            _ => Action::Update,
+        };
+        Author {
+            actor: limited(&self.actor),
+            action,
+            client,
+        }
     }
 }
 

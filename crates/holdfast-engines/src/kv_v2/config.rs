@@ -5,10 +5,10 @@ use super::response;
 use crate::support::input;
 use crate::support::storage::Singleton;
 use holdfast_barrier::Stored;
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Context, Import, Refusal, Reply, described};
 use holdfast_types::parse_duration;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use std::time::Duration;
 
 /// Settings that apply to every secret of a mount.
@@ -38,6 +38,36 @@ impl Stored for MountConfig {
 
 const CONFIG: Singleton<MountConfig> = Singleton::new("config");
 
+pub(super) const IMPORT: Import = Import {
+    name: "config",
+    state: |ctx, _| Ok(CONFIG.load(ctx)?.map(|config| config.shown())),
+    put: |ctx, _, data| {
+        let given: Described = described(data)?;
+        let config = MountConfig {
+            max_versions: given.max_versions,
+            cas_required: given.cas_required,
+            delete_after: match u64::try_from(given.delete_version_after_ns) {
+                Ok(0) => DeleteAfter::Unset,
+                Ok(nanos) => DeleteAfter::Nanos(nanos),
+                Err(_) => DeleteAfter::Disabled,
+            },
+            metadata_cas_required: given.metadata_cas_required,
+        };
+        CONFIG.store(ctx, &config)
+    },
+    remove: |ctx, _| CONFIG.delete(ctx),
+};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Described {
+    max_versions: u32,
+    cas_required: bool,
+    /// Negative if versions are never deleted automatically.
+    delete_version_after_ns: i64,
+    metadata_cas_required: bool,
+}
+
 impl MountConfig {
     const INITIAL: Self = Self {
         max_versions: 0,
@@ -48,6 +78,20 @@ impl MountConfig {
 
     pub(super) fn load(ctx: &mut Context<'_>) -> Result<Self, Refusal> {
         Ok(CONFIG.load(ctx)?.map_or(Self::INITIAL, |config| *config))
+    }
+
+    fn shown(&self) -> Json {
+        let delete_after = match self.delete_after {
+            DeleteAfter::Unset => response::duration(0),
+            DeleteAfter::Nanos(nanos) => response::duration(nanos),
+            DeleteAfter::Disabled => "-1s".to_owned(),
+        };
+        json!({
+            "cas_required": self.cas_required,
+            "delete_version_after": delete_after,
+            "max_versions": self.max_versions,
+            "metadata_cas_required": self.metadata_cas_required,
+        })
     }
 
     /// Whether the mount requires check-and-set for writes.
@@ -123,18 +167,7 @@ fn requested_delete_after(call: &Call) -> Result<Option<DeleteAfter>, Refusal> {
 }
 
 pub(super) fn read(ctx: &mut Context<'_>, _call: &Call) -> Result<Reply, Refusal> {
-    let config = MountConfig::load(ctx)?;
-    let delete_after = match config.delete_after {
-        DeleteAfter::Unset => response::duration(0),
-        DeleteAfter::Nanos(nanos) => response::duration(nanos),
-        DeleteAfter::Disabled => "-1s".to_owned(),
-    };
-    Ok(Reply::json(json!({
-        "cas_required": config.cas_required,
-        "delete_version_after": delete_after,
-        "max_versions": config.max_versions,
-        "metadata_cas_required": config.metadata_cas_required,
-    })))
+    Ok(Reply::json(MountConfig::load(ctx)?.shown()))
 }
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -61,7 +61,7 @@ fn text(value: &Json) -> Result<String, Refusal> {
     }
 }
 
-fn check(pairs: &[(String, String)]) -> Result<(), Refusal> {
+pub(super) fn check(pairs: &[(String, String)]) -> Result<(), Refusal> {
     if pairs.len() > PAIRS_MAX {
         return Err(refuse(&format!("must contain at most {PAIRS_MAX} keys")));
     }

@@ -74,7 +74,7 @@ fn of_secret(
         WrittenBy::Destroy => ("destroy", "destroy"),
         WrittenBy::MetadataWrite => ("metadata-write", "metadata"),
         WrittenBy::MetadataPatch => ("metadata-patch", "metadata"),
-        // Written by an earlier release, or encrypted with a key that was erased since.
+        // Imported, written by an earlier release, or encrypted with a key that was erased since.
         WrittenBy::Unknown if has_new_version(changed, path) => ("data-write", "data"),
         WrittenBy::Unknown => ("metadata-write", "metadata"),
     };

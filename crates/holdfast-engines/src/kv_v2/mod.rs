@@ -22,6 +22,7 @@ mod custom_metadata;
 mod data;
 mod events;
 mod fields;
+mod import;
 mod inherited;
 mod merge_patch;
 mod metadata;
@@ -56,6 +57,7 @@ pub(crate) static KV_V2: Kind = Kind::new(
     "Invalid path for a versioned K/V secrets engine. Read and write secrets below data/, and list them below metadata/. The `kv` commands add these segments.",
 )
 .stored(&browse::STORED)
+.imports(&[import::IMPORTS])
 .jobs(&[Job {
     name: ROTATE,
     every: Duration::from_secs(24 * 60 * 60),

@@ -147,6 +147,17 @@ impl SecretRecord {
         secret
     }
 
+    /// Replaces the versions, of which the last one has the number `current`.
+    pub(super) fn set_versions(&mut self, current: u64, versions: Vec<VersionRecord>) {
+        (self.current, self.versions) = (current, versions);
+    }
+
+    /// Whether an import wrote the record last. Requests name their operation, and the releases
+    /// that did not had no authors.
+    pub(super) fn is_imported(&self) -> bool {
+        self.written_by == WrittenBy::Unknown && self.authors.is_some()
+    }
+
     /// Records the author of the version that was just added.
     pub(super) fn note_creator(&mut self, author: Option<Author>) {
         let (number, first) = (self.current, self.first());

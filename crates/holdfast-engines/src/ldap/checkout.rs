@@ -12,6 +12,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
 
+/// How the ID of an imported check-out starts. Its account does not know the lease.
+pub(super) const IMPORTED: &str = "imported-";
+/// Maximum number of leases of an LDAP library set that are searched for an imported check-out.
+const SEARCHED_MAX: usize = 1_000;
+
 pub(super) static OUT_FIELDS: [Field; 2] = [
     in_path("name", "Name of the set."),
     duration("ttl", "TTL; at most the set's, which is the default."),
@@ -180,9 +185,12 @@ fn chosen(
             continue;
         }
         let account = library::load_account(ctx, name)?;
-        let Some(account) = account.filter(|account| account.borrower.is_some()) else {
+        let Some(mut account) = account.filter(|account| account.borrower.is_some()) else {
             continue;
         };
+        if let Some(borrower) = &mut account.borrower {
+            find_imported(ctx, call.param("name"), borrower)?;
+        }
         let is_own = account
             .borrower
             .as_ref()
@@ -197,6 +205,27 @@ fn chosen(
         return wrong("is required, because several accounts are checked out");
     }
     Ok(chosen)
+}
+
+/// Gives the borrower of an imported check-out its lease and token.
+fn find_imported(ctx: &mut Context<'_>, set: &str, borrower: &mut Borrower) -> Result<(), Refusal> {
+    if !borrower.id.starts_with(IMPORTED) || !borrower.lease.is_empty() {
+        return Ok(());
+    }
+    let (mount, directory) = (ctx.mount.id, format!("library/{set}/check-out/"));
+    let names = leases::list(ctx.txn, ctx.namespace, mount, &directory)?;
+    for name in names.iter().take(SEARCHED_MAX) {
+        let path = format!("{directory}{name}");
+        if let Some(lease) = leases::load(ctx.txn, ctx.namespace, &LeaseId { mount, path })?
+            && let LeaseData::CheckOut(out) = lease.data()?
+            && out.id == borrower.id
+        {
+            borrower.lease.clone_from(&lease.path);
+            borrower.token_key.clone_from(&lease.token_key);
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Whether a client with the same identity or the same token has checked out the account.

@@ -104,6 +104,18 @@ pub(super) struct Borrower {
 }
 
 impl Account {
+    /// An account that has only its next password.
+    pub(super) fn new(ctx: &mut Context<'_>, config: &Config, set: &str) -> Result<Self, Refusal> {
+        let mut account = Self {
+            set: set.to_owned(),
+            password: String::new(),
+            next_password: String::new(),
+            borrower: None,
+        };
+        account.choose_again(ctx, config)?;
+        Ok(account)
+    }
+
     pub(super) fn is_available(&self) -> bool {
         self.borrower.is_none() && !self.password.is_empty()
     }
@@ -166,6 +178,11 @@ fn remove(ctx: &mut Context<'_>, account: &str) -> Result<(), Refusal> {
         let text = "an account of this set is checked out; check it in first";
         return Err(Refusal::Invalid(text.to_owned()));
     }
+    forget_account(ctx, account)
+}
+
+/// Like [`remove`], also for an account that is checked out.
+pub(super) fn forget_account(ctx: &mut Context<'_>, account: &str) -> Result<(), Refusal> {
     ACCOUNTS.delete(ctx, &key(account))
 }
 
@@ -182,17 +199,8 @@ impl Named for Set {
     }
 
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-        let name = names::writable(call)?;
-        let actions = ["/status", "/check-out", "/check-in"];
-        if name.starts_with("manage/") || actions.iter().any(|action| name.ends_with(action)) {
-            let text = "must not start with manage/ or end in /status, /check-out or /check-in";
-            return Err(Refusal::field("name", text));
-        }
-        let known = Self::ALL.load(ctx, name)?;
-        if known.is_none() && Self::ALL.has_at_least(ctx, SETS_MAX)? {
-            let text = format!("a mount can have {SETS_MAX} sets; use another mount");
-            return Err(Refusal::Invalid(text));
-        }
+        let name = call.param("name");
+        let known = writable(ctx, call)?;
         let before = known
             .as_ref()
             .map_or_else(Vec::new, |set| set.accounts.clone());
@@ -247,8 +255,24 @@ impl Named for Set {
     }
 }
 
+/// Checks that the set of a call can be written, and loads it.
+pub(super) fn writable(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Arc<Set>>, Refusal> {
+    let name = names::writable(call)?;
+    let actions = ["/status", "/check-out", "/check-in"];
+    if name.starts_with("manage/") || actions.iter().any(|action| name.ends_with(action)) {
+        let text = "must not start with manage/ or end in /status, /check-out or /check-in";
+        return Err(Refusal::field("name", text));
+    }
+    let known = Set::ALL.load(ctx, name)?;
+    if known.is_none() && Set::ALL.has_at_least(ctx, SETS_MAX)? {
+        let text = format!("a mount can have {SETS_MAX} sets; use another mount");
+        return Err(Refusal::Invalid(text));
+    }
+    Ok(known)
+}
+
 /// The set with the changes of the call.
-fn updated(known: Option<&Set>, call: &Call) -> Result<Set, Refusal> {
+pub(super) fn updated(known: Option<&Set>, call: &Call) -> Result<Set, Refusal> {
     let fields = &call.fields;
     let mut set = known.cloned().unwrap_or(Set {
         accounts: Vec::new(),
@@ -271,16 +295,8 @@ fn updated(known: Option<&Set>, call: &Call) -> Result<Set, Refusal> {
     Ok(set)
 }
 
-/// Adds accounts to a set, with the passwords that they will get.
-fn add(
-    ctx: &mut Context<'_>,
-    config: &Arc<Config>,
-    set: &str,
-    names: &[String],
-) -> Result<(), Refusal> {
-    if names.is_empty() {
-        return Ok(());
-    }
+/// Refuses accounts whose passwords the engine changes already.
+pub(super) fn check_unused(ctx: &mut Context<'_>, names: &[String]) -> Result<(), Refusal> {
     let wrong = |text: &str| Err(Refusal::field("service_account_names", text));
     for account in names {
         if contains(ctx, account)? {
@@ -295,19 +311,27 @@ fn add(
             "contains the account of a static role (is already managed by the secrets engine)",
         );
     }
+    Ok(())
+}
+
+/// Adds accounts to a set, with the passwords that they will get.
+fn add(
+    ctx: &mut Context<'_>,
+    config: &Arc<Config>,
+    set: &str,
+    names: &[String],
+) -> Result<(), Refusal> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    check_unused(ctx, names)?;
     let entries = names.iter().cloned().map(Entry::Name).collect();
     ctx.lookup(&Find {
         config: Arc::clone(config),
         accounts: entries,
     })?;
     for name in names {
-        let mut account = Account {
-            set: set.to_owned(),
-            password: String::new(),
-            next_password: String::new(),
-            borrower: None,
-        };
-        account.choose_again(ctx, config)?;
+        let account = Account::new(ctx, config, set)?;
         store_account(ctx, name, &account)?;
     }
     Ok(())

@@ -14,6 +14,7 @@
 mod checkout;
 mod config;
 mod directory;
+mod import;
 pub(crate) mod ldif;
 mod library;
 mod names;
@@ -39,7 +40,8 @@ pub(crate) static LDAP: Kind = Kind::new(
     every: Duration::from_secs(24 * 60 * 60),
     run: run_job,
 }])
-.rotations(rotation::list::<static_role::StaticRole>);
+.rotations(rotation::list::<static_role::StaticRole>)
+.imports(&[import::IMPORTS]);
 
 /// The name of the job.
 const JOB: &str = "rotate";

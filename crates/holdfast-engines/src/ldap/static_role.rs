@@ -128,6 +128,23 @@ impl StaticRole {
         }
     }
 
+    /// Refuses an account whose password the engine changes in another way.
+    fn check_free(&self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
+        for account in self.accounts().names() {
+            if library::contains(ctx, account)? {
+                let text = "belongs to a library set, which changes its password (is already managed by the secrets engine)";
+                return Err(Refusal::field("username", text));
+            }
+        }
+        let config = config::load(ctx)?;
+        let mut names = self.accounts().names().chain([self.dn.as_str()]);
+        if names.any(|name| !name.is_empty() && config.is_own(name)) {
+            let text = "is the engine's own account; use rotate-root to change its password";
+            return Err(Refusal::field("username", text));
+        }
+        Ok(())
+    }
+
     /// Checks that the directory has the accounts.
     fn find(&self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
         let config = config::load(ctx)?;
@@ -163,27 +180,26 @@ impl Static for StaticRole {
     }
 
     fn onboard(&mut self, ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
-        for account in self.accounts().names() {
-            if library::contains(ctx, account)? {
-                let text = "belongs to a library set, which changes its password (is already managed by the secrets engine)";
-                return Err(Refusal::field("username", text));
-            }
-        }
+        self.check_free(ctx)?;
         let overlaps = |other: &Self| self.accounts().names().any(|name| other.uses(name));
         static_role::check_unused(ctx, overlaps)?;
         let config = config::load(ctx)?;
         let skips = call.fields.boolean("skip_import_rotation");
         self.skipped_import = skips.unwrap_or(config.skip_import_rotation);
-        let mut names = self.accounts().names().chain([self.dn.as_str()]);
-        if names.any(|name| !name.is_empty() && config.is_own(name)) {
-            let text = "is the engine's own account; use rotate-root to change its password";
-            return Err(Refusal::field("username", text));
-        }
         if self.skipped_import {
             // As in Vault, the account need not exist before its first rotation.
             return Ok(());
         }
         self.find(ctx)
+    }
+
+    fn adopt(&mut self, ctx: &mut Context<'_>, _: &Call, last: &str) -> Result<(), Refusal> {
+        self.skipped_import = !self.rotation.is_set();
+        last.clone_into(&mut self.last_password);
+        if self.rotation.check_idle().is_err() {
+            self.replaced.clone_from(&self.rotation.current.secret);
+        }
+        self.check_free(ctx)
     }
 
     fn skipped_import(&self) -> Option<&str> {

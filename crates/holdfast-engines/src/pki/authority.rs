@@ -18,7 +18,7 @@ use x509_cert::Certificate;
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints, KeyUsage};
 
 /// Maximum number of issuers, and of keys, per PKI mount. All of them fit in one record.
-const ISSUERS_MAX: usize = 64;
+pub(super) const ISSUERS_MAX: usize = 64;
 /// Maximum size of the certificate of a PKI issuer in bytes.
 const CERTIFICATE_BYTES_MAX: usize = 8 * 1024;
 /// Maximum stored size of the settings of a PKI issuer in bytes.

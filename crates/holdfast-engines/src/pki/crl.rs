@@ -17,6 +17,7 @@ use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{Context, Refusal};
 use holdfast_types::limits::{RECORD_PLAINTEXT_BYTES_MAX, TXN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use x509_cert::crl::RevokedCert;
 use x509_cert::ext::Extensions;
 use x509_cert::ext::pkix::{BaseCrlNumber, CrlNumber};
@@ -77,8 +78,8 @@ impl Kind {
     }
 }
 
-/// The record of a list.
-#[derive(Clone, Serialize, Deserialize)]
+/// The record of a list. Without parts, it only keeps a number.
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct Head {
     number: u64,
     built_ms: u64,
@@ -101,7 +102,7 @@ pub(super) fn read(
     issuer: &Issuer,
 ) -> Result<Option<Vec<u8>>, Refusal> {
     let name = kind.name(ctx, &signer_id(&issuer.parsed()?)?);
-    let Some(head) = ctx.txn.load::<Head>(&name)? else {
+    let Some(head) = ctx.txn.load::<Head>(&name)?.filter(|head| head.parts > 0) else {
         return Ok(None);
     };
     let mut list = Vec::new();
@@ -138,7 +139,7 @@ pub(super) fn rebuild_all(ctx: &mut Context<'_>) -> Result<Vec<String>, Refusal>
     let authority = authority::load(ctx)?;
     let mut warnings = Vec::new();
     for publisher in publishers(&authority)? {
-        warnings.extend(build(ctx, Kind::Complete, &publisher, None)?);
+        warnings.extend(build(ctx, Kind::Complete, &publisher)?);
     }
     Ok(warnings)
 }
@@ -148,18 +149,13 @@ pub(super) fn rebuild_deltas(ctx: &mut Context<'_>) -> Result<Vec<String>, Refus
     let authority = authority::load(ctx)?;
     let mut warnings = Vec::new();
     for publisher in publishers(&authority)? {
-        warnings.extend(build(ctx, Kind::Delta, &publisher, None)?);
+        warnings.extend(build(ctx, Kind::Delta, &publisher)?);
     }
     Ok(warnings)
 }
 
 /// Adds a certificate that this transaction revokes to the list of its signer, unless lists are built only at intervals.
-pub(super) fn publish(
-    ctx: &mut Context<'_>,
-    signer: &str,
-    serial: &str,
-    revoked: &Revoked,
-) -> Result<Option<String>, Refusal> {
+pub(super) fn publish(ctx: &mut Context<'_>, signer: &str) -> Result<Option<String>, Refusal> {
     let config = config::load(ctx)?;
     if config.crl.auto_rebuild || config.crl.disable {
         return Ok(None);
@@ -167,23 +163,54 @@ pub(super) fn publish(
     let authority = authority::load(ctx)?;
     let mut publishers = publishers(&authority)?.into_iter();
     match publishers.find(|publisher| publisher.signer == signer) {
-        Some(publisher) => {
-            let added = Some((serial.to_owned(), revoked.clone()));
-            build(ctx, Kind::Complete, &publisher, added)
-        }
+        Some(publisher) => build(ctx, Kind::Complete, &publisher),
         None => Ok(Some(
             "no issuer here can sign the revocation list".to_owned(),
         )),
     }
 }
 
-/// Builds a list. `added` is a revocation of this transaction, which scans do not see yet. Returns a warning if there are
-/// too many revocations for a list, or if the issuer's hardware security module cannot sign it now.
+/// Builds the lists of a signer with numbers above `last`, which another server has used. Returns a warning like [`build`].
+pub(super) fn continue_after(
+    ctx: &mut Context<'_>,
+    signer: &str,
+    last: u64,
+) -> Result<Option<String>, Refusal> {
+    let name = Kind::Delta.name(ctx, signer);
+    let old = ctx.txn.load::<Head>(&name)?;
+    let mut head = old.map(Arc::unwrap_or_clone).unwrap_or_default();
+    head.number = head.number.max(last);
+    ctx.txn.store(&name, &head)?;
+    let authority = authority::load(ctx)?;
+    let mut publishers = publishers(&authority)?.into_iter();
+    match publishers.find(|publisher| publisher.signer == signer) {
+        Some(publisher) => build(ctx, Kind::Complete, &publisher),
+        None => Ok(None),
+    }
+}
+
+/// The revocations of a signer, including the changes of this transaction, which scans do not see yet.
+fn revocations(ctx: &mut Context<'_>, signer: &str) -> Result<Vec<(String, Revoked)>, Refusal> {
+    let below = revoked(ctx, signer);
+    let mut entries = ctx
+        .txn
+        .read_below::<Revoked>(&below, &mut Vec::new(), REVOKED_MAX + 1)?;
+    let written = ctx.txn.written_below(&below)?;
+    entries.retain(|(serial, _)| !written.contains(serial));
+    for serial in written {
+        if let Some(found) = ctx.txn.load::<Revoked>(&below.clone().with(&serial))? {
+            entries.push((serial, Arc::unwrap_or_clone(found)));
+        }
+    }
+    Ok(entries)
+}
+
+/// Builds a list. Returns a warning if there are too many revocations for a list, or if the issuer's hardware security
+/// module cannot sign it now.
 fn build(
     ctx: &mut Context<'_>,
     kind: Kind,
     publisher: &Publisher<'_>,
-    added: Option<(String, Revoked)>,
 ) -> Result<Option<String>, Refusal> {
     let config = config::load(ctx)?;
     let now_ms = request_ms(ctx);
@@ -197,15 +224,8 @@ fn build(
     let mut entries = Vec::new();
     if !config.crl.disable {
         for signer in [&publisher.signer, DELETED_ISSUER] {
-            let below = revoked(ctx, signer);
-            entries.extend(ctx.txn.read_below::<Revoked>(
-                &below,
-                &mut Vec::new(),
-                REVOKED_MAX + 1,
-            )?);
+            entries.extend(revocations(ctx, signer)?);
         }
-        entries.retain(|(serial, _)| added.as_ref().is_none_or(|(other, _)| other != serial));
-        entries.extend(added);
         let expired_s = EXPIRED_S.max(2 * seconds(&config.crl.expiry));
         entries.retain(|(_, revoked)| {
             revoked.at_ms >= since_ms && revoked.not_after_s + expired_s > now_ms / 1000
@@ -364,7 +384,7 @@ pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, R
             continue;
         };
         // A list that cannot be built must not keep others from it.
-        if build(ctx, kind, &publisher, None)?.is_none() {
+        if build(ctx, kind, &publisher)?.is_none() {
             return Ok(true);
         }
     }

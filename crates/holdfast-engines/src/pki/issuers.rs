@@ -179,7 +179,7 @@ fn patch(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// The usual spelling of a signature algorithm, which must suit the issuer's key.
-fn algorithm_for(issuer: &Issuer, given: &str) -> Result<String, Refusal> {
+pub(super) fn algorithm_for(issuer: &Issuer, given: &str) -> Result<String, Refusal> {
     let given = given.to_ascii_lowercase().replace("pureed", "ed");
     if given.is_empty() {
         return Ok(given);

@@ -12,6 +12,7 @@
 //! | `cert/{serial}` | an issued certificate |
 //! | `revoked/{signer}/{serial}` | a revocation |
 //! | `crl/{signer}`, `delta/{signer}` | a revocation list, with its parts below |
+//! | `imported-crl/{issuer}` | marks that the issuer's CRL numbers continue those of another server |
 //! | `tidy` | progress of a run that deletes expired records |
 //!
 //! A signer is the name and key of an issuer, see [`authority::signer_id`].
@@ -26,6 +27,7 @@ mod crl;
 mod crl_signing;
 mod csr;
 mod fetch;
+mod import;
 mod issue;
 mod issuers;
 mod keys;
@@ -68,6 +70,7 @@ pub(crate) static PKI: Kind = Kind::new(
     ],
 )
 .leases(&revoke::LEASES)
+.imports(&[import::IMPORTS, acme::IMPORTS])
 .jobs(&[Job {
     name: "maintain",
     every: INTERVAL,

@@ -225,7 +225,7 @@ pub(super) fn add(
         };
         store(ctx, &issued)?;
     }
-    let warning = crl::publish(ctx, signer, &serial, &revoked)?;
+    let warning = crl::publish(ctx, signer)?;
     Ok((revoked.at_ms, warning))
 }
 

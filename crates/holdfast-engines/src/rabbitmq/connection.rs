@@ -28,7 +28,7 @@ impl Stored for Connection {
     const VERSION: u8 = 1;
 }
 
-const CONNECTION: Singleton<Connection> = Singleton::new("connection");
+pub(super) const CONNECTION: Singleton<Connection> = Singleton::new("connection");
 
 /// Seconds; 0 = those of the mount.
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -7,6 +7,7 @@
 //! ```
 
 mod connection;
+mod import;
 mod role;
 
 use crate::support::fields::{ROLE, duration, flag, public, secret, text};
@@ -20,7 +21,8 @@ pub(crate) static RABBITMQ: Kind = Kind::new(
     "Dynamic credentials for RabbitMQ.",
     &[ROUTES],
 )
-.leases(&role::LEASES);
+.leases(&role::LEASES)
+.imports(&[import::IMPORTS]);
 
 static ROUTES: &[Route] = &[
     Route::new(

@@ -33,6 +33,11 @@ pub(crate) trait Static: Rotating + Default {
     /// reported before anything is stored.
     fn onboard(&mut self, ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal>;
 
+    /// In place of [`Static::onboard`] for an imported role, which has its credential already.
+    fn adopt(&mut self, _: &mut Context<'_>, _: &Call, _last_secret: &str) -> Result<(), Refusal> {
+        Ok(())
+    }
+
     /// Creating a role takes several transactions, which must all need the same capability. So a
     /// role does not exist for policies until its first rotation has finished.
     fn is_created(&self) -> bool {

@@ -63,16 +63,16 @@ pub(super) static ROUTES: &[Route] = &[
 /// The signing key.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Authority {
-    key: PrivateKey,
+    pub(super) key: PrivateKey,
     /// The public key as a line of text.
-    public_key: String,
+    pub(super) public_key: String,
 }
 
 impl Stored for Authority {
     const VERSION: u8 = 1;
 }
 
-const CA: Singleton<Authority> = Singleton::new("ca");
+pub(super) const CA: Singleton<Authority> = Singleton::new("ca");
 
 impl Authority {
     /// Signs with this key. `algorithm` is a role's `algorithm_signer`.
@@ -163,12 +163,16 @@ fn generated_type(fields: &Fields) -> Result<KeyType, Refusal> {
 }
 
 fn import(fields: &Fields) -> Result<PrivateKey, Refusal> {
-    let text = fields.text("private_key").unwrap_or_default();
+    let text = |name| fields.text(name).unwrap_or_default();
+    parse_pair(text("private_key"), text("public_key"))
+}
+
+/// The private key, if the public key belongs to it or is empty.
+pub(super) fn parse_pair(text: &str, given: &str) -> Result<PrivateKey, Refusal> {
     input::check_length("private_key", text, KEY_BYTES_MAX)?;
     let what = "must be an RSA key with 2048, 3072 or 4096 bits, an ECDSA or an Ed25519 key in PEM, without a passphrase";
     let block = pem_block(text, &[PemKind::PrivateKey]).map_err(pem_error("private_key"))?;
     let key = parse_private(&block).map_err(|_| Refusal::field("private_key", what))?;
-    let given = fields.text("public_key").unwrap_or_default();
     input::check_length("public_key", given, KEY_BYTES_MAX)?;
     let given = given.trim();
     // Hosts trust each line of this text.

@@ -11,6 +11,7 @@
 
 mod authority;
 mod certificate;
+mod import;
 mod key;
 mod otp;
 mod principals;
@@ -30,4 +31,5 @@ pub(crate) static SSH: Kind = Kind::new(
         otp::ROUTES,
     ],
 )
-.leases(&otp::LEASES);
+.leases(&otp::LEASES)
+.imports(&[import::IMPORTS]);

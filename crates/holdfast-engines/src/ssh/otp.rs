@@ -88,13 +88,13 @@ pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
 
 /// A password that has not been used.
 #[derive(Serialize, Deserialize)]
-struct Unused {
-    user: String,
-    ip: String,
-    role: String,
+pub(super) struct Unused {
+    pub(super) user: String,
+    pub(super) ip: String,
+    pub(super) role: String,
     /// Milliseconds since the Unix epoch.
-    created_ms: u64,
-    expires_ms: u64,
+    pub(super) created_ms: u64,
+    pub(super) expires_ms: u64,
 }
 
 impl Stored for Unused {
@@ -109,17 +109,17 @@ struct LeaseData {
 
 /// The roles for any address.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct ZeroAddress {
-    roles: Vec<String>,
+pub(super) struct ZeroAddress {
+    pub(super) roles: Vec<String>,
 }
 
 impl Stored for ZeroAddress {
     const VERSION: u8 = 1;
 }
 
-const ZERO_ADDRESS: Singleton<ZeroAddress> = Singleton::new("zero-address");
+pub(super) const ZERO_ADDRESS: Singleton<ZeroAddress> = Singleton::new("zero-address");
 
-fn unused(ctx: &Context<'_>, hash: &str) -> Name {
+pub(super) fn unused(ctx: &Context<'_>, hash: &str) -> Name {
     ctx.root().with("otp").with(hash)
 }
 

@@ -16,6 +16,8 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 const NANOSECONDS: u64 = 1_000_000_000;
+/// The `SubjectPublicKeyInfo` of an Ed25519 key, up to the key itself (RFC 8410).
+const ED25519_SPKI: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
 
 /// The number of an algorithm in Vault's storage format.
 const fn type_number(algorithm: Algorithm) -> Option<u64> {
@@ -85,16 +87,7 @@ pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     key.backup = Some(rotation::event(ctx, &key));
     KEYS.store(ctx, name, &key)?;
 
-    let mut keys = Object::new();
-    // The position in the archive is the version, minus the lowest one that is available.
-    let mut archive = vec![entry(None)?; usize::from(key.min_available == 0)];
-    for number in key.oldest..=key.latest {
-        let entry = entry(Some(&*key::version(ctx, name, number)?))?;
-        if number >= key.min_decryption {
-            keys.insert(number.to_string(), entry.clone());
-        }
-        archive.push(entry);
-    }
+    let (keys, archive) = entries(ctx, name, &key)?;
     let event = key
         .backup
         .map(|event| json!({ "time": rfc3339_sortable(event.at_ms), "version": event.version }));
@@ -105,7 +98,7 @@ pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
                 "keys": keys,
                 "key_size": key.key_size,
                 "derived": key.derived,
-                "kdf": u8::from(key.derived),
+                "kdf": u8::from(key.derived && !key.counter_kdf),
                 "convergent_encryption": key.convergent,
                 "exportable": key.exportable,
                 "min_decryption_version": key.min_decryption,
@@ -115,7 +108,7 @@ pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
                 "archive_min_version": key.min_available,
                 "min_available_version": key.min_available,
                 "deletion_allowed": key.deletion_allowed,
-                "convergent_version": if key.convergent { -1 } else { 0 },
+                "convergent_version": key.convergent_version(),
                 "type": number,
                 "backup_info": event,
                 "restore_info": null,
@@ -133,6 +126,24 @@ pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     Ok(Reply::json(
         json!({ "backup": BASE64.encode(text.as_bytes()) }),
     ))
+}
+
+/// The versions that the policy lists, and those of the archive.
+fn entries(ctx: &mut Context<'_>, name: &str, key: &Key) -> Result<(Object, Vec<Json>), Refusal> {
+    let mut keys = Object::new();
+    // The position in the archive is the version, minus the lowest one that is available.
+    let mut archive = vec![entry(None)?; usize::from(key.min_available == 0)];
+    for number in key.oldest..=key.latest {
+        let mut entry = entry(Some(&*key::version(ctx, name, number)?))?;
+        if number <= key.convergent_2_until {
+            entry["convergent_version"] = 2.into();
+        }
+        if number >= key.min_decryption {
+            keys.insert(number.to_string(), entry.clone());
+        }
+        archive.push(entry);
+    }
+    Ok((keys, archive))
 }
 
 /// Go's JSON for a large number.
@@ -233,6 +244,9 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
     };
     check_name(name)?;
     let mut key = settings(policy)?;
+    if key.latest - key.oldest >= SHOWN_MAX {
+        return Err(invalid());
+    }
     let archive = parsed["archived_keys"]["keys"].as_array();
     let (mut versions, mut reply) = (Vec::new(), Reply::none());
     for number in key.oldest..=key.latest {
@@ -241,7 +255,12 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
             archive.get(position)
         });
         let stored = policy["keys"].get(number.to_string()).or(archived);
-        let mut version = read_version(&key, stored.ok_or_else(invalid)?)?;
+        let stored = stored.ok_or_else(invalid)?;
+        if key.convergent && policy["convergent_version"] == 2 && stored["convergent_version"] != 3
+        {
+            key.convergent_2_until = number;
+        }
+        let mut version = read_version(key.algorithm, stored)?;
         if !version.certificate_chain.is_empty() && ctx.txn.format()? < 4 {
             version.certificate_chain.clear();
             reply.warnings = vec![
@@ -273,7 +292,7 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
 }
 
 /// The settings of a key in a backup.
-fn settings(policy: &Json) -> Result<Key, Refusal> {
+pub(super) fn settings(policy: &Json) -> Result<Key, Refusal> {
     let number = |name: &str| policy[name].as_u64().unwrap_or(0);
     let version = |name: &str| u32::try_from(number(name)).map_err(|_| invalid());
     let flag = |name: &str| policy[name].as_bool().unwrap_or(false);
@@ -303,32 +322,41 @@ fn settings(policy: &Json) -> Result<Key, Refusal> {
     key.backup = read_event(&policy["backup_info"]);
     key.check()?;
     let ordered = key.oldest <= key.min_decryption && key.min_decryption <= key.latest;
-    if !ordered || key.min_encryption > key.latest || key.latest - key.oldest >= SHOWN_MAX {
+    if !ordered || key.min_encryption > key.latest {
         return Err(invalid());
     }
-    let old_convergent = key.convergent && (1..3).contains(&number("convergent_version"));
-    if old_convergent || key.derived && number("kdf") != 1 {
+    key.counter_kdf = key.derived && number("kdf") == 0;
+    // Vault has used the counter mode only for AES-256. In version 1 of convergent encryption, clients choose nonces.
+    let is_aes = algorithm == Algorithm::Symmetric(Cipher::Aes256Gcm);
+    if key.counter_kdf && (key.convergent || !is_aes)
+        || key.derived && number("kdf") > 1
+        || key.convergent && number("convergent_version") == 1
+    {
         let what = "contains a key with an old derivation that is not supported";
         return Err(Refusal::field("backup", what));
     }
     Ok(key)
 }
 
-fn read_event(event: &Json) -> Option<Event> {
-    let time = chrono::DateTime::parse_from_rfc3339(event["time"].as_str()?).ok()?;
+pub(super) fn read_event(event: &Json) -> Option<Event> {
     Some(Event {
-        at_ms: u64::try_from(time.timestamp_millis()).ok()?,
+        at_ms: read_time_ms(event)?,
         version: u32::try_from(event["version"].as_u64()?).ok()?,
     })
 }
 
+fn read_time_ms(object: &Json) -> Option<u64> {
+    let time = chrono::DateTime::parse_from_rfc3339(object["time"].as_str()?).ok()?;
+    u64::try_from(time.timestamp_millis()).ok()
+}
+
 /// A version in a backup.
-fn read_version(key: &Key, entry: &Json) -> Result<Version, Refusal> {
+pub(super) fn read_version(algorithm: Algorithm, entry: &Json) -> Result<Version, Refusal> {
     let bytes = |name: &str| {
         let text = entry[name].as_str()?;
         BASE64.decode(text.as_bytes()).ok().map(Zeroizing::new)
     };
-    let material = match key.algorithm {
+    let material = match algorithm {
         Algorithm::Symmetric(cipher) => {
             let secret = bytes("key").filter(|secret| secret.len() == cipher.key_bytes());
             secret.map(|secret| Material::Symmetric(Secret(secret.to_vec())))
@@ -337,19 +365,17 @@ fn read_version(key: &Key, entry: &Json) -> Result<Version, Refusal> {
         Algorithm::Asymmetric(key_type) => read_pair(key_type, entry, bytes("key")),
         Algorithm::MlDsa(_) | Algorithm::Managed(_) => None,
     };
-    let hmac = if key.algorithm == Algorithm::Hmac {
+    let hmac = if algorithm == Algorithm::Hmac {
         Secret::default()
     } else {
         Secret(bytes("hmac_key").ok_or_else(invalid)?.to_vec())
     };
     let chain = entry["certificate_chain"].as_array().into_iter().flatten();
     let chain = chain.map(|der| BASE64.decode(der.as_str()?.as_bytes()).ok());
+    let created_s = entry["creation_time"].as_u64().unwrap_or(0);
     Ok(Version {
         certificate_chain: chain.collect::<Option<_>>().ok_or_else(invalid)?,
-        created_ms: entry["creation_time"]
-            .as_u64()
-            .unwrap_or(0)
-            .saturating_mul(1000),
+        created_ms: read_time_ms(entry).unwrap_or(created_s.saturating_mul(1000)),
         material: Arc::new(material.ok_or_else(invalid)?),
         hmac,
     })
@@ -358,6 +384,9 @@ fn read_version(key: &Key, entry: &Json) -> Result<Version, Refusal> {
 fn read_pair(key_type: KeyType, entry: &Json, key: Option<Zeroizing<Vec<u8>>>) -> Option<Material> {
     let number = |value: &Json| decimal::parse(&value.as_number()?.to_string());
     let rsa = &entry["rsa_key"];
+    let has_private = key.as_ref().is_some_and(|key| !key.is_empty())
+        || entry["ec_d"].is_number()
+        || rsa.is_object();
     let private = if key_type == KeyType::Ed25519 {
         key.filter(|key| key.len() == 64).and_then(|key| {
             let mut seed = Zeroizing::new([0; 32]);
@@ -380,8 +409,8 @@ fn read_pair(key_type: KeyType, entry: &Json, key: Option<Zeroizing<Vec<u8>>>) -
     } else {
         None
     };
-    if let Some(private) = private {
-        return Material::pair(private).ok().filter(|pair| {
+    if has_private {
+        return Material::pair(private?).ok().filter(|pair| {
             pair.public()
                 .is_some_and(|public| public.key_type() == key_type)
         });
@@ -390,6 +419,11 @@ fn read_pair(key_type: KeyType, entry: &Json, key: Option<Zeroizing<Vec<u8>>>) -
         let rsa = &entry["rsa_public_key"];
         let (n, e) = (number(&rsa["N"])?, number(&rsa["E"])?);
         PublicKey::from_spki_der(&write_integers(&[&n, &e])).ok()
+    } else if key_type == KeyType::Ed25519 {
+        let bytes = BASE64
+            .decode(entry["public_key"].as_str()?.as_bytes())
+            .ok()?;
+        PublicKey::from_spki_der(&[ED25519_SPKI, bytes.as_slice()].concat()).ok()
     } else {
         PublicKey::from_spki_pem(entry["public_key"].as_str()?).ok()
     };

@@ -267,15 +267,19 @@ fn prepare_encrypt(
                     let what = "cannot be combined with convergent encryption";
                     return Err(Refusal::field("associated_data", what));
                 }
-                let mut secret = stored.derive(&input.context, cipher.key_bytes() + 32)?;
-                let mac = Hash::Sha256.hmac(&secret[cipher.key_bytes()..], &input.text);
+                let mut secret = stored.derive(key, &input.context, cipher.key_bytes() + 32)?;
+                let mac = if version <= key.convergent_2_until {
+                    Hash::Sha256.hmac(&input.context, &input.text)
+                } else {
+                    Hash::Sha256.hmac(&secret[cipher.key_bytes()..], &input.text)
+                };
                 nonce.copy_from_slice(&mac[..cipher.nonce_bytes()]);
                 secret.truncate(cipher.key_bytes());
                 secret
             } else {
                 ctx.txn.fill_random(&mut nonce);
                 if key.derived {
-                    stored.derive(&input.context, cipher.key_bytes())?
+                    stored.derive(key, &input.context, cipher.key_bytes())?
                 } else {
                     Zeroizing::new(secret.0.clone())
                 }
@@ -343,7 +347,7 @@ fn prepare_decrypt(
         (Algorithm::Symmetric(cipher), Material::Symmetric(secret)) => With::Symmetric {
             cipher,
             key: if key.derived {
-                stored.derive(&input.context, cipher.key_bytes())?
+                stored.derive(key, &input.context, cipher.key_bytes())?
             } else {
                 Zeroizing::new(secret.0.clone())
             },

@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 /// The length of an RSA-4096 ciphertext in bytes.
 const WRAPPED_AES_BYTES: usize = 512;
 
-fn wrapping_name(ctx: &Context<'_>) -> Name {
+pub(super) fn wrapping_name(ctx: &Context<'_>) -> Name {
     ctx.root().with("wrapping")
 }
 

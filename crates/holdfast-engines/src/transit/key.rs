@@ -133,10 +133,19 @@ pub(super) struct Key {
     pub(super) rotate_at_ms: u64,
     pub(super) backup: Option<Event>,
     pub(super) restore: Option<Event>,
+    /// Keys are derived in counter mode (NIST SP 800-108), as by Vault's first releases.
+    pub(super) counter_kdf: bool,
+    /// The versions up to this one use version 2 of Vault's convergent encryption, whose nonce does not depend on the
+    /// key. Only keys from Vault have such versions.
+    pub(super) convergent_2_until: u32,
 }
 
 impl Stored for Key {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: 7,
+        members: &["counter_kdf", "convergent_2_until"],
+    }];
 }
 
 impl Key {
@@ -161,6 +170,17 @@ impl Key {
             rotate_at_ms: 0,
             backup: None,
             restore: None,
+            counter_kdf: false,
+            convergent_2_until: 0,
+        }
+    }
+
+    /// Vault's `convergent_version` of the key: -1 if each version records its own.
+    pub(super) const fn convergent_version(&self) -> i8 {
+        match (self.convergent, self.convergent_2_until) {
+            (false, _) => 0,
+            (true, 0) => -1,
+            (true, _) => 2,
         }
     }
 
@@ -315,9 +335,11 @@ impl Version {
         }
     }
 
-    /// The key for a context: HKDF-SHA-256 of the stored key, with the context as info.
+    /// The key for a context: HKDF-SHA-256 of the stored key, with the context as info, unless
+    /// [`Key::counter_kdf`] is set.
     pub(super) fn derive(
         &self,
+        settings: &Key,
         context: &[u8],
         length: usize,
     ) -> Result<Zeroizing<Vec<u8>>, Refusal> {
@@ -331,6 +353,11 @@ impl Version {
             Material::Symmetric(secret) => Zeroizing::new(secret.0.clone()),
             other => go_ed25519_key(other).ok_or(Refusal::Internal("key cannot be derived"))?,
         };
+        if settings.counter_kdf {
+            // One round: the counter 0, the context, and the length in bits.
+            let input = [&[0_u8; 4][..], context, &256_u32.to_be_bytes()[..]].concat();
+            return Ok(Zeroizing::new(Hash::Sha256.hmac(&stored, &input)));
+        }
         let mut key = Zeroizing::new(vec![0; length]);
         let expanded = Hkdf::<Sha256>::new(None, &stored).expand(context, &mut key);
         expanded.map_err(|_| Refusal::Internal("derived key is too long"))?;

@@ -7,7 +7,7 @@ use crate::support::input;
 use crate::support::storage::Singleton;
 use data_encoding::BASE64;
 use holdfast_barrier::Stored;
-use holdfast_contract::{Call, Context, Fields, Object, Refusal, Reply};
+use holdfast_contract::{Call, Context, Fields, Import, Object, Refusal, Reply, described};
 use holdfast_keys::{KeyType, pem};
 use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ const HMAC_BYTES: std::ops::RangeInclusive<i64> = 32..=512;
 /// Maximum number of transit key versions per response or backup. A read shows the latest ones.
 pub(super) const SHOWN_MAX: u32 = 1_000;
 /// Maximum number of transit key versions deleted per transaction. More take several transactions.
-const DELETED_AT_ONCE_MAX: u32 = 1_000;
+pub(super) const DELETED_AT_ONCE_MAX: u32 = 1_000;
 
 /// Settings of the mount.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -36,6 +36,27 @@ impl Stored for Settings {
 }
 
 const SETTINGS: Singleton<Settings> = Singleton::new("settings");
+
+pub(super) const IMPORT: Import = Import {
+    name: "settings",
+    state: |ctx, _| Ok(SETTINGS.load(ctx)?.map(|settings| json!(*settings))),
+    put: |ctx, _, data| {
+        let given: Described = described(data)?;
+        let settings = Settings {
+            disable_upsert: given.disable_upsert,
+            cache_size: given.cache_size,
+        };
+        SETTINGS.store(ctx, &settings)
+    },
+    remove: |ctx, _| SETTINGS.delete(ctx),
+};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Described {
+    disable_upsert: bool,
+    cache_size: u32,
+}
 
 pub(super) fn read_keys_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let settings = SETTINGS.draft(ctx)?;
@@ -212,11 +233,18 @@ pub(super) fn describe(
         add("restore_info", event(restore));
     }
     if key.derived {
-        add("kdf", "hkdf_sha256".into());
+        if key.counter_kdf {
+            add("kdf", "hmac-sha256-counter".into());
+            add("kdf_mode", "hmac-sha256-counter".into());
+        } else {
+            add("kdf", "hkdf_sha256".into());
+        }
         add("convergent_encryption", key.convergent.into());
         if key.convergent {
-            // Vault's value for keys in which each version records its own scheme.
-            add("convergent_encryption_version", (-1).into());
+            add(
+                "convergent_encryption_version",
+                key.convergent_version().into(),
+            );
         }
     }
     let mut versions = Object::new();
@@ -327,7 +355,7 @@ pub(super) fn configure(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
 }
 
 /// Deletes the records of versions below `end`, as many as fit in a transaction. Returns whether all are deleted.
-fn delete_versions(
+pub(super) fn delete_versions(
     ctx: &mut Context<'_>,
     name: &str,
     key: &mut Key,

@@ -27,6 +27,7 @@ mod import;
 mod key;
 mod manage;
 mod managed;
+mod migration;
 mod rotation;
 mod routes;
 mod sign;
@@ -44,5 +45,6 @@ pub(crate) static TRANSIT: Kind = Kind::new(
     "Encryption as a service: encrypt, sign and HMAC with keys that stay on the server.",
     &[routes::ROUTES, crate::tools::ROUTES],
 )
+.imports(&[migration::IMPORTS])
 .jobs(rotation::JOBS)
 .rotations(rotation::list);

@@ -210,7 +210,7 @@ fn material(key: &Key, version: &Version, context: &[u8]) -> Result<Arc<Material
     if !key.derived {
         return Ok(Arc::clone(&version.material));
     }
-    let derived = version.derive(context, 32)?;
+    let derived = version.derive(key, context, 32)?;
     let mut seed = Zeroizing::new([0; 32]);
     seed.copy_from_slice(&derived);
     let private = PrivateKey::from_ed25519_seed(&seed).map_err(failed)?;

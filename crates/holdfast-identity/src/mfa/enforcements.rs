@@ -61,7 +61,7 @@ pub(crate) static ROUTES: &[Route] = &[
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Enforcement {
     pub(super) name: String,
-    id: String,
+    pub(super) id: String,
     /// Ids of MFA methods.
     pub(super) methods: Vec<String>,
     accessors: Vec<String>,
@@ -71,7 +71,7 @@ pub(super) struct Enforcement {
 }
 
 impl Enforcement {
-    fn show(&self, ctx: &Context<'_>) -> Json {
+    pub(super) fn show(&self, ctx: &Context<'_>) -> Json {
         let shown = json!({
             "name": self.name,
             "id": self.id,
@@ -82,6 +82,33 @@ impl Enforcement {
             "identity_entity_ids": self.entities,
         });
         with_namespace(ctx, shown)
+    }
+
+    /// Takes the lists that a call sets.
+    pub(super) fn change(&mut self, call: &Call) -> Result<(), Refusal> {
+        for (field, target) in [
+            ("mfa_method_ids", &mut self.methods),
+            ("auth_method_accessors", &mut self.accessors),
+            ("auth_method_types", &mut self.kinds),
+            ("identity_group_ids", &mut self.groups),
+            ("identity_entity_ids", &mut self.entities),
+        ] {
+            if let Some(given) = limited(call, field, LIST_MAX)? {
+                *target = given.to_vec();
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds it to settings that have none with its name, and stores them.
+    pub(super) fn add(self, ctx: &mut Context<'_>, mut settings: Settings) -> Result<(), Refusal> {
+        if settings.enforcements.len() >= ENFORCEMENTS_MAX {
+            let text =
+                format!("a namespace can have at most {ENFORCEMENTS_MAX} login enforcements");
+            return Err(Refusal::Invalid(text));
+        }
+        settings.enforcements.push(self);
+        Ok(settings.store(ctx)?)
     }
 
     /// Whether a login to an auth method needs a code.
@@ -182,17 +209,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         },
         |at| settings.enforcements.swap_remove(at),
     );
-    for (field, target) in [
-        ("mfa_method_ids", &mut changed.methods),
-        ("auth_method_accessors", &mut changed.accessors),
-        ("auth_method_types", &mut changed.kinds),
-        ("identity_group_ids", &mut changed.groups),
-        ("identity_entity_ids", &mut changed.entities),
-    ] {
-        if let Some(given) = limited(call, field, LIST_MAX)? {
-            *target = given.to_vec();
-        }
-    }
+    changed.change(call)?;
     check_conditions(ctx, call)?;
     for method in &mut changed.methods {
         let found = settings.method(method);
@@ -212,20 +229,17 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "one of auth_method_accessors, auth_method_types, identity_group_ids and identity_entity_ids is required";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    if settings.enforcements.len() >= ENFORCEMENTS_MAX {
-        let text = format!("a namespace can have at most {ENFORCEMENTS_MAX} login enforcements");
-        return Err(Refusal::Invalid(text));
-    }
-    settings.enforcements.push(changed);
-    settings.store(ctx)?;
+    changed.add(ctx, settings)?;
     Ok(Reply::none())
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut settings = (*Settings::load(ctx.txn, ctx.namespace)?).clone();
-    settings
-        .enforcements
-        .retain(|one| one.name != call.param("name"));
-    settings.store(ctx)?;
+    remove(ctx, call.param("name"))?;
     Ok(Reply::none())
+}
+
+pub(super) fn remove(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
+    let mut settings = (*Settings::load(ctx.txn, ctx.namespace)?).clone();
+    settings.enforcements.retain(|one| one.name != name);
+    Ok(settings.store(ctx)?)
 }

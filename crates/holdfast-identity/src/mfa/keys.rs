@@ -40,7 +40,7 @@ pub(crate) static ROUTES: &[Route] = &[
 ];
 
 #[derive(Clone, Serialize, Deserialize)]
-struct EnrolledKey(Key);
+pub(super) struct EnrolledKey(pub(super) Key);
 
 impl Stored for EnrolledKey {
     const VERSION: u8 = 1;

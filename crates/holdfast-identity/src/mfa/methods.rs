@@ -120,7 +120,7 @@ pub(super) struct MfaMethod {
 }
 
 impl MfaMethod {
-    fn new(id: String) -> Self {
+    pub(super) fn new(id: String) -> Self {
         Self {
             id,
             name: String::new(),
@@ -224,7 +224,7 @@ impl MfaMethod {
         Ok(())
     }
 
-    fn show(&self, ctx: &Context<'_>, settings: &Settings) -> Json {
+    pub(super) fn show(&self, ctx: &Context<'_>, settings: &Settings) -> Json {
         let shown = json!({
             "id": self.id,
             "type": "totp",
@@ -284,7 +284,11 @@ fn update(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::none())
 }
 
-fn store(ctx: &mut Context<'_>, call: &Call, mut method: MfaMethod) -> Result<(), Refusal> {
+pub(super) fn store(
+    ctx: &mut Context<'_>,
+    call: &Call,
+    mut method: MfaMethod,
+) -> Result<(), Refusal> {
     method.change(&call.fields)?;
     let mut settings = (*Settings::load(ctx.txn, ctx.namespace)?).clone();
     let id = method.id.clone();
@@ -315,7 +319,7 @@ fn store(ctx: &mut Context<'_>, call: &Call, mut method: MfaMethod) -> Result<()
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut settings = (*Settings::load(ctx.txn, ctx.namespace)?).clone();
+    let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let Some(method) = settings.method(call.param("method_id")) else {
         return Ok(Reply::none());
     };
@@ -331,9 +335,15 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         );
         return Err(Refusal::Invalid(text));
     }
-    settings.methods.retain(|other| other.id != id);
-    settings.max_validation_attempts.remove(&id);
-    settings.store(ctx)?;
-    keys::delete_all(ctx, &id)?;
+    remove(ctx, &id)?;
     Ok(Reply::none())
+}
+
+/// Deletes a method and its keys.
+pub(super) fn remove(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
+    let mut settings = (*Settings::load(ctx.txn, ctx.namespace)?).clone();
+    settings.methods.retain(|other| other.id != id);
+    settings.max_validation_attempts.remove(id);
+    settings.store(ctx)?;
+    Ok(keys::delete_all(ctx, id)?)
 }

@@ -13,11 +13,13 @@
 //!   request pipeline. Correct passwords do not reset this count.
 
 mod enforcements;
+mod import;
 mod keys;
 mod logins;
 mod methods;
 
 pub(crate) use enforcements::ROUTES as ENFORCEMENT_ROUTES;
+pub(crate) use import::IMPORTS;
 pub(crate) use keys::ROUTES as KEY_ROUTES;
 pub use keys::lockout;
 pub(crate) use keys::{move_keys, share_a_method};
@@ -201,6 +203,13 @@ pub fn check(
         let methods = one.methods.iter().filter_map(|id| settings.method(id));
         methods.collect::<Vec<_>>()
     };
+    if let Some(one) = enforced.iter().find(|one| factors(one).is_empty()) {
+        // Only a migration creates such an enforcement.
+        return Err(Refusal::Invalid(format!(
+            "the login enforcement {} has no MFA method that Holdfast supports; an administrator must set its mfa_method_ids",
+            one.name
+        )));
+    }
     let chosen = |one| {
         factors(one)
             .into_iter()

@@ -22,7 +22,7 @@ const PERIOD_S_MIN: u64 = 60;
 const VERIFICATION_PERIODS_MAX: u64 = 10;
 /// Maximum number of previous versions per OIDC signing key that still verify tokens. Beyond it, a
 /// manual rotation fails and an automatic one waits.
-const RETIRED_MAX: usize = 32;
+pub(super) const RETIRED_MAX: usize = 32;
 const DAY_S: u64 = 24 * 3600;
 /// The key that exists without being created. Its key pairs are generated when it is first used.
 pub(crate) const DEFAULT: &str = "default";
@@ -84,24 +84,24 @@ pub(crate) static ROUTES: &[Route] = &[
 ];
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Key {
-    id: String,
-    algorithm: Algorithm,
-    public: PublicKey,
+pub(super) struct Key {
+    pub(super) id: String,
+    pub(super) algorithm: Algorithm,
+    pub(super) public: PublicKey,
 }
 
 /// A named key.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct NamedKey {
-    algorithm: Algorithm,
-    rotation_period_s: u64,
+    pub(super) algorithm: Algorithm,
+    pub(super) rotation_period_s: u64,
     pub(crate) verification_ttl_s: u64,
-    allowed_client_ids: Vec<String>,
-    current: Key,
-    next: Key,
-    rotated_ms: u64,
+    pub(super) allowed_client_ids: Vec<String>,
+    pub(super) current: Key,
+    pub(super) next: Key,
+    pub(super) rotated_ms: u64,
     /// Former keys, with the time until which they verify.
-    retired: Vec<(Key, u64)>,
+    pub(super) retired: Vec<(Key, u64)>,
 }
 
 impl Stored for NamedKey {
@@ -148,7 +148,7 @@ impl NamedKey {
     }
 }
 
-fn private_name(ctx: &mut Context<'_>, id: &str) -> Name {
+pub(super) fn private_name(ctx: &mut Context<'_>, id: &str) -> Name {
     settings::names(ctx, "private").with(id)
 }
 
@@ -204,7 +204,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
 }
 
-fn algorithm(name: &str) -> Result<Algorithm, Refusal> {
+pub(super) fn algorithm(name: &str) -> Result<Algorithm, Refusal> {
     Algorithm::parse(name).ok_or_else(|| {
         let text = format!(
             "unknown signing algorithm {}; must be RS256, ES256, EdDSA or similar",
@@ -248,18 +248,18 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if let Some(given) = texts(call, "allowed_client_ids")? {
         key.allowed_client_ids = given;
     }
+    check_periods(&key)?;
+    settings::save(ctx, name, &key)?;
+    Ok(Reply::none())
+}
+
+pub(super) fn check_periods(key: &NamedKey) -> Result<(), Refusal> {
     if key.rotation_period_s < PERIOD_S_MIN {
         let text = format!(
             "must be at least {PERIOD_S_MIN} seconds (rotation_period must be at least one minute)"
         );
         return Err(Refusal::field("rotation_period", &text));
     }
-    check_verification(&key)?;
-    settings::save(ctx, name, &key)?;
-    Ok(Reply::none())
-}
-
-fn check_verification(key: &NamedKey) -> Result<(), Refusal> {
     let most = key
         .rotation_period_s
         .saturating_mul(VERIFICATION_PERIODS_MAX);
@@ -285,7 +285,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Deletes a private key.
-fn discard(ctx: &mut Context<'_>, key: Key) -> Result<Key, Refusal> {
+pub(super) fn discard(ctx: &mut Context<'_>, key: Key) -> Result<Key, Refusal> {
     let name = private_name(ctx, &key.id);
     ctx.txn.delete(&name)?;
     Ok(key)
@@ -372,7 +372,10 @@ pub(crate) fn verify_token(
     let now_ms = ctx.now_ms();
     let expires = claims.get("exp").and_then(Json::as_u64);
     let is = |name: &str, value: &str| header.get(name).and_then(Json::as_str) == Some(value);
-    if !is("typ", kind) || expires.is_none_or(|expires| expires <= now_ms / 1000) {
+    // The ID tokens of a migrated Vault have no type.
+    let has_kind =
+        is("typ", kind) || kind == super::tokens::ID_TOKEN && !header.contains_key("typ");
+    if !has_kind || expires.is_none_or(|expires| expires <= now_ms / 1000) {
         return Ok(None);
     }
     for name in names {

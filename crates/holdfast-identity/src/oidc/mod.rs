@@ -1,6 +1,7 @@
 //! Identity tokens and the OIDC provider: other systems learn from signed tokens who a caller is.
 
 mod flow;
+mod import;
 mod keys;
 mod provider;
 mod settings;
@@ -9,6 +10,7 @@ mod template;
 mod tokens;
 
 pub(crate) use flow::ROUTES as FLOW_ROUTES;
+pub(crate) use import::IMPORTS;
 pub(crate) use keys::ROUTES as KEY_ROUTES;
 pub(crate) use provider::ROUTES as PROVIDER_ROUTES;
 pub(crate) use tokens::ROUTES as TOKEN_ROUTES;

@@ -1,6 +1,6 @@
 //! Settings of the OIDC provider: which clients may learn what about whom.
 
-use super::keys::{DEFAULT, NAME, load_or_default};
+use super::keys::{DEFAULT, NAME, NamedKey, load_or_default};
 use super::settings::{self, Setting, seconds, sorted};
 use super::template;
 use super::tokens::{
@@ -156,7 +156,7 @@ pub(crate) static ROUTES: &[Route] = &[
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Assignment {
+pub(super) struct Assignment {
     entity_ids: Vec<String>,
     group_ids: Vec<String>,
 }
@@ -287,6 +287,18 @@ impl Setting for Client {
 }
 
 impl Client {
+    const fn new(id: String, secret: String, key: String) -> Self {
+        Self {
+            id,
+            secret,
+            key,
+            redirect_uris: Vec::new(),
+            assignments: Vec::new(),
+            id_token_ttl_s: DAY_S,
+            access_token_ttl_s: DAY_S,
+        }
+    }
+
     pub(crate) const fn is_public(&self) -> bool {
         self.secret.is_empty()
     }
@@ -384,7 +396,7 @@ pub(crate) fn random_text(ctx: &Context<'_>, length: usize) -> String {
     text
 }
 
-fn write_assignment(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn write_assignment(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     if name == ALLOW_ALL {
         let text = "modification of assignment \"allow_all\" not allowed";
@@ -414,7 +426,7 @@ fn delete_scope(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     settings::delete_unused::<Scope>(ctx, call, users)
 }
 
-fn write_scope(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn write_scope(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     if name == "openid" || name.contains(' ') {
         let text = "must not be openid, which always exists, and must not contain spaces (the \"openid\" scope name is reserved)";
@@ -469,19 +481,13 @@ fn new_client(ctx: &mut Context<'_>, call: &Call) -> Result<Client, Refusal> {
             &format!("key {} does not exist", quoted(key)),
         ));
     }
-    let client = Client {
-        id: random_text(ctx, 32),
-        secret: if is_public {
-            String::new()
-        } else {
-            format!("hfo_secret_{}", random_text(ctx, 64))
-        },
-        key: key.to_owned(),
-        redirect_uris: Vec::new(),
-        assignments: Vec::new(),
-        id_token_ttl_s: DAY_S,
-        access_token_ttl_s: DAY_S,
+    let id = random_text(ctx, 32);
+    let secret = if is_public {
+        String::new()
+    } else {
+        format!("hfo_secret_{}", random_text(ctx, 64))
     };
+    let client = Client::new(id, secret, key.to_owned());
     let at = ids(ctx).with(client.id.clone());
     let name = ClientName(call.param("name").to_owned());
     ctx.txn.store(&at, &name)?;
@@ -491,7 +497,7 @@ fn new_client(ctx: &mut Context<'_>, call: &Call) -> Result<Client, Refusal> {
 fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let known = settings::load::<Client>(ctx, name)?;
-    let mut client = match known {
+    let client = match known {
         Some(known) => {
             let kind = if known.is_public() {
                 "public"
@@ -509,6 +515,38 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
         None => new_client(ctx, call)?,
     };
+    change_client(ctx, call, client)
+}
+
+/// Stores a client of another server with its ID and secret. The call has its other settings.
+pub(super) fn adopt_client(
+    ctx: &mut Context<'_>,
+    call: &Call,
+    id: &str,
+    secret: &str,
+) -> Result<(), Refusal> {
+    let name = call.param("name");
+    if client_name(ctx, id)?.is_some_and(|other| other != name) {
+        return Err(Refusal::field("id", "belongs to another client"));
+    }
+    let key = text(call, "key").unwrap_or(DEFAULT).to_owned();
+    if key != DEFAULT {
+        settings::check_known::<NamedKey>(ctx, "key", std::slice::from_ref(&key))?;
+    }
+    let known = settings::load::<Client>(ctx, name)?;
+    change_client(
+        ctx,
+        call,
+        Client::new(id.to_owned(), secret.to_owned(), key),
+    )?;
+    if let Some(known) = known.filter(|known| known.id != id) {
+        forget_id(ctx, &known.id)?;
+    }
+    let at = ids(ctx).with(id);
+    Ok(ctx.txn.store(&at, &ClientName(name.to_owned()))?)
+}
+
+fn change_client(ctx: &mut Context<'_>, call: &Call, mut client: Client) -> Result<Reply, Refusal> {
     if let Some(uris) = sorted(call, "redirect_uris")? {
         // Applications can have schemes of their own. These would run in the browser.
         let runs = |uri: &String| {
@@ -536,7 +574,7 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "is longer than the key's verification_ttl (a client's id_token_ttl cannot be greater than the verification_ttl of the key it references)";
         return Err(Refusal::field("id_token_ttl", text));
     }
-    settings::save(ctx, name, &client)?;
+    settings::save(ctx, call.param("name"), &client)?;
     let mut reply = Reply::none();
     reply.warnings.extend(fix_address(ctx)?);
     Ok(reply)
@@ -544,11 +582,16 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn delete_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if let Some(client) = settings::load::<Client>(ctx, call.param("name"))? {
-        let at = ids(ctx).with(client.id.clone());
-        ctx.txn.delete(&at)?;
-        super::flow::delete_codes(ctx, &client.id)?;
+        forget_id(ctx, &client.id)?;
     }
     settings::delete::<Client>(ctx, call)
+}
+
+/// Deletes what refers to a client by its ID.
+pub(super) fn forget_id(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
+    let at = ids(ctx).with(id);
+    ctx.txn.delete(&at)?;
+    super::flow::delete_codes(ctx, id)
 }
 
 fn read_provider(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -576,7 +619,7 @@ fn list_providers(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
     })
 }
 
-fn write_provider(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn write_provider(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let known = settings::load::<Provider>(ctx, name)?;
     let mut provider = known.map_or_else(Provider::default, |known| (*known).clone());

@@ -3,7 +3,7 @@
 use aws_lc_rs::digest;
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der};
 use aws_lc_rs::rand::SystemRandom;
-use aws_lc_rs::rsa::KeySize;
+use aws_lc_rs::rsa::{KeyPairComponents, KeySize};
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED,
     ECDSA_P384_SHA384_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED, ECDSA_P521_SHA512_FIXED_SIGNING,
@@ -134,7 +134,7 @@ impl Lookup for Generate {
     }
 }
 
-fn generate(algorithm: Algorithm) -> Option<Pair> {
+pub(super) fn generate(algorithm: Algorithm) -> Option<Pair> {
     let private = |der: Pkcs8V1Der<'_>| Zeroizing::new(der.as_ref().to_vec());
     Some(match algorithm.scheme() {
         Scheme::Rsa(..) => {
@@ -165,6 +165,53 @@ fn generate(algorithm: Algorithm) -> Option<Pair> {
     })
 }
 
+/// A number of a JWK.
+fn member(jwk: &Json, name: &str) -> Option<Zeroizing<Vec<u8>>> {
+    let bytes = URL_SAFE_NO_PAD.decode(jwk[name].as_str()?).ok()?;
+    (!bytes.is_empty() && bytes.len() <= 1024).then(|| Zeroizing::new(bytes))
+}
+
+impl Pair {
+    /// `None` unless the JWK is a consistent private key for the algorithm.
+    pub(super) fn from_jwk(algorithm: Algorithm, jwk: &Json) -> Option<Self> {
+        let public = PublicKey::from_jwk(algorithm, jwk)?;
+        let number = |name: &str| member(jwk, name);
+        let private = match (algorithm.scheme(), &public) {
+            (Scheme::Rsa(..), PublicKey::Rsa { modulus, exponent }) => {
+                let pair = RsaKeyPair::from_components(&KeyPairComponents {
+                    public_key: RsaPublicKeyComponents {
+                        n: modulus.as_slice(),
+                        e: exponent.as_slice(),
+                    },
+                    d: number("d")?,
+                    p: number("p")?,
+                    q: number("q")?,
+                    dP: number("dp")?,
+                    dQ: number("dq")?,
+                    qInv: number("qi")?,
+                });
+                let der: Pkcs8V1Der<'_> = pair.ok()?.as_der().ok()?;
+                der.as_ref().to_vec()
+            }
+            (Scheme::Ec(_, signing, _), PublicKey::Ec(point)) => {
+                let pair =
+                    EcdsaKeyPair::from_private_key_and_public_key(signing, &number("d")?, point);
+                pair.ok()?.to_pkcs8v1().ok()?.as_ref().to_vec()
+            }
+            (Scheme::Ed25519, PublicKey::Ed25519(key)) => {
+                let pair = Ed25519KeyPair::from_seed_and_public_key(&number("d")?, key);
+                let der: Pkcs8V1Der<'_> = pair.ok()?.as_der().ok()?;
+                der.as_ref().to_vec()
+            }
+            _ => return None,
+        };
+        Some(Self {
+            private: Zeroizing::new(private),
+            public,
+        })
+    }
+}
+
 /// Signs a message; `None` if the private key is invalid.
 pub(crate) fn sign(algorithm: Algorithm, private: &[u8], message: &[u8]) -> Option<Vec<u8>> {
     let random = SystemRandom::new();
@@ -187,6 +234,22 @@ pub(crate) fn sign(algorithm: Algorithm, private: &[u8], message: &[u8]) -> Opti
 }
 
 impl PublicKey {
+    /// `None` if the JWK lacks what a key for the algorithm has.
+    pub(super) fn from_jwk(algorithm: Algorithm, jwk: &Json) -> Option<Self> {
+        let number = |name: &str| member(jwk, name).map(|bytes| bytes.to_vec());
+        match algorithm.scheme() {
+            Scheme::Rsa(..) => Some(Self::Rsa {
+                modulus: number("n")?,
+                exponent: number("e")?,
+            }),
+            Scheme::Ec(curve, ..) if jwk["crv"] == curve => {
+                Some(Self::Ec([vec![4], number("x")?, number("y")?].concat()))
+            }
+            Scheme::Ed25519 if jwk["crv"] == "Ed25519" => Some(Self::Ed25519(number("x")?)),
+            Scheme::Ec(..) | Scheme::Ed25519 => None,
+        }
+    }
+
     pub(crate) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         match (algorithm.scheme(), self) {
             (Scheme::Rsa(_, parameters), Self::Rsa { modulus, exponent }) => {

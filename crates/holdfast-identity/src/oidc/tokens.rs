@@ -164,17 +164,26 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Some(issuer) = issuer_field(call)? else {
         return Ok(Reply::none());
     };
-    let name = config_name(ctx);
     let reply = if issuer.is_empty() {
         Reply::none()
     } else {
         Reply::none().warn(NEW_ISSUER)
     };
-    ctx.txn.store(&name, &Config { issuer })?;
-    let address = Address(address(ctx));
-    let name = settings::names(ctx, "address");
-    ctx.txn.store(&name, &address)?;
+    let address = address(ctx);
+    set_issuer(ctx, issuer, address)?;
     Ok(reply)
+}
+
+/// Stores the configured issuer, and the address that applies while that is empty.
+pub(super) fn set_issuer(
+    ctx: &mut Context<'_>,
+    issuer: String,
+    address: String,
+) -> Result<(), Refusal> {
+    let name = config_name(ctx);
+    ctx.txn.store(&name, &Config { issuer })?;
+    let name = settings::names(ctx, "address");
+    Ok(ctx.txn.store(&name, &Address(address))?)
 }
 
 /// The field `issuer`: a URL without a path.
@@ -201,7 +210,7 @@ pub(crate) fn is_origin(text: &str) -> bool {
 }
 
 /// The issuer's scheme, host and port. Empty if no operator has configured any client or role yet.
-fn known_address(ctx: &mut Context<'_>) -> Result<String, Refusal> {
+pub(super) fn known_address(ctx: &mut Context<'_>) -> Result<String, Refusal> {
     let name = config_name(ctx);
     let config = ctx.txn.load::<Config>(&name)?;
     if let Some(config) = config.filter(|config| !config.issuer.is_empty()) {
@@ -262,7 +271,7 @@ pub(crate) fn url_below(ctx: &Context<'_>, origin: &str) -> String {
     format!("{origin}/v1/{}{}oidc", ctx.namespace_path, ctx.mount.path)
 }
 
-fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let known = settings::load::<Role>(ctx, name)?;
     let mut role = match known {

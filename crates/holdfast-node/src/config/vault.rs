@@ -4,7 +4,7 @@ use holdfast_hcl::{Member, Node};
 
 const ADVICE: &str = "this is a configuration of Vault or OpenBao, in HCL or JSON; Holdfast's is in TOML. \
     Most nodes need none: start with `holdfast server --data-dir DIR`, and see `holdfast server --help`. \
-    Holdfast does not read Vault's storage; `holdfast import` copies the data. The settings in this file correspond to:";
+    `holdfast migrate config FILE` translates this file, and `holdfast migrate` moves the data. The settings in this file correspond to:";
 const NONE: &str = "no equivalent";
 
 /// Vault's settings and their replacements. A setting in a block has the block's name before it.

@@ -7,21 +7,21 @@
 //!
 //! Each round examines a limited number of entries, and the next one goes on after them. So what
 //! has to wait, such as the leases of a system that does not answer, delays nothing else. Work that
-//! `base::outbound` holds back waits in the same way.
+//! `base::outbound` or `base::migration` holds back waits in the same way.
 
 use super::{failures, sync};
 use crate::background::jobs;
 use crate::background::removal;
 use crate::base::Base;
-use crate::base::outbound;
+use crate::base::{migration, outbound};
 use crate::features::anomalies;
 use crate::features::lockout;
 use crate::seal::keyring;
 use crate::telemetry::inventory::Inventory;
 use futures::stream::{FuturesUnordered, StreamExt};
 use holdfast_access::{Budget, Revoked, expire_token};
-use holdfast_barrier::{Name, Txn};
-use holdfast_contract::{Purpose, Refusal};
+use holdfast_barrier::{Name, Txn, TxnError};
+use holdfast_contract::{Kinds, Purpose, Refusal};
 use holdfast_lease::{DueItem, Expiring, LeaseId, due_after, leases, reschedule, unschedule};
 use holdfast_types::{Class, MountId, NamespaceId};
 use std::collections::BTreeSet;
@@ -64,6 +64,15 @@ impl Task {
             Self::Lease(_, id) => id.mount,
             Self::Job(_, mount, _) => *mount,
         }
+    }
+
+    /// Whether it waits for the end of a migration.
+    fn must_wait(&self, txn: &mut Txn, kinds: &Kinds) -> Result<bool, TxnError> {
+        let (namespace, job) = match self {
+            Self::Lease(namespace, _) => (*namespace, None),
+            Self::Job(namespace, _, name) => (*namespace, Some(name.as_str())),
+        };
+        migration::must_wait(txn, kinds, (namespace, self.mount()), job)
     }
 
     /// The mount, and the path of the role whose leases these are. Roles of a mount may use different systems.
@@ -189,7 +198,7 @@ async fn collect_due(
 ) -> Result<bool, Refusal> {
     let last = &mut positions.due;
     let expired = base
-        .commit_step(|txn| handle_due_entries(txn, running_tasks, tasks, last))
+        .commit_step(|txn| handle_due_entries(txn, &base.kinds, running_tasks, tasks, last))
         .await?;
     let turn = &mut positions.mounts;
     let mounts = base
@@ -221,6 +230,7 @@ async fn run_task(base: &Base, task: &Task) {
 /// Handles some due entries after `last`, and sets it for the next round: see [`Positions`].
 fn handle_due_entries(
     txn: &mut Txn,
+    kinds: &Kinds,
     running_tasks: &BTreeSet<Task>,
     tasks: &mut Vec<Task>,
     last: &mut Vec<u8>,
@@ -268,19 +278,9 @@ fn handle_due_entries(
             }
             Expiring::Lease { .. } if outbound::is_held(txn, namespace, Purpose::Revocation)? => {}
             Expiring::Job { .. } if outbound::is_held(txn, namespace, Purpose::Other)? => {}
-            Expiring::Lease { id } => {
-                let id: LeaseId = id.parse()?;
-                let lease = leases::load(txn, namespace, &id)?;
-                if lease.is_some_and(|lease| lease.due_ms == Some(*at_ms)) {
-                    add_task(Task::Lease(namespace, id), running_tasks, tasks);
-                } else {
-                    unschedule(txn, namespace, *at_ms, what)?;
-                }
-            }
-            Expiring::Job { id } => match jobs::due(txn, namespace, id, *at_ms)? {
-                Some((mount, name)) => {
-                    add_task(Task::Job(namespace, mount, name), running_tasks, tasks)
-                }
+            Expiring::Lease { .. } | Expiring::Job { .. } => match due_task(txn, &item)? {
+                Some(task) if task.must_wait(txn, kinds)? => {}
+                Some(task) => add_task(task, running_tasks, tasks),
                 None => unschedule(txn, namespace, *at_ms, what)?,
             },
             Expiring::Other { .. } => {
@@ -290,6 +290,24 @@ fn handle_due_entries(
         }
     }
     Ok(txn.has_writes())
+}
+
+/// The task for the entry of a lease or a job; `None` if the entry is stale.
+fn due_task(txn: &mut Txn, item: &DueItem) -> Result<Option<Task>, Refusal> {
+    let (namespace, at_ms) = (item.namespace, item.at_ms);
+    Ok(match &item.what {
+        Expiring::Lease { id } => {
+            let id: LeaseId = id.parse()?;
+            let lease = leases::load(txn, namespace, &id)?;
+            let is_due = lease.is_some_and(|lease| lease.due_ms == Some(at_ms));
+            is_due.then_some(Task::Lease(namespace, id))
+        }
+        Expiring::Job { id } => {
+            let due = jobs::due(txn, namespace, id, at_ms)?;
+            due.map(|(mount, name)| Task::Job(namespace, mount, name))
+        }
+        _ => None,
+    })
 }
 
 /// Adds a task, unless it is already running or its mount or role has no free place. The task then remains due.

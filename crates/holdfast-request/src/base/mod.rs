@@ -5,6 +5,7 @@ pub mod index;
 pub(crate) mod load;
 pub(crate) mod lookups;
 pub(crate) mod metrics;
+pub(crate) mod migration;
 pub(crate) mod outbound;
 pub(crate) mod request;
 pub(crate) mod transactions;

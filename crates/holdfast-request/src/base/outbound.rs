@@ -114,6 +114,20 @@ fn restricted_name(namespace: NamespaceId, mount: MountId) -> Name {
         .with("outbound restriction")
 }
 
+fn is_tenant_with_leases(ctx: &Context<'_>) -> bool {
+    ctx.namespace != NamespaceId::ROOT
+        && (ctx.mount.kind(ctx.kinds)).is_some_and(|kind| kind.leases.is_some())
+}
+
+/// Applies the defaults for tenants to all leases of a mount. A tenant of another server has chosen its settings.
+pub(crate) fn restrict(ctx: &mut Context<'_>) -> Result<(), TxnError> {
+    if !is_tenant_with_leases(ctx) {
+        return Ok(());
+    }
+    let name = restricted_name(ctx.namespace, ctx.mount.id);
+    ctx.txn.store(&name, &Restricted { issued_from_ms: 0 })
+}
+
 /// Updates [`Restricted`] after a handler has succeeded.
 pub(crate) fn note(
     ctx: &mut Context<'_>,
@@ -121,12 +135,7 @@ pub(crate) fn note(
     operation: Operation,
     issues_lease: bool,
 ) -> Result<(), TxnError> {
-    let has_leases = || {
-        ctx.mount
-            .kind(ctx.kinds)
-            .is_some_and(|kind| kind.leases.is_some())
-    };
-    if ctx.namespace == NamespaceId::ROOT || !has_leases() {
+    if !is_tenant_with_leases(ctx) {
         return Ok(());
     }
     let configures = matches!(operation, Operation::Write | Operation::Patch)

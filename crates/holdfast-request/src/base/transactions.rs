@@ -1,8 +1,8 @@
 //! Begins transactions, runs their lookups, and retries them after conflicts.
 
-use super::{Base, outbound};
+use super::{Base, migration, outbound};
 use holdfast_barrier::{BeginError, CommitError, Freshness, Txn};
-use holdfast_contract::{Context, Lookups, MountEntry, Refusal, Work, mounts, namespaces};
+use holdfast_contract::{Context, Lookups, MountEntry, Purpose, Refusal, Work, mounts, namespaces};
 use holdfast_machine::{Role, StorageFault, Unavailable};
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
 use holdfast_types::{MountId, NamespaceId};
@@ -203,6 +203,10 @@ impl Base {
             let done = work(&mut txn, &mut attempts.lookups);
             if attempts.lookups.is_waiting() {
                 outbound::check(&mut txn, &attempts.lookups)?;
+                let changes = attempts.lookups.work() == Some(Work::Change);
+                if changes && attempts.lookups.purpose != Purpose::Other {
+                    migration::check(&mut txn, mount)?;
+                }
                 let mount = mounts::by_id(&mut txn, namespace, mount)?;
                 drop(txn);
                 let mount = mount.as_ref().map(|(mount, _)| &**mount);

@@ -11,5 +11,6 @@ pub(crate) mod incident;
 pub(crate) mod leases;
 pub(crate) mod lockout;
 pub(crate) mod login;
+pub(crate) mod migration;
 pub(crate) mod quotas;
 pub(crate) mod wrapping;

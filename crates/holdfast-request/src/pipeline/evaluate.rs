@@ -2,8 +2,8 @@
 
 use super::authorize::{authorize, capabilities};
 use super::steps::{self, Access};
-use crate::base::outbound;
 use crate::base::request::{Request, authenticate};
+use crate::base::{migration, outbound};
 use crate::core::Core;
 use crate::sys;
 use holdfast_access::{Acl, acl_of_caller};
@@ -194,6 +194,7 @@ impl Evaluation<'_, '_> {
             // Other lookups go on during a pause, so that operators can log in. Changes need a linearizable evaluation anyway.
             if self.lookups.work() == Some(Work::Change) && self.txn.is_linearizable() {
                 outbound::check(self.txn, self.lookups)?;
+                migration::check(self.txn, mount.id)?;
             }
             return Err(Refusal::Waiting.into());
         }

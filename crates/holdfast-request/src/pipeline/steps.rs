@@ -6,7 +6,7 @@ pub(super) use crate::features::quotas::RateState;
 
 use super::evaluate::{Evaluated, Next, Seen};
 use crate::base::request::{Request, authenticate};
-use crate::base::{Base, outbound};
+use crate::base::{Base, migration, outbound};
 use crate::core::Core;
 use crate::features::idempotency::{self, Idempotent, Prepared};
 use crate::features::{
@@ -52,6 +52,10 @@ pub(super) fn after_handler(
     mut reply: Reply,
 ) -> Result<Evaluated, Refusal> {
     let request = seen.request;
+    if reply.again {
+        migration::check_steps(ctx, route)?;
+    }
+    migration::note_write(ctx, call.operation)?;
     if let Some(data) = &mut reply.data {
         capabilities::filter_keys(acl, ctx.mount, call, data);
     }

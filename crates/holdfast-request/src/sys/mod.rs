@@ -2,6 +2,7 @@
 
 pub(crate) mod cors;
 pub(crate) mod diagnostics;
+mod imports;
 mod mount_settings;
 mod mounts;
 mod namespaces;
@@ -18,7 +19,7 @@ use crate::background;
 use crate::cluster::{members, snapshots};
 use crate::features::{
     anomalies, approvals, audit_search, capabilities, events, incident, leases, lockout, login,
-    quotas, wrapping,
+    migration, quotas, wrapping,
 };
 use crate::seal::{automatic, ceremonies, keyring};
 use holdfast_contract::{Class, Kind, Route};
@@ -68,6 +69,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         wrapping::routes::ROUTES,
         remount::ROUTES,
         snapshots::resume::ROUTES,
+        migration::ROUTES,
         anomalies::routes::ROUTES,
         quotas::routes::ROUTES,
         holdfast_access::POLICY_ROUTES,
@@ -80,6 +82,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
     ],
 )
 .jobs(approvals::JOBS)
+.imports(&[imports::IMPORTS, leases::IMPORTS])
 .events(&anomalies::EVENTS);
 
 /// Whether a path is that of a route with [`Route::ignores_namespace`].

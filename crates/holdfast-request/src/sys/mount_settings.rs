@@ -1,8 +1,8 @@
 //! The settings of a mount, in requests and responses.
 
 use holdfast_contract::{
-    Call, Field, FieldKind, Fields, LockoutSettings, MountEntry, MountTokenType, Refusal, Route,
-    decode, join, mounts,
+    Field, FieldKind, Fields, LockoutSettings, MountEntry, MountTokenType, Refusal, Route, decode,
+    join, mounts,
 };
 use serde_json::{Map, Value as Json, json};
 
@@ -191,9 +191,9 @@ fn nested(
 }
 
 /// The settings in a call. Those at the top level take precedence over those in `config`.
-fn given(call: &Call, warnings: &mut Vec<String>) -> Result<Fields, Refusal> {
-    let config = nested(&call.fields, &CONFIG, warnings)?;
-    let values = call.fields.iter().chain(config.iter());
+fn given(fields: &Fields, warnings: &mut Vec<String>) -> Result<Fields, Refusal> {
+    let config = nested(fields, &CONFIG, warnings)?;
+    let values = fields.iter().chain(config.iter());
     let values = values
         // Vault's Go client sends `force_no_cache=false` with every change of another setting.
         .filter(|(name, value)| *name != NO_CACHE.name || value.to_json() == true)
@@ -215,9 +215,9 @@ pub(super) fn check_options(options: &[(String, String)]) -> Result<(), Refusal>
 }
 
 /// Applies the settings in a call, except options. Returns warnings.
-pub(super) fn apply(entry: &mut MountEntry, call: &Call) -> Result<Vec<String>, Refusal> {
+pub(super) fn apply(entry: &mut MountEntry, fields: &Fields) -> Result<Vec<String>, Refusal> {
     let mut warnings = Vec::new();
-    let fields = given(call, &mut warnings)?;
+    let fields = given(fields, &mut warnings)?;
     let seconds = |name: &str| fields.duration(name).map(|found| found.as_secs());
     entry.default_lease_s = seconds("default_lease_ttl").unwrap_or(entry.default_lease_s);
     entry.max_lease_s = seconds("max_lease_ttl").unwrap_or(entry.max_lease_s);

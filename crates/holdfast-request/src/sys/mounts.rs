@@ -6,8 +6,8 @@ use crate::background::removal;
 use crate::features::leases::routes::REVOKED_AT_ONCE;
 use holdfast_access::{Capability, Inputs, acl_of_caller};
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Fields, FollowUp, Guard, Method, MountEntry, Object,
-    Operation, Refusal, Reply, Route, Value, join, mounts,
+    Call, Class, Context, Field, FieldKind, Fields, FollowUp, Guard, Kind, Method, MountEntry,
+    Object, Operation, Refusal, Reply, Route, Value, join, mounts,
 };
 use holdfast_lease::leases;
 use holdfast_types::CanonPath;
@@ -280,15 +280,39 @@ fn check_type(ctx: &mut Context<'_>, call: &Call, written: &str) -> Result<(), R
 }
 
 fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refusal> {
-    let class = if is_auth(call) {
+    check_path("path", path)?;
+    let written = written_type(call)?;
+    check_type(ctx, call, written)?;
+    let options = call.fields.text_map("options").unwrap_or_default().to_vec();
+    let (mut entry, kind) = new_entry(ctx, path, written, options)?;
+    let warnings = mount_settings::apply(&mut entry, &call.fields)?;
+    if entry.default_lease_s > entry.max_ttl_s() {
+        let text = format!(
+            "given default lease TTL greater than system max lease TTL of {}; set max_lease_ttl too",
+            mounts::SYSTEM_TTL_S
+        );
+        return Err(Refusal::field("config.default_lease_ttl", &text));
+    }
+    mounts::add(ctx.txn, ctx.namespace, &entry)?;
+    start(ctx, &entry, kind)?;
+    Ok(Reply {
+        warnings,
+        ..Reply::none()
+    })
+}
+
+/// A mount with default settings that is not stored yet. `written` is its type as clients name it.
+pub(super) fn new_entry(
+    ctx: &Context<'_>,
+    path: &str,
+    written: &str,
+    mut options: Vec<(String, String)>,
+) -> Result<(MountEntry, &'static Kind), Refusal> {
+    let class = if path.starts_with("auth/") {
         Class::Auth
     } else {
         Class::Secret
     };
-    check_path("path", path)?;
-    let written = written_type(call)?;
-    check_type(ctx, call, written)?;
-    let mut options = call.fields.text_map("options").unwrap_or_default().to_vec();
     check_options(&options)?;
     let (kind, implied) = match written {
         "kv-v1" => ("kv", Some("1")),
@@ -316,31 +340,24 @@ fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refus
     if written == GENERIC && kind.version == "1" || written == OPENLDAP {
         written.clone_into(&mut entry.type_alias);
     }
-    let warnings = mount_settings::apply(&mut entry, call)?;
-    if entry.default_lease_s > entry.max_ttl_s() {
-        let text = format!(
-            "given default lease TTL greater than system max lease TTL of {}; set max_lease_ttl too",
-            mounts::SYSTEM_TTL_S
-        );
-        return Err(Refusal::field("config.default_lease_ttl", &text));
-    }
-    mounts::add(ctx.txn, ctx.namespace, &entry)?;
+    Ok((entry, kind))
+}
+
+/// Writes what a new mount needs besides its entry.
+pub(super) fn start(ctx: &mut Context<'_>, entry: &MountEntry, kind: &Kind) -> Result<(), Refusal> {
     jobs::add(ctx.txn, ctx.namespace, entry.id, kind)?;
     if kind.format > 0 && ctx.txn.format()? < kind.format {
         return Err(holdfast_barrier::TxnError::NeedsUpgrade(kind.name).into());
     }
-    if class == Class::Auth {
+    if entry.is_auth() {
         holdfast_access::create_mount_root(ctx.txn, ctx.namespace, entry.id)?;
     }
-    Ok(Reply {
-        warnings,
-        ..Reply::none()
-    })
+    Ok(())
 }
 
 /// Changes the version of a mount, which is possible only from KV 1 to KV 2. No data is copied:
 /// version 2 reads the records of version 1. Returns a warning if the version changed.
-fn change_version(
+pub(super) fn change_version(
     ctx: &mut Context<'_>,
     entry: &mut MountEntry,
     version: &str,
@@ -385,7 +402,7 @@ fn tune_mount(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if kind == GENERIC && entry.kind == "kv" && entry.version == "1" {
         GENERIC.clone_into(&mut entry.type_alias);
     }
-    warnings.extend(mount_settings::apply(&mut entry, call)?);
+    warnings.extend(mount_settings::apply(&mut entry, &call.fields)?);
     if !["", &entry.kind, &entry.type_alias].contains(&kind) {
         warnings.push("type was ignored: the type of a mount cannot change".to_owned());
     }

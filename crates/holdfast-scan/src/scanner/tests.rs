@@ -39,6 +39,7 @@ fn examples() -> Vec<(&'static str, String)> {
         ("holdfast-batch-token", format!("hfb.{}", part(80))),
         ("vault-token", format!("hvs.{}", part(90))),
         ("vault-token-legacy", format!("s.{}", part(24))),
+        ("vault-token-legacy", format!("b.AAAA{}", part(44))),
         ("doppler-token", format!("dp.pt.{}", part(43))),
         ("1password-token", format!("ops_eyJ{}", part(250))),
         (

@@ -23,6 +23,7 @@ mod login;
 mod login_browser;
 mod manual;
 mod mfa;
+mod migrate;
 mod monitor;
 mod mounts;
 mod namespace;
@@ -141,6 +142,7 @@ pub(crate) enum Command {
     Apply(apply::Apply),
     Diff(apply::Diff),
     Import(import::Import),
+    Migrate(migrate::Migrate),
     Inventory(inventory::Inventory),
     Unusual(unusual::Unusual),
     /// Respond to a leaked credential: revoke, rotate and report.
@@ -225,6 +227,13 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
         Command::Policy(c) => match c.run_offline(out)? {
             Some(c) => client(global, async |s| c.run(s).await),
             None => Ok(ExitCode::SUCCESS),
+        },
+        Command::Migrate(c) => match c.run_offline(out)? {
+            Some(code) => Ok(code),
+            // Vault's variables describe the source.
+            None => run_in(Session::open_without_vault(global)?, true, async |s| {
+                Box::pin(c.run(s)).await
+            }),
         },
         Command::Status => run_in(Session::open(global)?, false, status::run),
         Command::Login(c) => run_in(Session::open(global)?, false, async |s| c.run(s).await),

@@ -14,7 +14,10 @@ const GROUPS: [(&str, &str); 8] = [
         "Get started",
         "dev status login logout whoami print version completion man",
     ),
-    ("Manage secrets", "kv secrets lease rotation sync import"),
+    (
+        "Manage secrets",
+        "kv secrets lease rotation sync import migrate",
+    ),
     (
         "Call the API",
         "read write patch list delete watch unwrap path-help",

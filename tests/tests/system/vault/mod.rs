@@ -5,5 +5,5 @@ mod declarations;
 mod differences;
 mod plan;
 mod routes;
-mod server;
+pub(crate) mod server;
 mod terraform;

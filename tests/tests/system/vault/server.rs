@@ -44,7 +44,7 @@ impl Vault {
 }
 
 /// A program of HashiCorp that has none of the user's settings or credentials.
-pub(super) fn program(path: &Path, home: &Path) -> Command {
+pub(crate) fn program(path: &Path, home: &Path) -> Command {
     let mut command = Command::new(path);
     command.env_clear().current_dir(home).env("HOME", home);
     command.env("PATH", env::var_os("PATH").unwrap_or_default());
@@ -57,7 +57,7 @@ pub(super) fn program(path: &Path, home: &Path) -> Command {
 /// a network namespace, and the caller returns.
 ///
 /// Cloud engines fall back to public endpoints and metadata addresses, in Vault and in Holdfast.
-pub(super) fn is_isolated() -> bool {
+pub(crate) fn is_isolated() -> bool {
     if env::var_os(ISOLATED).is_some() {
         return true;
     }
@@ -88,7 +88,7 @@ pub(super) fn is_isolated() -> bool {
 }
 
 /// A CA, a request for a certificate, and their key.
-pub(super) fn pem_variables() -> BTreeMap<String, String> {
+pub(crate) fn pem_variables() -> BTreeMap<String, String> {
     let key = KeyPair::generate().expect("a key");
     let mut subject = CertificateParams::new(["example.com".to_owned()]).expect("a name");
     subject

@@ -36,6 +36,8 @@ const CURVES: [(KeyType, &[u8]); 3] = [
 pub(super) struct Open {
     pub(super) library: PathBuf,
     pub(super) token_label: String,
+    /// Selects the token in place of its label.
+    pub(super) slot: Option<u64>,
     pub(super) pin: String,
 }
 
@@ -146,8 +148,11 @@ impl Token {
             let token = library.get_token_info(*slot);
             token.is_ok_and(|token| token.label().trim_end() == open.token_label)
         };
-        let slot = slots.into_iter().find(has_label);
-        let missing = || Answer::Failed("there is no token with this token_label".to_owned());
+        let (slot, setting) = match open.slot {
+            Some(id) => (slots.into_iter().find(|slot| slot.id() == id), "slot"),
+            None => (slots.into_iter().find(has_label), "token_label"),
+        };
+        let missing = || Answer::Failed(format!("there is no token with this {setting}"));
         let slot = slot.ok_or_else(missing)?;
         let session = library.open_ro_session(slot).map_err(failed)?;
         let pin = AuthPin::new(open.pin.as_str().into());

@@ -14,8 +14,8 @@ mod nonce;
 
 pub use library::answer_parent;
 
-use super::{Error, Seal, secret};
-use holdfast_keys::{KeyModules, ModuleAnswer, ModuleError, ModuleRequest, ModuleTask};
+use super::{Ciphertext, Error, Given, Seal, secret};
+use holdfast_keys::{Hash, KeyModules, ModuleAnswer, ModuleError, ModuleRequest, ModuleTask};
 use library::{Answer, Open, Question};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -74,6 +74,9 @@ struct State {
     process: Option<Process>,
     /// The last PIN that the module refused.
     wrong_pin: Option<Zeroizing<String>>,
+    /// The PIN and the slot in the configuration of Vault, which replace those of the settings.
+    given_pin: Option<Zeroizing<String>>,
+    given_slot: Option<u64>,
 }
 
 struct Process {
@@ -126,7 +129,48 @@ impl Pkcs11 {
             encrypt,
             data: data.to_vec(),
         };
-        match self.ask(&question, ANSWER_TIME).await? {
+        self.bytes(&question).await
+    }
+
+    /// Decrypts as `OpenBao` does: with AES-GCM if there is a nonce, otherwise with RSA-OAEP.
+    pub(super) async fn decrypt_as(
+        &self,
+        given: &Given,
+        encrypted: &Ciphertext<'_>,
+    ) -> Result<Zeroizing<Vec<u8>>, Error> {
+        let mut state = self.worker.state.lock().await;
+        (state.given_pin, state.given_slot) = (Some(given.secret.clone()), given.slot);
+        drop(state);
+        if encrypted.nonce.len() == nonce::NONCE_LEN {
+            let data = [encrypted.nonce, encrypted.bytes].concat();
+            return self.wrap("", false, &data).await;
+        }
+        if !encrypted.nonce.is_empty() {
+            return Err(Error::refused(
+                "only the mechanisms CKM_AES_GCM and CKM_RSA_PKCS_OAEP are supported",
+            ));
+        }
+        let hash = match given.oaep_hash.as_str() {
+            "sha1" => Hash::Sha1,
+            "sha224" => Hash::Sha224,
+            "" | "sha256" => Hash::Sha256,
+            "sha384" => Hash::Sha384,
+            "sha512" => Hash::Sha512,
+            _ => return Err(Error::refused("rsa_oaep_hash is not supported")),
+        };
+        let label = self.key_label.clone();
+        let question = Question::Pair {
+            label: label.ok_or_else(|| Error::refused("key_label is not set"))?,
+            task: ModuleTask::Decrypt {
+                hash,
+                ciphertext: encrypted.bytes.to_vec(),
+            },
+        };
+        self.bytes(&question).await
+    }
+
+    async fn bytes(&self, question: &Question) -> Result<Zeroizing<Vec<u8>>, Error> {
+        match self.ask(question, ANSWER_TIME).await? {
             Answer::Done(data) => Ok(Zeroizing::new(data)),
             Answer::Refused(why) | Answer::Missing(why) | Answer::Failed(why) => {
                 Err(Error::Refused(why))
@@ -167,7 +211,10 @@ impl Pkcs11 {
     }
 
     async fn start(&self, state: &mut State) -> Result<Process, Error> {
-        let pin = secret(self.pin_file.as_ref(), self.pin_env.as_ref())?;
+        let pin = match &state.given_pin {
+            Some(pin) => pin.clone(),
+            None => secret(self.pin_file.as_ref(), self.pin_env.as_ref())?,
+        };
         if state.wrong_pin.as_ref() == Some(&pin) {
             let text = "the PIN is wrong, and is not tried again until it is changed";
             return Err(Error::refused(text));
@@ -189,6 +236,7 @@ impl Pkcs11 {
         let open = Open {
             library: self.library.clone(),
             token_label: self.token_label.clone(),
+            slot: state.given_slot,
             pin: pin.to_string(),
         };
         match process.ask(&open).await {

@@ -8,7 +8,7 @@ use crate::pki::x509::encoded;
 use crate::support::listing::page;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use der::Decode;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, Name, Stored};
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use holdfast_keys::PublicKey;
 use holdfast_types::rfc3339_sortable;
@@ -18,21 +18,21 @@ use sha2::{Digest, Sha256};
 use x509_cert::SubjectPublicKeyInfo;
 
 /// Maximum number of contacts per ACME account.
-const CONTACTS_MAX: usize = 10;
+pub(super) const CONTACTS_MAX: usize = 10;
 /// Maximum size of a contact of an ACME account in bytes.
-const CONTACT_BYTES_MAX: usize = 256;
+pub(super) const CONTACT_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Account {
     pub(super) id: String,
-    key: PublicKey,
+    pub(super) key: PublicKey,
     pub(super) thumbprint: String,
     pub(super) contact: Vec<String>,
     pub(super) active: bool,
     /// Id of the external account, empty if there is none.
     pub(super) eab: String,
     /// Milliseconds since the Unix epoch.
-    used_ms: u64,
+    pub(super) used_ms: u64,
     /// The path of its directory; empty if it was created before format 4.
     pub(super) directory: String,
     /// 0 if it was created before format 4.
@@ -51,11 +51,11 @@ impl Stored for Account {
 
 /// A key that an operator gives to a client. It admits one account.
 #[derive(Clone, Serialize, Deserialize)]
-struct Eab {
-    key: Vec<u8>,
+pub(super) struct Eab {
+    pub(super) key: Vec<u8>,
     /// The path of the directory for which it is valid.
-    directory: String,
-    created_ms: u64,
+    pub(super) directory: String,
+    pub(super) created_ms: u64,
 }
 
 impl Stored for Eab {
@@ -68,10 +68,27 @@ impl Account {
     }
 }
 
-/// The id of the account with this key in a directory. So a key has one account, and no index is needed.
-pub(super) fn account_id(directory: &Directory, thumbprint: &str) -> String {
-    let hash = Sha256::digest(format!("{}\0{thumbprint}", directory.path));
+fn derived_id(directory: &str, thumbprint: &str) -> String {
+    let hash = Sha256::digest(format!("{directory}\0{thumbprint}"));
     HEXLOWER.encode(&hash[..16])
+}
+
+/// The record with the id of an imported account, which its client knows and which therefore stays.
+pub(super) fn imported_id(ctx: &Context<'_>, directory: &str, thumbprint: &str) -> Name {
+    records(ctx, "imported").with(derived_id(directory, thumbprint))
+}
+
+/// The id of the account with this key in a directory, so that a key has one account there.
+pub(super) fn account_id(
+    ctx: &mut Context<'_>,
+    directory: &str,
+    thumbprint: &str,
+) -> Result<String, Refusal> {
+    let name = imported_id(ctx, directory, thumbprint);
+    Ok(match ctx.txn.get(&name)? {
+        Some(id) => String::from_utf8_lossy(&id).into_owned(),
+        None => derived_id(directory, thumbprint),
+    })
 }
 
 pub(super) fn load(ctx: &mut Context<'_>, id: &str) -> Result<Option<Account>, Refusal> {
@@ -105,8 +122,10 @@ pub(super) fn of(
     };
     let what = "the account does not exist in this directory";
     let unknown = || Problem::new(400, "accountDoesNotExist", what);
-    let is_here = |account: &Account| account.id == account_id(directory, &account.thumbprint);
-    let account = load(ctx, id)?.filter(is_here).ok_or_else(unknown)?;
+    let account = load(ctx, id)?.ok_or_else(unknown)?;
+    if account.id != account_id(ctx, &directory.path, &account.thumbprint)? {
+        return Err(unknown().into());
+    }
     message.check(&account.key)?;
     if !account.active {
         return Err(Problem::unauthorized("the account was deactivated or revoked").into());
@@ -164,7 +183,7 @@ pub(super) fn create(
         return Err(Problem::malformed("this resource requires jwk").into());
     };
     let payload = message.content()?;
-    let id = account_id(directory, &key.thumbprint);
+    let id = account_id(ctx, &directory.path, &key.thumbprint)?;
     if let Some(account) = load(ctx, &id)? {
         if !account.active {
             return Err(Problem::unauthorized("the account was deactivated or revoked").into());

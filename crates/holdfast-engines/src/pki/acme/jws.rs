@@ -110,7 +110,7 @@ impl Message {
         let account = match &message.signer {
             Signer::Account(id) => Some(id.clone()),
             Signer::Key(key) if call.param("path") == "new-account" => {
-                Some(account_id(directory, &key.thumbprint))
+                Some(account_id(ctx, &directory.path, &key.thumbprint)?)
             }
             // Revokes a certificate, which is possible only once.
             Signer::Key(_) => None,
@@ -159,7 +159,7 @@ impl Message {
 }
 
 impl Jwk {
-    fn parse(jwk: &Json) -> Option<Self> {
+    pub(super) fn parse(jwk: &Json) -> Option<Self> {
         let text = |name: &str| jwk.get(name).and_then(Json::as_str);
         let number = |name: &str| decode(text(name)?);
         let (oid, parameters, bits, members) = match text("kty")? {

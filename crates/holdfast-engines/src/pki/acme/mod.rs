@@ -4,11 +4,12 @@
 //! client may reach different nodes. Nonces are not stored until they are used: they contain a keyed hash.
 //!
 //! Records below `acme`: `account/{id}`, `order/{id}` with its authorizations, `issued/{serial}`, `eab/{id}`. For the limits:
-//! `usage/{account}`, `new/{group}`, `nonce/{account}/{number}`.
+//! `usage/{account}`, `new/{group}`, `nonce/{account}/{number}`. For imported accounts: `imported/{derived id}`.
 
 mod account;
 mod challenge;
 mod config;
+mod import;
 mod jws;
 mod limits;
 mod management;
@@ -16,6 +17,7 @@ mod order;
 mod problem;
 
 pub(super) use account::tidy_accounts;
+pub(super) use import::IMPORTS;
 pub(super) use order::maintain;
 
 use super::authority::{self, Authority};

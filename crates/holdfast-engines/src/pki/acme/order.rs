@@ -81,9 +81,9 @@ impl Stored for Order {
 
 /// Which order led to a certificate.
 #[derive(Serialize, Deserialize)]
-struct IssuedTo {
-    account: String,
-    expires_ms: u64,
+pub(super) struct IssuedTo {
+    pub(super) account: String,
+    pub(super) expires_ms: u64,
 }
 
 impl Stored for IssuedTo {

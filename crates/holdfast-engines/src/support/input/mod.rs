@@ -13,7 +13,7 @@ pub(crate) const TTLS: [&str; 2] = ["ttl", "max_ttl"];
 
 /// Maximum size of a string setting of the database, LDAP, RabbitMQ and cloud engines and
 /// of rotations in bytes.
-const TEXT_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const TEXT_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of entries per list setting of the database, LDAP and cloud engines.
 const LIST_MAX: usize = 2048;
 /// Maximum total size of a list setting of the database, LDAP and cloud engines in bytes.

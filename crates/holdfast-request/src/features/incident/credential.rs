@@ -148,6 +148,7 @@ fn with_text(ctx: &mut Context<'_>, token: &str) -> Result<Selected, Refusal> {
     } else if record.namespace != ctx.namespace {
         "belongs to another namespace; send the request to that one"
     } else {
+        let key = tokens::stored_key(ctx.txn, token)?;
         return of_token(ctx, key);
     };
     Err(Refusal::field("token", text))

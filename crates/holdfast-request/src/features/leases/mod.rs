@@ -10,9 +10,12 @@
 //! it. If the secret may have been created late, it is removed a second time after an hour. The
 //! third step also fails if the client has left.
 
+mod import;
 pub(crate) mod issue;
 pub(crate) mod routes;
 mod tokens;
+
+pub(crate) use import::IMPORTS;
 
 use crate::base::Base;
 use crate::base::metrics::Revocation;

@@ -2,6 +2,7 @@
 //! for the response once, on any node. Content and token are written and deleted in one
 //! transaction.
 
+pub(crate) mod import;
 mod jwt;
 pub(crate) mod routes;
 

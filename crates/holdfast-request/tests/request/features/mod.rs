@@ -7,6 +7,7 @@ mod audit;
 mod events;
 mod incident;
 pub(crate) mod leases;
+mod migration;
 mod policies;
 mod quotas;
 mod token_leases;

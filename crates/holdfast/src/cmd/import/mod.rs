@@ -33,6 +33,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use summary::Summary;
+pub(super) use vault::SourceAccess;
 
 /// Secrets that are copied at the same time.
 const AT_ONCE: usize = 8;

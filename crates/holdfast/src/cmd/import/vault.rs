@@ -21,6 +21,21 @@ pub(super) struct Vault {
     /// Path in a KV engine of the source, such as kv/ or kv/team.
     #[arg(value_name = "PATH")]
     source: String,
+    #[command(flatten)]
+    access: SourceAccess,
+    /// Import all versions and preserve their numbers, instead of only the latest.
+    ///
+    /// Soft-deleted versions cannot be read, so they are destroyed at the target. --dry-run lists
+    /// them; undelete those that you need first. Creation times become the time of the import.
+    #[arg(long)]
+    all_versions: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+// How to reach the source. No doc comment, which would become the help of commands.
+#[derive(Args)]
+pub(crate) struct SourceAccess {
     /// File that contains the source's token.
     #[arg(long, value_name = "FILE")]
     from_token_file: Option<PathBuf>,
@@ -30,14 +45,6 @@ pub(super) struct Vault {
     /// CA certificate of the source (PEM). Defaults to VAULT_CACERT or VAULT_CAPATH.
     #[arg(long, value_name = "FILE")]
     from_ca_cert: Option<PathBuf>,
-    /// Import all versions and preserve their numbers, instead of only the latest.
-    ///
-    /// Soft-deleted versions cannot be read, so they are destroyed at the target. --dry-run lists
-    /// them; undelete those that you need first. Creation times become the time of the import.
-    #[arg(long)]
-    all_versions: bool,
-    #[command(flatten)]
-    target: Target,
 }
 
 pub(super) struct Reader {
@@ -55,7 +62,7 @@ fn variable(name: &str) -> Option<String> {
     value.ok().filter(|value| !value.is_empty())
 }
 
-impl Vault {
+impl SourceAccess {
     fn token(&self) -> Result<Token, Failure> {
         let of_cli = std::env::home_dir().map(|home| home.join(".vault-token"));
         let file = match &self.from_token_file {
@@ -70,13 +77,13 @@ impl Vault {
         Ok(Token::new(crate::input::file_text(&file)?.trim()))
     }
 
-    pub(super) async fn open(self) -> Result<(Reader, Target), Failure> {
+    pub(crate) fn client(&self, address: &str) -> Result<Client, Failure> {
         let namespace = self
             .from_namespace
             .clone()
             .or_else(|| variable("NAMESPACE"));
         let mut builder = Client::builder()
-            .addr(self.from.as_str())
+            .addr(address)
             .namespace(namespace.unwrap_or_default())
             .token(self.token()?);
         let authority = self.from_ca_cert.clone();
@@ -84,7 +91,13 @@ impl Vault {
         if let Some(path) = authority.or(default.map(PathBuf::from)) {
             builder = builder.ca_cert(crate::input::authorities(&path)?);
         }
-        let client = builder.build()?;
+        Ok(builder.build()?)
+    }
+}
+
+impl Vault {
+    pub(super) async fn open(self) -> Result<(Reader, Target), Failure> {
+        let client = self.access.client(&self.from)?;
         let path = self.source.trim_matches('/');
         let mount = client.sys().mount_of(path).await.map_err(at_source)?;
         let root = mount.path.trim_matches('/');

@@ -34,6 +34,8 @@ pub(super) struct Facts {
     pub(super) leases: Part<Json>,
     /// The background jobs that are parked.
     pub(super) jobs: Part<Vec<Json>>,
+    /// The status of a migration from Vault; null if the server does not say.
+    pub(super) migration: Json,
 }
 
 /// One member.
@@ -80,6 +82,8 @@ impl Facts {
             schedules: schedules(client).await,
             leases: read(client, Request::get("sys/leases/count")).await,
             jobs: parked_jobs(client).await,
+            // Earlier versions do not have the route.
+            migration: (read(client, Request::get("sys/migration")).await).unwrap_or_default(),
         })
     }
 }

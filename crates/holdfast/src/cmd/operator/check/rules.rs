@@ -114,6 +114,14 @@ pub(super) fn root_tokens(facts: &Facts) -> Part<Checked> {
 pub(super) fn leases(facts: &Facts) -> Part<Checked> {
     let leases = facts.leases.as_ref()?;
     let mut checked = Checked::default();
+    if facts.migration["source"].is_string() {
+        checked.add(
+            Weight::Serious,
+            "A migration from Vault is unfinished",
+            "expired credentials of the migrated mounts stay valid in other systems, and none are rotated",
+            "holdfast migrate finish, when clients no longer use Vault",
+        );
+    }
     for (path, count) in leases["removed_mounts"].as_object().into_iter().flatten() {
         let prefix = quoted(path.trim_end_matches('/'));
         checked.add(
@@ -222,6 +230,7 @@ mod tests {
                 access: Ok(Json::Null),
                 schedules: Ok(Vec::new()),
                 jobs: Ok(Vec::new()),
+                migration: Json::Null,
                 leases: Ok(json!({ "lease_count": 0, "removed_mounts": removed })),
             };
             leases(&facts).unwrap().findings

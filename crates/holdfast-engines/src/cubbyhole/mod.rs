@@ -3,6 +3,8 @@
 //! Objects are stored below the keyed hash of their token, so a token cannot reach the objects of another one. Revoking
 //! a token deletes its objects.
 
+mod import;
+
 use crate::support::fields::in_path;
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::object;
@@ -17,6 +19,7 @@ pub(crate) static CUBBYHOLE: Kind = Kind::new(
     "Private secrets of a token, deleted when the token expires or is revoked.",
     &[ROUTES],
 )
+.imports(&[import::IMPORTS])
 .holds_client_data();
 
 static ROUTES: &[Route] = &[Route::new(

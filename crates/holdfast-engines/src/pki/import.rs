@@ -1,0 +1,413 @@
+//! Imports of keys, issuers, certificates and revocations, with their IDs and times.
+
+use super::authority::{self, Authority, ISSUERS_MAX, IssuerSettings, KeyInfo, signer_id};
+use super::certify::{CERTIFICATES, StoredCertificate};
+use super::crl::{self, DELETED_ISSUER, Revoked};
+use super::csr::only_certificate;
+use super::issuers::algorithm_for;
+use super::keys::{self, kind_of};
+use super::revoke::issuer_of;
+use super::signing::SigningKey;
+use super::x509::{LAST_S, der, not_after_s, serial_from, serial_of};
+use data_encoding::BASE64;
+use der::Decode;
+use holdfast_barrier::Name;
+use holdfast_contract::{Context, Import, Refusal, described};
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+use x509_cert::Certificate;
+use zeroize::Zeroizing;
+
+/// The signer of revoked issuers that no other issuer of the mount has signed. They are on no CRL.
+const NO_PARENT: &str = "none";
+/// The length of a UUID as text.
+const ID_BYTES: usize = 36;
+
+pub(super) static IMPORTS: &[Import] = &[
+    Import {
+        name: "key",
+        state: key_state,
+        put: put_key,
+        remove: remove_key,
+    },
+    Import {
+        name: "issuer",
+        state: issuer_state,
+        put: put_issuer,
+        remove: remove_issuer,
+    },
+    Import {
+        name: "defaults",
+        state: defaults_state,
+        put: put_defaults,
+        remove: |ctx, key| put_defaults(ctx, key, &json!({})),
+    },
+    Import {
+        name: "certificate",
+        state: certificate_state,
+        put: put_certificate,
+        remove: |ctx, key| CERTIFICATES.delete(ctx, &serial(key)?),
+    },
+    Import {
+        name: "revocation",
+        state: revocation_state,
+        put: put_revocation,
+        remove: remove_revocation,
+    },
+    Import {
+        name: "crl",
+        state: crl_state,
+        put: put_crl,
+        remove: remove_crl,
+    },
+];
+
+/// IDs become parts of URLs.
+pub(super) fn check_id(field: &str, id: &str) -> Result<(), Refusal> {
+    if id.len() == ID_BYTES && id.chars().all(|c| c.is_ascii_hexdigit() || c == '-') {
+        return Ok(());
+    }
+    Err(Refusal::field(field, "must be a UUID"))
+}
+
+/// Refuses a time that a CRL or a response cannot contain.
+pub(super) fn check_time(field: &str, ms: u64) -> Result<(), Refusal> {
+    if ms / 1000 > LAST_S {
+        return Err(Refusal::field(field, "must be before the year 10000"));
+    }
+    Ok(())
+}
+
+pub(super) fn serial(key: &str) -> Result<String, Refusal> {
+    serial_from(key).ok_or_else(|| Refusal::field("key", "must be a serial number"))
+}
+
+fn change(
+    ctx: &mut Context<'_>,
+    apply: impl FnOnce(&mut Context<'_>, &mut Authority) -> Result<(), Refusal>,
+) -> Result<(), Refusal> {
+    let mut authority = (*authority::load(ctx)?).clone();
+    apply(ctx, &mut authority)?;
+    authority.connect()?;
+    authority::store(ctx, &authority)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Key {
+    name: String,
+    /// PEM.
+    private_key: String,
+}
+
+fn key_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
+    let authority = authority::load(ctx)?;
+    let key = authority.keys.iter().find(|key| key.id == id);
+    Ok(key.map(|key| json!([key.name, BASE64.encode(&key.public)])))
+}
+
+fn put_key(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
+    check_id("key", id)?;
+    let Key { name, private_key } = described(data)?;
+    let what = "is not a private key in PEM of a supported type and size";
+    let (key, public) = keys::parse(&Zeroizing::new(private_key))
+        .ok_or_else(|| Refusal::field("private_key", what))?;
+    let (key, public) = (SigningKey::from(key), der(&public)?);
+    change(ctx, |ctx, authority| {
+        authority.keys.retain(|other| other.id != id);
+        if authority.keys.iter().any(|other| other.public == public) {
+            return Err(Refusal::field(
+                "private_key",
+                "is in the mount under another ID",
+            ));
+        }
+        if authority.keys.len() >= ISSUERS_MAX {
+            let text = format!("the mount already has {ISSUERS_MAX} keys; delete one");
+            return Err(Refusal::Invalid(text));
+        }
+        authority.check_key_name(&name, id)?;
+        authority.keys.push(KeyInfo {
+            id: id.to_owned(),
+            name,
+            kind: kind_of(key.key_type()).0.to_owned(),
+            public,
+        });
+        key.store(ctx, id)
+    })
+}
+
+fn remove_key(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
+    check_id("key", id)?;
+    change(ctx, |ctx, authority| {
+        if authority.issuers.iter().any(|issuer| issuer.key == id) {
+            let text = "an issuer uses the key; delete the issuer first";
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
+        authority.keys.retain(|key| key.id != id);
+        SigningKey::delete(ctx, id)
+    })
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Issuer {
+    name: String,
+    /// PEM.
+    certificate: String,
+    revoked_ms: u64,
+    disable_name_constraint_checks: bool,
+    /// `manual_chain` contains IDs, also of issuers that are imported later.
+    settings: IssuerSettings,
+}
+
+fn issuer_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
+    let authority = authority::load(ctx)?;
+    let is_unconstrained = authority.unconstrained.iter().any(|other| other == id);
+    let issuer = authority.issuers.iter().find(|issuer| issuer.id == id);
+    Ok(issuer.map(|it| {
+        json!([
+            it.name,
+            it.pem(),
+            it.revoked_ms,
+            it.settings,
+            is_unconstrained
+        ])
+    }))
+}
+
+fn put_issuer(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
+    check_id("key", id)?;
+    let given: Issuer = described(data)?;
+    check_time("revoked_ms", given.revoked_ms)?;
+    given.settings.check()?;
+    if given
+        .settings
+        .manual_chain
+        .first()
+        .is_some_and(|first| first != id)
+    {
+        return Err(Refusal::field(
+            "manual_chain",
+            "must begin with this issuer",
+        ));
+    }
+    let (certificate, _) = only_certificate("certificate", &given.certificate)?;
+    change(ctx, |ctx, authority| {
+        authority
+            .issuers
+            .retain(|other| other.id != id || other.certificate == certificate);
+        authority.check_issuer_name(&given.name, id)?;
+        let (found, is_new) = authority.add_issuer(ctx, &certificate, "")?;
+        if !is_new && found != id {
+            return Err(Refusal::field(
+                "certificate",
+                "is in the mount under another ID",
+            ));
+        }
+        for issuer in authority
+            .issuers
+            .iter_mut()
+            .filter(|issuer| issuer.id == found)
+        {
+            id.clone_into(&mut issuer.id);
+            issuer.name.clone_from(&given.name);
+            issuer.revoked_ms = given.revoked_ms;
+            issuer.settings = IssuerSettings {
+                revocation_signature_algorithm: algorithm_for(
+                    issuer,
+                    &given.settings.revocation_signature_algorithm,
+                )?,
+                ..given.settings.clone()
+            };
+        }
+        authority.unconstrained.retain(|other| other != id);
+        if given.disable_name_constraint_checks {
+            authority.unconstrained.push(id.to_owned());
+        }
+        Ok(())
+    })
+}
+
+/// The default and the manual chains stay. They are other items, and a change would look like one by a client.
+fn remove_issuer(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
+    change(ctx, |_, authority| {
+        authority.issuers.retain(|issuer| issuer.id != id);
+        Ok(())
+    })
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Defaults {
+    issuer: String,
+    key: String,
+    follows_latest_issuer: bool,
+}
+
+fn defaults_state(ctx: &mut Context<'_>, _: &str) -> Result<Option<Json>, Refusal> {
+    let authority = authority::load(ctx)?;
+    let state = json!([
+        authority.default_issuer,
+        authority.default_key,
+        authority.follow_latest
+    ]);
+    Ok((state != json!(["", "", false])).then_some(state))
+}
+
+/// An issuer or key that did not move may be the default, so that no other takes its place.
+fn put_defaults(ctx: &mut Context<'_>, _: &str, data: &Json) -> Result<(), Refusal> {
+    let given: Defaults = described(data)?;
+    for (field, id) in [("issuer", &given.issuer), ("key", &given.key)] {
+        if !id.is_empty() {
+            check_id(field, id)?;
+        }
+    }
+    change(ctx, |_, authority| {
+        authority.default_issuer = given.issuer;
+        authority.default_key = given.key;
+        authority.follow_latest = given.follows_latest_issuer;
+        Ok(())
+    })
+}
+
+/// Decodes a certificate in base64, which must have this serial number.
+fn decoded(serial: &str, text: &str) -> Result<(Vec<u8>, Certificate), Refusal> {
+    let der = BASE64.decode(text.as_bytes()).unwrap_or_default();
+    let what = "is not a valid certificate with this serial number";
+    let parsed = Certificate::from_der(&der).ok();
+    let parsed = parsed.filter(|parsed| serial_of(parsed) == serial);
+    Ok((
+        der,
+        parsed.ok_or_else(|| Refusal::field("certificate", what))?,
+    ))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Issued {
+    /// DER in base64.
+    certificate: String,
+}
+
+fn certificate_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+    let stored = CERTIFICATES.load(ctx, &serial(key)?)?;
+    Ok(stored.map(|stored| BASE64.encode(&stored.der).into()))
+}
+
+fn put_certificate(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+    let serial = serial(key)?;
+    let (der, parsed) = decoded(&serial, &described::<Issued>(data)?.certificate)?;
+    let not_after_s = not_after_s(&parsed);
+    CERTIFICATES.store(ctx, &serial, &StoredCertificate { der, not_after_s })
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Revocation {
+    /// DER in base64.
+    certificate: String,
+    revoked_ms: u64,
+}
+
+/// The names under which the revocation of a serial number can be stored.
+fn places(ctx: &mut Context<'_>, key: &str) -> Result<Vec<Name>, Refusal> {
+    let serial = serial(key)?;
+    let mut signers = vec![DELETED_ISSUER.to_owned(), NO_PARENT.to_owned()];
+    for issuer in &authority::load(ctx)?.issuers {
+        signers.push(signer_id(&issuer.parsed()?)?);
+    }
+    Ok(signers
+        .iter()
+        .map(|signer| crl::revoked(ctx, signer).with(&serial))
+        .collect())
+}
+
+fn revocation_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+    for name in places(ctx, key)? {
+        if let Some(revoked) = ctx.txn.load::<Revoked>(&name)? {
+            return Ok(Some(revoked.at_ms.into()));
+        }
+    }
+    Ok(None)
+}
+
+/// Does not build a CRL. The import `crl` does that once for all revocations.
+fn put_revocation(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+    let serial = serial(key)?;
+    let given: Revocation = described(data)?;
+    check_time("revoked_ms", given.revoked_ms)?;
+    let (der, parsed) = decoded(&serial, &given.certificate)?;
+    let authority = authority::load(ctx)?;
+    let parent = issuer_of(&authority, &der, &parsed)?;
+    let signer = match parent.filter(|parent| parent.certificate != der) {
+        Some(parent) => signer_id(&parent.parsed()?)?,
+        None if authority
+            .issuers
+            .iter()
+            .any(|issuer| issuer.certificate == der) =>
+        {
+            NO_PARENT.to_owned()
+        }
+        None => DELETED_ISSUER.to_owned(),
+    };
+    remove_revocation(ctx, key)?;
+    let name = crl::revoked(ctx, &signer).with(serial);
+    let revoked = Revoked {
+        signer,
+        at_ms: given.revoked_ms,
+        not_after_s: not_after_s(&parsed),
+    };
+    Ok(ctx.txn.store(&name, &revoked)?)
+}
+
+fn remove_revocation(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+    for name in places(ctx, key)? {
+        if ctx.txn.contains(&name)? {
+            ctx.txn.delete(&name)?;
+        }
+    }
+    Ok(())
+}
+
+/// The CRLs of the issuer whose ID is the key.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Crl {
+    /// The highest number of a complete or delta CRL of the source.
+    last_number: u64,
+    /// Changes with the revocations, so that the item is sent again.
+    #[serde(rename = "digest")]
+    _digest: String,
+}
+
+/// The CRLs themselves cannot be the state, because they are rebuilt without a client.
+fn crl_mark(ctx: &Context<'_>, id: &str) -> Result<Name, Refusal> {
+    check_id("key", id)?;
+    Ok(ctx.root().with("imported-crl").with(id))
+}
+
+fn crl_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
+    let mark = crl_mark(ctx, id)?;
+    Ok(ctx.txn.contains(&mark)?.then_some(Json::Bool(true)))
+}
+
+fn put_crl(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
+    let mark = crl_mark(ctx, id)?;
+    let given: Crl = described(data)?;
+    if i64::try_from(given.last_number).is_err() {
+        return Err(Refusal::field("last_number", "must be below 2^63"));
+    }
+    let authority = authority::load(ctx)?;
+    let issuer = authority.issuer(id);
+    let issuer = issuer.ok_or_else(|| Refusal::field("key", "is not the ID of an issuer"))?;
+    match crl::continue_after(ctx, &signer_id(&issuer.parsed()?)?, given.last_number)? {
+        Some(warning) => Err(Refusal::Invalid(warning)),
+        None => Ok(ctx.txn.put(&mark, Zeroizing::new(vec![1]))?),
+    }
+}
+
+/// The numbers stay, because they must never decrease.
+fn remove_crl(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
+    let mark = crl_mark(ctx, id)?;
+    Ok(ctx.txn.delete(&mark)?)
+}

@@ -1,0 +1,109 @@
+//! The ledger: what a migration has imported, and the state in which it left each record.
+
+use super::item::Item;
+use super::target;
+use crate::base::migration;
+use holdfast_barrier::{Name, Stored, Txn};
+use holdfast_contract::{Call, Context, MountEntry, Refusal, Reply};
+use holdfast_types::{MountId, NamespaceId};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::collections::BTreeMap;
+
+/// Maximum number of entries on a page of a migration's ledger.
+const PAGE_ENTRIES_MAX: usize = 1_000;
+
+/// An imported item.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) namespace: String,
+    pub(super) mount: String,
+    pub(super) import: String,
+    pub(super) key: String,
+    pub(super) label: String,
+    /// The client's digest of the item's data.
+    pub(super) digest: String,
+    /// The hash of the record's state after the import; `None` if it showed none.
+    pub(super) state: Option<[u8; 32]>,
+    /// When the record expires by itself, milliseconds since the Unix epoch; 0 = never.
+    pub(super) expires_ms: u64,
+    /// The log index and the line of its first import. Items are removed in the reverse order.
+    pub(super) order: (u64, u32),
+    pub(super) namespace_id: NamespaceId,
+    pub(super) mount_id: MountId,
+    /// The version of the mount's kind.
+    pub(super) version: String,
+}
+
+impl Stored for Entry {
+    const VERSION: u8 = 1;
+}
+
+impl Entry {
+    /// Whether it was written into this mount, and not into an earlier one at the same path.
+    pub(super) fn is_in(&self, namespace: NamespaceId, mount: &MountEntry) -> bool {
+        self.namespace_id == namespace && self.mount_id == mount.id
+    }
+}
+
+/// A mount that the migration has created or overwritten.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Migrated {
+    /// The digest of its item.
+    pub(super) digest: String,
+    /// The version of its kind.
+    pub(super) version: String,
+    /// The index of the snapshot that created it; `None` if it existed before.
+    pub(super) created_by: Option<u64>,
+}
+
+impl Stored for Migrated {
+    const VERSION: u8 = 1;
+}
+
+fn entries() -> Name {
+    migration::ledger().with("item")
+}
+
+/// The name of an item's entry. It is a hash, because keys can be long.
+pub(super) fn name(txn: &Txn, item: &Item) -> Name {
+    let id = json!([item.namespace, item.mount, item.import, item.key]);
+    let hash = txn.lasting_hmac(format!("migration item\0{id}").as_bytes());
+    entries().with(hex::encode(&hash[..16]))
+}
+
+pub(super) fn page(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let mut cursor = hex::decode(call.fields.text("after").unwrap_or_default())
+        .map_err(|_| Refusal::field("after", "is not the `next` of a page"))?;
+    let found = ctx
+        .txn
+        .read_below::<Entry>(&entries(), &mut cursor, PAGE_ENTRIES_MAX)?;
+    let mut places = BTreeMap::new();
+    let mut lines = String::new();
+    for (_, entry) in &found {
+        let path = (entry.namespace.as_str(), entry.mount.as_str());
+        let place = match places.remove(&path) {
+            Some(place) => place,
+            None => target::locate(ctx.txn, path.0, path.1)?,
+        };
+        let is_outdated = place.as_ref().is_some_and(|(namespace, mount)| {
+            !entry.is_in(namespace.id, mount) || entry.version != mount.version
+        });
+        places.insert(path, place);
+        let shown = json!({
+            "namespace": entry.namespace,
+            "mount": entry.mount,
+            "import": entry.import,
+            "key": entry.key,
+            "label": entry.label,
+            // No item has an empty digest, so the client sends it again.
+            "digest": if is_outdated { "" } else { entry.digest.as_str() },
+            "order": entry.order,
+        });
+        lines.push_str(&shown.to_string());
+        lines.push('\n');
+    }
+    let next = (found.len() == PAGE_ENTRIES_MAX).then(|| hex::encode(cursor));
+    Ok(Reply::json(json!({ "entries": lines, "next": next })))
+}

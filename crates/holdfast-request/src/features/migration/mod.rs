@@ -1,0 +1,184 @@
+//! `sys/migration`: takes over the records of another server, which `holdfast migrate` describes.
+//!
+//! An item and its entry in the ledger are written in one transaction, so any request can be repeated. An import can
+//! create any token or policy, and no policy is checked on its items: all routes need `sudo` in the root namespace.
+//!
+//! Lists are sent as text with one JSON object on each line. An audit record then has one hash for all of them.
+
+mod batch;
+mod item;
+mod ledger;
+mod target;
+
+use crate::base::migration::{self, Migration};
+use holdfast_barrier::{Name, TxnError};
+use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
+use holdfast_types::{Class, NamespaceId, rfc3339};
+use serde_json::json;
+use zeroize::Zeroizing;
+
+/// The data format from which imports are possible.
+const FORMAT: u32 = 7;
+/// Number of records of the ledger that one transaction deletes.
+const DELETED_AT_ONCE: usize = 2_000;
+/// Maximum length in bytes of the cluster ID of a migration's source.
+const SOURCE_BYTES_MAX: usize = 256;
+
+const IMPORT_FIELDS: [Field; 5] = [
+    Field::new("source", FieldKind::Text, "Cluster ID of the source.")
+        .public()
+        .required(),
+    Field::new("index", FieldKind::Integer, "Raft index of its snapshot.")
+        .public()
+        .required(),
+    Field::new(
+        "items",
+        FieldKind::Text,
+        "The items to write or remove, one JSON object on each line.",
+    ),
+    Field::new(
+        "overwrite",
+        FieldKind::Boolean,
+        "Replace records that were created, changed or deleted in this cluster.",
+    )
+    .public(),
+    Field::new(
+        "dry_run",
+        FieldKind::Boolean,
+        "Evaluate the items that fit into one transaction, and write nothing.",
+    )
+    .public(),
+];
+
+pub(crate) static ROUTES: &[Route] = &[
+    Route::new(
+        "migration",
+        "Shows whether a migration from Vault or OpenBao is unfinished.",
+        &[],
+        &[Method::read(status)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "migration/import",
+        "Imports records for `holdfast migrate`. Access to this route is equivalent to a root token.",
+        &IMPORT_FIELDS,
+        &[Method::write(batch::import)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "migration/ledger",
+        "Lists a page of the items that the unfinished migration has imported.",
+        &[Field::new("after", FieldKind::Text, "The `next` of the previous page.").public()],
+        &[Method::read(ledger::page)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "migration/finish",
+        "Ends the migration, and starts rotations and revocations on the migrated mounts.",
+        &[],
+        &[Method::write(finish)],
+    )
+    .guard(Guard::Sudo),
+];
+
+/// The settings of a request with items.
+struct Run {
+    /// The migration as the request leaves it.
+    migration: Migration,
+    overwrite: bool,
+    is_dry: bool,
+}
+
+impl Run {
+    /// Checks that the snapshot may follow those that were imported before.
+    fn of(ctx: &mut Context<'_>, call: &Call) -> Result<Self, Refusal> {
+        ctx.require_root_namespace()?;
+        if ctx.txn.format()? < FORMAT {
+            return Err(TxnError::NeedsUpgrade("migration").into());
+        }
+        let source = call.fields.text("source").unwrap_or_default();
+        if source.is_empty() || source.len() > SOURCE_BYTES_MAX {
+            return Err(Refusal::field("source", "is empty or too long"));
+        }
+        let index = u64::try_from(call.fields.integer("index").unwrap_or_default())
+            .map_err(|_| Refusal::field("index", "must not be negative"))?;
+        let overwrite = call.fields.boolean("overwrite") == Some(true);
+        let known = migration::load(ctx.txn)?;
+        let refused = match known.as_deref() {
+            Some(known) if known.is_finishing => Some(
+                "the end of the last migration was interrupted; run `holdfast migrate finish` again",
+            ),
+            Some(known) if known.source != source => Some(
+                "a migration from another cluster is unfinished; see `holdfast migrate status`, and end it with `holdfast migrate finish`",
+            ),
+            Some(known) if known.index > index => Some(
+                "this snapshot is older than the last one that was migrated; save a new snapshot",
+            ),
+            None if !overwrite && ctx.txn.contains(&finished_name(source))? => Some(
+                "the migration from this cluster was finished; another run would bring back what was revoked or deleted since then, so it needs --overwrite",
+            ),
+            _ => None,
+        };
+        if let Some(text) = refused {
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
+        Ok(Self {
+            migration: Migration {
+                source: source.to_owned(),
+                index,
+                started_ms: known.map_or_else(|| ctx.stamp_ms(), |known| known.started_ms),
+                is_finishing: false,
+            },
+            overwrite,
+            is_dry: call.fields.boolean("dry_run") == Some(true),
+        })
+    }
+}
+
+/// An empty record that says that the migration from a source was finished.
+fn finished_name(source: &str) -> Name {
+    Name::new(NamespaceId::ROOT, Class::Config)
+        .with("finished migration")
+        .with(source)
+}
+
+fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    Ok(Reply::json(match migration::load(ctx.txn)? {
+        None => json!({ "state": "none" }),
+        Some(known) => json!({
+            "state": if known.is_finishing { "finishing" } else { "running" },
+            "source": known.source,
+            "index": known.index,
+            "start_time": rfc3339(known.started_ms),
+        }),
+    }))
+}
+
+/// The first transaction ends the hold. The work that waited is still due, so the leader finds it.
+fn finish(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let Some(known) = migration::load(ctx.txn)? else {
+        return Ok(Reply::json(json!({ "finished": false })));
+    };
+    if !known.is_finishing {
+        let finishing = Migration {
+            is_finishing: true,
+            ..Migration::clone(&known)
+        };
+        ctx.txn.store(&migration::name(), &finishing)?;
+        holdfast_access::tokens::close_batch_keys(ctx.txn)?;
+        ctx.txn
+            .put(&finished_name(&known.source), Zeroizing::default())?;
+        return Ok(Reply::again());
+    }
+    if ctx
+        .txn
+        .delete_below(&migration::ledger(), DELETED_AT_ONCE)?
+        == DELETED_AT_ONCE
+    {
+        return Ok(Reply::again());
+    }
+    ctx.txn.delete(&migration::name())?;
+    Ok(Reply::json(json!({ "finished": true })))
+}

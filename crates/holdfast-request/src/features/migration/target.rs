@@ -1,0 +1,175 @@
+//! The record that an item stands for: an import of the mount's kind, or one of its routes.
+
+use super::item::Item;
+use holdfast_barrier::{Txn, TxnError};
+use holdfast_contract::{
+    Call, Context, Effect, FollowUp, Import, Kind, Matched, MountEntry, Namespace, Object,
+    Operation, Refusal, Reply, Run, decode, mounts, namespaces, route_call,
+};
+use holdfast_types::{CanonPath, MountId};
+use serde_json::Value as Json;
+use std::sync::Arc;
+
+/// A mount with its namespace.
+pub(super) type Place = (Arc<Namespace>, Arc<MountEntry>);
+
+pub(super) fn locate(
+    txn: &mut Txn,
+    namespace: &str,
+    mount: &str,
+) -> Result<Option<Place>, TxnError> {
+    let Some(namespace) = namespaces::at(txn, namespace)? else {
+        return Ok(None);
+    };
+    Ok(mounts::at(txn, namespace.id, mount)?.map(|mount| (namespace, mount)))
+}
+
+pub(super) enum Target<'a> {
+    Import(&'static Import, &'a str),
+    Route(&'static Kind, CanonPath),
+}
+
+impl<'a> Target<'a> {
+    pub(super) fn of(ctx: &Context<'_>, item: &'a Item) -> Result<Self, Refusal> {
+        let kind = ctx.mount.kind(ctx.kinds);
+        let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
+        if !item.import.is_empty() {
+            let mut imports = kind.imports.iter().copied().flatten();
+            let found = imports.find(|import| import.name == item.import);
+            return found
+                .map(|import| Self::Import(import, &item.key))
+                .ok_or_else(|| {
+                    invalid("the mount cannot import it; use the same version of Holdfast for the command and the server")
+                });
+        }
+        let path = CanonPath::parse(&item.key).map_err(|why| invalid(&why.to_string()))?;
+        if ctx.mount.id == mounts::SYSTEM && path.as_str().starts_with("migration") {
+            return Err(invalid("an item cannot control the migration"));
+        }
+        Ok(Self::Route(kind, path))
+    }
+
+    /// Refuses a write for reasons that depend on no other record.
+    pub(super) fn check(&self, data: &Json) -> Result<(), Refusal> {
+        match self {
+            Self::Import(..) => Ok(()),
+            Self::Route(kind, path) => decoded(&written(kind, path)?, body(data)?).map(drop),
+        }
+    }
+
+    /// Whether it is the configuration of a mount, of which there is only one.
+    pub(super) fn is_single(&self) -> bool {
+        match self {
+            Self::Import(..) => false,
+            Self::Route(kind, path) => written(kind, path).is_ok_and(|to| to.params.is_empty()),
+        }
+    }
+
+    /// `None` if there is no record, or no route that reads it.
+    pub(super) fn state(&self, ctx: &mut Context<'_>) -> Result<Option<Json>, Refusal> {
+        let (kind, path) = match self {
+            Self::Import(import, key) => return (import.state)(ctx, key),
+            Self::Route(kind, path) => (kind, path),
+        };
+        let read = route_call(kind.routes, Operation::Read, path).ok();
+        let Some(read) = read.filter(|read| read.method.effect == Effect::Read) else {
+            return Ok(None);
+        };
+        match run(ctx, &read, Object::new()) {
+            Ok(reply) => Ok(reply.data.map(Json::Object)),
+            // Some routes answer with 400 until they are configured.
+            Err(
+                Refusal::NotFound
+                | Refusal::NoRoute(_)
+                | Refusal::Gone(_)
+                | Refusal::Misdirected(_)
+                | Refusal::Invalid(_),
+            ) => Ok(None),
+            Err(other) => Err(other),
+        }
+    }
+
+    /// Whether a state shows only defaults, because nobody has written the record.
+    pub(super) fn is_default(&self, ctx: &mut Context<'_>, state: &Json) -> Result<bool, Refusal> {
+        if ctx.mount.is_builtin() {
+            return Ok(false);
+        }
+        // All records of a mount are below its ID.
+        let mut id = [0; 16];
+        ctx.txn.fill_random(&mut id);
+        let empty = MountEntry {
+            id: MountId(id),
+            ..ctx.mount.clone()
+        };
+        Ok(self.state(&mut ctx.on_mount(&empty))?.as_ref() == Some(state))
+    }
+
+    /// Returns the route's warnings.
+    pub(super) fn put(&self, ctx: &mut Context<'_>, data: &Json) -> Result<Vec<String>, Refusal> {
+        match self {
+            Self::Import(import, key) => (import.put)(ctx, key, data).map(|()| Vec::new()),
+            Self::Route(kind, path) => Ok(run(ctx, &written(kind, path)?, body(data)?)?.warnings),
+        }
+    }
+
+    /// Returns false if the route cannot delete.
+    pub(super) fn remove(&self, ctx: &mut Context<'_>) -> Result<bool, Refusal> {
+        let (kind, path) = match self {
+            Self::Import(import, key) => return (import.remove)(ctx, key).map(|()| true),
+            Self::Route(kind, path) => (kind, path),
+        };
+        let Ok(delete) = route_call(kind.routes, Operation::Delete, path) else {
+            return Ok(false);
+        };
+        match run(ctx, &delete, Object::new()) {
+            Ok(_) | Err(Refusal::NotFound) => Ok(true),
+            Err(other) => Err(other),
+        }
+    }
+}
+
+fn invalid(text: &str) -> Refusal {
+    Refusal::Invalid(text.to_owned())
+}
+
+fn written(kind: &Kind, path: &CanonPath) -> Result<Matched, Refusal> {
+    route_call(kind.routes, Operation::Write, path).map_err(|why| match why {
+        Refusal::NotFound | Refusal::Unsupported => invalid("Holdfast has no such route"),
+        other => other,
+    })
+}
+
+fn body(data: &Json) -> Result<Object, Refusal> {
+    let body = data.as_object().cloned();
+    body.ok_or_else(|| invalid("its data is not a JSON object"))
+}
+
+/// Unlike a request, fails for an unknown field: it may be a restriction.
+fn decoded(matched: &Matched, body: Object) -> Result<Call, Refusal> {
+    let (fields, warnings) = decode(matched.route, &matched.params, &[], body)?;
+    if let Some(warning) = warnings.first() {
+        let text = format!("it has settings that Holdfast does not know: {warning}");
+        return Err(Refusal::Invalid(text));
+    }
+    Ok(Call {
+        operation: matched.method.operation,
+        path: matched.path.clone(),
+        params: matched.params.clone(),
+        fields,
+    })
+}
+
+/// Runs a route's handler, which must do all its work in this transaction.
+fn run(ctx: &mut Context<'_>, matched: &Matched, body: Object) -> Result<Reply, Refusal> {
+    if let Run::InTransaction(handler) = matched.method.run {
+        let call = decoded(matched, body)?;
+        let reply = handler(ctx, &call)?;
+        // The leader revokes leases that have ended.
+        if !reply.again && matches!(reply.follow_up, None | Some(FollowUp::Revoke(_))) {
+            return Ok(reply);
+        }
+    }
+    Err(invalid(
+        "it cannot be changed in one transaction; make this change by hand",
+    ))
+}

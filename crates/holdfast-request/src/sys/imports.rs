@@ -1,0 +1,356 @@
+//! The imports of `sys/`: mounts with their accessors, and what exists in a new cluster although nobody wrote it.
+
+use super::mount_settings::{self, FLAGS, SETTINGS};
+use super::mounts::{change_version, check_path, new_entry, shown, start};
+use crate::background::removal;
+use crate::base::migration;
+use holdfast_access::PolicyName;
+use holdfast_access::policies;
+use holdfast_barrier::Name;
+use holdfast_contract::{
+    Call, Context, Field, Fields, Import, MountEntry, Object, Operation, Refusal, Route, Run,
+    decode, described, join, mounts, route_call,
+};
+use holdfast_types::{CanonPath, Class, rfc3339};
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
+
+/// Maximum length in bytes of the accessor of an imported mount.
+const ACCESSOR_BYTES_MAX: usize = 128;
+
+const CORS: &str = "config/cors";
+const QUOTAS: &str = "quotas/config";
+const AUDITED_HEADERS: &str = "config/auditing/request-headers/";
+
+pub(crate) static IMPORTS: &[Import] = &[
+    Import {
+        name: "mount",
+        state: mount_state,
+        put: put_mount,
+        remove: remove_mount,
+    },
+    Import {
+        name: "policy",
+        state: policy_state,
+        put: put_policy,
+        remove: remove_policy,
+    },
+    Import {
+        name: "setting",
+        state: setting_state,
+        put: put_setting,
+        remove: remove_setting,
+    },
+];
+
+static TUNING_FIELDS: [Field; FLAGS.len() + SETTINGS.len()] = join(FLAGS, SETTINGS);
+static TUNING: Route = Route::new("settings", "", &TUNING_FIELDS, &[]);
+
+/// A mount. Its key is its path.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Mount {
+    #[serde(rename = "type")]
+    kind: String,
+    accessor: String,
+    options: BTreeMap<String, String>,
+    /// The fields of `tune`. Those that are missing get their defaults.
+    settings: Object,
+}
+
+/// An ACL policy. Its key is its name.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Policy {
+    text: String,
+    /// 0 for never.
+    expires_ms: u64,
+    cas_required: bool,
+    /// The source's policy cannot move. It may restrict what other policies grant, so all who have it are denied access.
+    #[serde(default)]
+    stand_in: bool,
+}
+
+/// It does not parse, and tokens with such a policy are denied access.
+const STAND_IN: &str = "This policy did not move from Vault. Until you write it, tokens that have it are denied all access.";
+
+fn canon(path: &str) -> Result<CanonPath, Refusal> {
+    CanonPath::parse(path).map_err(|why| Refusal::field("key", &why.to_string()))
+}
+
+fn fields(
+    route: &'static Route,
+    params: &[(&'static str, String)],
+    body: Object,
+) -> Result<Fields, Refusal> {
+    let (fields, unknown) = decode(route, params, &[], body)?;
+    match unknown.into_iter().next() {
+        Some(text) => Err(Refusal::Invalid(text)),
+        None => Ok(fields),
+    }
+}
+
+/// Runs a route of `sys/`, so that an import is validated like a request. Returns the data of the response.
+fn run(
+    ctx: &mut Context<'_>,
+    operation: Operation,
+    path: &str,
+    body: Object,
+) -> Result<Json, Refusal> {
+    let matched = route_call(super::SYSTEM.routes, operation, &canon(path)?)?;
+    let Run::InTransaction(handler) = matched.method.run else {
+        return Err(Refusal::Unsupported);
+    };
+    let call = Call {
+        operation,
+        fields: fields(matched.route, &matched.params, body)?,
+        path: matched.path,
+        params: matched.params,
+    };
+    Ok(handler(ctx, &call)?.data.map_or(Json::Null, Json::Object))
+}
+
+fn is_empty(ctx: &mut Context<'_>, entry: &MountEntry) -> Result<bool, Refusal> {
+    let root = Name::new(ctx.namespace, Class::Engine).with(entry.id.to_string());
+    Ok(entry.kind == "kv" && ctx.txn.count_below(&root, 1)? == 0)
+}
+
+/// A mount with the identity of another one, and default settings.
+fn untuned(ctx: &Context<'_>, entry: &MountEntry) -> Result<MountEntry, Refusal> {
+    let kind = entry.kind(ctx.kinds);
+    let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
+    Ok(MountEntry {
+        id: entry.id,
+        accessor: entry.accessor.clone(),
+        description: entry.description.clone(),
+        options: entry.options.clone(),
+        created_ms: entry.created_ms,
+        moved_from: entry.moved_from.clone(),
+        upgraded_ms: entry.upgraded_ms,
+        ..MountEntry::new(ctx.txn, entry.path.trim_end_matches('/'), kind)
+    })
+}
+
+fn mount_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+    let Some(entry) = mounts::at(ctx.txn, ctx.namespace, key)? else {
+        return Ok(None);
+    };
+    if !mounts::is_imported(ctx.txn, ctx.namespace, &entry.accessor)?
+        && untuned(ctx, &entry)? == *entry
+        && (entry.is_builtin() || is_empty(ctx, &entry)?)
+    {
+        return Ok(None);
+    }
+    let mut state = shown(&entry);
+    // An upgrade changes it.
+    state["running_plugin_version"] = Json::Null;
+    Ok(Some(state))
+}
+
+fn check_accessor(ctx: &mut Context<'_>, path: &str, accessor: &str) -> Result<(), Refusal> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+    if !(1..=ACCESSOR_BYTES_MAX).contains(&accessor.len()) || !accessor.bytes().all(is_plain) {
+        let text = format!("must have 1 to {ACCESSOR_BYTES_MAX} letters, digits, - and _");
+        return Err(Refusal::field("accessor", &text));
+    }
+    // Aliases and policy templates name auth methods by their accessors, so those are compared with every mount. The
+    // others are compared with imported ones only: reading all mounts for each would take quadratic time.
+    let is_auth = path.starts_with("auth/");
+    if is_auth != accessor.starts_with("auth_") {
+        let text = "must begin with auth_ for auth methods, and only for them";
+        return Err(Refusal::field("accessor", text));
+    }
+    let mut is_taken = mounts::is_imported(ctx.txn, ctx.namespace, accessor)?;
+    if is_auth {
+        let all = mounts::some(ctx.txn, ctx.namespace, usize::MAX)?;
+        for other in all.iter().filter(|other| other.accessor == accessor) {
+            // This transaction may have removed it.
+            is_taken |= mounts::at(ctx.txn, ctx.namespace, &other.path)?
+                .is_some_and(|now| now.accessor == accessor);
+        }
+    }
+    if is_taken {
+        let text = "belongs to a mount at another path; move that mount back, or disable it";
+        return Err(Refusal::field("accessor", text));
+    }
+    Ok(())
+}
+
+fn put_mount(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+    let mount: Mount = described(data)?;
+    let path = canon(key.trim_end_matches('/'))?;
+    let path = path.as_str();
+    let settings = fields(&TUNING, &[], mount.settings)?;
+    let options: Vec<(String, String)> = mount.options.into_iter().collect();
+    let old = mounts::at(ctx.txn, ctx.namespace, path)?;
+    if old
+        .as_ref()
+        .is_none_or(|old| old.accessor != mount.accessor)
+    {
+        check_accessor(ctx, path, &mount.accessor)?;
+    }
+    if let Some(old) = old.as_ref().filter(|old| old.is_builtin()) {
+        if old.kind != mount.kind {
+            return Err(Refusal::field("type", "is not that of the built-in mount"));
+        }
+        mount_settings::check_options(&options)?;
+        let mut entry = MountEntry {
+            accessor: mount.accessor,
+            options,
+            ..untuned(ctx, old)?
+        };
+        mount_settings::apply(&mut entry, &settings)?;
+        return replace(ctx, old, &entry);
+    }
+    check_path("key", path)?;
+    let (mut entry, kind) = new_entry(ctx, path, &mount.kind, options)?;
+    entry.accessor = mount.accessor;
+    mount_settings::apply(&mut entry, &settings)?;
+    if let Some(old) = old {
+        // A mount of an earlier migration has been in use since, like one that was enabled here.
+        let is_imported = ctx.txn.contains(&migration::mount_name(old.id))?;
+        let is_recreated =
+            is_imported && (old.accessor != entry.accessor || old.kind != entry.kind);
+        let fits = old.kind == entry.kind && old.version <= entry.version;
+        if fits && !is_recreated {
+            let version = std::mem::replace(&mut entry.version, old.version.clone());
+            (entry.id, entry.created_ms, entry.upgraded_ms) =
+                (old.id, old.created_ms, old.upgraded_ms);
+            change_version(ctx, &mut entry, &version)?;
+            return replace(ctx, &old, &entry);
+        }
+        // No snapshot could bring back what clients wrote to this mount.
+        if !is_recreated && !is_empty(ctx, &old)? {
+            let text = "differs from the type or version of the mount at this path; move or disable that mount";
+            return Err(Refusal::field("type", text));
+        }
+        removal::begin(ctx.txn, ctx.namespace, &old)?;
+        mounts::insert(ctx.txn, ctx.namespace, &entry)?;
+    } else {
+        mounts::add(ctx.txn, ctx.namespace, &entry)?;
+    }
+    start(ctx, &entry, kind)?;
+    Ok(mounts::mark_imported(
+        ctx.txn,
+        ctx.namespace,
+        &entry.accessor,
+    )?)
+}
+
+fn replace(ctx: &mut Context<'_>, old: &MountEntry, new: &MountEntry) -> Result<(), Refusal> {
+    // Its users would log in as new entities: not disabled, without their groups, and without MFA.
+    if old.accessor != new.accessor
+        && holdfast_identity::has_aliases(ctx.txn, ctx.namespace, &old.accessor)?
+    {
+        let text = "cannot replace the one that aliases in Holdfast name; move the auth method to another path, or delete its aliases";
+        return Err(Refusal::field("accessor", text));
+    }
+    mounts::unmark_imported(ctx.txn, ctx.namespace, &old.accessor)?;
+    mounts::mark_imported(ctx.txn, ctx.namespace, &new.accessor)?;
+    Ok(mounts::replace(ctx.txn, ctx.namespace, new)?)
+}
+
+/// The leader revokes the leases and deletes the data.
+fn remove_mount(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+    match mounts::at(ctx.txn, ctx.namespace, key)? {
+        Some(entry) if !entry.is_builtin() => Ok(removal::begin(ctx.txn, ctx.namespace, &entry)?),
+        _ => Ok(()),
+    }
+}
+
+fn policy_name(key: &str) -> Result<PolicyName, Refusal> {
+    PolicyName::parse(key).map_err(|why| Refusal::field("key", &why.to_string()))
+}
+
+fn policy_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+    let name = policy_name(key)?;
+    let stored = policies::load(ctx.txn, ctx.namespace, &name)?;
+    let written = stored.filter(|stored| !name.is_built_in() || stored.version > 1);
+    Ok(written.map(|stored| json!([stored.text, stored.ends_ms, stored.cas_required])))
+}
+
+fn put_policy(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+    let (name, policy) = (policy_name(key)?, described::<Policy>(data)?);
+    if policy.stand_in {
+        let stand_in = policies::PolicyVersion {
+            text: STAND_IN.to_owned(),
+            ..Default::default()
+        };
+        return Ok(policies::store(ctx.txn, ctx.namespace, &name, stand_in)?);
+    }
+    let mut body = Object::new();
+    if policy.expires_ms != 0 {
+        if policy.expires_ms <= ctx.stamp_ms() {
+            return remove_policy(ctx, key);
+        }
+        body.insert("expiration".to_owned(), rfc3339(policy.expires_ms).into());
+    }
+    let stored = policies::load(ctx.txn, ctx.namespace, &name)?;
+    body.insert(
+        "cas".to_owned(),
+        stored.map_or(0, |stored| stored.version).into(),
+    );
+    body.insert("cas_required".to_owned(), policy.cas_required.into());
+    body.insert("policy".to_owned(), policy.text.into());
+    run(ctx, Operation::Write, &format!("policies/acl/{name}"), body).map(drop)
+}
+
+/// A built-in policy gets its initial text.
+fn remove_policy(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+    let name = policy_name(key)?;
+    policies::delete(ctx.txn, ctx.namespace, &name)?;
+    if name.is_default() {
+        holdfast_access::write_default_policy(ctx.txn, ctx.namespace)?;
+    }
+    Ok(())
+}
+
+/// The key of a setting is the path of a route whose read does not tell by its status whether it was written.
+fn check_setting(key: &str) -> Result<(), Refusal> {
+    if [CORS, QUOTAS].contains(&key) || key.starts_with(AUDITED_HEADERS) {
+        return Ok(());
+    }
+    Err(Refusal::field(
+        "key",
+        "is not a setting that can be imported",
+    ))
+}
+
+fn setting_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+    check_setting(key)?;
+    let state = match run(ctx, Operation::Read, key, Object::new()) {
+        Err(Refusal::Invalid(_)) if key.starts_with(AUDITED_HEADERS) => return Ok(None),
+        read => read?,
+    };
+    let is_initial = match key.strip_prefix(AUDITED_HEADERS) {
+        Some(name) => {
+            ["correlation-id", "user-agent", "x-correlation-id"].contains(&name)
+                && state[name]["hmac"] == false
+        }
+        None if key == CORS => state["enabled"] == false,
+        None => {
+            let quotas = crate::features::quotas::load(ctx.txn, ctx.namespace)?;
+            quotas.exempt.is_empty()
+                && quotas.absolute_exempt.is_empty()
+                && !quotas.headers
+                && !quotas.audit
+        }
+    };
+    Ok((!is_initial).then_some(state))
+}
+
+fn put_setting(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+    check_setting(key)?;
+    run(ctx, Operation::Write, key, described(data)?).map(drop)
+}
+
+fn remove_setting(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+    check_setting(key)?;
+    let operation = if key == QUOTAS {
+        Operation::Write
+    } else {
+        Operation::Delete
+    };
+    run(ctx, operation, key, Object::new()).map(drop)
+}

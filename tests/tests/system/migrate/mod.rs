@@ -1,0 +1,14 @@
+//! `holdfast migrate`, with snapshots that real Vault writes.
+
+mod auth;
+mod command;
+mod dynamic;
+mod identity;
+mod kv;
+mod pki;
+mod snapshot;
+mod source;
+mod switch;
+mod tokens;
+mod transit;
+mod verify;

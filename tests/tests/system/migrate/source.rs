@@ -1,0 +1,179 @@
+//! A real Vault with Raft storage, and the cluster that it moves to.
+
+use crate::vault::server::{is_isolated, program};
+use holdfast_tests::{Cluster, Http, Process, binary, client_program, eventually, free_tcp_port};
+use serde_json::{Value as Json, json};
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use tempfile::TempDir;
+
+pub(super) struct Move {
+    /// Vault, with its root token.
+    pub(super) old: Http,
+    /// Holdfast, with its root token.
+    pub(super) new: Http,
+    pub(super) cluster: Cluster,
+    /// Vault's URL.
+    pub(super) address: String,
+    pub(super) root_token: String,
+    /// Three unseal keys in base64. Two are needed.
+    pub(super) shares: Vec<String>,
+    /// The program `vault`.
+    pub(super) program: PathBuf,
+    /// `None` stops Vault.
+    pub(super) vault: Option<Process>,
+    pub(super) home: TempDir,
+}
+
+/// The result of a command.
+pub(super) struct Ran {
+    pub(super) code: i32,
+    /// Standard output as JSON; null if it is none.
+    pub(super) json: Json,
+    /// Standard output and error.
+    pub(super) text: String,
+}
+
+impl Move {
+    /// `None` if the test is skipped, or has run in a network of its own. Call it before starting any other server.
+    pub(super) async fn start() -> Option<Self> {
+        let vault = client_program("HOLDFAST_VAULT")?.join("vault");
+        if !is_isolated() {
+            return None;
+        }
+        let home = TempDir::new().expect("a directory");
+        let (port, peers) = (free_tcp_port(), free_tcp_port());
+        let address = format!("http://127.0.0.1:{port}");
+        let config = json!({
+            "disable_mlock": true,
+            "raw_storage_endpoint": true,
+            "api_addr": address,
+            "cluster_addr": format!("https://127.0.0.1:{peers}"),
+            "storage": { "raft": { "path": home.path(), "node_id": "a", "performance_multiplier": "1" } },
+            "listener": { "tcp": {
+                "address": format!("127.0.0.1:{port}"),
+                "cluster_address": format!("127.0.0.1:{peers}"),
+                "tls_disable": true,
+            } },
+        });
+        std::fs::write(home.path().join("vault.json"), config.to_string()).expect("a file");
+        let mut command = program(&vault, home.path());
+        command
+            .args(["server", "-config=vault.json"])
+            .stdout(Stdio::null());
+        let process = Process::start(command, &home.path().join("log"));
+        let (cluster, (root_token, shares)) = tokio::join!(Cluster::ready(1), initialize(&address));
+        Some(Self {
+            old: Http::new(&address).with_token(&root_token),
+            new: cluster.root(1),
+            cluster,
+            address,
+            root_token,
+            shares,
+            program: vault,
+            vault: Some(process),
+            home,
+        })
+    }
+
+    /// Writes to Vault, which must succeed, and returns the body of the response.
+    pub(super) async fn write(&self, path: &str, body: Json) -> Json {
+        let answer = self.old.post(path, body).await;
+        assert!(answer.status.is_success(), "{path}: {}", answer.body);
+        answer.body
+    }
+
+    /// Saves a snapshot of Vault, and returns its path.
+    pub(super) fn snapshot(&self) -> String {
+        let file = self.home.path().join("vault.snap");
+        let mut save = program(&self.program, self.home.path());
+        save.args(["operator", "raft", "snapshot", "save"])
+            .arg(&file);
+        save.env("VAULT_ADDR", &self.address)
+            .env("VAULT_TOKEN", &self.root_token);
+        assert!(save.status().expect("vault").success());
+        file.display().to_string()
+    }
+
+    /// Runs `holdfast migrate ARGS --json`, which must print neither a share nor the word `canary`.
+    pub(super) fn run(&self, args: &[&str], stdin: &str) -> Ran {
+        let mut child = Command::new(binary())
+            .arg("migrate")
+            .args(args)
+            .arg("--json")
+            .env("HOLDFAST_ADDR", &self.cluster.nodes[0].api)
+            .env("HOLDFAST_TOKEN", &self.cluster.keys.root_token)
+            .env("VAULT_TOKEN", &self.root_token)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("holdfast");
+        let mut input = child.stdin.take().expect("standard input");
+        // A command that refuses the file does not read the shares.
+        let _unread = input.write_all(stdin.as_bytes());
+        drop(input);
+        let done = child.wait_with_output().expect("holdfast");
+        let text =
+            String::from_utf8_lossy(&[done.stdout.as_slice(), &done.stderr].concat()).into_owned();
+        let has_share = self.shares.iter().any(|share| text.contains(share));
+        assert!(!has_share && !text.contains("canary"), "{text}");
+        Ran {
+            code: done.status.code().expect("an exit code"),
+            json: serde_json::from_slice(&done.stdout).unwrap_or_default(),
+            text,
+        }
+    }
+
+    /// Migrates a new snapshot, checks the exit code, and returns the report.
+    pub(super) fn migrate(&self, flags: &[&str], code: i32) -> Json {
+        let file = self.snapshot();
+        let ran = self.run(
+            &[&[file.as_str()], flags].concat(),
+            &self.shares[..2].join("\n"),
+        );
+        assert_eq!(ran.code, code, "{}", ran.text);
+        ran.json
+    }
+
+    /// Checks that both servers return the same data for a path, apart from some fields.
+    pub(super) async fn same(&self, path: &str, except: &[&str]) {
+        let mut old = self.old.get(path).await.expect(200).body["data"].take();
+        let new = self.new.get(path).await.expect(200).body["data"].take();
+        let fields = old.as_object_mut().expect("data");
+        fields.retain(|name, _| !except.contains(&name.as_str()));
+        for (name, value) in fields {
+            let found = &new[name.as_str()];
+            let is_same_number = value.is_number() && found.as_f64() == value.as_f64();
+            assert!(
+                is_same_number || found == value,
+                "{path}: {name}: {found}, not {value}"
+            );
+        }
+    }
+}
+
+async fn initialize(address: &str) -> (String, Vec<String>) {
+    let http = Http::new(address);
+    eventually("Vault to listen", || async {
+        http.try_send("GET", "sys/init", None).await.is_ok()
+    })
+    .await;
+    let body = json!({ "secret_shares": 3, "secret_threshold": 2 });
+    let mut keys = http.post("sys/init", body).await.expect(200).body;
+    let shares: Vec<String> = serde_json::from_value(keys["keys_base64"].take()).expect("shares");
+    for share in &shares[..2] {
+        http.post("sys/unseal", json!({ "key": share }))
+            .await
+            .expect(200);
+    }
+    eventually("Vault to lead", || async {
+        http.get("sys/health").await.status == 200
+    })
+    .await;
+    (
+        keys["root_token"].as_str().expect("a token").to_owned(),
+        shares,
+    )
+}
