@@ -145,7 +145,7 @@ async fn wiped_nodes_wait_for_replaying_node() {
     })
     .await;
     // Power fails: node 3 loses what it had only in memory, and the others lose their disks.
-    let crashed = cluster.image(3);
+    let crashed = cluster.image_with_commits(3).await;
     for id in cluster.ids() {
         cluster.stop(id).await;
     }

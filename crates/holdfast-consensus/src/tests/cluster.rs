@@ -236,11 +236,20 @@ impl Cluster {
         self.dirs[&id].path()
     }
 
-    /// A copy of a stopped node's data directory.
+    /// A copy of a node's data directory.
     pub(super) fn image(&self, id: u64) -> TempDir {
         let image = tempfile::tempdir().unwrap();
         copy(self.dirs[&id].path(), image.path());
         image
+    }
+
+    /// The same, after the log has written the committed id, which otherwise waits for the next batch.
+    pub(super) async fn image_with_commits(&self, id: u64) -> TempDir {
+        let (done, written) = tokio::sync::oneshot::channel();
+        let answer = Box::new(move |result| drop(done.send(result)));
+        self.node(id).inner.log.erase_journal(answer).unwrap();
+        written.await.unwrap().unwrap();
+        self.image(id)
     }
 
     /// Restores a stopped node's data directory from an image.

@@ -204,9 +204,9 @@ async fn storage_fault_stops_the_node() {
     let leader = cluster.leader().await;
     cluster.node(leader).inner.log.close();
     // Whether or not this write succeeds, the node must stop.
-    let _ = cluster
-        .try_put(leader, "a", 1, Duration::from_millis(500))
-        .await;
+    let write = Command::Tick { proposed_at_ms: 0 };
+    let wait = Duration::from_millis(500);
+    let _ = cluster.node(leader).propose(write, wait).await;
     let why = tokio::time::timeout(SOON, cluster.node(leader).fatal())
         .await
         .unwrap();
