@@ -168,6 +168,15 @@ pub(super) fn load(namespace: &Namespace<'_>, salted: &str) -> Result<Option<Tok
     }
 }
 
+/// Vault stores a token's creation in seconds, and then its lease, which may be in a later second. Holdfast keeps one
+/// time for both.
+fn created_ms(created_s: u64, issued_ms: u64) -> u64 {
+    match created_s.saturating_mul(1000) {
+        0 => issued_ms,
+        start_ms => issued_ms.clamp(start_ms, start_ms.saturating_add(999)),
+    }
+}
+
 fn parse(
     namespace: &Namespace<'_>,
     salted: &str,
@@ -189,8 +198,7 @@ fn parse(
     let expires_ms = expires_ms.filter(|_| ttl_s > 0 || !is_root(&policies));
     let created_s = entry.get::<u64>("creation_time")?;
     let created_s = created_s.max(entry.get("CreationTime")?);
-    let created_ms = lease.time_ms("issue_time")?;
-    let created_ms = created_ms.max(created_s.saturating_mul(1000));
+    let created_ms = created_ms(created_s, lease.time_ms("issue_time")?);
     let uses = [entry.get::<i64>("num_uses")?, entry.get("NumUses")?];
     let uses = uses.into_iter().filter(|uses| *uses != 0).min();
     let explicit_max_ttl_s = entry.seconds("explicit_max_ttl")?;
@@ -228,4 +236,17 @@ fn parse(
         entry.finish()?;
     }
     Ok(token)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::created_ms;
+
+    #[test]
+    fn token_keeps_the_second_of_its_creation() {
+        assert_eq!(created_ms(7, 7_250), 7_250);
+        assert_eq!(created_ms(7, 8_004), 7_999);
+        assert_eq!(created_ms(7, 0), 7_000);
+        assert_eq!(created_ms(0, 8_004), 8_004);
+    }
 }
