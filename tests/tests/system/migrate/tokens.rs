@@ -268,7 +268,7 @@ async fn newer_snapshot_merges_what_happened_on_both_servers() {
         http.with_token(&limited).get(LOOKUP).await.expect(200);
     }
     eventually("the token to expire in Holdfast", || async {
-        lease_lookup(new, &kept).await["ttl"] == 0
+        lease_lookup(new, &kept).await.is_null()
     })
     .await;
     eventually("Vault to revoke the lease", || async {
