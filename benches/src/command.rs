@@ -2,7 +2,9 @@
 
 use crate::compare::{self, Peers};
 use crate::report::{Figures, progress};
-use crate::{access, chart, disk, engines, failover, growth, migrate, report, scale, store};
+use crate::{
+    access, chart, disk, engines, failover, growth, migrate, read_leases, report, scale, store,
+};
 use clap::{Parser, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -63,6 +65,8 @@ enum Part {
     Engines,
     /// Failover, leadership transfer and idle memory.
     Failover,
+    /// Reads and writes with and without read leases, beside etcd. Runs only if it is named.
+    ReadLeases,
     /// What many secrets, leases, mounts and policies cost. Takes long, so it runs only if it is named.
     Growth,
     /// New nodes, restarts and snapshots with many secrets. Runs only if it is named.
@@ -85,7 +89,7 @@ pub(crate) async fn run() -> anyhow::Result<()> {
     let args = Args::parse();
     let span = Duration::from_secs(args.seconds);
     let runs = |part| match &args.only[..] {
-        [] => !matches!(part, Part::Growth | Part::Scale | Part::Migrate),
+        [] => matches!(part, Part::Kv | Part::Engines | Part::Failover),
         only => only.contains(&part),
     };
     let mut figures = Figures::default();
@@ -106,6 +110,10 @@ pub(crate) async fn run() -> anyhow::Result<()> {
         let (process, failover) = failover::measure(args.kills).await?;
         (figures.process, figures.failover) = (Some(process), failover);
         figures.switchovers = failover::switchovers(args.kills).await?;
+    }
+    if runs(Part::ReadLeases) {
+        let etcd = (!args.without_etcd).then_some(args.etcd.as_path());
+        figures.read_leases = read_leases::measure(store::phases(args.clients), etcd, span).await?;
     }
     if runs(Part::Growth) {
         figures.growth = growth::measure(args.secrets, args.leases, args.mounts, span).await?;

@@ -15,6 +15,7 @@ mod growth;
 mod kv;
 mod load;
 mod migrate;
+mod read_leases;
 mod report;
 mod scale;
 mod store;

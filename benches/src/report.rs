@@ -3,6 +3,7 @@
 use crate::compare::{Phases, System};
 use crate::growth::Step;
 use crate::migrate::Migration;
+use crate::read_leases::Compared;
 use crate::scale::WithSecrets;
 use crate::store::{Kind, Phase};
 use crate::usage::Usage;
@@ -62,6 +63,7 @@ pub(crate) struct Figures {
     pub(crate) process: Option<Process>,
     pub(crate) failover: Vec<f64>,
     pub(crate) switchovers: crate::failover::Switchovers,
+    pub(crate) read_leases: Vec<Compared>,
     pub(crate) growth: Vec<Step>,
     /// Operations on a cluster with many secrets.
     pub(crate) scale: Option<WithSecrets>,
@@ -121,6 +123,9 @@ pub(crate) fn markdown(figures: &Figures) -> String {
     }
     if let Some(process) = &figures.process {
         failover(&mut out, figures, process).expect(fault);
+    }
+    if !figures.read_leases.is_empty() {
+        read_leases(&mut out, &figures.read_leases).expect(fault);
     }
     if !figures.growth.is_empty() {
         growth(&mut out, figures).expect(fault);
@@ -218,6 +223,46 @@ fn cost(out: &mut String, figures: &Figures) -> std::fmt::Result {
         row(out, *phase, &columns, cells)?;
     }
     Ok(())
+}
+
+fn read_leases(out: &mut String, results: &[Compared]) -> std::fmt::Result {
+    writeln!(out, "\n## Read leases in one region")?;
+    let columns = [
+        "without/s",
+        "p50 ms",
+        "p99 ms",
+        "with leases/s",
+        "p50 ms",
+        "p99 ms",
+        "local %",
+        "etcd/s",
+        "p50 ms",
+        "p99 ms",
+    ];
+    head(out, &columns)?;
+    for one in results {
+        let cells = [
+            (Some(one.without.per_second), 0),
+            (Some(one.without.p50_ms), 2),
+            (Some(one.without.p99_ms), 2),
+            (Some(one.with.per_second), 0),
+            (Some(one.with.p50_ms), 2),
+            (Some(one.with.p99_ms), 2),
+            (one.local_percent, 1),
+            (one.etcd.map(|etcd| etcd.per_second), 0),
+            (one.etcd.map(|etcd| etcd.p50_ms), 2),
+            (one.etcd.map(|etcd| etcd.p99_ms), 2),
+        ];
+        row(out, one.phase, &columns, cells)?;
+    }
+    let failed = |of: fn(&Compared) -> u64| results.iter().map(of).sum::<u64>();
+    writeln!(
+        out,
+        "\nFailed requests: {} without leases, {} with them, {} to etcd.",
+        failed(|one| one.without.failed),
+        failed(|one| one.with.failed),
+        failed(|one| one.etcd.map_or(0, |etcd| etcd.failed))
+    )
 }
 
 fn find(phases: &Phases, phase: Phase) -> Option<&Latency> {

@@ -126,6 +126,38 @@ impl Cluster {
         })
     }
 
+    /// Turns read leases on in the configurations, for these nodes or, without any, for all.
+    ///
+    /// # Errors
+    /// If a file cannot be read or written.
+    pub fn configure_read_leases(&self, holders: &[usize]) -> anyhow::Result<()> {
+        let keys = format!("[cluster]\nread_leases = true\nread_lease_holders = {holders:?}\n");
+        for node in &self.nodes {
+            let text = fs::read_to_string(&node.config)?;
+            fs::write(&node.config, text.replacen("[cluster]\n", &keys, 1))?;
+        }
+        Ok(())
+    }
+
+    /// Waits until each of these nodes says that it holds a read lease.
+    ///
+    /// # Errors
+    /// If one has none within thirty seconds.
+    pub async fn wait_for_read_leases(&self, holders: &[usize]) -> anyhow::Result<()> {
+        for id in holders {
+            let root = self.root(*id);
+            let what = format!("node {id} to hold a read lease");
+            try_until(&what, STEP_MAX, || async {
+                let status = root.try_send("GET", "sys/ha-status", None).await?;
+                let own = &status.body["data"]["answered_by"];
+                ensure!(own["read_lease"] == true, status.text);
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
     /// Starts all nodes, initialises the cluster with 3 shares and threshold 2, and unseals every node.
     ///
     /// # Errors

@@ -27,7 +27,8 @@ Usage: cargo xtask <COMMAND>
   STEP                 Same as `ci --only STEP`, for example `tidy` or `deny`
   reference            Regenerate the pages in docs/reference
   rocksdb              Build RocksDB into the cache if needed, and print its path
-  sim [ARGS]           Run deterministic simulations: --seeds A..B --jobs N, --replay SEED, --mutant all
+  sim [ARGS]           Run deterministic simulations: --seeds A..B --jobs N, --replay SEED, --mutant all,
+                       --read-leases, --measure failover|scale
       --release          optimized build: takes longer to build, runs twice as fast
   chaos [ARGS]         Run fault-injection tests on real processes: `list` shows the scenarios; the
                        default is what CI runs

@@ -102,8 +102,11 @@ fn nightly(places: &Places, mut args: Args) -> Result<ExitCode> {
     signal_hook::flag::register(SIGINT, Arc::clone(&stop)).context("cannot catch Ctrl-C")?;
     build(places, true)?;
     let with_mutants = sim::build_with_mutants(places, false)?;
-    let mut simulator = Command::new(places.built("holdfast-sim", true));
-    simulator.args(["--seeds", &seeds]);
+    let simulator = |flag: Option<&str>| {
+        let mut simulator = Command::new(places.built("holdfast-sim", true));
+        simulator.args(["--seeds", &seeds]).args(flag);
+        simulator
+    };
     let reports = places.target.join("chaos");
     let mutants = reports.join("mutants.ndjson");
     let results = fs::create_dir_all(&reports).and_then(|()| File::create(&mutants));
@@ -112,7 +115,8 @@ fn nightly(places: &Places, mut args: Args) -> Result<ExitCode> {
     scenarios.args(["sweep", "--budget", &format!("{minutes}m"), "--mutants"]);
     scenarios.arg(&mutants);
     let parts = [
-        simulator,
+        simulator(None),
+        simulator(Some("--read-leases")),
         sim::find_all_mutants(&with_mutants, results),
         scenarios,
     ];

@@ -20,6 +20,8 @@ const SEEDS: &str = "0..50";
 /// Seeds that CI runs again in a second process, to check determinism. They are the last ones of the first run, so
 /// that the two processes have different histories.
 const SEEDS_TWICE: &str = "40..50";
+/// Seeds with read leases that CI runs, and those that it runs again.
+const LEASE_SEEDS: [&str; 2] = ["0..30", "25..30"];
 /// Seeds within which a mutant must be found.
 const MUTANT_SEEDS: &str = "0..200";
 /// The seeded bugs. The product's source does not contain them.
@@ -110,16 +112,23 @@ fn output(command: &mut Command) -> Result<String> {
 /// The CI step `sim`: runs seeds and checks determinism. Returns a note for the table.
 pub(crate) fn ci(program: &Path, progress: &mut Progress) -> Result<String> {
     ensure!(cfg!(tokio_unstable), NOT_DETERMINISTIC);
-    let run = |progress: &mut Progress, seeds| -> Result<Value> {
-        let mut command = Command::new(program);
-        command.args(["--seeds", seeds, "--traces", "--json"]);
-        let output = progress.output("sim", LIMIT, &mut command)?;
-        serde_json::from_str(&output).context("the simulator printed invalid JSON")
-    };
-    let total = run(progress, SEEDS)?;
-    let same = compare_traces(&total, &run(progress, SEEDS_TWICE)?)?;
-    let hours = total["virtual_ns"].as_u64().unwrap_or(0) / 3_600_000_000_000;
-    let seeds = total["seeds"].as_u64().unwrap_or(0);
+    let (mut seeds, mut virtual_ns, mut same) = (0, 0, 0);
+    for ([all, twice], flag) in [
+        ([SEEDS, SEEDS_TWICE], None),
+        (LEASE_SEEDS, Some("--read-leases")),
+    ] {
+        let mut run = |seeds: &str| -> Result<Value> {
+            let mut command = Command::new(program);
+            command.args(["--seeds", seeds, "--traces", "--json"]);
+            let output = progress.output("sim", LIMIT, command.args(flag))?;
+            serde_json::from_str(&output).context("the simulator printed invalid JSON")
+        };
+        let total = run(all)?;
+        same += compare_traces(&total, &run(twice)?)?;
+        seeds += total["seeds"].as_u64().unwrap_or(0);
+        virtual_ns += total["virtual_ns"].as_u64().unwrap_or(0);
+    }
+    let hours = virtual_ns / 3_600_000_000_000;
     Ok(format!(
         "{seeds} seeds ({hours} h simulated), {same} repeated with equal traces"
     ))

@@ -167,11 +167,12 @@ pub(crate) static ALL: &[Fault] = &[
         "cpu-starved",
         "limits CPU time",
         Action::Affect(|target, params| {
-            let share = SHARE.of(params);
-            Ok(Box::new(ControlGroup::starve(target.process()?, share)))
+            let (share, period) = (SHARE.of(params), PERIOD.time(params));
+            let group = ControlGroup::starve(target.process()?, share, period);
+            Ok(Box::new(group))
         }),
     )
-    .with(&[&SHARE]),
+    .with(&[&SHARE, &PERIOD]),
     process(
         "memory-pressure",
         "limits further memory allocations",
@@ -446,6 +447,12 @@ static SHARE: Param = param(
     "CPU time that remains, as a share of one processor",
     Form::Number,
     [0.02, 1.0, 0.1],
+);
+static PERIOD: Param = param(
+    "period",
+    "interval in which that share is granted; the process stops for the rest of it",
+    Form::Time,
+    [50.0, 1_000.0, 50.0],
 );
 static MIB: Param = param(
     "mib",

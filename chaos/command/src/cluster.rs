@@ -3,9 +3,10 @@
 //! Shares and root token are only kept in memory.
 
 use crate::scenario::{ClusterShape, Preset};
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use holdfast_tests::{Member, Node, Settings, try_until};
 use holdfast_workload::{Secret, StartCounts, Target, TargetNode};
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
@@ -17,10 +18,16 @@ const STOP_MAX: Duration = Duration::from_secs(10);
 /// In this time after its start, a process may not handle SIGTERM yet and is then ended by the signal.
 const STARTING: Duration = Duration::from_secs(5);
 const SIGTERM: i32 = 15;
+/// Time limit for leadership to move to the home region, which takes 30 seconds.
+const HOME_MAX: Duration = Duration::from_secs(60);
+/// Time limit for a node to report its read lease. It may be paused.
+const STATUS_MAX: Duration = Duration::from_secs(1);
 
 /// The server processes. They end when this is dropped.
 pub(crate) struct Cluster {
     servers: holdfast_tests::Cluster,
+    /// The nodes that are configured to hold read leases.
+    holders: Vec<usize>,
     /// Number of starts of each node.
     pub(crate) start_counts: StartCounts,
 }
@@ -50,15 +57,62 @@ impl Cluster {
             home_region: shape.home.clone().unwrap_or_default(),
             members: members.collect(),
         };
+        let servers = holdfast_tests::Cluster::create(dir, &settings)?;
+        let mut holders = Vec::new();
+        for id in &shape.read_lease_holders {
+            holders.push(usize::try_from(*id)?);
+        }
+        if !holders.is_empty() {
+            servers.configure_read_leases(&holders)?;
+        }
         Ok(Self {
-            servers: holdfast_tests::Cluster::create(dir, &settings)?,
+            servers,
+            holders,
             start_counts: StartCounts::new(1..=shape.nodes),
         })
     }
 
-    /// Starts all nodes, initialises the cluster and unseals it.
-    pub(crate) async fn bring_up(&mut self) -> anyhow::Result<()> {
-        self.servers.bring_up().await
+    /// Starts all nodes, initialises the cluster and unseals it. Waits until the home region leads and all read leases
+    /// are granted.
+    pub(crate) async fn bring_up(&mut self, shape: &ClusterShape) -> anyhow::Result<()> {
+        self.servers.bring_up().await?;
+        if let Some(home) = shape.home.as_deref() {
+            let http = self.servers.http(1);
+            try_until("the home region to lead", HOME_MAX, || async {
+                let answer = http.try_send("GET", "sys/leader", None).await?;
+                let leader = answer.body["leader_id"].as_u64();
+                let region = leader.and_then(|id| shape.regions.of(id));
+                ensure!(region == Some(home), "the leader is {leader:?}");
+                Ok(())
+            })
+            .await?;
+        }
+        self.wait_for_read_leases(&BTreeSet::new()).await
+    }
+
+    /// Waits until all configured holders have a read lease, except those that are lost.
+    pub(crate) async fn wait_for_read_leases(&self, lost: &BTreeSet<u64>) -> anyhow::Result<()> {
+        let mut holders = self.holders.clone();
+        holders.retain(|id| !lost.contains(&(*id as u64)));
+        if holders.is_empty() {
+            return Ok(());
+        }
+        self.servers.wait_for_read_leases(&holders).await
+    }
+
+    /// The configured holders that report a read lease now.
+    pub(crate) async fn lease_holders(&self) -> BTreeSet<u64> {
+        let mut holders = BTreeSet::new();
+        for id in &self.holders {
+            let http = self.servers.root(*id);
+            let asked = http.try_send("GET", "sys/ha-status", None);
+            if let Ok(Ok(answer)) = tokio::time::timeout(STATUS_MAX, asked).await
+                && answer.body["data"]["answered_by"]["read_lease"] == true
+            {
+                holders.insert(*id as u64);
+            }
+        }
+        holders
     }
 
     /// The nodes with their ids.

@@ -19,6 +19,7 @@ mod gameday;
 mod human_duration;
 mod judge;
 mod mutants;
+mod network_namespace;
 mod report;
 mod runner;
 mod scenario;
@@ -40,6 +41,7 @@ Exit codes:
 Examples:
   holdfast-chaos run leader-kill       run one scenario and write a report
   holdfast-chaos doctor                show which faults this machine supports
+  holdfast-chaos measure               measure latencies between regions and failover times
   holdfast-chaos sweep --budget 30m    run many seeds of every scenario";
 
 /// Tests clusters of real Holdfast processes: runs clients, injects faults and checks the results

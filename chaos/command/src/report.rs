@@ -1,5 +1,6 @@
 //! The results of a run: its files, and the summary on the terminal.
 
+use crate::network_namespace;
 use crate::runner::{Facts, Keep, RunOptions, RunPlan, Testbed};
 use crate::terminal::{Exit, table};
 use anyhow::Context;
@@ -12,6 +13,7 @@ use std::process::Command;
 
 /// Violations shown per checker; the report has all of them.
 const VIOLATIONS_MAX: usize = 5;
+const NO_NAMESPACE: &str = "the run used this machine's loopback interface: a network namespace needs `unshare`, `ip`, and root or user namespaces";
 
 /// Machine and server details for the report.
 pub(crate) fn environment(
@@ -45,6 +47,9 @@ pub(crate) fn notes(
     dir: &Path,
 ) -> Vec<String> {
     let mut notes = Vec::new();
+    if !network_namespace::is_entered() {
+        notes.push(NO_NAMESPACE.to_owned());
+    }
     for exit in &facts.exits {
         let (node, how) = (exit.node, &exit.how);
         let why = match exit.explained_by.as_slice() {

@@ -11,6 +11,8 @@ pub(crate) struct ClusterView {
     pub(crate) nodes: Vec<u64>,
     pub(crate) regions: Regions,
     pub(crate) leader: Option<u64>,
+    /// Nodes that have a read lease.
+    pub(crate) holders: BTreeSet<u64>,
     /// Nodes that cannot be selected, because another fault affects them.
     pub(crate) affected: BTreeSet<u64>,
     /// Nodes that count as broken, including those that are lost for good.
@@ -40,6 +42,12 @@ impl ClusterView {
             Target::LeaderRegion => {
                 let region = self.regions.of(self.leader?)?;
                 whole(self.regions.nodes(region)?)
+            }
+            Target::HolderRegion => {
+                let spared = self.regions.of(self.leader?);
+                free.retain(|id| self.holders.contains(id) && self.regions.of(*id) != spared);
+                let holder = draw(free, 1, pick)?.pop()?;
+                whole(self.regions.nodes(self.regions.of(holder)?)?)
             }
         }
     }
@@ -122,6 +130,21 @@ mod tests {
         for target in [Target::Leader, Target::Follower, Target::LeaderRegion] {
             assert_eq!(choose(&view, &target), None, "{target:?} without a leader");
         }
+    }
+
+    #[test]
+    fn holder_region_has_a_read_lease_but_not_the_leader() {
+        let chosen = |holders: &[u64]| {
+            let view = ClusterView {
+                holders: holders.iter().copied().collect(),
+                ..five()
+            };
+            let all = (0..100).filter_map(|pick| view.choose(&Target::HolderRegion, 2, pick));
+            all.collect::<BTreeSet<Vec<u64>>>()
+        };
+        assert_eq!(chosen(&[2, 4]), BTreeSet::from([vec![1, 2]]));
+        assert_eq!(chosen(&[1, 3, 5]), BTreeSet::from([vec![1, 2], vec![5]]));
+        assert!(chosen(&[3, 4]).is_empty());
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! Game days on clusters of real processes.
 #![expect(clippy::unwrap_used, reason = "an error fails the test")]
 
-use holdfast_tests::{Cluster, are_installed, binary, eventually, until};
+use holdfast_tests::{
+    Cluster, Member, Settings, are_installed, binary, eventually, free_udp_addresses, until,
+};
 use serde_json::{Value as Json, json};
 use std::fs;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -14,7 +16,10 @@ const LONG: [(&str, &str); 1] = [("for = \"20s\"", "for = \"1h\"")];
 
 /// A cluster with an audit device.
 async fn cluster(count: usize) -> Cluster {
-    let cluster = Cluster::ready(count).await;
+    audited(Cluster::ready(count).await).await
+}
+
+async fn audited(cluster: Cluster) -> Cluster {
     let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
     let enabled = cluster.root(1).post("sys/audit/file", device).await;
     enabled.expect(204);
@@ -210,6 +215,44 @@ async fn fault_ends_by_itself_or_by_abort() {
     let count = |event: &str| records.iter().filter(|record| record[0] == event).count();
     assert_eq!((count("begin"), count("end")), (3, 0));
     assert!((3..=4).contains(&count("abort")), "{records:?}");
+}
+
+#[tokio::test]
+async fn loss_of_a_lease_holders_region_is_rehearsed() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = |(address, region): (SocketAddr, &str)| Member {
+        region: region.to_owned(),
+        listen: address,
+        advertised: address,
+    };
+    let addresses = free_udp_addresses(3).unwrap().into_iter();
+    let settings = Settings {
+        binary: binary(),
+        tls: false,
+        log_level: "debug",
+        timing: "wan",
+        home_region: String::new(),
+        members: addresses.zip(["a", "b", "c"]).map(member).collect(),
+    };
+    let cluster = Cluster::create(dir.path(), &settings).unwrap();
+    cluster.configure_read_leases(&[]).unwrap();
+    let cluster = audited(cluster.made_ready().await).await;
+    cluster.wait_for_read_leases(&[1, 2, 3]).await.unwrap();
+    let brief = changed(&cluster, "holder-region-loss", &[("\"1m\"", "\"8s\"")]);
+    // Nodes learn of each other's leases from pings.
+    eventually("the plan to find a holder", || async {
+        let planned = gameday(&cluster, &["plan", &brief]).output();
+        planned.unwrap().status.success()
+    })
+    .await;
+
+    let leader = cluster.leader().await;
+    let (code, done) = outcome(&begin(&cluster, &brief).wait_with_output().unwrap());
+    assert_eq!(code, Some(0), "{done:#}");
+    assert_eq!(done["leader"], json!(leader));
+    assert_eq!(done["nodes"].as_array().unwrap().len(), 1);
+    assert_ne!(done["nodes"], json!([leader]));
+    assert!(paused(&cluster).is_empty());
 }
 
 #[tokio::test]

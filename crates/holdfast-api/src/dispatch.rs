@@ -174,6 +174,7 @@ impl Dispatch {
             mount_type: String::new(),
             index: None,
             age_ms: None,
+            is_local: false,
             rate: None,
         })
     }

@@ -69,6 +69,7 @@ fn refused(incoming: &Incoming, refusal: Refusal) -> Answer {
         mount_type: String::new(),
         index: None,
         age_ms: None,
+        is_local: false,
         rate: None,
     }
 }

@@ -3,6 +3,7 @@
 use crate::automatic::{self, Automatic};
 use crate::ceremony::CeremonyShares;
 use crate::environment::{Entropy, Environment};
+use crate::leased::{Recorded, RecordingView};
 use crate::open::OpenKeys;
 use crate::peers::Peers;
 use crate::recovery::Approvals;
@@ -12,7 +13,9 @@ use crate::tally::{Tallies, Tally};
 use crate::transcript::Completed;
 use crate::txn::{CommitError, Committed, Freshness, Txn, TxnError};
 use crate::unseal::Attempt;
-use holdfast_machine::{Command, Outcome, ProposeError, Replica, StorageFault, Unavailable};
+use holdfast_machine::{
+    Command, Outcome, ProposeError, Replica, StorageFault, SystemKey, Unavailable,
+};
 use parking_lot::{Mutex, RwLock};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -103,6 +106,26 @@ impl Barrier {
     /// When this node is sealed or its disk fails.
     pub fn begin_local(&self) -> Result<Txn, BeginError> {
         self.begin_with_log(false)
+    }
+
+    /// Begins a transaction on the local state if this node holds a read lease. Its result is linearizable once
+    /// [`Txn::confirm_lease`] says so. Does not wait.
+    ///
+    /// # Errors
+    /// When this node is sealed or its disk fails.
+    pub fn begin_leased(&self) -> Result<Option<Txn>, BeginError> {
+        // Why a node is sealed is left to `begin`.
+        if !self.replica.has_read_lease() || self.is_sealed() {
+            return Ok(None);
+        }
+        let mut txn = self.begin_local()?;
+        let reads = Recorded::default();
+        // Beginning has compared this row with the keys.
+        reads.lock().add_key(&SystemKey::SealEpoch.to_bytes());
+        txn.leased = Some(Arc::clone(&reads));
+        let view = txn.view;
+        txn.view = Box::new(RecordingView { view, reads });
+        Ok(Some(txn))
     }
 
     /// Begins a transaction with the requested freshness.

@@ -23,6 +23,7 @@ mod environment;
 mod init;
 mod instance;
 mod keys;
+mod leased;
 mod listing;
 mod name;
 mod name_cache;

@@ -122,6 +122,8 @@ impl Txn {
             names.take(limit).cloned().collect()
         };
         let path = self.encrypt_name(name)?;
+        // A kept directory is not scanned again.
+        self.depends_on(|reads| reads.add_prefix(&path.key));
         let keys = Arc::clone(&self.keys);
         if let Some(kept) = keys.directories.get(&path.key, depth) {
             let mut directory = kept.lock();

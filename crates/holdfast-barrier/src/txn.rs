@@ -4,6 +4,7 @@ use crate::cache::Cached;
 use crate::derived::Reads;
 use crate::environment::Entropy;
 use crate::keys::{KeyPath, namespace_prefix};
+use crate::leased::Recorded;
 use crate::listing::PAGE;
 use crate::name::Name;
 use crate::namespace::NamespaceKeys;
@@ -122,6 +123,8 @@ pub struct Txn {
     pub(crate) writes: BTreeMap<Key, Pending>,
     /// Writes of system rows, which are not encrypted.
     pub(crate) system: Vec<Write>,
+    /// `None` unless it was begun under a read lease.
+    pub(crate) leased: Option<Recorded>,
     linearizable: bool,
     /// How old the view was at most when it was taken, milliseconds, if the node could tell.
     age_ms: Option<u64>,
@@ -159,6 +162,7 @@ impl Txn {
             derived: Vec::new(),
             writes: BTreeMap::new(),
             system: Vec::new(),
+            leased: None,
             linearizable,
             age_ms,
             wall_ms,
@@ -214,17 +218,34 @@ impl Txn {
         Ok(self.view.format()?)
     }
 
-    /// The machine's clock, milliseconds since the Unix epoch.
+    /// The machine's clock, milliseconds since the Unix epoch. A read that calls this is local under a lease only while no
+    /// entry is pending; see [`Txn::has_passed`].
     #[must_use]
     pub fn now_ms(&self) -> u64 {
-        self.view.position().time_ms
+        let now_ms = self.view.position().time_ms;
+        self.depends_on(|reads| reads.add_deadline(now_ms.saturating_add(1)));
+        now_ms
     }
 
     /// The time to write into what is made now: this node's clock, held to within two seconds after the machine's.
     /// In the first transaction of a cluster, it can be any time later.
     #[must_use]
     pub fn stamp_ms(&self) -> u64 {
-        let now = self.now_ms();
+        let stamp_ms = self.rough_stamp_ms();
+        // The view of a lease holder can be far behind its log, and its time with it.
+        let valid_until_ms = if stamp_ms < self.wall_ms {
+            self.view.position().time_ms
+        } else {
+            stamp_ms.saturating_add(self.stamp_ahead_ms_max)
+        };
+        self.depends_on(|reads| reads.add_deadline(valid_until_ms.saturating_add(1)));
+        stamp_ms
+    }
+
+    /// Like [`Txn::stamp_ms`], for a time that is not part of the response. Under a read lease it can be as old as the view.
+    #[must_use]
+    pub fn rough_stamp_ms(&self) -> u64 {
+        let now = self.view.position().time_ms;
         self.wall_ms
             .clamp(now, now.saturating_add(self.stamp_ahead_ms_max))
     }
@@ -233,7 +254,7 @@ impl Txn {
     /// has a leader, so a large value means an old view.
     #[must_use]
     pub fn clock_lag_ms(&self) -> u64 {
-        self.wall_ms.saturating_sub(self.now_ms())
+        self.wall_ms.saturating_sub(self.view.position().time_ms)
     }
 
     /// How many records are to be written.

@@ -19,6 +19,8 @@ pub struct Claims {
     pub revocations: u64,
     /// Linearizable reads served by followers.
     pub follower_reads: u64,
+    /// Reads that were answered under a read lease.
+    pub local_reads: u64,
     /// How often each kind of fault was injected with observable effect.
     pub faults: BTreeMap<String, u64>,
 }
@@ -62,6 +64,10 @@ pub fn coverage(history: &History, claims: &Claims) -> Verdict {
             reads,
             claims.follower_reads,
         ));
+    }
+    if claims.local_reads > 0 {
+        let reads = count(history.operations.iter().filter(|op| op.is_local()).count());
+        wants.push(("local reads".to_owned(), reads, claims.local_reads));
     }
     for (kind, least) in &claims.faults {
         let effective = |fault: &&crate::Fault| fault.verified && fault.kind == *kind;

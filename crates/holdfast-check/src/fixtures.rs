@@ -264,7 +264,8 @@ pub(crate) fn sample(node: u64, at_ns: u64) -> NodeSample {
 ///
 /// - Requests: `=3` value, `v2` version, `of=1` parent token; reads are linearizable unless `stale`, `least=5` (index)
 ///   or `age=100` (ms).
-/// - Responses: `i5` index, `v1` version, `=3` value, `k7` listed secret, `age=100`; or an outcome such as `denied`.
+/// - Responses: `i5` index, `v1` version, `=3` value, `k7` listed secret, `age=100`, `local`; or an outcome such as
+///   `denied`.
 ///
 /// Operation `n` starts at 10 × (n + 1) ns, or at `from=`, and ends 5 ns later, or at `to=`.
 pub(crate) fn history(script: &str) -> History {
@@ -362,6 +363,7 @@ fn outcome(response: &str) -> Outcome {
                 .filter_map(|word| word.strip_prefix('k')?.parse().ok())
                 .collect(),
             age_ms: field(response, "age="),
+            local: response.split(' ').any(|word| word == "local"),
         }),
     }
 }

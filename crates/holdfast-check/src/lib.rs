@@ -20,6 +20,7 @@ mod fixtures;
 mod keys;
 mod linearizability;
 mod liveness;
+mod local_reads;
 mod model;
 mod mutants;
 mod ndjson;

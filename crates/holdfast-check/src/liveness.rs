@@ -29,6 +29,9 @@ const SPAN_NS_MIN: u64 = 500_000_000;
 /// Minimum number of writes before the first fault for measuring throughput.
 const WRITES_MIN: u64 = 20;
 
+/// Time that the news of a commit may take to reach a node in another region.
+const TRANSIT_NS: u64 = 250_000_000;
+
 /// Checks what happened after healing. Inconclusive if the run ended too soon or the time before the first fault was
 /// too short.
 #[must_use]
@@ -122,7 +125,8 @@ fn convergence(history: &History, healed_ns: u64, verdict: &mut VerdictBuilder) 
     }
     let first_of_last = last.values().map(|sample| sample.at_ns).min().unwrap_or(0);
     // Clock entries are committed continuously, and the last samples of the nodes are not taken at the same time.
-    let earlier = history.samples.iter().filter(|s| s.at_ns < first_of_last);
+    let before = first_of_last.saturating_sub(TRANSIT_NS);
+    let earlier = history.samples.iter().filter(|s| s.at_ns < before);
     let known = earlier.map(|sample| sample.committed).max().unwrap_or(0);
     for (node, sample) in last {
         let what = match sample.state {

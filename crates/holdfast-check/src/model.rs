@@ -138,6 +138,12 @@ impl Operation {
                 .is_some_and(|earlier| index >= Some(earlier))
     }
 
+    /// Whether the node answered under its read lease.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        self.seen().is_some_and(|seen| seen.local)
+    }
+
     /// The log index in the response.
     #[must_use]
     pub fn index(&self) -> Option<u64> {
@@ -282,6 +288,9 @@ pub struct Seen {
     /// The maximum age of the data that the node reported, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,
+    /// Whether the node relied on its read lease. The index and the age then describe only the rows that it read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local: bool,
 }
 
 /// The state of a node at one moment.

@@ -12,10 +12,12 @@ pub struct Mutant {
     pub name: &'static str,
     /// The checker that has to find it. If it does not, that checker does not work.
     pub checker: &'static str,
+    /// Whether it shows only in runs with read leases.
+    pub needs_leases: bool,
 }
 
 /// All seeded bugs.
-pub static MUTANTS: [Mutant; 22] = [
+pub static MUTANTS: [Mutant; 28] = [
     // A leader acknowledges a write as soon as it is in its own log.
     mutant("ack-before-quorum", "durability"),
     // The log reports entries as durable before they are synced.
@@ -60,10 +62,33 @@ pub static MUTANTS: [Mutant; 22] = [
     mutant("cache-unkeyed", "linearizability"),
     // The former key shares end when new ones are created, before their holders have them.
     mutant("shares-end-early", "shares"),
+    // An entry is committed and applied before every holder of a read lease has received it.
+    lease_mutant("applied-unreleased", "linearizability"),
+    // A holder uses its lease before it has applied the lease's floor.
+    lease_mutant("lease-below-floor", "read-leases"),
+    // A voter that restarts forgets its promise not to vote.
+    lease_mutant("promise-forgotten", "read-leases"),
+    // A leader transfers leadership while its leases are still valid.
+    lease_mutant("lease-outlives-transfer", "read-leases"),
+    // A holder answers a read although an entry that it has not applied writes the row.
+    lease_mutant("pending-ignored", "linearizability"),
+    // Monotonic clocks drift beyond the bound. This one is in the simulator, not in the patch.
+    lease_mutant("drift-beyond-bound", "linearizability"),
 ];
 
 const fn mutant(name: &'static str, checker: &'static str) -> Mutant {
-    Mutant { name, checker }
+    Mutant {
+        name,
+        checker,
+        needs_leases: false,
+    }
+}
+
+const fn lease_mutant(name: &'static str, checker: &'static str) -> Mutant {
+    Mutant {
+        needs_leases: true,
+        ..mutant(name, checker)
+    }
 }
 
 /// The index of the active one in [`MUTANTS`].
@@ -92,7 +117,8 @@ mod tests {
         let patch = include_str!("../../../xtask/mutants.patch");
         for Mutant { name, .. } in &MUTANTS {
             let found = patch.contains(&format!("mutant(\"{name}\")"));
-            assert_eq!(found, *name != "lying-disks", "{name}");
+            let in_simulator = ["lying-disks", "drift-beyond-bound"].contains(name);
+            assert_eq!(found, !in_simulator, "{name}");
         }
     }
 }

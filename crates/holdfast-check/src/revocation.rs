@@ -2,6 +2,7 @@
 //! an operation that must be up to date. Tokens whose revocation was never requested must keep working and must be
 //! revocable. The root token, which all other operations use, must always work.
 
+use crate::linearizability::index::Returned;
 use crate::verdict::{VerdictBuilder, by_operations};
 use crate::{Action, History, Operation, Outcome, SingleUse, Verdict};
 use std::collections::BTreeMap;
@@ -32,7 +33,7 @@ pub fn revocation(history: &History) -> Verdict {
         );
         verdict.add_violation(by_operations(what, &[op]));
     }
-    let tokens = tokens(history);
+    let (tokens, returned) = (tokens(history), Returned::of(history));
     for (label, token) in &tokens {
         verdict.add_checked(token.uses.len());
         let above = lineage(*label, &tokens);
@@ -41,7 +42,7 @@ pub fn revocation(history: &History) -> Verdict {
             .flat_map(|label| tokens.get(label).map_or(&[][..], |token| &token.revokes))
             .copied()
             .collect();
-        check_revoked(*label, token, &revokes, &mut verdict);
+        check_revoked(*label, token, &revokes, &returned, &mut verdict);
         check_denied(*label, token, &revokes, &mut verdict);
     }
     let summary = format!(
@@ -102,11 +103,13 @@ fn check_revoked(
     label: u64,
     token: &Token<'_>,
     revokes: &[&Operation],
+    returned: &Returned<'_>,
     verdict: &mut VerdictBuilder,
 ) {
     for used in token.uses.iter().filter(|used| used.is_ok()) {
+        let is_due = |revoke: &Operation| used.must_reflect(revoke) || returned.binds(used, revoke);
         let mut acknowledged = revokes.iter().filter(|revoke| revoke.is_ok());
-        if let Some(revoke) = acknowledged.find(|revoke| used.must_reflect(revoke)) {
+        if let Some(revoke) = acknowledged.find(|revoke| is_due(revoke)) {
             let what = format!(
                 "node {} accepted revoked token {label} in operation {}; operation {} had revoked it",
                 used.node, used.id, revoke.id

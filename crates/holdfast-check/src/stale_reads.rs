@@ -5,10 +5,12 @@
 //! - bounded: everything acknowledged longer ago than the bound is visible;
 //! - stale: any age, but the data must match the returned index.
 //!
-//! If a response reports its own age, that age is checked like a requested bound.
+//! If a response reports its own age, that age is checked like a requested bound. Local reads have their own rule
+//! (`local_reads.rs`).
 
 use crate::keys::{Key, Put, Read, by_key};
-use crate::linearizability::index;
+use crate::linearizability::index::{self, Returned};
+use crate::local_reads;
 use crate::model::SLACK_MS;
 use crate::verdict::{VerdictBuilder, by_operations, of_key};
 use crate::versions::Versions;
@@ -28,11 +30,13 @@ pub fn stale_reads(history: &History) -> Verdict {
     let reads = |op: &Operation| op.consistency().is_some();
     index::check_real_time(history, reads, &mut verdict);
     let keys = by_key(history);
-    check_lists(history, &keys, &mut verdict);
+    let returned = Returned::of(history);
+    check_lists(history, &keys, &returned, &mut verdict);
     for (number, key) in &keys {
         let mut own = VerdictBuilder::new("stale-reads");
         index::check_key(key, false, &mut own);
         check_versions(key, &mut own);
+        local_reads::check_key(key, &returned, &mut own);
         for violation in own.into_violations() {
             verdict.add_violation(of_key(*number, violation));
         }
@@ -57,7 +61,12 @@ fn check_least(op: &Operation, asked: Consistency, verdict: &mut VerdictBuilder)
 }
 
 /// A list includes every secret whose write it must reflect.
-fn check_lists(history: &History, keys: &BTreeMap<u64, Key<'_>>, verdict: &mut VerdictBuilder) {
+fn check_lists(
+    history: &History,
+    keys: &BTreeMap<u64, Key<'_>>,
+    returned: &Returned<'_>,
+    verdict: &mut VerdictBuilder,
+) {
     // For each secret, the write that was acknowledged first.
     let first = keys.iter().filter_map(|(number, key)| {
         let acknowledged = key.puts.iter().filter(|put| put.op.is_ok());
@@ -71,7 +80,7 @@ fn check_lists(history: &History, keys: &BTreeMap<u64, Key<'_>>, verdict: &mut V
         };
         let named: BTreeSet<u64> = seen.keys.iter().copied().collect();
         for (number, put) in &first {
-            if op.must_reflect(put) && !named.contains(number) {
+            if (op.must_reflect(put) || returned.binds(op, put)) && !named.contains(number) {
                 let what = format!(
                     "list {} did not include secret {number}, which was written earlier",
                     op.id

@@ -32,6 +32,12 @@ impl Acknowledged {
         }
     }
 
+    /// Whether `follower` has acknowledged an entry to this leader.
+    pub(crate) fn has_any(&self, follower: u64, vote: Vote) -> bool {
+        let state = self.state.lock();
+        state.last.get(&follower).is_some_and(|last| last.0 == vote)
+    }
+
     /// `follower` reported that it does not have `prev`. Returns true if it had acknowledged that entry in this term.
     pub(crate) fn is_lost(&self, follower: u64, vote: Vote, prev: LogId) -> bool {
         let mut state = self.state.lock();

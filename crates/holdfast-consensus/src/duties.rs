@@ -5,6 +5,7 @@
 use crate::format;
 use crate::inner::{Inner, Phase, leadership};
 use crate::leader_rank::{self, Outranked};
+use crate::lease;
 use crate::members;
 use crate::propose_batch::{Attempt, propose_here};
 use crate::raft_types::Raft;
@@ -85,6 +86,7 @@ async fn lead(inner: &Inner, raft: &Raft, last: &mut LastDone) {
         records::update_all(inner, raft).await;
         recovery::give_votes(inner, raft).await;
         format::raise(inner).await;
+        lease::store(inner).await;
         last.records = Some(Instant::now());
     }
     let now = Instant::now();

@@ -98,6 +98,10 @@ pub(crate) async fn ping(inner: &Arc<Inner>, peer: u64, thorough: bool) -> bool 
             inner.freshness.record(pong.committed, as_of);
         }
     }
+    if pong.leads {
+        let late = round_trip.saturating_sub(inner.timing.round_trip_max());
+        inner.patience.observe(late, Instant::now());
+    }
     if inner.is_known(peer) {
         format::check_joining(inner, pong.cluster_format);
         if let Some(report) = &pong.promise {

@@ -28,6 +28,17 @@ pub trait Host: Send + Sync {
 
     /// Fills the buffer with unpredictable bytes.
     fn fill(&self, buffer: &mut [u8]);
+
+    /// The time since a fixed moment, for read leases. It must not jump, and must keep running while the process is
+    /// paused or the machine is suspended.
+    fn lease_clock(&self) -> Duration {
+        #[cfg(target_os = "linux")]
+        let clock = rustix::time::ClockId::Boottime;
+        #[cfg(not(target_os = "linux"))]
+        let clock = rustix::time::ClockId::Monotonic;
+        let now = rustix::time::clock_gettime(clock);
+        Duration::try_from(now).expect("a monotonic clock is not negative")
+    }
 }
 
 /// The current tokio runtime and the entropy of the operating system.

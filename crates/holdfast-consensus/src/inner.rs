@@ -5,6 +5,7 @@ use crate::batcher::Batcher;
 use crate::clock::{ClockCheck, LeaderClock, WallClock};
 use crate::copied_keys::CopiedKeys;
 use crate::disk::{Disks, SpaceQuery};
+use crate::election::Patience;
 use crate::freshness::Freshness;
 use crate::host::Host;
 use crate::leader_rank::HomeRegion;
@@ -70,6 +71,7 @@ pub(crate) struct Inner {
     pub(crate) host: Arc<dyn Host>,
     pub(crate) traces: TraceLinks,
     pub(crate) timing: Timing,
+    pub(crate) patience: Patience,
     pub(crate) snapshots: Snapshots,
     pub(crate) clock: Arc<dyn WallClock>,
     pub(crate) clock_skew_max: Duration,
@@ -240,6 +242,11 @@ impl Inner {
     /// Whether a node is a member or is being added.
     pub(crate) fn is_known(&self, id: u64) -> bool {
         self.is_member(id) || self.pending_members.lock().contains_key(&id)
+    }
+
+    /// See [`holdfast_machine::Replica::has_read_lease`].
+    pub(crate) fn has_read_lease(&self) -> bool {
+        self.link.leases.is_usable(|| self.applied.now())
     }
 
     /// Whether nothing was ever logged, voted or applied here.

@@ -22,6 +22,9 @@ const LAG_MAX: u64 = 1_000;
 const OUTRANKED_FOR: Duration = Duration::from_secs(3);
 /// Maximum time since a peer's last response before it gets the lowest leadership priority.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(3);
+/// Maximum time since a voter's last response for which a lower-ranked voter lets it stand first. Peers are pinged every
+/// second, and the voters of a lost region must not delay the election.
+const COMPETITOR_AGE_MAX: Duration = Duration::from_millis(1_250);
 
 /// The region in which the leader should be, because most writes come from there. The same on all nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,6 +123,21 @@ pub(crate) fn successors(inner: &Inner, raft: &Raft) -> Vec<(Rank, u64)> {
         .rev()
         .map(|(rank, _, Reverse(id))| (rank, id))
         .collect()
+}
+
+/// How many of these voters answer and should stand for election before this node, and the longest round trip to one that
+/// answers. Among equals the higher id is first, because it wins if both stand in the same term.
+pub(crate) fn competitors(inner: &Inner, voters: &[u64]) -> (u32, Duration) {
+    let own = (own_rank(inner), inner.node());
+    let (mut ahead, mut round_trip) = (0, Duration::ZERO);
+    for id in voters {
+        let view = inner.peers.get(*id).filter(|view| view.in_service);
+        if let Some(view) = view.filter(|view| view.answered_at.elapsed() < COMPETITOR_AGE_MAX) {
+            ahead += u32::from((peer_rank(inner, *id), *id) > own);
+            round_trip = round_trip.max(view.rtt);
+        }
+    }
+    (ahead, round_trip)
 }
 
 /// The best voter if it ranks higher than this leader, and for how long it must do so before it gets leadership.

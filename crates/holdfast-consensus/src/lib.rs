@@ -6,6 +6,7 @@
 //! - **Proposals** are sent to the leader in one message and get their time there. If a proposal may still be applied,
 //!   the answer is `Unknown`, never `NotProposed`.
 //! - **Linearizable reads** share read-index rounds. A read joins the next round, never one in flight.
+//!   With [`ReadLeases`], a holder confirms most reads without any message.
 //! - **Joining**: a node with an empty data directory takes part only when its node id is known to be free; see
 //!   [`NodeRecord`].
 //! - **Pings** between nodes compare clocks and state digests, measure round trips, and report how far each log is
@@ -20,6 +21,7 @@
 
 mod acknowledged;
 mod append_window;
+mod appender;
 mod applied;
 mod batcher;
 mod clock;
@@ -29,6 +31,7 @@ mod digest_check;
 mod disk;
 mod durability_reports;
 mod duties;
+mod election;
 mod erasure;
 mod format;
 mod freshness;
@@ -38,6 +41,7 @@ mod inner;
 mod inspect;
 mod join;
 mod leader_rank;
+mod lease;
 mod link;
 mod log_adapter;
 mod log_edit;
@@ -81,6 +85,7 @@ pub use inspect::{
     EntryPayload, LogEntry, Members, RaftStatus, Unreadable, read_entry, read_log_id, read_vote,
 };
 pub use leader_rank::HomeRegion;
+pub use lease::{CLOCK_DRIFT_PERCENT_MAX, ReadLeases};
 pub use member::{Member, MemberInfo, NodeRecord, NodeRecordError};
 pub use members::{MemberChange, MembersError};
 pub use start::{Consensus, Options, StartError};

@@ -7,6 +7,7 @@ use crate::acknowledged::Acknowledged;
 use crate::clock::WallClock;
 use crate::codec::Malformed;
 use crate::durability_reports::DurabilityReports;
+use crate::lease::Leases;
 use crate::quorum_gate::QuorumGate;
 use bytes::Bytes;
 use holdfast_proto::peer::v1 as pb;
@@ -92,6 +93,7 @@ pub(crate) struct Link {
     pub(crate) acknowledged: Acknowledged,
     pub(crate) durability: DurabilityReports,
     pub(crate) gate: QuorumGate,
+    pub(crate) leases: Arc<Leases>,
 }
 
 impl Link {
@@ -248,6 +250,7 @@ mod tests {
             acknowledged: Acknowledged::default(),
             durability: DurabilityReports::starting_at(1, 0),
             gate: QuorumGate::new(Duration::ZERO, Duration::ZERO),
+            leases: Leases::off(),
         }
     }
 

@@ -1,13 +1,16 @@
 //! openraft's log storage, implemented by [`holdfast_store::LogStore`].
 //!
 //! `append` returns when the entries are readable and calls back when they are on disk. `save_vote` returns when the
-//! vote is on disk. The committed index is written without a sync.
+//! vote is on disk. The committed index is written without a sync. With read leases, the callback also waits for
+//! their holders, because the leader's own disk counts toward the quorum.
 
 use crate::codec;
 use crate::host;
+use crate::lease::Leases;
 use crate::raft_types::{Entry, LogId, TypeConfig, Vote};
 use bytes::Bytes;
 use futures::Stream;
+use holdfast_machine::StorageFault;
 use holdfast_store::{LogStore, Purged};
 use holdfast_types::limits::APPEND_BYTES_MAX;
 use openraft::OptionalSend;
@@ -23,11 +26,43 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(crate) struct LogAdapter {
     log: Arc<LogStore>,
+    /// `None` if read leases are off.
+    leases: Option<Arc<Leases>>,
 }
 
 impl LogAdapter {
     pub(crate) fn new(log: Arc<LogStore>) -> Self {
-        Self { log }
+        Self { log, leases: None }
+    }
+
+    pub(crate) fn with_leases(mut self, leases: &Arc<Leases>) -> Self {
+        self.leases = leases.is_on().then(|| Arc::clone(leases));
+        self
+    }
+
+    fn append_with_leases(
+        &self,
+        leases: Arc<Leases>,
+        entries: &[Entry],
+        callback: IOFlushed<TypeConfig>,
+    ) -> io::Result<()> {
+        leases.note(entries);
+        let last = entries.last().map_or(0, |entry| entry.log_id.index);
+        let (done, durable) = tokio::sync::oneshot::channel::<Result<(), StorageFault>>();
+        host::spawn(async move {
+            if let Ok(result) = durable.await {
+                leases.released(last).await;
+                callback.io_completed(result.map_err(io::Error::other));
+            }
+        });
+        let on_durable = Box::new(move |result| {
+            // The receiver is dropped only while the node stops.
+            let _ = done.send(result);
+        });
+        let encode = |entry: &Entry| (entry.index(), codec::entry_bytes(entry));
+        self.log
+            .append(entries.iter().map(encode).collect(), on_durable)
+            .map_err(io::Error::other)
     }
 
     async fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
@@ -186,6 +221,10 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        if let Some(leases) = &self.leases {
+            let entries: Vec<Entry> = entries.into_iter().collect();
+            return self.append_with_leases(Arc::clone(leases), &entries, callback);
+        }
         let entries = entries
             .into_iter()
             .map(|entry| (entry.index(), codec::entry_bytes(&entry)))
@@ -199,6 +238,9 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        if let Some(leases) = &self.leases {
+            leases.note_truncation(last.map_or(0, |id| id.index));
+        }
         self.log
             .truncate_after(last.map(|id| id.index))
             .map_err(io::Error::other)

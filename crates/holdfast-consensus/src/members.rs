@@ -2,6 +2,7 @@
 
 use crate::codec;
 use crate::inner::{Inner, leadership, metrics};
+use crate::lease;
 use crate::member::{Member, MemberInfo};
 use crate::raft_types::{Metrics, Raft, TypeConfig};
 use crate::read_index;
@@ -272,6 +273,9 @@ async fn remove(
         ChangeMembers::RemoveNodes(BTreeSet::from([id]))
     };
     records::ensure_exists(inner, raft, id, timeout).await?;
+    // A removed holder gets no more entries, so writes would wait for its lease. And openraft transfers the leadership of
+    // a removed leader.
+    let _no_leases = lease::recall(inner).await;
     write(raft, &seen, change, false).await
 }
 

@@ -4,18 +4,20 @@
 //! Otherwise it is a `NetworkError`, and openraft tries again soon. A missing answer to a pre-vote is an error, never a
 //! granted vote.
 
-use crate::append_window::AppendWindow;
+use crate::appender::{Appended, Appender};
 use crate::codec;
 use crate::link::{Link, LinkError, malformed};
 use crate::member::MemberInfo;
-use crate::raft_types::{Entry, TypeConfig, Vote};
+use crate::raft_types::{TypeConfig, Vote};
 use crate::snapshot_out;
 use crate::vote_guard;
+use futures::Stream;
 use holdfast_proto::peer::v1 as pb;
-use holdfast_store::SnapshotHandle;
+use holdfast_store::{LogStore, SnapshotHandle};
 use holdfast_transport::Channel;
+use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -23,20 +25,21 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use pb::request::Body as Ask;
 use pb::response::Body as Answer;
-use prost::Message as _;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
-type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
+pub(crate) type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 type SnapshotOf = openraft::alias::SnapshotOf<TypeConfig, SnapshotHandle>;
 
 /// Creates clients for peers.
 pub(crate) struct Network {
     pub(crate) link: Arc<Link>,
+    pub(crate) log: Arc<LogStore>,
     /// An append request that is answered within this time is fast. Longer than a heartbeat interval, for slow links.
     pub(crate) fast_append: Duration,
+    /// The interval between heartbeats.
+    pub(crate) heartbeat: Duration,
 }
 
 /// Sends to one peer on one channel.
@@ -44,16 +47,19 @@ pub(crate) struct PeerClient {
     link: Arc<Link>,
     target: u64,
     channel: Channel,
-    window: AppendWindow,
+    heartbeat: Duration,
+    appender: Appender,
 }
 
 impl Network {
-    fn client(&self, target: u64, channel: Channel, fast: Duration) -> PeerClient {
+    fn client(&self, target: u64, channel: Channel) -> PeerClient {
+        let (link, log) = (Arc::clone(&self.link), Arc::clone(&self.log));
         PeerClient {
             link: Arc::clone(&self.link),
             target,
             channel,
-            window: AppendWindow::new(fast),
+            heartbeat: self.heartbeat,
+            appender: Appender::new(link, log, target, self.fast_append),
         }
     }
 }
@@ -62,11 +68,11 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: u64, _node: &MemberInfo) -> PeerClient {
-        self.client(target, Channel::Log, self.fast_append)
+        self.client(target, Channel::Log)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, _node: &MemberInfo) -> PeerClient {
-        self.client(target, Channel::Heartbeat, Duration::ZERO)
+        self.client(target, Channel::Heartbeat)
     }
 }
 
@@ -74,44 +80,6 @@ impl PeerClient {
     async fn call(&self, channel: Channel, body: Ask, deadline: Duration) -> RpcResult<Answer> {
         let answer = self.link.call(self.target, channel, body, deadline).await;
         answer.map_err(rpc_error)
-    }
-
-    /// The first entries, as many as fit in one append request but at least one, and their size in bytes.
-    fn fitting(&self, entries: &[Entry]) -> (Vec<pb::Entry>, usize) {
-        let (mut first, mut carried) = (Vec::new(), 0);
-        for entry in entries {
-            let entry = codec::entry(entry);
-            let size = entry.encoded_len();
-            if !self.window.has_room(carried, size) {
-                break;
-            }
-            carried += size;
-            first.push(entry);
-        }
-        (first, carried)
-    }
-
-    async fn call_append(
-        &mut self,
-        body: Ask,
-        carried: usize,
-        deadline: Duration,
-    ) -> RpcResult<Answer> {
-        let start = Instant::now();
-        let answer = self.call(self.channel, body, deadline).await;
-        let took = start.elapsed();
-        match &answer {
-            Ok(_) => self.window.on_response(carried, took),
-            Err(_) if took >= deadline => self.window.on_timeout(carried),
-            Err(_) => self.window.on_disconnect(),
-        }
-        answer
-    }
-
-    /// Raft stores a higher term from an answer too.
-    fn check_term(&self, vote: &Vote) -> RpcResult<()> {
-        let possible = self.link.check_term(vote.leader_id.term);
-        possible.map_err(|_| malformed_answer())
     }
 
     async fn call_vote(
@@ -126,13 +94,19 @@ impl PeerClient {
             return Err(malformed_answer());
         };
         let vote = codec::to_vote(answer.vote.as_ref()).map_err(|_| malformed_answer())?;
-        self.check_term(&vote)?;
+        check_term(&self.link, &vote)?;
         let last = codec::to_log_id_opt(answer.last.as_ref()).map_err(|_| malformed_answer())?;
         Ok(VoteResponse::new(vote, last, answer.granted))
     }
 }
 
-fn rpc_error(error: LinkError) -> RPCError<TypeConfig> {
+/// Raft stores a higher term from an answer too.
+pub(crate) fn check_term(link: &Link, vote: &Vote) -> RpcResult<()> {
+    let possible = link.check_term(vote.leader_id.term);
+    possible.map_err(|_| malformed_answer())
+}
+
+pub(crate) fn rpc_error(error: LinkError) -> RPCError<TypeConfig> {
     match error {
         LinkError::NotDone(text) | LinkError::Refused(text) | LinkError::Forbidden(text) => {
             Unreachable::from_string(text).into()
@@ -141,67 +115,35 @@ fn rpc_error(error: LinkError) -> RPCError<TypeConfig> {
     }
 }
 
-fn lost_entries() -> RPCError<TypeConfig> {
-    Unreachable::from_string("the node has lost entries that it had acknowledged").into()
-}
-
-fn malformed_answer() -> RPCError<TypeConfig> {
+pub(crate) fn malformed_answer() -> RPCError<TypeConfig> {
     rpc_error(malformed())
 }
 
 impl RaftNetworkV2<TypeConfig> for PeerClient {
     type SnapshotData = SnapshotHandle;
 
+    /// Only for heartbeats, see [`Self::stream_append`].
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
-        if self.link.acknowledged.has_lost(self.target) {
-            return Err(lost_entries());
+        self.appender.heartbeat(&rpc, self.heartbeat).await
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, Appended>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        if self.channel == Channel::Heartbeat {
+            return stream_append_sequential::<TypeConfig, Self, S>(self, input, option);
         }
-        if self.channel == Channel::Log && !self.link.gate.is_open(Instant::now()) {
-            return Err(
-                Unreachable::from_string("no quorum answers: replication is paused").into(),
-            );
-        }
-        let (entries, carried) = self.fitting(&rpc.entries);
-        let whole = entries.len() == rpc.entries.len();
-        let deadline = self.window.deadline(entries.len(), carried);
-        let deadline = deadline.max(option.hard_ttl());
-        let last = match entries.len().checked_sub(1) {
-            Some(last) => Some(rpc.entries[last].log_id),
-            None => rpc.prev_log_id,
-        };
-        let body = Ask::Append(pb::AppendRequest {
-            vote: Some(codec::vote(&rpc.vote)),
-            prev: rpc.prev_log_id.as_ref().map(codec::log_id),
-            entries,
-            leader_commit: rpc.leader_commit.as_ref().map(codec::log_id),
-        });
-        let answer = self.call_append(body, carried, deadline).await?;
-        let Answer::Append(answer) = answer else {
-            return Err(malformed_answer());
-        };
-        let response = codec::to_append_response(&answer).map_err(|_| malformed_answer())?;
-        if let AppendEntriesResponse::HigherVote(vote) = &response {
-            self.check_term(vote)?;
-        }
-        match (&response, last, rpc.prev_log_id) {
-            (AppendEntriesResponse::Success, Some(last), _) => {
-                self.link.acknowledged.record(self.target, rpc.vote, last);
-                if !whole {
-                    return Ok(AppendEntriesResponse::PartialSuccess(Some(last)));
-                }
-            }
-            (AppendEntriesResponse::Conflict, _, Some(prev))
-                if self.link.acknowledged.is_lost(self.target, rpc.vote, prev) =>
-            {
-                return Err(lost_entries());
-            }
-            _ => {}
-        }
-        Ok(response)
+        let results: RpcResult<BoxStream<'s, Appended>> = Ok(self.appender.pipeline(input));
+        Box::pin(std::future::ready(results))
     }
 
     async fn vote(
@@ -209,6 +151,11 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
+        // A candidate counts its own vote.
+        let leases = &self.link.leases;
+        if !leases.may_vote(rpc.vote.leader_id, rpc.leadership_transfer) {
+            return Err(Unreachable::from_string("this node has promised not to vote yet").into());
+        }
         let body = Ask::Vote(vote_guard::request(&self.link, self.target, &rpc));
         self.call_vote(body, &option).await
     }
@@ -247,6 +194,13 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         req: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
+        if !self
+            .link
+            .leases
+            .end_for_transfer(req.from_leader().leader_id)
+        {
+            return Err(Unreachable::from_string("read leases have not ended yet").into());
+        }
         let body = Ask::Transfer(pb::TransferRequest {
             from_leader: Some(codec::vote(req.from_leader())),
             to_node: *req.to_node_id(),

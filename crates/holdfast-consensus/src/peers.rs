@@ -37,6 +37,7 @@ pub(crate) struct PeerView {
     /// It is unsealed. False for older versions, which do not report it.
     pub(crate) unsealed: bool,
     pub(crate) quarantined: bool,
+    pub(crate) holds_read_lease: bool,
     /// Space of its disk; `None` for older versions.
     pub(crate) disk: Option<DiskSpace>,
     /// Last index in its log; 0 if it does not take part in Raft.
@@ -106,6 +107,7 @@ impl Peers {
             term: pong.term,
             last: codec::to_log_id_opt(pong.last.as_ref()).ok().flatten(),
             unsealed: pong.unsealed,
+            holds_read_lease: pong.holds_read_lease,
             quarantined: pong.phase() == pb::ping_response::Phase::Quarantined,
             disk: (pong.disk_total > 0).then_some(DiskSpace {
                 free: pong.disk_free,

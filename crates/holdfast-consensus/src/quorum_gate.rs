@@ -1,19 +1,21 @@
-//! Pauses replication on a leader that no quorum acknowledges.
+//! Pauses heartbeats and replication on a leader that no quorum acknowledges.
 //!
-//! If a leader can send but not receive, its messages keep the followers from electing another one. openraft pauses
-//! heartbeats then (`quorum_loss_probe_interval`) but not log entries. This gate pauses log entries at the same
-//! intervals: it is closed for one period, open for the next, and so on.
+//! If a leader can send but not receive, its messages keep the followers from electing another one. So the gate is closed
+//! for one period, open for the next, and so on. openraft's `quorum_loss_probe_interval` pauses only heartbeats, and
+//! cannot wait longer on a starved machine.
 
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Whether this leader may send log entries.
+/// Whether this leader may send append requests.
 pub(crate) struct QuorumGate {
     lease: Duration,
     period: Duration,
     /// When a quorum last acknowledged this leader; `None` while this node does not lead or is the only voter.
     acked_at: Mutex<Option<Instant>>,
+    /// Lengthens the lease and the closed periods, see `election.rs`.
+    patience: Mutex<Duration>,
 }
 
 impl QuorumGate {
@@ -22,6 +24,7 @@ impl QuorumGate {
             lease,
             period,
             acked_at: Mutex::new(None),
+            patience: Mutex::new(Duration::ZERO),
         }
     }
 
@@ -29,15 +32,26 @@ impl QuorumGate {
         *self.acked_at.lock() = acked_at;
     }
 
+    pub(crate) fn set_patience(&self, patience: Duration) {
+        *self.patience.lock() = patience;
+    }
+
+    pub(crate) fn patience(&self) -> Duration {
+        *self.patience.lock()
+    }
+
     pub(crate) fn is_open(&self, now: Instant) -> bool {
         let Some(acked_at) = *self.acked_at.lock() else {
             return true;
         };
         let age = now.saturating_duration_since(acked_at);
-        match age.checked_sub(self.lease) {
-            None => true,
-            Some(over) => (over.as_nanos() / self.period.as_nanos().max(1)) % 2 == 1,
-        }
+        let patience = self.patience();
+        let Some(over) = age.checked_sub(self.lease + patience) else {
+            return true;
+        };
+        // The followers are patient too, and must get to stand before the gate opens.
+        let closed = self.period + patience * 2;
+        over.as_nanos() % (closed + self.period).as_nanos().max(1) >= closed.as_nanos()
     }
 }
 
@@ -58,5 +72,8 @@ mod tests {
         assert!(!gate.is_open(at(1_500)));
         gate.set_acked_at(Some(at(1_500)));
         assert!(gate.is_open(at(1_500)));
+        gate.set_patience(Duration::from_millis(200));
+        assert!(gate.is_open(at(1_999)) && !gate.is_open(at(2_000)));
+        assert!(!gate.is_open(at(2_999)) && gate.is_open(at(3_000)));
     }
 }

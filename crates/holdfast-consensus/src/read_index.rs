@@ -1,11 +1,13 @@
 //! A read-index round: asks the leader for its committed index, after a quorum has confirmed that it still leads.
 //!
 //! A follower's request names its vote, which confirms that as well as its answer to a heartbeat would. Where the leader
-//! and this follower are a quorum, as among three voters, the leader answers without asking anyone.
+//! and this follower are a quorum, as among three voters, the leader answers without asking anyone. So does a leader
+//! that holds a read lease.
 
 use crate::batcher::Unanswered;
 use crate::codec;
 use crate::inner::{Inner, leader_after, leadership};
+use crate::lease;
 use crate::raft_types::{Raft, Vote};
 use crate::timing::millis;
 use holdfast_machine::Unavailable;
@@ -36,6 +38,14 @@ pub(crate) async fn join(inner: &Inner, until: Instant) -> Result<u64, Unavailab
         Err(Unanswered::Full) => stopped("too many reads are waiting"),
         Err(Unanswered::Stopped | Unanswered::Stopping) => stopped("this node is stopping"),
         Err(Unanswered::TimedOut) => Err(Unavailable::NoQuorum),
+    }
+}
+
+/// Like [`round`], but a leader with a read lease asks no one.
+pub(crate) async fn leased_round(inner: &Inner, time: Duration) -> Result<u64, Unavailable> {
+    match lease::committed(inner).await {
+        Some(index) => Ok(index),
+        None => round(inner, time).await,
     }
 }
 
@@ -148,12 +158,13 @@ pub(crate) async fn serve(
 ) -> Result<pb::ReadIndexResponse, Unavailable> {
     use pb::read_index_response::Result as Answered;
     let time = Duration::from_millis(request.deadline_ms);
+    let leased = lease::committed(inner).await;
     let confirmed = match codec::to_vote(request.vote.as_ref()) {
         // A node that lost acknowledged data may have lost a later vote too.
-        Ok(vote) if !inner.link.acknowledged.has_lost(from) => {
+        Ok(vote) if leased.is_none() && !inner.link.acknowledged.has_lost(from) => {
             confirmed_by(raft, [inner.node(), from], vote).await
         }
-        _ => None,
+        _ => leased,
     };
     let reply = match confirmed {
         Some(index) => Reply::Index(index),

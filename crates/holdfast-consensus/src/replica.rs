@@ -8,11 +8,11 @@ use crate::member::{Member, MemberInfo};
 use crate::members::{self, MemberChange, MembersError};
 use crate::start::Consensus;
 use crate::timing::millis;
-use crate::{propose, read_index, recovery, status, step_down};
+use crate::{lease, propose, read_index, recovery, status, step_down};
 use holdfast_machine::{
     AppliedLog, BoxFuture, Command, DigestChecks, DiskSpace, MemberChangeError, Outcome,
-    PeerHandler, ProposeError, RecoveryPlan, Replica, ReplicaStatus, StorageFault, StoredBytes,
-    Unavailable, View,
+    PeerHandler, ProposeError, ReadLeaseStatus, ReadSet, RecoveryPlan, Replica, ReplicaStatus,
+    StorageFault, StoredBytes, Unavailable, View,
 };
 use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::Channel;
@@ -68,6 +68,18 @@ impl Replica for Consensus {
             let rest = until.saturating_duration_since(Instant::now());
             self.inner.applied.reach(index, rest).await
         })
+    }
+
+    fn has_read_lease(&self) -> bool {
+        self.inner.has_read_lease()
+    }
+
+    fn confirm_read(&self, index: u64, reads: &ReadSet) -> bool {
+        self.inner.link.leases.confirm(index, reads)
+    }
+
+    fn read_lease_status(&self) -> ReadLeaseStatus {
+        lease::status(&self.inner)
     }
 
     fn wait_applied(

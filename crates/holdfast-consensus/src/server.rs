@@ -6,7 +6,7 @@ use crate::inner::{Inner, Phase, leadership, metrics};
 use crate::link::refusal;
 use crate::raft_types::Raft;
 use crate::{
-    copied_keys, disk, format, join, members, propose_batch, read_index, records, recovery,
+    copied_keys, disk, format, join, lease, members, propose_batch, read_index, records, recovery,
     snapshot_in, step_down, unknown_peers, vote_guard,
 };
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::{Channel, FrameSink, FrameSource, Handler, Refused};
 use holdfast_types::{NodeId, StoreId};
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::raft::TransferLeaderError;
+use openraft::raft::{AppendEntriesResponse, TransferLeaderError};
 use pb::refusal::Reason;
 use pb::request::Body as Ask;
 use pb::response::Body as Answer;
@@ -111,17 +111,15 @@ impl Server {
                     "the disk of this node is full",
                 ))
             }
-            Ask::Append(request) => append(&raft, request).await,
-            Ask::Vote(request) => {
-                let request = codec::vote_request(&request).map_err(malformed)?;
-                let voted = raft.vote(request).await.map_err(stopped)?;
-                Ok(Answer::Vote(codec::vote_response(&voted)))
-            }
-            Ask::PreVote(request) => {
-                let request = codec::vote_request(&request).map_err(malformed)?;
-                let voted = raft.pre_vote(request).await.map_err(stopped)?;
-                Ok(Answer::Vote(codec::vote_response(&voted)))
-            }
+            Ask::Append(request) => append(inner, &raft, request).await,
+            Ask::Vote(request) => vote(inner, &raft, &request).await,
+            Ask::PreVote(request) => pre_vote(inner, &raft, &request).await,
+            Ask::Lease(request) => Ok(Answer::Lease(
+                lease::serve_request(inner, &raft, from, request).await,
+            )),
+            Ask::Recall(round) => lease::serve_recall(inner, from, round)
+                .map(Answer::Done)
+                .ok_or_else(|| malformed(Malformed("recall"))),
             Ask::Transfer(request) => {
                 inner.last_transfer.note_request(&request);
                 transfer(&raft, &request).await
@@ -206,10 +204,59 @@ fn term_of(body: &Ask) -> u64 {
     leader.map_or(0, |leader| leader.term)
 }
 
-async fn append(raft: &Raft, request: pb::AppendRequest) -> Result<Answer, pb::Refusal> {
+async fn append(
+    inner: &Inner,
+    raft: &Raft,
+    request: pb::AppendRequest,
+) -> Result<Answer, pb::Refusal> {
+    let promise_ms = request.promise_ms;
     let request = codec::append_request(request).map_err(malformed)?;
+    let leader = request.vote.leader_id;
     let response = raft.append_entries(request).await.map_err(stopped)?;
+    if matches!(response, AppendEntriesResponse::Success)
+        && !inner.link.leases.promise(leader, promise_ms)
+    {
+        let text = "this node cannot promise not to vote";
+        return Err(refusal(Reason::Unavailable, text));
+    }
     Ok(Answer::Append(codec::append_response(&response)))
+}
+
+async fn vote(
+    inner: &Inner,
+    raft: &Raft,
+    request: &pb::VoteRequest,
+) -> Result<Answer, pb::Refusal> {
+    let leases = &inner.link.leases;
+    let request = codec::vote_request(request).map_err(malformed)?;
+    let (candidate, is_transfer) = (request.vote.leader_id, request.leadership_transfer);
+    if !is_transfer && !leases.promise_left().is_zero() {
+        return Err(promised());
+    }
+    let voted = raft.vote(request).await.map_err(stopped)?;
+    // A leader may have got a promise meanwhile.
+    if voted.vote_granted && !leases.may_vote(candidate, is_transfer) {
+        return Err(promised());
+    }
+    Ok(Answer::Vote(codec::vote_response(&voted)))
+}
+
+async fn pre_vote(
+    inner: &Inner,
+    raft: &Raft,
+    request: &pb::VoteRequest,
+) -> Result<Answer, pb::Refusal> {
+    let request = codec::vote_request(request).map_err(malformed)?;
+    let mut voted = raft.pre_vote(request).await.map_err(stopped)?;
+    voted.vote_granted &= inner.link.leases.promise_left().is_zero();
+    Ok(Answer::Vote(codec::vote_response(&voted)))
+}
+
+fn promised() -> pb::Refusal {
+    refusal(
+        Reason::Unavailable,
+        "this node has promised not to vote yet",
+    )
 }
 
 async fn transfer(raft: &Raft, request: &pb::TransferRequest) -> Result<Answer, pb::Refusal> {
@@ -257,6 +304,7 @@ fn pong(
         member: Some(codec::member(inner.node(), &inner.own_info)),
         left_behind: recovery::number_for(inner, from),
         accepts_batches: true,
+        holds_read_lease: inner.has_read_lease(),
         newest_format: inner.formats.newest,
         ..pb::PingResponse::default()
     };

@@ -7,10 +7,12 @@ use crate::clock::{LeaderClock, SystemClock, WallClock};
 use crate::copied_keys::CopiedKeys;
 use crate::disk::{self, LOG_BYTES_MAX, SpaceQuery};
 use crate::durability_reports::DurabilityReports;
+use crate::election::{self, Patience};
 use crate::freshness::Freshness;
 use crate::host::{self, Host, SystemHost, hosted, on_current_host};
 use crate::inner::{Inner, Phase};
 use crate::leader_rank::HomeRegion;
+use crate::lease::{self, Leases, ReadLeases};
 use crate::link::{KnownStores, Link};
 use crate::log_adapter::LogAdapter;
 use crate::member::{Member, MemberInfo};
@@ -59,6 +61,8 @@ pub struct Options {
     pub learners: BTreeSet<NodeId>,
     /// The region in which the leader should be; default none.
     pub home_region: Option<HomeRegion>,
+    /// Turns read leases on, and says who holds them; default off.
+    pub read_leases: Option<ReadLeases>,
     /// The open data directory.
     pub stores: Stores,
     /// Connections to the peers. Consensus sets its handler and its peers.
@@ -112,6 +116,7 @@ impl Options {
             members,
             learners: BTreeSet::new(),
             home_region: None,
+            read_leases: None,
             stores,
             transport,
             timing: Preset::default().timing(),
@@ -197,6 +202,8 @@ impl Consensus {
         tasks.spawn(on_current_host(run_reads(Arc::clone(&inner), queues.0)));
         tasks.spawn(on_current_host(run_writes(Arc::clone(&inner), queues.1)));
         tasks.spawn(on_current_host(disk::reclaim(Arc::clone(&inner))));
+        tasks.spawn(on_current_host(election::run(Arc::clone(&inner))));
+        tasks.spawn(on_current_host(lease::run(Arc::clone(&inner))));
         tasks.spawn(on_current_host(duties::run(Arc::clone(&inner))));
         tasks.spawn(on_current_host(watch_raft(Arc::clone(&inner))));
         tasks.spawn(on_current_host(disk::run(Arc::clone(&inner))));
@@ -293,6 +300,26 @@ pub(crate) fn serve_peers(options: Options) -> (Arc<Inner>, Queues, JoinSet<()>)
     (inner, queues, tasks)
 }
 
+fn link(options: &Options, own_info: &MemberInfo) -> Link {
+    let (node, timing) = (options.node, &options.timing);
+    let setting = options.read_leases.as_ref();
+    let promise = setting.map_or(Duration::ZERO, |_| timing.election_max);
+    let is_holder = setting.is_some_and(|setting| setting.includes(node, &own_info.region));
+    let leases = Leases::new(Arc::clone(&options.host), node.0, promise, is_holder);
+    Link {
+        node: node.0,
+        cluster: options.cluster.clone(),
+        store_id: options.stores.store_id,
+        transport: Arc::clone(&options.transport),
+        clock: Arc::clone(&options.clock),
+        known: KnownStores::default(),
+        acknowledged: Acknowledged::default(),
+        durability: DurabilityReports::new(&options.stores),
+        gate: QuorumGate::new(timing.election_max, timing.quorum_loss_pause()),
+        leases: Arc::new(leases),
+    }
+}
+
 fn assemble(options: Options) -> (Arc<Inner>, Queues) {
     let node = options.node;
     let own = options.members.iter().find(|member| member.id == node);
@@ -301,22 +328,8 @@ fn assemble(options: Options) -> (Arc<Inner>, Queues) {
     let applied = options.stores.state.applied().position.index;
     let stored = StoredMembers::read(&options.stores);
     let last_members = stored.last(&options.members);
-    let link = Link {
-        node: node.0,
-        cluster: options.cluster,
-        store_id: options.stores.store_id,
-        transport: options.transport,
-        clock: Arc::clone(&options.clock),
-        known: KnownStores::default(),
-        acknowledged: Acknowledged::default(),
-        durability: DurabilityReports::new(&options.stores),
-        gate: QuorumGate::new(
-            options.timing.election_max,
-            options.timing.quorum_loss_pause(),
-        ),
-    };
     let inner = Inner {
-        link: Arc::new(link),
+        link: Arc::new(link(&options, &own_info)),
         own_info,
         configured: options.members,
         learners: options.learners.iter().map(|id| id.0).collect(),
@@ -333,6 +346,7 @@ fn assemble(options: Options) -> (Arc<Inner>, Queues) {
         host: options.host,
         traces: options.traces,
         timing: options.timing,
+        patience: Patience::default(),
         snapshots: options.snapshots,
         clock: options.clock,
         clock_skew_max: options.clock_skew_max,
@@ -381,15 +395,19 @@ pub(crate) async fn start_raft(inner: &Arc<Inner>) -> Option<Raft> {
     }
     let network = Network {
         link: Arc::clone(&inner.link),
+        log: Arc::clone(&inner.log),
         fast_append: inner.timing.election_max,
+        heartbeat: inner.timing.heartbeat,
     };
-    let log = LogAdapter::new(Arc::clone(&inner.log));
+    let log = LogAdapter::new(Arc::clone(&inner.log)).with_leases(&inner.link.leases);
     let state = StateAdapter::new(
         Arc::clone(&inner.state),
         Arc::clone(&inner.applied),
         inner.formats,
     );
-    match Raft::new(inner.node(), config, network, log, state).await {
+    let started = Raft::new(inner.node(), config, network, log, state).await;
+    lease::resume(inner);
+    match started {
         Ok(raft) if inner.set_phase(Phase::Running(raft.clone())) => Some(raft),
         // The node was stopped meanwhile.
         Ok(raft) => {
@@ -419,19 +437,13 @@ async fn stop_on_storage_fault(inner: Arc<Inner>) {
     }
 }
 
-/// Elects the only voter at once: there is no other leader whose lease it would have to wait for. Returns when it has
-/// applied its log, whose last entries may have been acknowledged although the stored committed id is older.
+/// Elects the only voter without waiting for an election timeout. Returns when it has applied its log, whose last
+/// entries may have been acknowledged although the stored committed id is older.
 pub(crate) async fn elect_sole_voter(inner: &Inner) {
     let Ok(raft) = inner.raft() else {
         return;
     };
-    let own_id = inner.node();
-    // Asks Raft itself, because the metrics may lag behind.
-    let sole_voter = raft.with_raft_state(move |state| {
-        let voters: Vec<u64> = state.membership_state.effective().voter_ids().collect();
-        voters == [own_id]
-    });
-    if !matches!(sole_voter.await, Ok(true)) || raft.trigger().elect(false).await.is_err() {
+    if !election::elect_if_alone(inner, &raft).await {
         return;
     }
     let until = Instant::now() + inner.timing.failover();
@@ -453,7 +465,7 @@ pub(crate) async fn elect_sole_voter(inner: &Inner) {
 async fn run_reads(inner: Arc<Inner>, rounds: Rounds) {
     let inner = &*inner;
     let round = |reads: Vec<()>, time| async move {
-        vec![read_index::round(inner, time).await; reads.len()]
+        vec![read_index::leased_round(inner, time).await; reads.len()]
     };
     rounds.run(round).await;
 }

@@ -1,10 +1,11 @@
 //! Handing leadership over to a named voter or to the best one (`leader_rank.rs`).
 //!
 //! openraft stops taking writes when a transfer begins and cannot cancel it. So the target must have caught up, and it
-//! is pinged first.
+//! is pinged first. Read leases are recalled before, while writes continue.
 
 use crate::inner::{Inner, leadership};
 use crate::leader_rank;
+use crate::lease;
 use crate::raft_types::Raft;
 use crate::timing::millis;
 use holdfast_machine::Unavailable;
@@ -65,6 +66,7 @@ pub(crate) async fn hand_over(
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     };
+    let _no_leases = lease::recall(inner).await;
     tracing::info!(to = target, "transferring leadership");
     inner.last_transfer.note(leadership(raft).term);
     let stopped = |_| Unavailable::Stopped("Raft has stopped".to_owned());

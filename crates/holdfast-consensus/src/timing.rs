@@ -1,7 +1,7 @@
 //! Heartbeat and election intervals, and whether the network is fast enough for them.
 //!
-//! openraft expects the answer to a heartbeat within one heartbeat interval. If the round trip takes longer, no leader
-//! can keep its leadership. So the interval is checked against every measured round trip.
+//! A heartbeat is repeated if its answer takes longer than one interval, and leases need several round trips within one
+//! election timeout. So the interval is checked against every measured round trip.
 
 use openraft::{Config, SnapshotPolicy};
 use std::str::FromStr;
@@ -10,10 +10,10 @@ use std::time::Duration;
 /// A set of intervals for a kind of network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Preset {
-    /// One region: failover in about half a second. Round trips up to 30 ms.
+    /// One region: an election after 300 ms without a leader. Round trips up to 30 ms.
     #[default]
     Lan,
-    /// Several regions: failover in about three seconds. Round trips up to 200 ms.
+    /// Several regions: an election after 1.2 s without a leader. Round trips up to 200 ms.
     Wan,
 }
 
@@ -22,9 +22,9 @@ pub enum Preset {
 pub struct Timing {
     /// Interval between the leader's heartbeats.
     pub heartbeat: Duration,
-    /// Shortest election timeout.
+    /// Time after which an election without a result is repeated.
     pub election_min: Duration,
-    /// Longest election timeout; also the leader's lease.
+    /// Time without a message of the leader after which voters stand; also their promise for read leases.
     pub election_max: Duration,
 }
 
@@ -95,7 +95,7 @@ impl Preset {
     pub const fn timing(self) -> Timing {
         let (heartbeat, min, max) = match self {
             Self::Lan => (50, 150, 300),
-            Self::Wan => (300, 900, 1800),
+            Self::Wan => (300, 900, 1200),
         };
         Timing {
             heartbeat: Duration::from_millis(heartbeat),
@@ -161,18 +161,22 @@ impl Timing {
     }
 
     /// How long a leader without a quorum pauses, and how long it then sends again. During the pause the others can
-    /// elect a leader: their lease expires and the longest election timeout passes.
+    /// elect a leader: their promises end, and as much time again passes.
     pub(crate) fn quorum_loss_pause(&self) -> Duration {
         self.election_max * 2 + self.heartbeat
     }
 
     /// openraft's configuration.
     pub(crate) fn config(&self, cluster: &str, snapshots: Snapshots) -> Config {
+        // Heartbeats and elections are triggered by `election.rs`. What remains of openraft's two shorter intervals is how
+        // long it waits for the answer to a heartbeat and to a vote request, so they are as long as it allows.
+        let lease = millis(self.election_max);
         Config {
             cluster_name: cluster.to_owned(),
-            heartbeat_interval: millis(self.heartbeat),
-            election_timeout_min: millis(self.election_min),
-            election_timeout_max: millis(self.election_max),
+            heartbeat_interval: lease.saturating_sub(2),
+            election_timeout_min: lease.saturating_sub(1),
+            election_timeout_max: lease,
+            enable_elect: false,
             max_payload_entries: APPEND_ENTRIES_MAX,
             max_append_entries: Some(APPEND_ENTRIES_MAX),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshots.every),
@@ -184,9 +188,8 @@ impl Timing {
             purge_batch_size: (snapshots.keep_behind / 4).max(1),
             // The first retry is soon, for a peer that restarts.
             backoff: format!("{}ms ...1000ms", millis(self.heartbeat)),
-            // A leader without a quorum pauses its heartbeats, so that the others can elect another one (openraft issue
-            // 2080).
-            quorum_loss_probe_interval: Some(millis(self.quorum_loss_pause())),
+            // See `quorum_gate.rs`.
+            quorum_loss_probe_interval: None,
             enable_pre_vote: Some(true),
             // The state of a restarted leader may be behind what it acknowledged, so it must be elected again.
             enable_leader_restore: Some(false),
@@ -232,8 +235,7 @@ mod tests {
             let config = config.expect("openraft takes the preset");
             assert_eq!(config.enable_pre_vote, Some(true));
             assert_eq!(config.enable_leader_restore, Some(false));
-            let probe = config.quorum_loss_probe_interval.expect("set");
-            assert!(probe >= 2 * config.election_timeout_max);
+            assert!(!config.enable_elect, "it would ignore the promise");
         }
     }
 

@@ -17,7 +17,9 @@ pub(crate) const FASTER_DIGEST: u32 = 2;
 pub(crate) const RING_AND_REVISION: u32 = 5;
 /// Formats from 3 on also differ in the fields that records may contain; see `Stored::APPENDED` in
 /// `holdfast-barrier`.
-const NEWEST: u32 = 7;
+const NEWEST: u32 = 8;
+/// From then on every member keeps the voters' promise that read leases rely on.
+pub const READ_LEASES_FORMAT: u32 = 8;
 
 /// The formats that a version of the software supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -14,6 +14,7 @@ mod digest;
 mod disk;
 mod format;
 mod machine;
+mod read_lease;
 mod recovery;
 mod replica;
 mod revision;
@@ -28,8 +29,9 @@ pub use command::{Command, Delete, Found, Key, Malformed, Outcome, Put, Transact
 pub use dedupe::{OutcomeIndex, outcome_of};
 pub use digest::{Digest, recompute};
 pub use disk::{DiskRoom, DiskSpace, VoterDisk, full_disks};
-pub use format::{Formats, UnsupportedFormat, cluster_format};
+pub use format::{Formats, READ_LEASES_FORMAT, UnsupportedFormat, cluster_format};
 pub use machine::Machine;
+pub use read_lease::{ReadLeaseStatus, ReadSet};
 pub use recovery::{RecoveryMember, RecoveryPlan};
 pub use replica::{
     AppliedLog, BoxFuture, DigestChecks, MemberChange, MemberChangeError, MemberStatus, NewMember,

@@ -5,6 +5,7 @@
 use crate::command::{Command, Key, Outcome, Transaction};
 use crate::dedupe::OutcomeIndex;
 use crate::disk::DiskSpace;
+use crate::read_lease::{ReadLeaseStatus, ReadSet};
 use crate::recovery::RecoveryPlan;
 use crate::row::Row;
 use holdfast_types::NodeId;
@@ -300,6 +301,22 @@ pub trait Replica: Send + Sync {
     /// Joins the next read-index round and waits until this node has applied that index. A [`Replica::view`] taken
     /// afterwards is linearizable. Returns the applied index.
     fn read_index(&self, deadline: Duration) -> BoxFuture<'_, Result<u64, Unavailable>>;
+
+    /// Whether this node holds a read lease, so that [`Replica::confirm_read`] is likely to succeed.
+    fn has_read_lease(&self) -> bool {
+        false
+    }
+
+    /// Whether these reads of a view at `index` are linearizable: this node holds a read lease, and no later entry that
+    /// may be committed changes what was read. Does not contact other nodes.
+    fn confirm_read(&self, _index: u64, _reads: &ReadSet) -> bool {
+        false
+    }
+
+    /// Who holds a read lease, and how this node's was used.
+    fn read_lease_status(&self) -> ReadLeaseStatus {
+        ReadLeaseStatus::default()
+    }
 
     /// Waits until this node has applied `index`. Does not contact other nodes.
     fn wait_applied(

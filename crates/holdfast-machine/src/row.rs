@@ -55,6 +55,8 @@ pub enum SystemKey {
     Format,
     /// What tells this cluster from the one whose snapshot it restored, and whether its outgoing work is paused.
     Instance,
+    /// The longest promise that a leader has asked of the voters for read leases: milliseconds, 4 bytes, big endian.
+    Promise,
 }
 
 impl SystemKey {
@@ -70,6 +72,7 @@ impl SystemKey {
             Self::Recovery => key.extend_from_slice(b"recovery"),
             Self::Format => key.extend_from_slice(b"format"),
             Self::Instance => key.extend_from_slice(b"instance"),
+            Self::Promise => key.extend_from_slice(b"promise"),
             Self::Restore => key.extend_from_slice(b"restore"),
             Self::Restored => key.extend_from_slice(b"restored"),
             Self::NextRootKeys => key.extend_from_slice(b"next-root-keys"),

@@ -90,6 +90,7 @@ fn golden_rows_and_keys() {
     golden("key-restored.hex", &SystemKey::Restored.to_bytes());
     golden("key-seal-lifted.hex", &SystemKey::SealLifted.to_bytes());
     golden("key-instance.hex", &SystemKey::Instance.to_bytes());
+    golden("key-promise.hex", &SystemKey::Promise.to_bytes());
     golden("key-format.hex", &SystemKey::Format.to_bytes());
     golden("key-carried.hex", &SystemKey::Carried.to_bytes());
     golden("key-node.hex", &SystemKey::Node(3).to_bytes());

@@ -13,6 +13,7 @@ use holdfast_client::{CallError, Client, Request};
 use holdfast_consensus::Consensus;
 use holdfast_machine::Replica as _;
 use holdfast_transport::{Invitation, NodeKey};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::path::Path;
@@ -230,6 +231,17 @@ async fn call(joining: &Joining, body: Json) -> Result<Json, CallError> {
     Ok(data.cloned().unwrap_or_default())
 }
 
+/// A field with which earlier releases do not answer.
+fn optional<T: DeserializeOwned + Default>(
+    answer: &Json,
+    name: &'static str,
+) -> Result<T, SetupError> {
+    let given = Option::<T>::deserialize(&answer[name]);
+    given
+        .map(Option::unwrap_or_default)
+        .map_err(|_| SetupError::Answer(name))
+}
+
 fn read_identity(
     answer: &Json,
     joining: &Joining,
@@ -247,18 +259,19 @@ fn read_identity(
     let mut members = members.map_err(|_| SetupError::Answer("members"))?;
     members.retain(|member| member.id != id);
     members.push(Member { id, ..own });
-    // Earlier releases answer without these names and the home region.
-    let invited = Option::<Vec<String>>::deserialize(&answer["tls_names"]);
-    let invited = invited.map_err(|_| SetupError::Answer("tls_names"))?;
+    let invited: Vec<String> = optional(answer, "tls_names")?;
     Ok(NewNode {
         id,
         cluster: text("cluster")?,
         timing: TimingPreset::deserialize(&answer["timing"])
             .map_err(|_| SetupError::Answer("timing"))?,
-        home_region: text("home_region").unwrap_or_default(),
+        home_region: optional(answer, "home_region")?,
+        read_leases: optional(answer, "read_leases")?,
+        read_lease_holders: optional(answer, "read_lease_holders")?,
+        read_lease_regions: optional(answer, "read_lease_regions")?,
         members,
         address,
-        tls_names: merged(&invited.unwrap_or_default(), &joining.tls_names),
+        tls_names: merged(&invited, &joining.tls_names),
         invitation: Some(invitation),
         ca_pem: joining.ca_pem.clone(),
         cert_pem: text("certificate")?,

@@ -14,8 +14,8 @@ use holdfast_api::{BindError as ApiBindError, Limits, Listener, ListenerOptions,
 use holdfast_barrier::{Barrier, SystemEnvironment};
 use holdfast_connectors::seal::Modules;
 use holdfast_consensus::{
-    Consensus, HomeRegion, Host, Member, MemberInfo, Options, Preset, StartError as ConsensusError,
-    SystemHost, TraceLinks,
+    Consensus, HomeRegion, Host, Member, MemberInfo, Options, Preset, ReadLeases,
+    StartError as ConsensusError, SystemHost, TraceLinks,
 };
 use holdfast_format0::NeedsMigration;
 use holdfast_machine::{Replica, Role};
@@ -424,6 +424,12 @@ async fn start_consensus(
     options.learners = learners.map(|one| NodeId(one.id)).collect();
     let home = Some(&config.cluster.home_region).filter(|name| !name.is_empty());
     options.home_region = home.map(HomeRegion::new);
+    let cluster = &config.cluster;
+    let holders = cluster.read_lease_holders.iter().copied().map(NodeId);
+    options.read_leases = cluster.read_leases.then(|| ReadLeases {
+        nodes: holders.collect(),
+        regions: cluster.read_lease_regions.iter().cloned().collect(),
+    });
     options.traces = links(&config);
     env!("CARGO_PKG_VERSION").clone_into(&mut options.version);
     let consensus = Consensus::start(options).await?;
@@ -527,6 +533,9 @@ mod tests {
                 name: "test".to_owned(),
                 timing: TimingPreset::Lan,
                 home_region: String::new(),
+                read_leases: false,
+                read_lease_holders: Vec::new(),
+                read_lease_regions: Vec::new(),
                 unseal_from_peers: false,
                 members: vec![crate::config::Member {
                     id: 1,

@@ -42,6 +42,9 @@ impl Upkeep {
         self.core.set_cluster_settings(ClusterSettings {
             timing: timing_name(cluster.timing).to_owned(),
             home_region: cluster.home_region.clone(),
+            read_leases: cluster.read_leases,
+            read_lease_holders: cluster.read_lease_holders.clone(),
+            read_lease_regions: cluster.read_lease_regions.clone(),
             discard_restored_ca: self.config.peer.discard_restored_ca,
         });
         self.consensus.report_removal(self.standing.removal());

@@ -2,7 +2,8 @@
 
 use crate::holders::{Keys, ShareSet};
 use crate::host::NodeClock;
-use crate::members::{Members, member};
+use crate::layout::Layout;
+use crate::members::Members;
 use crate::network::NetworkConditions;
 use crate::node::{self, Node, NodeHandle, Setup};
 use crate::operator::OperatorLog;
@@ -15,7 +16,7 @@ use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Number of key shares, and how many are needed to unseal.
@@ -29,14 +30,14 @@ pub(crate) struct Cluster {
     pub(crate) conditions: NetworkConditions,
     pub(crate) trace: Trace,
     pub(crate) nodes: Arc<Mutex<BTreeMap<u64, Node>>>,
-    /// Initial number of nodes.
-    pub(crate) size: u64,
     /// The intended members.
     pub(crate) members: Arc<Members>,
     /// Records client operations.
     pub(crate) recorder: Recorder,
     /// The deletions of policies so far.
     pub(crate) policies: Arc<Mutex<Vec<crate::policies::Deletion>>>,
+    /// Number of tokens that were tried on all nodes just after they had expired.
+    pub(crate) expiries: Arc<AtomicU64>,
     /// What went wrong, with the checker that reports it.
     findings: Arc<Mutex<Vec<(&'static str, String)>>>,
     /// Indexes of the faults that had an observable effect.
@@ -49,20 +50,22 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Creates `size` stopped nodes with empty disks.
-    pub(crate) fn new(seed: u64, size: u64, trace: Trace) -> Self {
+    /// Creates stopped nodes with empty disks.
+    pub(crate) fn new(seed: u64, layout: Layout, trace: Trace) -> Self {
+        let (voters, size, geography) = (layout.voters, layout.nodes(), layout.geography);
         let network = MemoryNetwork::default();
         let conditions = NetworkConditions::default();
-        conditions.attach(&network, seed, &trace);
+        conditions.attach(&network, seed, geography, &trace);
         let rng = Rng::new(seed, "cluster");
         let setup = Setup {
             seed,
             network,
             snapshots: Snapshots {
-                every: rng.number(60..800),
+                every: rng.number(layout.snapshot_every.clone()),
                 keep_behind: rng.number(5..60),
             },
-            checkpoint_every: Duration::from_millis(rng.number(500..3000)),
+            checkpoint_every: Duration::from_millis(rng.number(500..3000)) * geography.pace(),
+            layout,
         };
         let events = trace.clone();
         let recorder = Recorder::observed(trace.began(), usize::MAX, move |op| {
@@ -72,26 +75,29 @@ impl Cluster {
                 "client {client} to node {node}: {action:?} -> {outcome:?}"
             ));
         });
-        let members: Vec<Member> = (1..=size).map(member).collect();
-        let nodes = (1..=size).map(|id| {
-            let clock = Arc::new(NodeClock::new(trace.began()));
-            (id, Node::new(seed, id, members.clone(), clock))
-        });
+        let members: Vec<Member> = (1..=size).map(|id| geography.member(id)).collect();
+        let nodes = (1..=size).map(|id| (id, new_node(&setup, &trace, id, members.clone())));
+        let nodes: BTreeMap<u64, Node> = nodes.collect();
         Self {
             conditions,
-            members: Arc::new(Members::of(1..=size)),
-            nodes: Arc::new(Mutex::new(nodes.collect())),
+            members: Arc::new(Members::of(voters, size)),
+            nodes: Arc::new(Mutex::new(nodes)),
             recorder,
             policies: Arc::default(),
+            expiries: Arc::default(),
             findings: Arc::default(),
             effective_faults: Arc::default(),
             keys: Arc::default(),
             operator: Arc::default(),
             rng: Arc::new(rng),
             trace,
-            size,
             setup,
         }
+    }
+
+    /// A number of milliseconds at the pace of the cluster's geography.
+    pub(crate) fn paced(&self, millis: u64) -> Duration {
+        Duration::from_millis(millis) * self.setup.layout.geography.pace()
     }
 
     /// Nodes that are not retired.
@@ -109,9 +115,9 @@ impl Cluster {
 
     /// Adds a node with an empty disk. Its configuration names the current nodes.
     pub(crate) fn add_node(&self, id: u64) {
+        let member = |id| self.setup.layout.geography.member(id);
         let members = self.ids().into_iter().chain([id]).map(member).collect();
-        let clock = Arc::new(NodeClock::new(self.trace.began()));
-        let node = Node::new(self.setup.seed, id, members, clock);
+        let node = new_node(&self.setup, &self.trace, id, members);
         self.nodes.lock().insert(id, node);
     }
 
@@ -167,17 +173,26 @@ impl Cluster {
 
     /// Starts a node's process. Returns the reason if it does not start.
     pub(crate) async fn start(&self, id: u64) -> Result<(), String> {
-        let (process, disk, members) = {
+        let (process, disk, members, leases) = {
             let mut nodes = self.nodes.lock();
             let startable = |node: &&mut Node| node.running.is_none() && !node.retired;
             let Some(node) = nodes.get_mut(&id).filter(startable) else {
                 return Ok(());
             };
             let process = node.next_process(self.setup.seed);
-            (process, node.disk.clone(), node.members.clone())
+            let (members, leases) = (node.members.clone(), node.read_leases.clone());
+            (process, node.disk.clone(), members, leases)
         };
         self.trace.event(&format!("node {id} starts"));
-        let running = node::start(&self.setup, id, members, &disk, Arc::clone(&process)).await;
+        let running = node::start(
+            &self.setup,
+            id,
+            members,
+            leases,
+            &disk,
+            Arc::clone(&process),
+        )
+        .await;
         match running {
             Ok(running) => {
                 if let Some(node) = self.nodes.lock().get_mut(&id) {
@@ -203,6 +218,11 @@ impl Cluster {
         }
     }
 
+    /// Ends the run. The processes and the network reference each other, and would otherwise stay in memory.
+    pub(crate) fn kill_all(&self) {
+        (1..self.next_id()).for_each(|id| self.kill(id));
+    }
+
     /// Kills a node's process and wipes its disk.
     pub(crate) fn wipe(&self, id: u64) {
         self.kill(id);
@@ -225,8 +245,15 @@ impl Cluster {
         ));
     }
 
-    /// Initialises and unseals the cluster.
-    pub(crate) async fn initialize(&self) -> Result<(), SetupError> {
+    /// Starts, initialises and unseals a new cluster.
+    pub(crate) async fn create(&self) -> Result<(), String> {
+        for id in self.ids() {
+            self.start(id).await?;
+        }
+        self.initialize().await.map_err(|why| why.to_string())
+    }
+
+    async fn initialize(&self) -> Result<(), SetupError> {
         let mut ids = self.ids();
         self.rng.shuffle(&mut ids);
         let body = json!({ "secret_shares": SHARES, "secret_threshold": THRESHOLD });
@@ -306,4 +333,11 @@ impl Cluster {
             self.effective_faults.lock().insert(fault);
         }
     }
+}
+
+fn new_node(setup: &Setup, trace: &Trace, id: u64, members: Vec<Member>) -> Node {
+    let clock = Arc::new(NodeClock::new(trace.began()));
+    let mut node = Node::new(setup.seed, id, members, clock);
+    node.read_leases.clone_from(&setup.layout.read_leases);
+    node
 }

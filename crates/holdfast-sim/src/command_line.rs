@@ -1,8 +1,10 @@
 //! The command line and exit codes of `holdfast-sim`.
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
+use holdfast_sim::Options;
 use std::ops::Range;
 use std::process::ExitCode;
+use std::time::Duration;
 
 /// Run simulated Holdfast clusters. Each seed determines one run: clients use a cluster while faults are injected and
 /// healed, then checkers verify the result.
@@ -25,9 +27,13 @@ pub(crate) struct Args {
     /// With --replay, also print every network message.
     #[arg(long, requires = "replay")]
     pub(crate) messages: bool,
-    /// Virtual seconds during which faults are injected.
-    #[arg(long, value_name = "SECONDS", default_value_t = 20)]
-    pub(crate) trouble: u64,
+    /// Enable read leases, let the monotonic clocks drift, and aim the faults at the leases.
+    #[arg(long)]
+    pub(crate) read_leases: bool,
+    /// Virtual seconds during which faults are injected; four times as many between distant regions [default: 20, or 8
+    /// with read leases].
+    #[arg(long, value_name = "SECONDS")]
+    pub(crate) trouble: Option<u64>,
     /// Print the trace hash of each seed; with --json, in addition to the other results.
     #[arg(long, conflicts_with = "replay")]
     pub(crate) traces: bool,
@@ -39,6 +45,33 @@ pub(crate) struct Args {
     /// bugs.
     #[arg(long, value_name = "NAME")]
     pub(crate) mutant: Option<String>,
+    /// Take figures in virtual time, with and without read leases, instead of checking runs.
+    #[arg(
+        long,
+        value_name = "WHAT",
+        conflicts_with_all = ["jobs", "replay", "read_leases", "trouble", "traces", "mutant"]
+    )]
+    pub(crate) measure: Option<Measurement>,
+}
+
+impl Args {
+    /// The options of its runs, with read leases if the arguments or a seeded bug ask for them.
+    pub(crate) fn options(&self, needs_leases: bool) -> Options {
+        let mut options = Options::new(self.read_leases || needs_leases);
+        if let Some(seconds) = self.trouble {
+            options.fault_duration = Duration::from_secs(seconds);
+        }
+        options
+    }
+}
+
+/// What `--measure` measures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Measurement {
+    /// The time from the loss of the leader to the next write, once per seed.
+    Failover,
+    /// The messages at the leader of 31 nodes in five regions, with the first seed.
+    Scale,
 }
 
 /// Exit codes, the same as those of `holdfast-chaos`.

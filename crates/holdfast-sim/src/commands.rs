@@ -2,28 +2,27 @@
 
 use crate::command_line::{Args, Exit};
 use crate::sweep::Total;
-use crate::{mutants, output, sweep};
+use crate::{figures, mutants, output, sweep};
 use anyhow::anyhow;
 use holdfast_check::Ruling;
 use holdfast_sim::{Detail, Options, Outcome, catch_panic, run};
-use std::time::Duration;
 
 /// Executes the command line and returns the exit code.
 ///
 /// # Errors
 /// If the simulator itself fails.
 pub(crate) fn execute(args: &Args) -> anyhow::Result<Exit> {
-    let mut options = Options {
-        fault_duration: Duration::from_secs(args.trouble),
-        ..Options::default()
-    };
+    if let Some(what) = args.measure {
+        return figures::measure(what, args);
+    }
+    let mut options = args.options(false);
     let cores = std::thread::available_parallelism().map_or(1, |n| n.get() as u64);
     let jobs = args.jobs.unwrap_or(cores);
     if let Some(name) = &args.mutant {
         if args.replay.is_none() {
-            return mutants::search(name, args, jobs, options);
+            return mutants::search(name, args, jobs);
         }
-        (_, options) = mutants::activate(name, options)?;
+        (_, options) = mutants::activate(name, args)?;
     }
     if let Some(seed) = args.replay {
         let detail = if args.messages {
@@ -88,6 +87,7 @@ fn sweep_exit(total: &Total) -> Exit {
 mod tests {
     use super::*;
     use clap::Parser;
+    use std::time::Duration;
 
     fn typed(line: &str) -> Args {
         Args::try_parse_from(line.split(' ')).unwrap()

@@ -127,6 +127,12 @@ impl CommittedLog {
         }
     }
 
+    /// The entries after an index.
+    pub(crate) fn after(&self, index: u64) -> impl DoubleEndedIterator<Item = (u64, &Bytes)> {
+        let later = self.entries.range(index + 1..);
+        later.map(|(index, (entry, _))| (*index, entry))
+    }
+
     /// Adds the nonces of all records ever written.
     pub(crate) fn add_nonces(&self, nonces: &mut Nonces) {
         for (entry, _) in self.entries.values() {

@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::committed_log::CommittedLog;
+use crate::run::Options;
 use bytes::Bytes;
 use holdfast_check::{
     Canaries, Claims, History, LivenessBounds, LogRecord, NodeLog, Nonces, Payload, Verdict,
@@ -11,13 +12,16 @@ use holdfast_consensus::{EntryPayload, read_entry, read_log_id};
 use holdfast_machine::{Command, Row, Space, Write};
 use holdfast_types::RecordHeader;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 /// Minimum number of successful operations per run.
 const OPERATIONS_MIN: u64 = 100;
+/// Minimum number of local reads in a run with read leases.
+const LOCAL_READS_MIN: u64 = 50;
 
 /// Minimum throughput at the end, in percent of that at the beginning.
 const THROUGHPUT_PERCENT: u64 = 30;
-/// How long a leader that was removed may go on leading, with the votes of the others.
+/// How long a leader that was removed may go on leading with the votes of the others, or a holder keep its read lease.
 const STEPPING_DOWN_NS: u64 = 1_000_000_000;
 
 /// The logs on the disks of all nodes, and the log of everything that was ever committed.
@@ -69,6 +73,7 @@ pub(crate) fn record((_, bytes): (u64, Bytes)) -> Option<LogRecord> {
 /// Runs all checkers at the end of a run.
 pub(crate) fn check(
     cluster: &Cluster,
+    options: Options,
     canaries: &[Vec<u8>],
     history: &History,
     committed_log: &CommittedLog,
@@ -76,6 +81,7 @@ pub(crate) fn check(
 ) -> Vec<Verdict> {
     let claims = Claims {
         operations: OPERATIONS_MIN,
+        local_reads: LOCAL_READS_MIN * u64::from(options.read_leases),
         ..Claims::default()
     };
     let bounds = LivenessBounds {
@@ -103,13 +109,40 @@ pub(crate) fn check(
     }
     verdicts.push(search(cluster, canaries, committed_log));
     verdicts.push(nonces(cluster, committed_log));
+    verdicts.extend(observed(cluster, history, recovery_result));
+    if options.read_leases {
+        let expiries = usize::try_from(cluster.expiries.load(Ordering::Relaxed)).unwrap_or(0);
+        let summary = "no node accepted a token that another had refused as expired";
+        verdicts.push(verdict(
+            "expiry",
+            expiries,
+            summary,
+            &cluster.reported("expiry"),
+        ));
+    }
+    let pace = u64::from(cluster.setup.layout.geography.pace());
+    verdicts.push(removed(
+        history,
+        &cluster.members.removed(),
+        pace * STEPPING_DOWN_NS,
+    ));
+    verdicts
+}
+
+/// The verdicts on what was reported during the run.
+fn observed(
+    cluster: &Cluster,
+    history: &History,
+    recovery_result: Result<(), String>,
+) -> Vec<Verdict> {
+    let mut verdicts = Vec::new();
     let mut answers = cluster.reported("answers");
     // Internal errors were reported, unless a disk fault explains them.
     let unexpected = cluster.recorder.unexpected().kept.into_iter();
     let unexpected = unexpected.filter(|answer| answer.invalid_body || answer.status != 500);
     answers.extend(unexpected.map(|one| format!("node {} answered {}", one.node, one.describe())));
     let reported = |checker| cluster.reported(checker);
-    let (asked, size) = (history.operations.len(), current.len());
+    let (asked, size) = (history.operations.len(), cluster.ids().len());
     let (deletions, ignored) = crate::policies::check(cluster);
     for (checker, checked, summary, violations) in [
         (
@@ -146,7 +179,6 @@ pub(crate) fn check(
     ] {
         verdicts.push(verdict(checker, checked, summary, &violations));
     }
-    verdicts.push(removed(history, &cluster.members.removed()));
     verdicts
 }
 
@@ -213,10 +245,10 @@ fn add_record(nonces: &mut Nonces, key: &[u8], value: &[u8]) {
 }
 
 /// Checks that removed nodes answered nothing that must be up to date. `removed` contains the time of each removal.
-fn removed(history: &History, removed: &BTreeMap<u64, u64>) -> Verdict {
+fn removed(history: &History, removed: &BTreeMap<u64, u64>, grace_ns: u64) -> Verdict {
     let answered = history.operations.iter().filter(|op| {
         let since = removed.get(&op.node);
-        let is_late = |since: &u64| op.invoked_ns > since.saturating_add(STEPPING_DOWN_NS);
+        let is_late = |since: &u64| op.invoked_ns > since.saturating_add(grace_ns);
         op.is_ok() && op.is_linearizable() && since.is_some_and(is_late)
     });
     let what = answered.map(|op| format!("removed node {} answered operation {}", op.node, op.id));
@@ -259,7 +291,14 @@ mod tests {
             operations: vec![answered],
             ..History::default()
         };
-        let ruling = |removed_ns| removed(&history, &BTreeMap::from([(2, removed_ns)])).ruling;
+        let ruling = |removed_ns| {
+            removed(
+                &history,
+                &BTreeMap::from([(2, removed_ns)]),
+                STEPPING_DOWN_NS,
+            )
+            .ruling
+        };
         assert_eq!(ruling(9), Ruling::Violation);
         assert_eq!(ruling(10), Ruling::Ok);
     }

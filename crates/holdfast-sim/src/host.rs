@@ -19,6 +19,9 @@ const EPOCH_MS: u64 = 1_700_000_000_000;
 /// the resolution of timers.
 const WORK_MS: Range<u64> = 0..3;
 
+/// The whole, in parts per million.
+const PPM: u32 = 1_000_000;
+
 /// A process of a node.
 pub(crate) struct Process {
     this: Weak<Self>,
@@ -133,6 +136,11 @@ impl Host for Process {
     fn fill(&self, buffer: &mut [u8]) {
         self.rng.fill(buffer);
     }
+
+    /// Like `CLOCK_BOOTTIME`, it keeps running while the process is paused.
+    fn lease_clock(&self) -> Duration {
+        self.clock.uptime()
+    }
 }
 
 impl Environment for Process {
@@ -149,12 +157,28 @@ impl Environment for Process {
     }
 }
 
-/// The wall clock of a node: virtual time plus an offset. It outlives the node's processes.
+/// The clocks of a node, which outlive its processes. The wall clock is virtual time plus an offset, and the monotonic
+/// clock runs at a rate of its own.
 pub(crate) struct NodeClock {
     began: Instant,
     offset_ms: AtomicI64,
     /// Number of reads while the offset was not zero.
     wrong_reads: AtomicU64,
+    uptime: Mutex<Uptime>,
+}
+
+/// A monotonic clock that showed `reading` at `since`, and has gained `drift_ppm` parts per million from then on.
+struct Uptime {
+    since: Instant,
+    reading: Duration,
+    drift_ppm: i32,
+}
+
+impl Uptime {
+    fn at(&self, now: Instant) -> Duration {
+        let rate = PPM.saturating_add_signed(self.drift_ppm);
+        self.reading + now.saturating_duration_since(self.since) * rate / PPM
+    }
 }
 
 impl NodeClock {
@@ -163,7 +187,32 @@ impl NodeClock {
             began,
             offset_ms: AtomicI64::new(0),
             wrong_reads: AtomicU64::new(0),
+            uptime: Mutex::new(Uptime {
+                since: began,
+                reading: Duration::ZERO,
+                drift_ppm: 0,
+            }),
         }
+    }
+
+    fn uptime(&self) -> Duration {
+        self.uptime.lock().at(Instant::now())
+    }
+
+    /// Sets what the monotonic clock showed at the start of the run. Only for a node that has not run yet.
+    pub(crate) fn set_uptime(&self, reading: Duration) {
+        self.uptime.lock().reading = reading;
+    }
+
+    /// Sets how much faster than virtual time the monotonic clock runs from now on, in parts per million.
+    pub(crate) fn set_drift_ppm(&self, drift_ppm: i32) {
+        let (mut uptime, since) = (self.uptime.lock(), Instant::now());
+        let reading = uptime.at(since);
+        *uptime = Uptime {
+            since,
+            reading,
+            drift_ppm,
+        };
     }
 
     /// Number of reads so far while the offset was not zero.
@@ -186,5 +235,24 @@ impl WallClock for NodeClock {
         EPOCH_MS
             .saturating_add(run)
             .saturating_add_signed(offset_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn monotonic_clock_changes_its_rate_without_a_jump() {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+        runtime.block_on(async {
+            let clock = NodeClock::new(Instant::now());
+            for (drift_ppm, reading_ms) in [(10_000, 1010), (-500_000, 1510), (0, 2510)] {
+                clock.set_drift_ppm(drift_ppm);
+                tokio::time::advance(Duration::from_secs(1)).await;
+                assert_eq!(clock.uptime(), Duration::from_millis(reading_ms));
+            }
+        });
     }
 }

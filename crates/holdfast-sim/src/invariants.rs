@@ -5,6 +5,7 @@ use crate::committed_log::{CommittedLog, ProcessId, held_entry};
 use crate::holders::CheckedKeys;
 use crate::node::{Node, Running};
 use crate::quorum;
+use crate::read_leases;
 use crate::trace::Trace;
 use bytes::Bytes;
 use holdfast_check::{NodeSample, NodeState};
@@ -102,11 +103,21 @@ impl InvariantChecker {
                     };
                     self.check_shares(&cluster.trace, &cluster.keys.lock(), running, newest);
                 }
-                if let Some(what) = quorum::missing_quorum(&nodes, cluster.size, &changes.committed)
-                {
+                let voters = cluster.setup.layout.voters;
+                if let Some(what) = quorum::missing_quorum(&nodes, voters, &changes.committed) {
                     self.report(&cluster.trace, "commit-quorum", what);
                 }
             }
+        }
+        // After all nodes have reported what they know to be committed.
+        let missed = nodes.values().find_map(|node| {
+            let seen = self.seen.get(&node.id)?;
+            // Most events find no node behind, and a view costs more than this.
+            self.committed_log.after(seen.glance.applied).next()?;
+            read_leases::missed_entry(node.id, node.running.as_ref()?, &self.committed_log)
+        });
+        if let Some(what) = missed {
+            self.report(&cluster.trace, "read-leases", what);
         }
         if self.sampled_at.is_none_or(|at| now_ns >= at + SAMPLE_NS) {
             self.sampled_at = Some(now_ns);

@@ -3,13 +3,14 @@
 //!
 //! Each node runs its production code: machine, store, consensus with openraft, barrier, request pipeline, engines
 //! and tokens. The virtual parts use the same traits as production: tokio's clock for time, `WallClock` and
-//! `Environment` for wall clocks and entropy, `Host` for tasks, `Transport` for peers, and the store's disk
-//! abstraction.
+//! `Environment` for wall clocks and entropy, `Host` for tasks and the clock of read leases, `Transport` for peers, and
+//! the store's disk abstraction.
 //!
-//! - [`run()`] runs one seed. It starts three to seven nodes, runs clients, injects faults, heals them and checks the
+//! - [`run()`] runs one seed. It starts up to seven nodes, runs clients, injects faults, heals them and checks the
 //!   result.
 //! - The module `invariants` checks its invariants after each event. After the run, `holdfast-check` checks the
 //!   history.
+//! - [`measure_failover`] and [`measure_scale`] take figures in virtual time.
 //! - Equal seeds give byte-identical traces. [`Outcome::trace`] is a hash of every event with its virtual time.
 //!
 //! # Caller contract
@@ -21,10 +22,13 @@ mod accounts;
 mod cluster;
 mod committed_log;
 mod evidence;
+mod expiry;
 mod fault;
 mod holders;
 mod host;
 mod invariants;
+mod layout;
+mod measure;
 mod members;
 mod network;
 mod node;
@@ -32,11 +36,14 @@ mod operator;
 mod panics;
 mod policies;
 mod quorum;
+mod read_leases;
 mod request;
 mod run;
 mod trace;
 
 pub use invariants::InvariantViolation;
+pub use measure::{Load, Loss, ScaleResult, measure_failover, measure_scale};
+pub use network::Traffic;
 pub use panics::catch_panic;
 pub use run::{Failure, Options, Outcome, run};
 pub use trace::Detail;

@@ -7,6 +7,7 @@
 
 mod command_line;
 mod commands;
+mod figures;
 mod mutants;
 mod output;
 mod sweep;

@@ -3,7 +3,7 @@
 
 use crate::cluster::Cluster;
 use crate::request::run_on;
-use holdfast_consensus::{Member, MemberChange, MemberInfo};
+use holdfast_consensus::MemberChange;
 use holdfast_machine::Role;
 use holdfast_types::NodeId;
 use holdfast_workload::Rng;
@@ -49,14 +49,19 @@ struct Target {
 }
 
 impl Members {
-    pub(crate) fn of(ids: impl Iterator<Item = u64>) -> Self {
-        let voter = Target {
-            part: MemberTarget::Voter,
+    /// The nodes are numbered from 1, and the first `voters` of them vote.
+    pub(crate) fn of(voters: u64, nodes: u64) -> Self {
+        let target = |id: u64| Target {
+            part: if id <= voters {
+                MemberTarget::Voter
+            } else {
+                MemberTarget::Learner
+            },
             fault: None,
             retire: false,
         };
         Self {
-            targets: Mutex::new(ids.map(|id| (id, voter)).collect()),
+            targets: Mutex::new((1..=nodes).map(|id| (id, target(id))).collect()),
             change_pending: AtomicBool::new(false),
             to_wipe: Mutex::default(),
             removed: Mutex::default(),
@@ -110,19 +115,6 @@ impl Members {
     fn targets(&self) -> Vec<(u64, Target)> {
         let targets = self.targets.lock();
         targets.iter().map(|(id, target)| (*id, *target)).collect()
-    }
-}
-
-/// The member record of a node id.
-pub(crate) fn member(id: u64) -> Member {
-    Member {
-        id: NodeId(id),
-        info: MemberInfo {
-            peer_addr: format!("10.0.0.{id}:8300"),
-            api_addr: format!("https://10.0.0.{id}:8200"),
-            region: format!("region-{}", id % 3),
-            zone: String::new(),
-        },
     }
 }
 
@@ -222,6 +214,7 @@ fn members(cluster: &Cluster) -> Option<BTreeMap<u64, bool>> {
 
 fn required_changes(cluster: &Cluster) -> Option<Vec<(MemberChange, Target)>> {
     let members = members(cluster)?;
+    let member = |id| cluster.setup.layout.geography.member(id);
     let change = |(id, target): (u64, Target)| {
         let node = NodeId(id);
         let change = match (target.part, members.get(&id)) {
@@ -269,7 +262,7 @@ mod tests {
     #[test]
     fn members_are_not_wiped() {
         let refusal = || Err(format!("the node's {NOT_EMPTY}"));
-        let members = Members::of(1..=3);
+        let members = Members::of(3, 3);
         members.record_add_result(8, &refusal());
         members.record_add_result(9, &Err("no quorum answered in time".to_owned()));
         members.change_pending.store(true, Ordering::Relaxed);

@@ -13,7 +13,7 @@ use std::time::UNIX_EPOCH;
 const A_DAY: usize = 4;
 
 /// Activates a seeded bug in this process. Returns it, and the options for its runs.
-pub(crate) fn activate(name: &str, options: Options) -> Result<(&'static Mutant, Options)> {
+pub(crate) fn activate(name: &str, args: &Args) -> Result<(&'static Mutant, Options)> {
     let mutant = MUTANTS.iter().find(|mutant| mutant.name == name);
     let mutant = mutant.with_context(|| {
         let known = MUTANTS.each_ref().map(|mutant| mutant.name);
@@ -23,13 +23,14 @@ pub(crate) fn activate(name: &str, options: Options) -> Result<(&'static Mutant,
     let options = Options {
         lying_disks: name == "lying-disks",
         early_seal: name == "seal-keeps-key",
-        ..options
+        excess_drift: name == "drift-beyond-bound",
+        ..args.options(mutant.needs_leases)
     };
     Ok((mutant, options))
 }
 
 /// Searches for a seeded bug, for `all`, or for the `daily` ones.
-pub(crate) fn search(name: &str, args: &Args, jobs: u64, options: Options) -> Result<Exit> {
+pub(crate) fn search(name: &str, args: &Args, jobs: u64) -> Result<Exit> {
     let all = MUTANTS.iter().map(|mutant| mutant.name);
     let day = usize::try_from(UNIX_EPOCH.elapsed()?.as_secs() / 86_400)?;
     let names: Vec<&str> = match name {
@@ -39,7 +40,7 @@ pub(crate) fn search(name: &str, args: &Args, jobs: u64, options: Options) -> Re
     };
     let mut worst = Exit::Passed;
     for name in names {
-        let exit = search_one(name, args, jobs, options).unwrap_or_else(|error| {
+        let exit = search_one(name, args, jobs).unwrap_or_else(|error| {
             eprintln!("error: {error:#}");
             Exit::Error
         });
@@ -49,8 +50,8 @@ pub(crate) fn search(name: &str, args: &Args, jobs: u64, options: Options) -> Re
 }
 
 /// Not finding the bug violates nothing, but the checker may be broken: the result is inconclusive.
-fn search_one(name: &str, args: &Args, jobs: u64, options: Options) -> Result<Exit> {
-    let (mutant, options) = activate(name, options)?;
+fn search_one(name: &str, args: &Args, jobs: u64) -> Result<Exit> {
+    let (mutant, options) = activate(name, args)?;
     let checker = mutant.checker;
     let total = sweep(args.seeds.clone(), jobs, options, |outcome| {
         outcome.found_by(checker)

@@ -2,9 +2,12 @@
 
 use crate::accounts::ACCOUNTS;
 use crate::host::{NodeClock, Process};
+use crate::layout::Layout;
 use bytes::Bytes;
 use holdfast_barrier::Barrier;
-use holdfast_consensus::{Consensus, Host, Member, Options, RaftStatus, Snapshots, hosted};
+use holdfast_consensus::{
+    Consensus, Host, Member, Options, RaftStatus, ReadLeases, Snapshots, hosted,
+};
 use holdfast_machine::BoxFuture;
 use holdfast_node::Assembly;
 use holdfast_request::Core;
@@ -26,6 +29,7 @@ pub(crate) struct Setup {
     pub(crate) network: MemoryNetwork,
     pub(crate) snapshots: Snapshots,
     pub(crate) checkpoint_every: Duration,
+    pub(crate) layout: Layout,
 }
 
 /// A node.
@@ -33,6 +37,8 @@ pub(crate) struct Node {
     pub(crate) id: u64,
     /// The members named in its configuration.
     pub(crate) members: Vec<Member>,
+    /// The setting in its configuration. It takes effect at the next start.
+    pub(crate) read_leases: Option<ReadLeases>,
     pub(crate) disk: MemoryDisk,
     pub(crate) clock: Arc<NodeClock>,
     /// Additional delay of its syncs.
@@ -97,9 +103,12 @@ pub(crate) struct NodeHandle {
 impl Node {
     pub(crate) fn new(seed: u64, id: u64, members: Vec<Member>, clock: Arc<NodeClock>) -> Self {
         let sync_delay = Arc::<SyncDelay>::default();
+        // Readings of two machines' monotonic clocks cannot be compared.
+        clock.set_uptime(Duration::from_secs(id * 1000));
         Self {
             id,
             members,
+            read_leases: None,
             disk: disk(seed, &format!("disk of node {id}"), Arc::clone(&sync_delay)),
             clock,
             sync_delay,
@@ -216,6 +225,7 @@ pub(crate) async fn start(
     setup: &Setup,
     id: u64,
     members: Vec<Member>,
+    read_leases: Option<ReadLeases>,
     disk: &MemoryDisk,
     process: Arc<Process>,
 ) -> Result<Running, String> {
@@ -234,6 +244,9 @@ pub(crate) async fn start(
     let stores = stores.map_err(|error| error.to_string())?;
     let transport = setup.network.join(NodeId(id));
     let mut options = Options::new(NodeId(id), CLUSTER, members, stores, transport);
+    options.learners = setup.layout.non_voter_ids().map(NodeId).collect();
+    options.timing = setup.layout.geography.preset().timing();
+    options.read_leases = read_leases;
     options.snapshots = setup.snapshots;
     options.checkpoint_every = setup.checkpoint_every;
     options.clock = process.clock();

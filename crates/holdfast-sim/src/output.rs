@@ -64,7 +64,10 @@ fn step(step: Option<u64>) -> String {
 /// The command that replays a seed with the same options and seeded bug.
 pub(crate) fn replay(seed: u64, options: Options) -> String {
     let mut command = format!("cargo xtask sim --replay {seed}");
-    if options.fault_duration != Options::default().fault_duration {
+    if options.read_leases {
+        command.push_str(" --read-leases");
+    }
+    if options.fault_duration != Options::new(options.read_leases).fault_duration {
         let _ = write!(command, " --trouble {}", options.fault_duration.as_secs());
     }
     if let Some(mutant) = active_mutant() {
@@ -178,6 +181,8 @@ mod tests {
             ..options
         };
         assert_eq!(replay(7, longer), "cargo xtask sim --replay 7 --trouble 60");
+        let with_leases = replay(7, Options::new(true));
+        assert_eq!(with_leases, "cargo xtask sim --replay 7 --read-leases");
     }
 
     #[test]

@@ -14,7 +14,7 @@ const PATH: &str = "cubbyhole/probe";
 pub(crate) async fn run(cluster: Cluster) {
     let rng = Rng::new(cluster.setup.seed, "policies");
     for number in 0_u64.. {
-        tokio::time::sleep(Duration::from_millis(rng.number(200..1000))).await;
+        tokio::time::sleep(cluster.paced(rng.number(200..1000))).await;
         round(&cluster, &rng, &format!("round-{number}")).await;
     }
 }

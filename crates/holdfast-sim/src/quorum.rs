@@ -7,8 +7,8 @@ use holdfast_consensus::read_vote;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-/// Finds the first entry that too few disks have. `size` is the initial, odd cluster size. The number of voters
-/// differs from it by at most one, and a cluster with one voter fewer needs the same quorum.
+/// Finds the first entry that too few disks have. `size` is the initial, odd number of voters. Their number
+/// falls below it by at most one, and a cluster with one voter fewer needs the same quorum.
 pub(crate) fn missing_quorum(
     nodes: &BTreeMap<u64, Node>,
     size: u64,

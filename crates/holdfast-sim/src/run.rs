@@ -3,12 +3,15 @@
 use crate::accounts;
 use crate::cluster::Cluster;
 use crate::evidence;
+use crate::expiry;
 use crate::fault::{Faults, KINDS};
 use crate::invariants::{InvariantChecker, InvariantViolation};
+use crate::layout::{Geography, Layout};
 use crate::members;
 use crate::operator;
 use crate::panics;
 use crate::policies;
+use crate::read_leases;
 use crate::trace::{Detail, Trace};
 use holdfast_check::{
     Action, History, Outcome as OperationOutcome, Restore, Ruling, SingleUse, Verdict, eras,
@@ -21,6 +24,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// What a lying disk acknowledges without syncing.
@@ -35,7 +39,7 @@ const OPERATOR_TIME: Duration = Duration::from_secs(60);
 /// Options of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// How long faults are injected, in virtual time.
+    /// How long faults are injected, in virtual time. Runs with distant regions are slower and last four times as long.
     pub fault_duration: Duration,
     /// Which events are kept as text.
     pub detail: Detail,
@@ -44,16 +48,32 @@ pub struct Options {
     /// The cluster is sealed before the faults begin. This is a control for `sealed`, which can judge only a seal
     /// that comes seconds after the last unseal request; among random faults, few do.
     pub early_seal: bool,
+    /// Read leases are enabled, monotonic clocks drift within their bound, and the faults aim at the leases.
+    pub read_leases: bool,
+    /// With read leases, some monotonic clocks are far slower than the bound allows. This is a control:
+    /// `linearizability` must detect the stale reads.
+    pub excess_drift: bool,
+}
+
+impl Options {
+    /// The default options of runs with or without read leases. With them, faults follow each other faster, so a
+    /// shorter run has as many.
+    #[must_use]
+    pub fn new(read_leases: bool) -> Self {
+        Self {
+            fault_duration: Duration::from_secs(if read_leases { 8 } else { 20 }),
+            detail: Detail::Hash,
+            lying_disks: false,
+            early_seal: false,
+            read_leases,
+            excess_drift: false,
+        }
+    }
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self {
-            fault_duration: Duration::from_secs(20),
-            detail: Detail::Hash,
-            lying_disks: false,
-            early_seal: false,
-        }
+        Self::new(false)
     }
 }
 
@@ -170,16 +190,8 @@ impl Outcome {
 /// Runs a seed on this thread. Replaces the process's panic hook; panics are recorded, not printed.
 #[must_use]
 pub fn run(seed: u64, options: Options) -> Outcome {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    builder.enable_time().start_paused(true);
-    #[cfg(tokio_unstable)]
-    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
-    let runtime = builder.build().expect("a runtime without IO cannot fail");
     panics::install_hook();
-    accounts::reset();
-    let mut outcome = runtime.block_on(simulate(seed, options));
-    // This ends the remaining tasks, which may panic.
-    drop(runtime);
+    let mut outcome = on_virtual_time(seed, simulate(seed, options));
     let step = outcome.steps;
     let panics = panics::take().into_iter().map(|what| InvariantViolation {
         checker: "panics",
@@ -190,11 +202,34 @@ pub fn run(seed: u64, options: Options) -> Outcome {
     outcome
 }
 
+/// Runs the work in a runtime of its own. The remaining tasks end with it, and may panic.
+pub(crate) fn on_virtual_time<T>(seed: u64, work: impl Future<Output = T>) -> T {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_time().start_paused(true);
+    #[cfg(tokio_unstable)]
+    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+    let runtime = builder.build().expect("a runtime without IO cannot fail");
+    accounts::reset();
+    runtime.block_on(work)
+}
+
+fn draw_layout(rng: &Rng, options: Options) -> Layout {
+    if options.read_leases {
+        return read_leases::draw_layout(rng);
+    }
+    Layout {
+        voters: rng.pick(&[3, 3, 3, 5, 5, 7]).unwrap_or(3),
+        non_voters: 0,
+        geography: Geography::Near,
+        read_leases: None,
+        snapshot_every: 60..800,
+    }
+}
+
 async fn simulate(seed: u64, options: Options) -> Outcome {
     let trace = Trace::new(Instant::now(), options.detail);
     let rng = Rng::new(seed, "course");
-    let size = rng.pick(&[3, 3, 3, 5, 5, 7]).unwrap_or(3);
-    let cluster = Cluster::new(seed, size, trace.clone());
+    let cluster = Cluster::new(seed, draw_layout(&rng, options), trace.clone());
     if options.lying_disks {
         let nodes = cluster.nodes.lock();
         nodes.values().for_each(|node| node.set_lies(LYING_DISK));
@@ -202,11 +237,11 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
     let invariants = Arc::new(Mutex::new(InvariantChecker::default()));
     let checking = tokio::spawn(check_invariants(cluster.clone(), Arc::clone(&invariants)));
     let members = tokio::spawn(members::run_operator(cluster.clone()));
-    let mut faults = Faults::new(cluster.clone());
+    let mut faults = Faults::new(cluster.clone(), options);
     let (mut healed_ns, mut load_until_ns, mut canaries) = (None, None, Vec::new());
-    let mut recovery = match start(&cluster, &rng).await {
+    let mut recovery = match start(&cluster, &rng, options).await {
         Ok(workload) => {
-            healed_ns = Some(run_faults(&cluster, &mut faults, options).await);
+            healed_ns = Some(run_faults(&cluster, &mut faults, &rng, options).await);
             load_until_ns = Some(trace.now_ns());
             let finished = workload.stop().await;
             let recovery = recover(&cluster, &finished, &mut faults).await;
@@ -233,28 +268,19 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
         load_until_ns,
         ended_ns: trace.now_ns(),
     };
-    let verdicts = evidence::check(
-        &cluster,
-        &canaries,
-        &history,
-        &invariants.committed_log,
-        recovery,
-    );
-    // The process and the network reference each other. Without an explicit end they would stay in memory after the
-    // run.
-    for id in 1..cluster.next_id() {
-        cluster.kill(id);
-    }
+    let log = &invariants.committed_log;
+    let verdicts = evidence::check(&cluster, options, &canaries, &history, log, recovery);
+    cluster.kill_all();
     Outcome {
         seed,
-        nodes: size,
+        nodes: cluster.setup.layout.nodes(),
         trace: trace.hash(),
         steps: trace.steps(),
         leaders: invariants.leaders,
         answered: history.operations.iter().filter(|op| op.is_ok()).count() as u64,
         operations: history.operations.len() as u64,
         took_ns: trace.now_ns(),
-        exercised: exercised(&cluster, &history),
+        exercised: exercised(&cluster, &history, options),
         invariant_violations: invariants.violations,
         verdicts,
         lines: trace.take_lines(),
@@ -273,8 +299,12 @@ const OPERATIONS: [&str; 5] = [
     "delete",
 ];
 
-/// Counts effective faults and operations by kind, including those that never occurred.
-fn exercised(cluster: &Cluster, history: &History) -> BTreeMap<&'static str, u64> {
+/// Counts effective faults and operations by kind, including those that never occurred but must in a sweep.
+fn exercised(
+    cluster: &Cluster,
+    history: &History,
+    options: Options,
+) -> BTreeMap<&'static str, u64> {
     let names = KINDS.into_iter().chain(OPERATIONS);
     let mut counts: BTreeMap<&'static str, u64> = names.map(|name| (name, 0)).collect();
     for fault in history.faults.iter().filter(|fault| fault.verified) {
@@ -301,6 +331,10 @@ fn exercised(cluster: &Cluster, history: &History) -> BTreeMap<&'static str, u64
     counts.insert("abandoned-account", accounts::abandoned());
     counts.insert("policy-deletion", policies::check(cluster).0 as u64);
     counts.extend(cluster.operator.counts());
+    if options.read_leases {
+        counts.retain(|name, count| *count > 0 || read_leases::REQUIRED.contains(name));
+        counts.extend(read_leases::counts(cluster, history));
+    }
     counts
 }
 
@@ -313,19 +347,20 @@ async fn check_invariants(cluster: Cluster, invariants: Arc<Mutex<InvariantCheck
 }
 
 /// Starts the cluster and its clients.
-async fn start(cluster: &Cluster, rng: &Rng) -> Result<Workload, String> {
-    for id in cluster.ids() {
-        cluster.start(id).await?;
-    }
-    let plan = Plan {
+async fn start(cluster: &Cluster, rng: &Rng, options: Options) -> Result<Workload, String> {
+    Box::pin(cluster.create()).await?;
+    let mut plan = Plan {
         seed: cluster.setup.seed,
         clients: rng.pick(&[3, 4, 5, 6, 7]).unwrap_or(3),
         rate_per_client: Some(30.0),
         operations_per_key: 100,
         ..Plan::default()
     };
+    if options.read_leases {
+        read_leases::wait_for_holders(cluster).await?;
+        plan = read_leases::plan(cluster);
+    }
     let started = async {
-        cluster.initialize().await?;
         accounts::enable(cluster).await?;
         let nodes = Arc::new(cluster.clone());
         // The nodes are unsealed by `operator` and `unseal_all`.
@@ -344,16 +379,26 @@ async fn seal_after_a_pause(cluster: &Cluster) {
 }
 
 /// Injects faults while the clients run, and heals them. Returns the time of healing.
-async fn run_faults(cluster: &Cluster, faults: &mut Faults, options: Options) -> u64 {
+async fn run_faults(cluster: &Cluster, faults: &mut Faults, rng: &Rng, options: Options) -> u64 {
     if options.early_seal {
         seal_after_a_pause(cluster).await;
     }
     // A time without faults, to compare throughput with.
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    tokio::time::sleep(cluster.paced(2000)).await;
+    let mut others = JoinSet::new();
+    let geography = cluster.setup.layout.geography;
     tokio::spawn(operator::run(cluster.clone()));
-    let leases = tokio::spawn(accounts::run(cluster.clone()));
-    let policies = tokio::spawn(policies::run(cluster.clone()));
-    let until = Instant::now() + options.fault_duration;
+    // Key ceremonies, restores and accounts make a run much longer, so few runs with read leases have them.
+    if !options.read_leases || geography == Geography::Near && rng.percent(25) {
+        others.spawn(accounts::run(cluster.clone()));
+    } else {
+        cluster.operator.stop();
+    }
+    others.spawn(policies::run(cluster.clone()));
+    if options.read_leases {
+        others.spawn(expiry::run(cluster.clone()));
+    }
+    let until = Instant::now() + options.fault_duration * geography.pace();
     while Instant::now() < until {
         faults.step().await;
         supervise(cluster, faults).await;
@@ -370,12 +415,11 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, options: Options) ->
     let healed_ns = cluster.trace.now_ns();
     // Clients continue for some time after healing. A seal request sent earlier may take effect only now.
     for _ in 0..12 {
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        tokio::time::sleep(cluster.paced(500)).await;
         supervise(cluster, faults).await;
         unseal_all(cluster).await;
     }
-    leases.abort();
-    policies.abort();
+    others.abort_all();
     healed_ns
 }
 

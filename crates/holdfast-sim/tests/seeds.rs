@@ -1,6 +1,6 @@
-//! Tests of the simulator itself: runs are deterministic, correct clusters pass, and lying disks are detected.
+//! Tests of the simulator itself: runs are deterministic, correct clusters pass, and the controls fail.
 
-use holdfast_sim::{Detail, Options, Outcome, run};
+use holdfast_sim::{Detail, Load, Loss, Options, Outcome, measure_failover, measure_scale, run};
 use std::time::Duration;
 
 fn short(seed: u64, lying_disks: bool) -> Outcome {
@@ -8,7 +8,7 @@ fn short(seed: u64, lying_disks: bool) -> Outcome {
         fault_duration: Duration::from_secs(6),
         detail: Detail::All,
         lying_disks,
-        early_seal: false,
+        ..Options::default()
     };
     run(seed, options)
 }
@@ -54,4 +54,39 @@ fn lost_writes_on_lying_disks_are_found() {
         .find(|outcome| outcome.found_by("durability"));
     let caught = caught.expect("durability found no lost write in twelve seeds with lying disks");
     assert!(!caught.passed() && caught.first_failure().is_some());
+}
+
+/// Control: a holder whose clock is too slow answers reads after the leader has stopped waiting for it.
+#[test]
+fn stale_reads_with_excess_drift_are_found() {
+    let options = Options {
+        excess_drift: true,
+        ..Options::new(true)
+    };
+    let mut outcomes = (0..20).map(|seed| run(seed, options));
+    let caught = outcomes.find(|outcome| outcome.found_by("linearizability"));
+    let caught = caught.expect("linearizability found no stale read in twenty seeds");
+    assert!(caught.found_by("read-leases"), "the invariant sees it too");
+}
+
+#[test]
+fn loss_of_the_leaders_region_stops_writes_for_less_than_four_seconds() {
+    for (seed, read_leases) in [(1, false), (2, true)] {
+        let took = measure_failover(seed, Loss::RegionCutOff, read_leases).unwrap();
+        let expected = Duration::from_millis(500)..Duration::from_secs(4);
+        assert!(expected.contains(&took), "{took:?}");
+    }
+}
+
+#[test]
+fn thirty_one_holders_read_without_a_round_trip() {
+    let load = Load {
+        writes: 2,
+        reads: 31,
+    };
+    let result = measure_scale(1, load, true).unwrap();
+    let is_local = |took: &&Duration| **took < Duration::from_millis(10);
+    let local = result.reads.iter().filter(is_local).count();
+    assert!(100 * local >= 95 * result.reads.len(), "{local}");
+    assert!(result.sent.messages > result.sent_by_others.messages);
 }

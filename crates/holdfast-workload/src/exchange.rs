@@ -128,6 +128,8 @@ pub struct Response {
     retry_after: bool,
     index: Option<u64>,
     age_ms: Option<u64>,
+    /// Whether the node relied on its read lease.
+    local: bool,
     /// The JSON body, or null.
     pub body: Json,
 }
@@ -142,6 +144,7 @@ impl Response {
             retry_after: headers.contains_key(RETRY_AFTER),
             index: text("x-vault-index").and_then(decode_index),
             age_ms: text("x-holdfast-age-ms").and_then(|age| age.parse().ok()),
+            local: text("x-holdfast-read") == Some("local"),
             body: serde_json::from_slice(body).unwrap_or(Json::Null),
         }
     }
@@ -184,6 +187,7 @@ impl Response {
         Seen {
             index: self.index,
             age_ms: self.age_ms,
+            local: self.local,
             ..Seen::default()
         }
     }
@@ -286,6 +290,7 @@ mod tests {
         value: None,
         keys: Vec::new(),
         age_ms: None,
+        local: false,
     });
 
     fn judged(kind: Kind, status: u16, retry: bool, text: &str) -> (Outcome, bool) {
@@ -381,6 +386,14 @@ mod tests {
         assert_eq!(canary(&hex::encode([7; 33])), [7; 33]);
         assert_eq!(canary(&STANDARD.encode([7; 33])), [7; 33]);
         assert_eq!(canary("a-uuid"), b"a-uuid");
+    }
+
+    #[test]
+    fn local_reads_are_recognized_by_their_header() {
+        let mut headers = HeaderMap::new();
+        assert!(!Response::new(200, &headers, b"").seen().local);
+        headers.insert("x-holdfast-read", HeaderValue::from_static("local"));
+        assert!(Response::new(200, &headers, b"").seen().local);
     }
 
     #[test]

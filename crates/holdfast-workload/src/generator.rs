@@ -10,6 +10,9 @@ use holdfast_check::Consistency;
 /// Staleness bounds of bounded reads, milliseconds.
 const BOUNDS_MS: [u64; 3] = [500, 2_000, 10_000];
 
+/// Weights of the operations of readers.
+const READS: [(What, u32); 3] = [(What::Get, 14), (What::UseToken, 5), (What::List, 1)];
+
 /// A generated operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
@@ -73,15 +76,20 @@ pub(crate) struct Generator {
     plan: Plan,
     /// Selects the only node that it uses; `None`: all nodes.
     home: Option<u64>,
+    only_reads: bool,
 }
 
 impl Generator {
-    /// Two of three clients use a single node, so that a failed node stops only them. The third uses all nodes.
+    /// Two of three clients use a single node, so that a failed node stops only them. The third uses all nodes. The
+    /// readers are numbered after the other clients.
     pub(crate) fn new(plan: &Plan, client: u32) -> Self {
+        let reader = client.checked_sub(plan.clients);
+        let home = (client % 3 != 2).then(|| client / 3 * 2 + client % 3);
         Self {
             rng: Rng::new(plan.seed, &format!("client {client}")),
             plan: plan.clone(),
-            home: (client % 3 != 2).then(|| u64::from(client / 3 * 2 + client % 3)),
+            home: reader.or(home).map(u64::from),
+            only_reads: reader.is_some(),
         }
     }
 }
@@ -91,9 +99,11 @@ impl Iterator for Generator {
 
     fn next(&mut self) -> Option<Step> {
         let millis = self.rng.pick(&BOUNDS_MS)?;
+        let mix = self.plan.mix.weights();
+        let mix: &[(What, u32)] = if self.only_reads { &READS } else { &mix };
         Some(Step {
             node: self.home.unwrap_or_else(|| self.rng.any()),
-            what: self.rng.weighted(&self.plan.mix.weights())?,
+            what: self.rng.weighted(mix)?,
             pick: self.rng.any(),
             consistency: self.rng.weighted(&self.plan.freshness.weights(millis))?,
         })
@@ -121,6 +131,14 @@ mod tests {
         assert!(!kinds(&first(&plan, 2)).contains(&What::Delete));
         plan.seed = 1;
         assert_ne!(first(&plan, 2), steps, "seeds differ");
+    }
+
+    #[test]
+    fn readers_only_read_from_their_own_node() {
+        let plan = Plan::default();
+        let steps = first(&plan, plan.clients + 2);
+        let reads = |step: &Step| matches!(step.what, What::Get | What::UseToken | What::List);
+        assert!(steps.iter().all(|step| step.node == 2 && reads(step)));
     }
 
     #[test]

@@ -10,6 +10,9 @@ pub struct Plan {
     pub seed: u64,
     /// Number of concurrent clients.
     pub clients: u32,
+    /// Number of further clients that only read, each from one node. A node that is cut off blocks the other clients at
+    /// their first write, so only these notice if it goes on answering reads.
+    pub readers: u32,
     /// Average number of operations per second of each client; `None`: without pause.
     pub rate_per_client: Option<f64>,
     /// Operations on a key before a new one replaces it.
@@ -29,6 +32,7 @@ impl Default for Plan {
         Self {
             seed: 0,
             clients: 16,
+            readers: 0,
             rate_per_client: None,
             operations_per_key: 900,
             mix: Mix::default(),
@@ -147,6 +151,7 @@ impl Plan {
         let freshness = freshness.iter().any(|(_, weight)| *weight > 0);
         for (field, valid, what) in [
             ("clients", clients, "must be 1 to 1024"),
+            ("readers", self.readers <= 1024, "must be 0 to 1024"),
             ("rate_per_client", rate, "must be 1 to 10000"),
             ("operations_per_key", per_key, "must be 1 to 1000"),
             ("mix", mix, "must have a weight above 0"),
@@ -172,6 +177,7 @@ mod tests {
         let none = r#"{"linearizable":0,"at_least":0,"bounded":0,"stale":0}"#;
         for (field, value) in [
             ("clients", "0"),
+            ("readers", "1025"),
             ("rate_per_client", "0.5"),
             ("operations_per_key", "1001"),
             ("freshness", none),

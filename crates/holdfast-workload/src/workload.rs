@@ -100,7 +100,7 @@ impl Workload {
         let session = Arc::new(Session::new(nodes, plan, recorder));
         prepare(&session).await?;
         let (mut clients, mut unsealing) = (JoinSet::new(), JoinSet::new());
-        for number in 0..session.plan.clients {
+        for number in 0..session.plan.clients + session.plan.readers {
             clients.spawn(run_client(Arc::clone(&session), number));
         }
         let holders = Arc::new(KeyHolders::new(session, shares));

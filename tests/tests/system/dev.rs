@@ -135,6 +135,20 @@ async fn nodes_exit_when_dev_is_killed() {
 }
 
 #[tokio::test]
+async fn read_leases_option_makes_reads_local() {
+    let dir = temp_dir();
+    let dev = Dev::start(dir.path(), &["--nodes", "3", "--read-leases"]);
+    for node in clients(&dev.state().await) {
+        eventually("a local read", || async {
+            node.get("secret/data/hello").await;
+            let status = node.get("sys/ha-status").await.body;
+            status["data"]["answered_by"]["local_reads"].as_u64() > Some(0)
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn temporary_data_is_removed_on_exit() {
     let dir = temp_dir();
     let mut dev = Dev::start(dir.path(), &[]);

@@ -43,6 +43,7 @@ mod operating;
 mod pipelines;
 mod plugins;
 mod proxy;
+mod read_leases;
 mod recipients;
 mod recover;
 mod refusals;

@@ -498,7 +498,7 @@ async fn new_node_inherits_changed_settings_and_check_reports_a_difference() {
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));
     let (lan, wan) = (
         "timing = \"lan\"",
-        "timing = \"wan\"\nhome_region = \"north\"",
+        "timing = \"wan\"\nhome_region = \"north\"\nread_leases = true",
     );
     one.start(&[]);
     let keys = initialize(&one).await;
@@ -522,7 +522,11 @@ async fn new_node_inherits_changed_settings_and_check_reports_a_difference() {
     two.unseal(&keys.share).await;
     await_write(&two, &keys).await;
     let findings = report()["findings"].to_string();
-    for key in ["cluster.timing", "cluster.home_region"] {
+    for key in [
+        "cluster.timing",
+        "cluster.home_region",
+        "cluster.read_leases",
+    ] {
         assert!(findings.contains(key), "{findings}");
     }
 }

@@ -167,7 +167,7 @@ mod tests {
     fn fault_list_shows_requirements_and_parameters() {
         let text = faults();
         for line in [
-            "      share  CPU time that remains, as a share of one processor: 0.02 to 1.0, default 0.1\n",
+            "      share   CPU time that remains, as a share of one processor: 0.02 to 1.0, default 0.1\n",
             "      bits  number of flipped bits: 1 to 4096, default 1\n",
             "      delay  delay of each sync: 1ms to 10m, default 200ms\n",
             "no free space (needs disk = \"image\")\n",

@@ -4,9 +4,11 @@
 mod check;
 mod gameday;
 mod list;
+mod measure;
 mod run;
 mod sweep;
 
+use crate::network_namespace;
 use crate::terminal::Exit;
 use anyhow::{Context, bail};
 use tokio::signal::unix::{SignalKind, signal};
@@ -20,6 +22,8 @@ pub(crate) enum Command {
     Run(run::Run),
     /// Run many seeds of many scenarios within a time limit
     Sweep(sweep::Sweep),
+    /// Measure latencies in three regions and failover times, with and without read leases; takes about seven minutes
+    Measure(measure::Measure),
     /// Reproduce a run from its repro.json: same scenario, seed and schedule
     Reproduce(run::Reproduce),
     /// Check a recorded history again
@@ -36,6 +40,12 @@ pub(crate) enum Command {
 impl Command {
     /// Runs the command. An error is one of the harness.
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        if matches!(
+            self,
+            Self::Run(_) | Self::Sweep(_) | Self::Measure(_) | Self::Reproduce(_)
+        ) {
+            network_namespace::enter()?;
+        }
         match self {
             Self::List(args) => list::list(&args),
             Self::Run(args) => run::run(&args),
@@ -43,6 +53,7 @@ impl Command {
             Self::Check(args) => check::check(&args),
             Self::Report(args) => check::report(&args),
             Self::Sweep(args) => sweep::run(&args),
+            Self::Measure(args) => measure::run(&args),
             Self::Doctor(args) => list::doctor(&args),
             Self::Gameday(command) => gameday::run(command),
         }

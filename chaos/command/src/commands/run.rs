@@ -63,6 +63,20 @@ impl Options {
         }
         Ok(dir)
     }
+
+    /// The options of a single run.
+    pub(super) fn for_run(&self, binary: PathBuf, out: PathBuf) -> RunOptions {
+        RunOptions {
+            binary,
+            out,
+            keep: if self.keep {
+                Keep::Always
+            } else {
+                Keep::OnError
+            },
+            progress: !self.json,
+        }
+    }
 }
 
 #[derive(clap::Args)]
@@ -100,16 +114,7 @@ pub(super) fn reproduce(args: &Reproduce) -> anyhow::Result<Exit> {
 }
 
 fn once(plan: &RunPlan, options: &Options) -> anyhow::Result<Exit> {
-    let run_options = RunOptions {
-        binary: options.server()?,
-        out: options.output(&plan.name())?,
-        keep: if options.keep {
-            Keep::Always
-        } else {
-            Keep::OnError
-        },
-        progress: !options.json,
-    };
+    let run_options = options.for_run(options.server()?, options.output(&plan.name())?);
     if let Some(why) = doctor::missing(&plan.scenario) {
         bail!("this machine cannot run {}: {why}", plan.scenario.name);
     }

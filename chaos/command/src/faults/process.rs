@@ -230,13 +230,14 @@ impl Group {
         }
     }
 
-    /// Limits CPU time to a share of one processor.
-    pub(crate) fn starve(process: Process, share: f64) -> Self {
-        const PERIOD_US: f64 = 50_000.0;
-        let quota = (PERIOD_US * share).round();
+    /// Limits CPU time to a share of one processor. A process that has used its share stops until the next period.
+    pub(crate) fn starve(process: Process, share: f64, period: Duration) -> Self {
+        let (quota, period) = (period.mul_f64(share).as_micros(), period.as_micros());
+        // The kernel refuses less than a millisecond, which rounding could produce.
+        let quota = quota.max(1_000);
         let settings = vec![
-            ("cpu.max", format!("{quota} {PERIOD_US}")),
-            ("cpu.cfs_period_us", PERIOD_US.to_string()),
+            ("cpu.max", format!("{quota} {period}")),
+            ("cpu.cfs_period_us", period.to_string()),
             ("cpu.cfs_quota_us", quota.to_string()),
         ];
         Self {

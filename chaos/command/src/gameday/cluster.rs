@@ -161,6 +161,8 @@ pub(crate) struct Member {
     /// Whether it answers its peers and has caught up.
     pub(crate) healthy: bool,
     pub(crate) sealed: bool,
+    /// Whether it holds a read lease.
+    pub(crate) read_lease: bool,
 }
 
 /// All members.
@@ -214,6 +216,7 @@ impl Members {
                 voter: node["voter"] == json!(true),
                 healthy: server["healthy"] == json!(true),
                 sealed: node["sealed"] == json!(true),
+                read_lease: node["read_lease"] == json!(true),
             });
         }
         members.all.sort_by_key(|member| member.id);
@@ -245,6 +248,13 @@ impl Members {
         sealed.map(|member| member.id).collect()
     }
 
+    /// The ids of the members that hold a read lease. The leader's does not count: it may have one only as the leader.
+    pub(super) fn holders(&self) -> BTreeSet<u64> {
+        let holders = self.all.iter().filter(|member| member.read_lease);
+        let ids = holders.map(|member| member.id);
+        ids.filter(|id| Some(*id) != self.leader).collect()
+    }
+
     pub(super) fn are_ready(&self) -> bool {
         self.findings().iter().all(|finding| finding.ok)
     }
@@ -271,6 +281,7 @@ impl Members {
     pub(crate) fn chosen(&self, fault: &Fault) -> anyhow::Result<Vec<u64>> {
         let mut view = ClusterView {
             leader: self.leader,
+            holders: self.holders(),
             ..ClusterView::default()
         };
         for member in &self.all {
@@ -413,6 +424,16 @@ mod tests {
         assert!(members(&["", "", ""]).chosen(&fault).is_err());
         (fault.target, fault.keeps_serving) = (Target::All, true);
         assert_eq!(five.chosen(&fault).unwrap().len(), 5);
+    }
+
+    #[test]
+    fn holder_region_needs_a_read_lease_outside_the_leaders_region() {
+        let fault = Plan::find("holder-region-loss").unwrap().fault.unwrap();
+        let mut five = members(&["a", "a", "b", "b", "c"]);
+        five.all[1].read_lease = true;
+        assert!(five.chosen(&fault).is_err());
+        five.all[3].read_lease = true;
+        assert_eq!(five.chosen(&fault).unwrap(), [3, 4]);
     }
 
     #[test]

@@ -308,7 +308,7 @@ impl Gameday {
         }
     }
 
-    /// Waits until all nodes serve. Returns how long this took, and the leader.
+    /// Waits until all nodes serve and have their read leases again. Returns how long this took, and the leader.
     async fn recover(
         &self,
         writes: &Writes,
@@ -316,6 +316,7 @@ impl Gameday {
     ) -> anyhow::Result<(Option<Duration>, Option<u64>)> {
         let begun = Instant::now();
         let client = self.connection.client(&self.all(), "")?;
+        let holders: Vec<u64> = self.members.holders().into_iter().collect();
         let mut leader = None;
         let limit = if *stop.borrow_and_update() {
             RECOVERY_TIME_INTERRUPTED
@@ -326,7 +327,8 @@ impl Gameday {
             if let Ok(members) = Members::find(&client).await {
                 leader = members.leader;
                 writes.set_sealed(members.sealed());
-                let mut is_ready = members.are_ready();
+                let former = members.only(&holders);
+                let mut is_ready = members.are_ready() && former.iter().all(|one| one.read_lease);
                 for member in &self.members.all {
                     is_ready = is_ready && self.read_through(member).await.is_ok();
                 }

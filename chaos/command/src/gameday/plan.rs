@@ -16,8 +16,8 @@ macro_rules! shipped {
 }
 
 shipped! {
-    "leader-loss" "region-loss" "sealed-majority" "unreachable-kms" "unreachable-identity-provider"
-    "failed-rotation" "leaked-credential"
+    "leader-loss" "region-loss" "holder-region-loss" "sealed-majority"
+    "unreachable-kms" "unreachable-identity-provider" "failed-rotation" "leaked-credential"
 }
 
 /// Shortest and longest rehearsal.

@@ -1,5 +1,6 @@
 //! Selects the checkers for a run, and has those that only exist for real processes.
 
+mod service;
 #[cfg(test)]
 mod tests;
 
@@ -26,7 +27,7 @@ pub(crate) const PROCESS_CHECKERS: &[(&str, &str)] = &[
     ),
     (
         "recovery",
-        "after healing, all nodes caught up in time, and all keys and tokens could be read",
+        "after healing, all nodes caught up in time, holders had their read leases again, and all keys and tokens could be read",
     ),
     (
         "state-scan",
@@ -39,6 +40,14 @@ pub(crate) const PROCESS_CHECKERS: &[(&str, &str)] = &[
     (
         "quarantine",
         "a node whose disk was rolled back or wiped never led or campaigned again",
+    ),
+    (
+        "lease-waits",
+        "the loss of a lease holder delayed writes by at most one read lease, once",
+    ),
+    (
+        "stability",
+        "the cluster kept its leader and served during each fault",
     ),
 ];
 
@@ -72,6 +81,13 @@ pub(crate) fn judge(
     }
     verdicts.push(state_scan(facts, evidence));
     verdicts.extend(quarantine(history));
+    if scenario.expect.one_lease_wait {
+        let lease = scenario.cluster.preset.read_lease_max();
+        verdicts.push(service::lease_waits(history, lease));
+    }
+    if scenario.expect.stable {
+        verdicts.push(service::stability(history));
+    }
     expect_loss(scenario, verdicts, all_stayed_down(history))
 }
 
@@ -239,6 +255,7 @@ fn processes(facts: &Facts, evidence: &Evidence) -> Verdict {
 fn recovery(facts: &Facts) -> Verdict {
     let reads = &facts.final_reads;
     let mut wrong: Vec<String> = facts.not_caught_up.iter().cloned().collect();
+    wrong.extend(facts.without_read_lease.clone());
     // Lost nodes are left out of these reads.
     if !reads.is_complete() {
         wrong.push(format!(

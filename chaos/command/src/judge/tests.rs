@@ -303,3 +303,11 @@ fn throughput_is_measured_at_the_end_of_the_load() {
     with_reads.operations.push(last);
     assert_eq!(liveness(&with_reads), Ruling::Ok);
 }
+
+#[test]
+fn holder_without_its_read_lease_has_not_recovered() {
+    let mut facts = Facts::default();
+    assert_eq!(recovery(&facts).ruling, Ruling::Ok);
+    facts.without_read_lease = Some("node 2 has no read lease".to_owned());
+    assert_eq!(recovery(&facts).ruling, Ruling::Violation);
+}

@@ -77,6 +77,8 @@ pub(crate) struct Facts {
     pub(crate) final_reads: FinalReads,
     /// Which node had not caught up in time, and why.
     pub(crate) not_caught_up: Option<String>,
+    /// Which holder had no read lease again in time.
+    pub(crate) without_read_lease: Option<String>,
     /// Responses that contradict the API documentation.
     pub(crate) unexpected: UnexpectedResponses,
 }
@@ -181,7 +183,7 @@ async fn work(
 ) -> anyhow::Result<(History, Facts, Vec<Vec<u8>>)> {
     let scenario = &plan.scenario;
     tokio::select! {
-        up = testbed.cluster.bring_up() => up?,
+        up = testbed.cluster.bring_up(&scenario.cluster) => up?,
         _asked = stop.wait_for(|stop| *stop) => bail!("interrupted"),
     }
     progress.show("starting clients");
@@ -216,6 +218,8 @@ async fn work(
         _asked = stop.wait_for(|stop| *stop) => bail!("interrupted"),
     };
     facts.not_caught_up = catch_up::wait_for_all(&sampler, &facts.lost).await;
+    let granted = testbed.cluster.wait_for_read_leases(&facts.lost).await;
+    facts.without_read_lease = granted.err().map(|error| format!("{error:#}"));
     facts.unexpected = finished.stats().unexpected;
     let samples = sampler.stop().await;
     let history = History {

@@ -5,7 +5,7 @@ use super::faults::{Active, Healed};
 use super::testbed::Testbed;
 use crate::catalogue::{self, Cost};
 use crate::judge;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Target};
 use crate::schedule::Step;
 use crate::target::ClusterView;
 use crate::terminal::Progress;
@@ -13,7 +13,7 @@ use anyhow::{Context, ensure};
 use holdfast_check::{History, NodeState, throughput_recovered};
 use holdfast_report::Skipped;
 use holdfast_workload::{Recorder, Sampler};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -109,11 +109,17 @@ impl Timeline<'_> {
     /// Injects a due step. Returns whether it is done, which includes being skipped.
     async fn try_inject(&mut self, step: &Step, due: Instant) -> anyhow::Result<bool> {
         let fault = catalogue::find(&step.fault).context("a checked scenario has known faults")?;
+        // The loss of a holder that has no lease yet would test nothing.
+        let holders = match step.target {
+            Target::HolderRegion => self.testbed.cluster.lease_holders().await,
+            _ => BTreeSet::new(),
+        };
         let down = self.restart_at.keys().copied();
         let view = ClusterView {
             nodes: self.testbed.cluster.ids(),
             regions: self.scenario.cluster.regions.clone(),
             leader: self.leader(),
+            holders,
             affected: self
                 .affected(fault.group)
                 .into_iter()

@@ -42,6 +42,11 @@ impl Scenario {
             !self.expect.loss || !self.must_recover(),
             "expect.loss: needs `budget.broken` above a minority: otherwise nothing may be lost"
         );
+        let has_leases = !self.cluster.read_lease_holders.is_empty();
+        ensure!(
+            !self.expect.one_lease_wait || (has_leases && self.workload.mix.issue > 0 && !self.ci),
+            "expect.one_lease_wait: needs cluster.read_lease_holders, workload.mix.issue above 0, and ci = false"
+        );
         for fault in self.expect.installed.keys() {
             let is_used = self.faults().contains(&fault.as_str());
             ensure!(
@@ -145,6 +150,11 @@ impl ClusterShape {
                 "{field}: must be two regions, and each pair only once"
             );
         }
+        let holders = &self.read_lease_holders;
+        ensure!(
+            holders.iter().all(|id| (1..=count).contains(id)),
+            "cluster.read_lease_holders: must be node ids from 1 to {count}"
+        );
         if let Some(home) = &self.home {
             let is_known = regions.nodes(home).is_some();
             ensure!(
@@ -174,6 +184,13 @@ impl ClusterShape {
             Target::LeaderRegion => {
                 let largest = self.regions.0.values().map(Vec::len).max();
                 Some(largest.context("target: `leader-region` needs [cluster.regions]")?)
+            }
+            Target::HolderRegion => {
+                ensure!(
+                    self.regions.0.len() > 1 && !self.read_lease_holders.is_empty(),
+                    "target: `holder-region` needs cluster.read_lease_holders and two [cluster.regions]"
+                );
+                self.regions.0.values().map(Vec::len).max()
             }
             // A minority, or one node.
             Target::Leader | Target::Follower | Target::Minority | Target::Random => None,

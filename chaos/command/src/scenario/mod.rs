@@ -13,6 +13,7 @@ use holdfast_check::Claims;
 use holdfast_workload::Plan;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 macro_rules! shipped {
     ($($name:literal)*) => {
@@ -24,11 +25,13 @@ macro_rules! shipped {
 }
 
 shipped! {
-    "leader-kill" "leader-pause" "power-cut-all" "partition-mix"
+    "leader-kill" "leader-pause" "power-cut-all" "partition-mix" "holder-loss"
     "follower-kill" "minority-kill" "follower-pause" "rolling-restart" "kill-all"
-    "freeze" "cpu-starved" "memory-pressure" "fd-exhaustion"
+    "freeze" "cpu-starved" "cpu-starved-all" "memory-pressure" "fd-exhaustion"
     "flaky-network" "majority-ring" "swizzle" "seven-nodes"
     "region-loss" "home-region" "region-brownout"
+    "holder-region-cut" "holder-region-slow" "holder-region-pause"
+    "measure-regions" "measure-read-leases" "measure-failover"
     "full-disk" "hung-disk" "slow-disk" "io-error" "no-space" "torn-write"
     "bit-flip-log" "bit-flip-state" "bit-flip-manifest"
     "rolled-back-disk" "rolled-back-leader" "wiped-disk" "wiped-leader" "wiped-in-restart"
@@ -107,6 +110,9 @@ pub(crate) struct ClusterShape {
     /// Distances between regions. Pairs without one have no delay.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) distances: Vec<Distance>,
+    /// The nodes that hold read leases. Without any, read leases are off.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) read_lease_holders: Vec<u64>,
 }
 
 impl Default for ClusterShape {
@@ -119,6 +125,7 @@ impl Default for ClusterShape {
             regions: Regions::default(),
             home: None,
             distances: Vec::new(),
+            read_lease_holders: Vec::new(),
         }
     }
 }
@@ -147,6 +154,17 @@ pub(crate) enum Preset {
     Lan,
     /// Several regions.
     Wan,
+}
+
+impl Preset {
+    /// The longest time for which the leader waits for a holder: the voters' promise, which outlasts every lease.
+    pub(crate) const fn read_lease_max(self) -> Duration {
+        let preset = match self {
+            Self::Lan => holdfast_consensus::Preset::Lan,
+            Self::Wan => holdfast_consensus::Preset::Wan,
+        };
+        preset.timing().election_max
+    }
 }
 
 /// Where nodes keep their data.
@@ -232,7 +250,7 @@ const fn a_little() -> HumanDuration {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     rename_all = "kebab-case",
-    expecting = "expected leader, follower, minority, all, random, leader-region, a list of node ids or { region = NAME }"
+    expecting = "expected leader, follower, minority, all, random, leader-region, holder-region, a list of node ids or { region = NAME }"
 )]
 pub(crate) enum Target {
     Leader,
@@ -246,6 +264,8 @@ pub(crate) enum Target {
     Random,
     /// All nodes in the leader's region.
     LeaderRegion,
+    /// All nodes in one region that has a node with a read lease, but not the leader.
+    HolderRegion,
     /// All nodes in this region.
     #[serde(untagged)]
     Region {
@@ -280,10 +300,18 @@ pub(crate) struct Expect {
     pub(crate) revocations: u64,
     /// Linearizable reads answered by followers.
     pub(crate) follower_reads: u64,
+    /// Linearizable reads answered under a read lease.
+    pub(crate) local_reads: u64,
     /// The scenario tests the checkers: the run passes only if acknowledged writes are lost and the durability checker
     /// reports it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) loss: bool,
+    /// The cluster must keep its leader and serve during each fault.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stable: bool,
+    /// Each fault may delay writes by one read lease, once. This compares times, so CI's scenarios cannot use it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) one_lease_wait: bool,
     /// Faults with an observed effect, by name. Faults of the phases that are missing here count as 1.
     pub(crate) installed: BTreeMap<String, u64>,
 }
@@ -297,6 +325,7 @@ impl Expect {
             &mut self.operations,
             &mut self.leader_changes,
             &mut self.follower_reads,
+            &mut self.local_reads,
             &mut self.seals,
             &mut self.revocations,
         ] {
@@ -364,6 +393,7 @@ impl Scenario {
             seals: self.expect.seals,
             revocations: self.expect.revocations,
             follower_reads: self.expect.follower_reads,
+            local_reads: self.expect.local_reads,
             faults: faults
                 .map(|fault| (fault.to_owned(), least(fault)))
                 .collect(),

@@ -61,8 +61,9 @@ fn shipped_scenarios_are_valid_and_use_every_fault() {
         "leader-pause",
         "power-cut-all",
         "partition-mix",
+        "holder-loss",
     ];
-    assert!(ci.eq(expected), "CI runs these four");
+    assert!(ci.eq(expected), "CI runs these five");
 }
 
 #[test]
@@ -133,6 +134,30 @@ fn invalid_values_are_rejected_with_their_field() {
             "[[phase]]",
             "[expect]\ninstalled = { pause = 1 }\n[[phase]]",
             "expect.installed.pause: ",
+        ),
+    ] {
+        let error = refusal(from, to);
+        assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn read_leases_need_valid_holders() {
+    for (from, to, expected) in [
+        (
+            "nodes = 5",
+            "nodes = 5\nread_lease_holders = [6]",
+            "cluster.read_lease_holders: ",
+        ),
+        (
+            "\"leader\"",
+            "\"holder-region\"",
+            "phase 1: target: `holder-region` needs",
+        ),
+        (
+            "[[phase]]",
+            "[expect]\none_lease_wait = true\n[[phase]]",
+            "expect.one_lease_wait: ",
         ),
     ] {
         let error = refusal(from, to);

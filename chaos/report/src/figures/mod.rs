@@ -104,6 +104,8 @@ pub struct Quantiles {
     pub missing: u64,
     /// Median; `None` if there are no values, or if it is a missing one.
     pub p50: Option<u64>,
+    /// 95th percentile; `None` as above.
+    pub p95: Option<u64>,
     /// 99th percentile; `None` as above.
     pub p99: Option<u64>,
     /// Maximum; `None` as above.
@@ -124,6 +126,7 @@ impl Quantiles {
             count: values.len() as u64,
             missing: values.iter().filter(|value| value.is_none()).count() as u64,
             p50: at(50),
+            p95: at(95),
             p99: at(99),
             max: at(100),
         }

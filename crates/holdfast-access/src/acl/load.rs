@@ -62,5 +62,11 @@ pub fn acl_with(
         }
     }
     policies.extend(given.map(|(name, policy)| (name.as_str().into(), policy)));
-    Ok(Acl::of_caller(policies, identity, txn.now_ms()))
+    // The last end that has passed gives the same rights as the exact time, which every pending entry would change.
+    let rules = policies
+        .iter()
+        .flat_map(|(_, policy)| policy.variable_rules());
+    let ends = rules.filter_map(|rule| rule.ends_ms);
+    let passed_ms = ends.filter(|end_ms| txn.has_passed(*end_ms)).max();
+    Ok(Acl::of_caller(policies, identity, passed_ms.unwrap_or(0)))
 }

@@ -92,7 +92,7 @@ pub fn load(
     name: &PolicyName,
 ) -> Result<Option<Arc<StoredPolicy>>, TxnError> {
     let stored = txn.load::<StoredPolicy>(&name_of(namespace, name))?;
-    Ok(in_force(name.as_str(), stored, txn.now_ms()))
+    Ok(in_force(name.as_str(), stored, txn))
 }
 
 /// A policy with its normalized name.
@@ -114,19 +114,15 @@ pub(crate) fn load_all(
         let bytes = stored.map(|stored| stored.text.len()).sum();
         Ok((all, bytes))
     })?;
-    let now_ms = txn.now_ms();
     let found = all.iter().filter_map(|(name, stored)| {
-        Some((Arc::clone(name), in_force(name, stored.clone(), now_ms)?))
+        Some((Arc::clone(name), in_force(name, stored.clone(), txn)?))
     });
     Ok(found.collect())
 }
 
-fn in_force(
-    name: &str,
-    stored: Option<Arc<StoredPolicy>>,
-    now_ms: u64,
-) -> Option<Arc<StoredPolicy>> {
-    let stored = stored.filter(|stored| stored.ends_ms.is_none_or(|end_ms| end_ms > now_ms));
+fn in_force(name: &str, stored: Option<Arc<StoredPolicy>>, txn: &Txn) -> Option<Arc<StoredPolicy>> {
+    let stored =
+        stored.filter(|stored| stored.ends_ms.is_none_or(|end_ms| !txn.has_passed(end_ms)));
     stored.or_else(|| (name == CEILING).then(initial_ceiling))
 }
 

@@ -25,8 +25,7 @@ pub(crate) struct Valid {
 /// # Errors
 /// When the state cannot be read.
 pub(crate) fn validate(txn: &mut Txn, key: String) -> Result<Option<Valid>, TxnError> {
-    let now_ms = txn.now_ms();
-    let Some(record) = load(txn, &key)?.filter(|record| record.is_valid_at(now_ms)) else {
+    let Some(record) = load(txn, &key)?.filter(|record| record.is_valid_in(txn)) else {
         return Ok(None);
     };
     let mut parent = record.parent.clone();
@@ -39,7 +38,7 @@ pub(crate) fn validate(txn: &mut Txn, key: String) -> Result<Option<Valid>, TxnE
             // The ancestor was revoked without its children, which are orphans even if their records still name a
             // parent.
             Some(ancestor) if ancestor.state == State::Orphaning => namespace_anchor(namespace),
-            Some(ancestor) if ancestor.is_valid_at(now_ms) => {
+            Some(ancestor) if ancestor.is_valid_in(txn) => {
                 namespace = ancestor.namespace;
                 ancestor.parent.clone()
             }

@@ -51,8 +51,7 @@ pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, Tx
         let (version, rest) = plain.split_first()?;
         TokenRecord::decode(*version, rest)
     });
-    let now_ms = txn.now_ms();
-    let Some(record) = record.filter(|record| record.is_valid_at(now_ms)) else {
+    let Some(record) = record.filter(|record| record.is_valid_in(txn)) else {
         return Ok(None);
     };
     let valid = match &record.parent {

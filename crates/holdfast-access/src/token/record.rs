@@ -1,7 +1,7 @@
 //! The stored record of a token. It does not contain the token itself.
 
 use super::keys;
-use holdfast_barrier::Stored;
+use holdfast_barrier::{Stored, Txn};
 use holdfast_contract::Issuer;
 use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
@@ -96,9 +96,18 @@ impl TokenRecord {
     /// Whether the token is neither revoked nor expired. Does not check its ancestors.
     #[must_use]
     pub fn is_valid_at(&self, now_ms: u64) -> bool {
+        self.is_valid(|end_ms| end_ms <= now_ms)
+    }
+
+    /// Like [`Self::is_valid_at`] at the transaction's time, on which a read then depends only if the token expires.
+    pub(crate) fn is_valid_in(&self, txn: &Txn) -> bool {
+        self.is_valid(|end_ms| txn.has_passed(end_ms))
+    }
+
+    fn is_valid(&self, has_passed: impl FnOnce(u64) -> bool) -> bool {
         let expired = match self.expiry {
             Expiry::Never => !self.is_root(),
-            Expiry::At(end_ms) => end_ms <= now_ms,
+            Expiry::At(end_ms) => has_passed(end_ms),
             Expiry::WithMount => false,
         };
         self.state == State::Live && !expired

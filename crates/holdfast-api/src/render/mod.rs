@@ -31,6 +31,10 @@ pub fn response(answer: Answer) -> Response<Bytes> {
         }
     };
     let mut response = finish(rendered);
+    if answer.is_local {
+        let local = HeaderValue::from_static("local");
+        response.headers_mut().insert("x-holdfast-read", local);
+    }
     if let Some(rate) = answer.rate {
         let headers = response.headers_mut();
         headers.insert("x-ratelimit-limit", rate.limit.into());
@@ -52,6 +56,7 @@ pub(crate) fn refusal(refusal: Refusal) -> Response<Bytes> {
         mount_type: String::new(),
         index: None,
         age_ms: None,
+        is_local: false,
         rate: None,
     })
 }

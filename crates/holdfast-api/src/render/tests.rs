@@ -10,6 +10,7 @@ fn answer(result: Result<Reply, Refusal>) -> Answer {
         mount_type: "kv".to_owned(),
         index: Some(42),
         age_ms: None,
+        is_local: false,
         rate: None,
     }
 }
@@ -209,4 +210,18 @@ fn answers_have_the_expected_headers() {
             .headers()
             .contains_key(RETRY_AFTER)
     );
+}
+
+#[test]
+fn local_reads_are_marked_also_if_they_find_nothing() {
+    for is_local in [false, true] {
+        for result in [Ok(Reply::none()), Err(Refusal::NotFound)] {
+            let response = response(Answer {
+                is_local,
+                ..answer(result)
+            });
+            let mark = response.headers().get("x-holdfast-read");
+            assert_eq!(mark.is_some_and(|mark| mark == "local"), is_local);
+        }
+    }
 }

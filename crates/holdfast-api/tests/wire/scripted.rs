@@ -62,6 +62,7 @@ impl Pipeline for Scripted {
                 mount_type: "test".to_owned(),
                 index: Some(APPLIED),
                 age_ms: None,
+                is_local: false,
                 rate: None,
             }
         })

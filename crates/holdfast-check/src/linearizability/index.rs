@@ -3,35 +3,62 @@
 //! The index of a write is the log position at which it was applied; the index of a read is the position at which it
 //! was evaluated. All of them are committed. So a linearizable operation has at least the highest index returned
 //! before it started, and a read returns exactly the state created by the writes up to its index.
+//!
+//! A local read may have a lower index, because its node need not have applied writes to other rows. For its own rows,
+//! it must reflect the log up to that highest index (`local_reads.rs`).
 
 use crate::keys::{Key, Put, Read};
 use crate::verdict::{VerdictBuilder, by_operations};
 use crate::{Action, History, Operation};
 use std::collections::BTreeMap;
 
+/// The highest index in any response, over time.
+pub(crate) struct Returned<'a> {
+    /// The time of each response, and of all responses up to it, the one with the highest index.
+    highest: Vec<(u64, &'a Operation)>,
+}
+
+impl<'a> Returned<'a> {
+    pub(crate) fn of(history: &'a History) -> Self {
+        let indexed = |op: &&Operation| op.index().is_some() && op.returned_ns.is_some();
+        let indexed = history.operations.iter().filter(indexed);
+        let mut highest: Vec<(u64, &Operation)> = indexed.map(|op| (op.end_ns(), op)).collect();
+        highest.sort_by_key(|(end_ns, op)| (*end_ns, op.id));
+        for at in 1..highest.len() {
+            if highest[at].1.index() <= highest[at - 1].1.index() {
+                highest[at].1 = highest[at - 1].1;
+            }
+        }
+        Self { highest }
+    }
+
+    /// The operation with the highest index among those that ended before this time.
+    pub(crate) fn before(&self, at_ns: u64) -> Option<&'a Operation> {
+        let ended = self.highest.partition_point(|(end_ns, _)| *end_ns < at_ns);
+        ended.checked_sub(1).map(|at| self.highest[at].1)
+    }
+
+    /// Whether `op` is a local read that must reflect `other`, because some response had shown the log up to the index
+    /// of `other` before the read started.
+    pub(crate) fn binds(&self, op: &Operation, other: &Operation) -> bool {
+        let shown = || self.before(op.invoked_ns).and_then(Operation::index);
+        op.is_local() && other.index().is_some_and(|index| Some(index) <= shown())
+    }
+}
+
 /// Checks that no selected operation has a lower index than one that it must reflect because of its time. The age that a
-/// response reports counts like a requested one.
+/// response reports counts like a requested one. Local reads are exempt.
 pub(crate) fn check_real_time(
     history: &History,
     selects: impl Fn(&Operation) -> bool,
     verdict: &mut VerdictBuilder,
 ) {
-    let indexed = |op: &&Operation| op.index().is_some() && op.returned_ns.is_some();
-    let mut highest: Vec<&Operation> = history.operations.iter().filter(indexed).collect();
-    highest.sort_by_key(|op| (op.end_ns(), op.id));
-    let ends_ns: Vec<u64> = highest.iter().map(|op| op.end_ns()).collect();
-    // Of all operations up to each place, the one with the highest index.
-    for at in 1..highest.len() {
-        if highest[at].index() <= highest[at - 1].index() {
-            highest[at] = highest[at - 1];
-        }
-    }
+    let returned = Returned::of(history);
+    let selects = |op: &Operation| selects(op) && (always_writes(op) || !op.is_local());
     for op in history.operations.iter().filter(|op| selects(op)) {
         let reported = op.seen().and_then(|seen| op.earlier_ns(seen.age_ms?));
         let since_ns = op.since_ns().max(reported).unwrap_or(0);
-        let before = ends_ns.partition_point(|end_ns| *end_ns < since_ns);
-        let before = before.checked_sub(1).map(|at| highest[at]);
-        let (Some(before), Some(index)) = (before, op.index()) else {
+        let (Some(before), Some(index)) = (returned.before(since_ns), op.index()) else {
             continue;
         };
         let Some(least) = before.index() else {

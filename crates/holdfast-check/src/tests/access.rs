@@ -36,6 +36,15 @@ fn revocation_finds_accepted_revoked_tokens() {
 }
 
 #[test]
+fn local_read_must_refuse_a_token_whose_revocation_was_visible() {
+    for (shown, wrong) in [("i5", ""), ("i6", "node 2 accepted revoked token 1")] {
+        let revoked = "1 create 1 -> i5; 1 revoke 1 to=99 -> i6";
+        let steps = format!("{revoked}; 3 get 7 stale -> {shown} v0; 2 use 1 -> i5 local");
+        expect(&revocation(&history(&steps)), wrong);
+    }
+}
+
+#[test]
 fn revocation_finds_refused_valid_tokens() {
     let again = "refused in operation 3 and accepted again";
     let valid = "although no revocation had been requested";

@@ -69,9 +69,10 @@ fn coverage_is_inconclusive_below_claimed_counts() {
         seals: 1,
         revocations: 1,
         follower_reads: 1,
+        local_reads: 1,
         ..Claims::default()
     };
-    assert_eq!(missing(&more), 3);
+    assert_eq!(missing(&more), 4);
 }
 
 /// Ten writes per second for 20 s, with a fault from 5 to 10 s. After healing only every `slow`th write remains.

@@ -147,7 +147,12 @@ async fn leader_that_receives_nothing_is_replaced() {
     let start = Instant::now();
     let leader = cluster.leader_among(&others).await;
     let outage = start.elapsed();
-    assert!(outage < Duration::from_secs(3), "took {outage:?}");
+    let patience = cluster
+        .nodes
+        .values()
+        .map(|node| node.inner.patience.peak());
+    let allowed = Duration::from_secs(3) + patience.max().unwrap() * 3;
+    assert!(outage < allowed, "took {outage:?}");
     cluster.put(leader, "a", 1).await;
     stop.store(true, Ordering::Relaxed);
     writer.await.unwrap();
@@ -269,5 +274,69 @@ async fn sealed_leader_keeps_leadership_if_the_unsealed_voter_lags() {
         cluster.node(lagging).status().role == Role::Leader
     })
     .await;
+    cluster.down().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn best_ranked_voter_that_answers_stands_first() {
+    let mut cluster = Cluster::memory(3).stable().up().await;
+    let leader = cluster.leader().await;
+    let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
+    let (low, high) = (others[0], others[1]);
+    let ahead = |cluster: &Cluster, at: u64, other: u64| {
+        leader_rank::competitors(&cluster.node(at).inner, &[other]).0
+    };
+    eventually("the higher id is first", async || {
+        (ahead(&cluster, low, high), ahead(&cluster, high, low)) == (1, 0)
+    })
+    .await;
+    for id in [leader, low] {
+        cluster.node(id).set_unsealed(true);
+    }
+    eventually("the unsealed voter is first", async || {
+        (ahead(&cluster, low, high), ahead(&cluster, high, low)) == (0, 1)
+    })
+    .await;
+    cluster.crash(low).await;
+    let is_first = async || ahead(&cluster, high, low) == 0;
+    eventually("the lost voter no longer counts", is_first).await;
+    cluster.down().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn voters_on_a_starved_machine_keep_a_leader_that_is_late() {
+    let cluster = Cluster::memory(3).up().await;
+    for node in cluster.nodes.values() {
+        let now = tokio::time::Instant::now();
+        node.inner.patience.observe(Duration::from_secs(1), now);
+    }
+    let leader = cluster.leader().await;
+    let follower = cluster.node(1 + leader % 3);
+    // A node reports no staleness before it has been current.
+    follower.read_index(SOON).await.unwrap();
+    eventually("the follower is current", async || {
+        follower.staleness_ms().is_some()
+    })
+    .await;
+    let term = follower.status().term;
+    cluster.memory_net().isolate(NodeId(leader));
+    let is_silent = async || follower.staleness_ms() > Some(900);
+    eventually("three election timeouts of silence", is_silent).await;
+    cluster.memory_net().heal();
+    cluster.put(leader, "a", 1).await;
+    assert_eq!(follower.status().term, term);
+    cluster.down().await;
+}
+
+/// Each answer takes two heartbeat intervals.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_answers_to_heartbeats_confirm_the_leader() {
+    let cluster = Cluster::memory(3).stable().up().await;
+    let leader = cluster.leader().await;
+    cluster.memory_net().filter(|packet| match packet.answer {
+        true => Verdict::Delay(STABLE_TIMING.heartbeat * 2),
+        false => Verdict::Deliver,
+    });
+    assert_eq!(cluster.get(leader, "a").await, Ok(None));
     cluster.down().await;
 }

@@ -161,6 +161,7 @@ async fn snapshot_from_unknown_peer_is_refused() {
         acknowledged: Acknowledged::default(),
         durability: DurabilityReports::starting_at(1, 0),
         gate: QuorumGate::new(Duration::ZERO, Duration::ZERO),
+        leases: crate::lease::Leases::off(),
     };
     unknown_peers::on_unknown_peer(inner, STRANGER, address);
     eventually("node 3 accepts connections from the stranger", async || {

@@ -70,8 +70,10 @@ async fn answer_with_a_forged_term_is_refused() {
     drop(stores);
     cluster.start(forger).await;
     let mut network = Network {
+        log: Arc::clone(&cluster.node(leader).inner.log),
         link: Arc::clone(&cluster.node(leader).inner.link),
         fast_append: SOON,
+        heartbeat: SOON,
     };
     let mut client = network.new_client(forger, &MemberInfo::default()).await;
     eventually("the answer is refused", async || {

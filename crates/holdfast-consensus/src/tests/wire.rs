@@ -66,6 +66,7 @@ fn requests() -> Vec<(&'static str, Ask)> {
         prev: log_id(7),
         entries: entries(),
         leader_commit: log_id(6),
+        promise_ms: 0,
     };
     let election = pb::VoteRequest {
         vote: vote(),
@@ -126,6 +127,41 @@ fn requests() -> Vec<(&'static str, Ask)> {
     ]
 }
 
+fn lease_round() -> pb::LeaseRound {
+    pb::LeaseRound {
+        leader: Some(leader()),
+        number: 4,
+    }
+}
+
+fn lease_requests() -> [(&'static str, Ask); 3] {
+    let append = pb::AppendRequest {
+        promise_ms: 300,
+        ..pb::AppendRequest::default()
+    };
+    [
+        ("append-with-promise", Ask::Append(append)),
+        ("lease", Ask::Lease(pb::LeaseRequest { is_first: true })),
+        ("recall", Ask::Recall(lease_round())),
+    ]
+}
+
+fn lease_responses() -> [(&'static str, Answer); 2] {
+    let granted = pb::LeaseResponse {
+        round: Some(lease_round()),
+        duration_us: 300,
+        floor: 9,
+    };
+    let holds = pb::PingResponse {
+        holds_read_lease: true,
+        ..pb::PingResponse::default()
+    };
+    [
+        ("granted", Answer::Lease(granted)),
+        ("pong-of-holder", Answer::Ping(holds)),
+    ]
+}
+
 fn pong() -> pb::PingResponse {
     pb::PingResponse {
         phase: pb::ping_response::Phase::Member.into(),
@@ -160,6 +196,7 @@ fn pong() -> pb::PingResponse {
         disk_free: 0,
         disk_total: 0,
         accepts_batches: false,
+        holds_read_lease: false,
     }
 }
 
@@ -236,11 +273,13 @@ fn messages_match_golden_bytes() {
         to: 2,
         store_id: Bytes::from_static(&[6; 16]),
     });
-    let requests = requests().into_iter().map(|(name, body)| {
+    let requests = requests().into_iter().chain(lease_requests());
+    let requests = requests.map(|(name, body)| {
         let (header, body) = (header.clone(), Some(body));
         (name, pb::Request { header, body }.encode_to_vec())
     });
-    let responses = responses().into_iter().map(|(name, body)| {
+    let responses = responses().into_iter().chain(lease_responses());
+    let responses = responses.map(|(name, body)| {
         let (header, body) = (header.clone(), Some(body));
         (name, pb::Response { header, body }.encode_to_vec())
     });

@@ -65,7 +65,7 @@ impl RequestedVersion {
         ctx: &mut Context<'_>,
         call: &Call,
     ) -> Result<Option<Object>, Refusal> {
-        if !self.version().is_readable(ctx.now_ms()) {
+        if !self.version().is_readable_in(ctx.txn) {
             return Ok(None);
         }
         stored(ctx, readable(call)?, self.number).map(Some)
@@ -85,7 +85,7 @@ pub(crate) fn read_of(ctx: &Context<'_>, path: &str) -> SecretRead {
     SecretRead {
         secret: names::record(ctx, path),
         time: names::last_read(ctx, path),
-        at_ms: ctx.stamp_ms(),
+        at_ms: ctx.txn.rough_stamp_ms(),
         place: None,
     }
 }

@@ -1,7 +1,7 @@
 //! The metadata record of a secret, and the management of its versions.
 
 use super::authors::{Author, Authors};
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, Stored, Txn};
 use serde::{Deserialize, Serialize};
 
 /// Number of versions to keep if neither the mount nor the secret has a setting.
@@ -117,6 +117,16 @@ impl VersionRecord {
     /// Whether the version is neither deleted nor destroyed.
     pub(super) const fn is_readable(&self, now_ms: u64) -> bool {
         !self.destroyed && !self.is_deleted(now_ms)
+    }
+
+    /// Like [`Self::is_readable`] at the transaction's time, on which a read then depends only if a deletion is due.
+    pub(super) fn is_readable_in(&self, txn: &Txn) -> bool {
+        let is_deleted = match self.deletion {
+            Deletion::Never => false,
+            Deletion::At(ms) => txn.has_passed(ms),
+            Deletion::Done(_) => true,
+        };
+        !self.destroyed && !is_deleted
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) fn read_by<R: Rotating>(ctx: &Context<'_>, name: &str) -> SecretRead 
     SecretRead {
         secret: R::RECORDS.parent(ctx).with(name),
         time: reads::<R>(ctx, name).with(consumer),
-        at_ms: ctx.stamp_ms(),
+        at_ms: ctx.txn.rough_stamp_ms(),
         place: None,
     }
 }

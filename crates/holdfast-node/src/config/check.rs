@@ -35,13 +35,8 @@ impl Config {
                 &format!("must contain 1 to {NODES_MAX} nodes"),
             );
         }
-        let ids: BTreeSet<u64> = self
-            .cluster
-            .members
-            .iter()
-            .map(|member| member.id)
-            .collect();
         let members = self.cluster.members.iter();
+        let ids: BTreeSet<u64> = members.clone().map(|member| member.id).collect();
         let addrs: BTreeSet<&str> = members.map(|member| &*member.peer_addr).collect();
         if ids.len() != self.cluster.members.len() || ids.contains(&0) {
             return refuse("cluster.members.id", "must be at least 1 and unique");
@@ -61,6 +56,7 @@ impl Config {
         };
         let checked = self
             .check_peer(member)
+            .and_then(|()| self.check_read_leases())
             .and_then(|()| self.api.check_proxies())
             .and_then(|()| self.check_telemetry());
         if let Err((key, message)) = checked {
@@ -98,6 +94,26 @@ impl Config {
                 key,
                 "requires that cert_file and key_file are the same file",
             ));
+        }
+        Ok(())
+    }
+
+    fn check_read_leases(&self) -> Result<(), (&'static str, &'static str)> {
+        let cluster = &self.cluster;
+        // The server keeps that file up to date, and must start after a holder was removed.
+        if cluster.members_file.is_some() {
+            return Ok(());
+        }
+        let members = || cluster.members.iter();
+        let is_member = |id: &u64| members().any(|member| member.id == *id);
+        if !cluster.read_lease_holders.iter().all(is_member) {
+            let key = "cluster.read_lease_holders";
+            return Err((key, "must contain only ids of cluster.members"));
+        }
+        let is_region = |name: &String| members().any(|member| member.region == *name);
+        if !cluster.read_lease_regions.iter().all(is_region) {
+            let key = "cluster.read_lease_regions";
+            return Err((key, "must contain only regions of cluster.members"));
         }
         Ok(())
     }
@@ -250,6 +266,23 @@ mod tests {
             let config = Config::parse(&GOOD.replace(from, to)).unwrap();
             let error = config.check().unwrap_err().to_string();
             assert!(error.starts_with(key), "{error}");
+        }
+    }
+
+    #[test]
+    fn holders_of_read_leases_must_be_members() {
+        let check = |line: &str| {
+            let keys = format!("name = \"c1\"\nread_leases = true\n{line}");
+            let config = Config::parse(&GOOD.replace("name = \"c1\"", &keys)).unwrap();
+            config.check().map_err(|error| error.to_string())
+        };
+        assert_eq!(check("read_lease_holders = [1]"), Ok(()));
+        for (key, value) in [
+            ("read_lease_holders", "[1, 9]"),
+            ("read_lease_regions", "[\"mars\"]"),
+        ] {
+            let error = check(&format!("{key} = {value}")).unwrap_err();
+            assert!(error.starts_with(&format!("cluster.{key}")), "{error}");
         }
     }
 

@@ -107,13 +107,27 @@ pub struct ClusterSection {
     /// node's certificate.
     pub name: String,
     /// Raft heartbeat and election timeouts. Use `lan` for round trips below 10 ms. Nodes that join
-    /// through this one inherit it, and `home_region`.
+    /// through this one inherit it, `home_region`, and the keys of read leases.
     #[serde(default)]
     pub timing: TimingPreset,
     /// Preferred region of the leader, usually where most writes originate. After a failover,
     /// leadership returns once a voter in that region has been ready for 30 seconds.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub home_region: String,
+    /// Whether nodes answer linearizable reads from their own state, under a read lease. Every
+    /// write then waits for the farthest holder, and the rates of the nodes' monotonic clocks must
+    /// differ by at most 5%, which a frozen virtual machine violates. No lease is granted before
+    /// the cluster has data format 8.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub read_leases: bool,
+    /// IDs of the nodes that hold read leases, such as `[1, 3]`, also in the variable. Non-voters
+    /// can hold one, and the leader always does. If this and `read_lease_regions` are empty, all
+    /// members do.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub read_lease_holders: Vec<u64>,
+    /// Regions whose nodes hold read leases, in addition to `read_lease_holders`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub read_lease_regions: Vec<String>,
     /// Whether a sealed node gets the root key from an unsealed peer, without key holders. Both
     /// nodes need this setting. An attacker who steals a disk with the node's private key and can
     /// reach the other nodes then gets the root key, until the node is removed from the cluster.

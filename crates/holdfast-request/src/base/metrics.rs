@@ -121,6 +121,8 @@ pub(crate) struct Metrics {
     revocations: Family<OutcomeLabel, Counter>,
     revocation_time: Histogram,
     background_failures: Family<TaskLabel, Counter>,
+    /// Linearizable reads of clients that used the read index. The replica counts the local ones.
+    pub(crate) quorum_reads: Counter,
     pub(crate) load: Load,
 }
 
@@ -136,6 +138,7 @@ impl Metrics {
             revocations: Family::default(),
             revocation_time: Histogram::new(REVOCATION_S),
             background_failures: Family::default(),
+            quorum_reads: Counter::default(),
             load: Load::default(),
         };
         // From the start, so that the first failure is an increase.

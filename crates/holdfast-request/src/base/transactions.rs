@@ -78,6 +78,12 @@ impl Base {
         Ok(txn)
     }
 
+    /// Begins a transaction under this node's read lease; `None` if it has none.
+    pub(crate) fn begin_leased(&self) -> Result<Option<Txn>, Refusal> {
+        let begun = self.barrier.begin_leased();
+        begun.map_err(|why| self.not_begun(why, Freshness::Linearizable))
+    }
+
     /// Begins a transaction on the local state, however old it is.
     pub(crate) fn begin_local(&self) -> Result<Txn, Refusal> {
         let begun = self.barrier.begin_local();

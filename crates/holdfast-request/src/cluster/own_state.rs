@@ -27,6 +27,12 @@ pub struct ClusterSettings {
     pub timing: String,
     /// The leader's preferred region; empty for none. It is inherited too.
     pub home_region: String,
+    /// Whether nodes hold read leases. It is inherited too, with the holders.
+    pub read_leases: bool,
+    /// The IDs of nodes that hold read leases.
+    pub read_lease_holders: Vec<u64>,
+    /// The regions whose nodes hold read leases.
+    pub read_lease_regions: Vec<String>,
     /// Whether the CA in another cluster's snapshot is discarded when the snapshot is restored.
     pub discard_restored_ca: bool,
 }
@@ -88,6 +94,9 @@ impl OwnState {
             "node_id": id.0,
             "timing": settings.map(|settings| &settings.timing),
             "home_region": settings.map(|settings| &settings.home_region),
+            "read_leases": settings.map(|settings| settings.read_leases),
+            "read_lease_holders": settings.map(|settings| &settings.read_lease_holders),
+            "read_lease_regions": settings.map(|settings| &settings.read_lease_regions),
             "metrics_read_time": (read_ms > 0).then(|| rfc3339(read_ms)),
             "peer_certificate_expires": seconds(peer),
             "api_certificate_expires": seconds(api),

@@ -93,19 +93,27 @@ pub(crate) fn leader(barrier: &Barrier) -> Json {
     })
 }
 
-pub(crate) fn ha_status(barrier: &Barrier, own_state: &OwnState) -> Json {
-    let status = barrier.replica().status();
-    let disks = barrier.replica().disks();
+pub(crate) fn ha_status(base: &Base, own_state: &OwnState) -> Result<Json, Refusal> {
+    let replica = base.barrier.replica();
+    let (status, disks) = (replica.status(), replica.disks());
+    let leases = replica.read_lease_status();
     let nodes: Vec<Json> = status
         .members
         .iter()
         .map(|member| {
             let mut shown = shown_member(&status, member);
             own_state::show_disk(&disks, member.id, &mut shown);
+            shown["read_lease"] = leases.holders.contains(&member.id).into();
             shown
         })
         .collect();
-    json!({ "nodes": nodes, "answered_by": own_state.shown_own_state(status.node) })
+    let format = replica.view().and_then(|view| view.format());
+    let mut own = own_state.shown_own_state(status.node);
+    own["data_format"] = format.map_err(|why| base.fault(&why))?.into();
+    own["read_lease"] = leases.holders.contains(&status.node).into();
+    own["local_reads"] = leases.local_reads.into();
+    own["quorum_reads"] = base.metrics.quorum_reads.get().into();
+    Ok(json!({ "nodes": nodes, "answered_by": own }))
 }
 
 pub(crate) fn node_addresses(barrier: &Barrier) -> Reply {

@@ -110,7 +110,7 @@ impl Core {
             NodeAction::Recover => recovery::recover(base, fields).await,
             NodeAction::Health => status::health(base, fields),
             NodeAction::Leader => Ok(Reply::bare(status::leader(barrier))),
-            NodeAction::HaStatus => Ok(Reply::doubled(status::ha_status(barrier, &self.own_state))),
+            NodeAction::HaStatus => status::ha_status(base, &self.own_state).map(Reply::doubled),
             NodeAction::Nodes => Ok(status::node_addresses(barrier)),
             NodeAction::StepDown => status::step_down(barrier, fields).await,
             NodeAction::Members(action) => {

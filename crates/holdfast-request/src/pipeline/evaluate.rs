@@ -178,6 +178,9 @@ impl Evaluation<'_, '_> {
         if self.begun != needed && self.begun != Freshness::Linearizable {
             return Err(Stop::Freshness(needed));
         }
+        if self.txn.is_leased() && self.seen.effect == Effect::Write {
+            return Err(Stop::Freshness(Freshness::Linearizable));
+        }
         let caller = match matched.route.guard {
             Guard::Open => None,
             Guard::OptionalToken | Guard::WrappingToken | Guard::KeyHolder => {

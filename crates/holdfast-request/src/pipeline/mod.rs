@@ -13,6 +13,8 @@
 //!
 //! - Writes are first evaluated on the local state if it is at most two seconds old. The commit
 //!   verifies everything that was read, except the clock.
+//! - Linearizable reads are first evaluated on the local state if the node has a read lease. See
+//!   [`freshness`].
 //! - Errors that depend on stored state are sent only after a linearizable read. If the first
 //!   evaluation used the local state, the request is evaluated again.
 //! - So are lookups that change another system, and all requests to other systems for a write: they
@@ -28,6 +30,7 @@ mod actions;
 mod audit;
 mod authorize;
 mod evaluate;
+mod freshness;
 mod steps;
 
 use crate::base::metrics::{self, Counted};
@@ -37,9 +40,10 @@ use crate::core::Core;
 use actions::NodeRoute;
 use audit::{Recorded, Trail};
 use evaluate::{Evaluated, Evaluation, Next, Seen, Stop, first_freshness};
+use freshness::{lookup_needs_linearizable, may_send};
 use holdfast_audit::Settings;
 use holdfast_barrier::{CommitError, Freshness, Txn};
-use holdfast_contract::{Effect, Incoming, Kind, MountEntry, Refusal, Reply, Work};
+use holdfast_contract::{Incoming, Kind, MountEntry, Refusal, Reply};
 use holdfast_types::{NamespaceId, hyphenated};
 use std::sync::Arc;
 use steps::{Disclosed, RateState, Then, Totals};
@@ -61,6 +65,9 @@ pub struct Answer {
     /// Maximum age of that state in milliseconds. `None` for linearizable reads, or if the age is
     /// unknown.
     pub age_ms: Option<u64>,
+    /// Whether a read lease confirmed the response. Its index can then be lower than that of an
+    /// acknowledged write to other records.
+    pub is_local: bool,
     /// What a rate limit quota allows the client, if the response shows it.
     pub rate: Option<RateState>,
 }
@@ -72,14 +79,17 @@ struct State {
     disclosed: Disclosed,
     /// Whether the local state suffices if there is no leader. See [`NodeRoute::shows_the_node`].
     works_without_leader: bool,
+    /// Whether the next linearizable attempt may use a read lease. A request gets one such attempt.
+    may_use_lease: bool,
     /// The kind of the request's mount.
     kind: Option<&'static Kind>,
     is_login: bool,
     /// The maximum age of the state in milliseconds when the transaction began, and that time.
     age: Option<(u64, Instant)>,
-    // These three are the members of `Answer`.
+    // These four are the members of `Answer`.
     mount_type: &'static str,
     index: Option<u64>,
+    is_local: bool,
     rate: Option<RateState>,
 }
 
@@ -139,11 +149,13 @@ impl Core {
             trail: Trail::new(&request_id),
             disclosed: Disclosed::default(),
             works_without_leader: false,
+            may_use_lease: false,
             kind: None,
             is_login: false,
             age: None,
             mount_type: "",
             index: None,
+            is_local: false,
             rate: None,
         };
         let now_ms = self.barrier().environment().wall_ms();
@@ -176,6 +188,7 @@ impl Core {
             age_ms: age.map(|(age_ms, at)| {
                 age_ms.saturating_add(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX))
             }),
+            is_local: state.is_local,
             rate: state.rate,
         }
     }
@@ -188,6 +201,7 @@ impl Core {
         {
             return Ok(reply);
         }
+        state.may_use_lease = node_route.is_none() && request.approved.is_none();
         state.works_without_leader = node_route.is_some_and(|route| route.shows_the_node());
         let mut totals = Totals::default();
         let mut progress = None;
@@ -238,6 +252,8 @@ impl Core {
         };
         let evaluated = evaluation.run();
         (state.kind, state.is_login) = (seen.kind, seen.is_login);
+        // A POST learns only from its route that it is a read.
+        state.may_use_lease &= matches!(evaluated, Err(Stop::Freshness(_)));
         let mut result = match evaluated {
             Ok(evaluated) => Ok(evaluated),
             Err(Stop::Freshness(needed)) => return retry(Retry::Stale(needed)),
@@ -254,9 +270,10 @@ impl Core {
             Err(Stop::Refused(refusal)) => Err(refusal),
         };
         let idempotent = steps::before_commit(self, &mut txn, &seen, &mut result);
-        if has_leader && needs_linearizable(&result, &txn, seen.effect, request.freshness) {
+        if has_leader && !may_send(&self.base.metrics, &result, &mut txn, &seen)? {
             return retry(Retry::Stale(Freshness::Linearizable));
         }
+        state.is_local = txn.is_leased();
         let recorded = match &result {
             Ok(done) if done.only_responds() && !txn.has_writes() => Recorded::WithResponse,
             result => Recorded::First(result.as_ref().err()),
@@ -287,6 +304,12 @@ impl Core {
         if attempts.are_used_up() {
             let text = "too many conflicts with concurrent writes; try again";
             return Err(Refusal::Unavailable(text.to_owned()));
+        }
+        if attempts.fresh == Freshness::Linearizable
+            && std::mem::take(&mut state.may_use_lease)
+            && let Some(txn) = self.base.begin_leased()?
+        {
+            return Ok((txn, true));
         }
         let left = attempts.left();
         let (txn, has_leader) = match self.base.begin(attempts.fresh, left).await {
@@ -339,34 +362,4 @@ fn first_attempt(request: &Request) -> Attempts {
     let mut attempts = Attempts::new(first_freshness(request));
     attempts.lookups.pauses = true;
     attempts
-}
-
-/// Whether a lookup must wait until the request was evaluated on linearizable state.
-fn lookup_needs_linearizable(work: Option<Work>, txn: &Txn, effect: Effect) -> bool {
-    !txn.is_linearizable()
-        && match work {
-            None | Some(Work::Cpu) => false,
-            // For reads, the client chooses the freshness.
-            Some(Work::Network) => effect == Effect::Write,
-            Some(Work::Change) => true,
-        }
-}
-
-/// Whether the request must be evaluated again on linearizable state before the result may be sent.
-fn needs_linearizable(
-    evaluated: &Result<Evaluated, Refusal>,
-    txn: &Txn,
-    effect: Effect,
-    requested: Freshness,
-) -> bool {
-    if txn.is_linearizable() || requested != Freshness::Linearizable && effect != Effect::Write {
-        return false;
-    }
-    match evaluated {
-        // The index in an `Idempotency-Key` can be newer than the local state.
-        Err(Refusal::Behind) => true,
-        Err(refusal) => refusal.depends_on_state(),
-        // The request wrote nothing because of what it read, and no commit verifies these reads.
-        Ok(_) => effect == Effect::Write && !txn.has_writes(),
-    }
 }

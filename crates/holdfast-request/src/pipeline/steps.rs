@@ -220,7 +220,7 @@ pub(super) fn after_refusal(
 
 /// Whether a request has a token that is not valid anywhere. That does not matter to a login,
 /// except in a namespace: the error must be the same as if the namespace did not exist.
-fn has_invalid_token(txn: &mut Txn, seen: &Seen<'_>) -> Result<bool, Refusal> {
+pub(super) fn has_invalid_token(txn: &mut Txn, seen: &Seen<'_>) -> Result<bool, Refusal> {
     let is_open = seen.route.is_some_and(|route| route.guard == Guard::Open);
     let is_ignored = is_open && seen.namespace.id == NamespaceId::ROOT;
     match &seen.request.token {

@@ -34,6 +34,7 @@ pub(super) fn measure(sources: &Sources<'_>) -> Registry {
     let status = barrier.replica().status();
     node(&mut sheet, sources.base, sources.certificates, &status);
     raft(&mut sheet, barrier, &status);
+    read_leases(&mut sheet, sources.base, &status);
     peers(&mut sheet, &status);
     storage(&mut sheet, barrier, &status);
     secrets(&mut sheet, barrier, sources.accesses);
@@ -115,6 +116,28 @@ fn raft(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
         "raft_state_age",
         "Upper bound on the staleness of this node's state",
         age_ms.map(|age_ms| (Labels::new(), seconds(age_ms))),
+    );
+}
+
+fn read_leases(sheet: &mut Sheet, base: &Base, status: &ReplicaStatus) {
+    let leases = base.barrier.replica().read_lease_status();
+    sheet.flag(
+        "read_lease_held",
+        "1 if this node holds a read lease",
+        leases.holders.contains(&status.node),
+    );
+    sheet.counters(
+        "linearizable_reads",
+        "Number of linearizable reads that this node has answered",
+        [
+            (label("path", "local"), leases.local_reads),
+            (label("path", "quorum"), base.metrics.quorum_reads.get()),
+        ],
+    );
+    sheet.counters(
+        "read_lease_fallbacks",
+        "Number of reads that began under a read lease and had to ask the leader",
+        [(Labels::new(), leases.fallbacks)],
     );
 }
 

@@ -1,5 +1,6 @@
 //! The kinds of faults that the simulator injects.
 
+use holdfast_consensus::ReadLeases;
 use std::time::Duration;
 
 /// A fault, or an operation that disturbs the cluster.
@@ -40,9 +41,15 @@ pub(super) enum Kind {
     /// A node is removed permanently and replaced by a new one with an empty disk. `dead`: the old node is already
     /// down.
     Replace { old: u64, new: u64, dead: bool },
+    /// Processes are killed and started again at once.
+    Restart(Vec<u64>),
+    /// On directed links, log entries and snapshots are delayed, or dropped (`None`). Heartbeats are not affected.
+    Lag(Vec<(u64, u64)>, Option<Duration>),
+    /// A node restarts with another setting for read leases, and later with its former one.
+    Reconfigure(u64, Option<ReadLeases>),
 }
 
-/// The names of all kinds, as used in histories and JSON output.
+/// The names of the kinds that every run draws from, as used in histories and JSON output.
 pub(crate) const KINDS: [&str; 16] = [
     "kill",
     "pause",
@@ -61,6 +68,9 @@ pub(crate) const KINDS: [&str; 16] = [
     "vote-taken",
     "node-replaced",
 ];
+
+/// The names of the kinds that only runs with read leases have.
+pub(crate) const LEASE_KINDS: [&str; 3] = ["restart", "lag", "reconfigure"];
 
 impl Kind {
     pub(super) const fn name(&self) -> &'static str {
@@ -81,12 +91,15 @@ impl Kind {
             Self::StepDown(_) => "step-down",
             Self::DemoteVoter(_) => "vote-taken",
             Self::Replace { .. } => "node-replaced",
+            Self::Restart(_) => "restart",
+            Self::Lag(..) => "lag",
+            Self::Reconfigure(..) => "reconfigure",
         }
     }
 
     pub(super) fn nodes(&self) -> Vec<u64> {
         match self {
-            Self::Kill(nodes) => nodes.clone(),
+            Self::Kill(nodes) | Self::Restart(nodes) => nodes.clone(),
             Self::Pause(id)
             | Self::SlowDisk(id, _)
             | Self::IoError(id)
@@ -98,8 +111,9 @@ impl Kind {
             | Self::Seal(id)
             | Self::StepDown(id)
             | Self::DemoteVoter(id)
+            | Self::Reconfigure(id, _)
             | Self::Replace { old: id, .. } => vec![*id],
-            Self::Partition(_, links) => {
+            Self::Partition(_, links) | Self::Lag(links, _) => {
                 let mut nodes: Vec<u64> = links.iter().map(|(from, _)| *from).collect();
                 nodes.sort_unstable();
                 nodes.dedup();

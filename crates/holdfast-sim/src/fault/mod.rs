@@ -2,16 +2,19 @@
 
 mod kind;
 mod rollback;
+mod schedules;
 
 use crate::cluster::Cluster;
 use crate::host::Process;
+use crate::layout::Geography;
 use crate::members::{self, MemberTarget};
 use crate::node::Node;
+use crate::run::Options;
 use holdfast_check::{Fault as FaultRecord, Outcome};
 use holdfast_store::memory::IgnoredSyncs;
 use holdfast_workload::{Exchange, Nodes as _, Request, Rng, seal};
-pub(crate) use kind::KINDS;
 use kind::Kind;
+pub(crate) use kind::{KINDS, LEASE_KINDS};
 use rollback::DiskRollback;
 use serde_json::json;
 use std::sync::atomic::Ordering;
@@ -35,6 +38,7 @@ pub(crate) struct Faults {
     rollback: Option<DiskRollback>,
     /// Nodes whose disk was rolled back.
     rolled_back: Vec<u64>,
+    options: Options,
     pub(crate) records: Vec<FaultRecord>,
 }
 
@@ -48,7 +52,7 @@ const DATA_LOSS: [&str; 2] = ["lying-disk", "wiped-disk"];
 const EXIT_DELAY_NS: u64 = 5_000_000_000;
 
 impl Faults {
-    pub(crate) fn new(cluster: Cluster) -> Self {
+    pub(crate) fn new(cluster: Cluster, options: Options) -> Self {
         let rng = Rng::new(cluster.setup.seed, "faults");
         Self {
             cluster,
@@ -56,13 +60,15 @@ impl Faults {
             active: Vec::new(),
             rollback: None,
             rolled_back: Vec::new(),
+            options,
             records: Vec::new(),
         }
     }
 
     /// A random time until the next call of [`Faults::step`].
     pub(crate) fn pause(&self) -> Duration {
-        Duration::from_millis(self.rng.number(100..1200))
+        let longest = if self.options.read_leases { 400 } else { 1200 };
+        self.cluster.paced(self.rng.number(100..longest))
     }
 
     /// Ends expired faults and may start a new one.
@@ -80,6 +86,8 @@ impl Faults {
         let due = |active: &ActiveFault| is_rollback(active) && active.until <= now;
         if self.active.iter().any(due) {
             self.continue_rollback().await;
+        } else if self.options.read_leases {
+            Box::pin(self.step_with_leases()).await;
         } else if self.active.len() < 3 {
             let kind = self.draw();
             self.begin(kind).await;
@@ -108,7 +116,7 @@ impl Faults {
             }
             89..91 => Kind::Seal(target),
             // At most one node per run may lose data. A cluster of three does not survive a second one.
-            91..95 if !self.has_lost_data() && self.membership_is_stable() => {
+            91..95 if self.may_lose_data() && self.membership_is_stable() => {
                 self.draw_data_loss(target)
             }
             95..98 => self.members(target).unwrap_or(Kind::StepDown(target)),
@@ -198,17 +206,20 @@ impl Faults {
     }
 
     async fn begin(&mut self, kind: Kind) {
-        let duration = Duration::from_millis(self.rng.number(200..4000));
+        let longest = if self.options.read_leases { 1200 } else { 4000 };
+        let duration = self.cluster.paced(self.rng.number(200..longest));
         self.add_record(&kind);
         let at = self.records.len() - 1;
         match &kind {
-            Kind::Kill(nodes) => {
-                self.cluster.mark_effective(
-                    at,
-                    nodes.iter().any(|id| self.cluster.handle(*id).is_some()),
-                );
-                nodes.iter().for_each(|id| self.cluster.kill(*id));
+            Kind::Kill(nodes) => self.kill(nodes, at),
+            Kind::Restart(nodes) => {
+                self.kill(nodes, at);
+                for id in nodes {
+                    self.restart(*id).await;
+                }
             }
+            Kind::Lag(links, delay) => self.cluster.conditions.lag(links, *delay),
+            Kind::Reconfigure(id, setting) => self.reconfigure(*id, setting.clone(), at).await,
             Kind::Pause(id) => {
                 self.cluster
                     .mark_effective(at, self.cluster.handle(*id).is_some());
@@ -234,16 +245,7 @@ impl Faults {
                     cluster.mark_effective(at, matches!(outcome, Outcome::Ok(_)));
                 });
             }
-            Kind::StepDown(id) => {
-                let (cluster, id) = (self.cluster.clone(), *id);
-                tokio::spawn(async move {
-                    let root = cluster.root_token();
-                    let request = Request::write("sys/step-down", Some(&root), json!({}));
-                    let answer = cluster.exchange(id, request).await;
-                    let done = matches!(answer, Exchange::Answered(answer) if answer.is_ok());
-                    cluster.mark_effective(at, done);
-                });
-            }
+            Kind::StepDown(id) => self.step_down(*id, at),
             Kind::DemoteVoter(id) => {
                 self.cluster
                     .members
@@ -260,6 +262,24 @@ impl Faults {
         self.active.push(active);
     }
 
+    fn kill(&self, nodes: &[u64], at: usize) {
+        let is_running = |id: &u64| self.cluster.handle(*id).is_some();
+        self.cluster
+            .mark_effective(at, nodes.iter().any(is_running));
+        nodes.iter().for_each(|id| self.cluster.kill(*id));
+    }
+
+    fn step_down(&self, id: u64, at: usize) {
+        let cluster = self.cluster.clone();
+        tokio::spawn(async move {
+            let root = cluster.root_token();
+            let request = Request::write("sys/step-down", Some(&root), json!({}));
+            let answer = cluster.exchange(id, request).await;
+            let done = matches!(answer, Exchange::Answered(answer) if answer.is_ok());
+            cluster.mark_effective(at, done);
+        });
+    }
+
     /// The number of effects of a fault so far, where they can be counted.
     fn effect_count(&self, kind: &Kind) -> u64 {
         let of = |id: &u64, count: fn(&Node) -> u64| {
@@ -271,6 +291,7 @@ impl Faults {
                 let dropped = self.cluster.conditions.effects().cut;
                 links.iter().filter_map(|link| dropped.get(link)).sum()
             }
+            Kind::Lag(..) => self.cluster.conditions.effects().lagged,
             Kind::Delay(_) => self.cluster.conditions.effects().late,
             Kind::Loss(_) => self.cluster.conditions.effects().lost,
             Kind::SlowDisk(id, _) => of(id, |node| node.sync_delay.delayed_syncs()),
@@ -327,8 +348,8 @@ impl Faults {
         let nodes = kind.nodes();
         let leader = self.cluster.leader();
         assert!(
-            KINDS.contains(&kind.name()),
-            "KINDS must contain every kind of fault"
+            KINDS.contains(&kind.name()) || LEASE_KINDS.contains(&kind.name()),
+            "KINDS or LEASE_KINDS must contain every kind of fault"
         );
         self.cluster.trace.event(&format!("FAULT {kind:?}"));
         self.records.push(FaultRecord {
@@ -359,7 +380,9 @@ impl Faults {
                 }
             }
             Kind::Pause(id) => self.with_process(id, |process| process.resume()),
-            Kind::Partition(..) | Kind::Delay(_) | Kind::Loss(_) => self.reset_network(),
+            Kind::Partition(..) | Kind::Delay(_) | Kind::Loss(_) | Kind::Lag(..) => {
+                self.reset_network()
+            }
             Kind::SlowDisk(id, _) => self.with_node(id, |node| node.sync_delay.set(Duration::ZERO)),
             Kind::Clock(id, _) => self.with_node(id, |node| node.clock.set_offset_ms(0)),
             Kind::Seal(_) => {
@@ -386,7 +409,11 @@ impl Faults {
             }
             Kind::Replace { old, .. } => self.cluster.members.allow_retirement(old),
             Kind::IoError(id) => self.with_node(id, |node| node.disk.fail_no_write()),
-            Kind::StepDown(_) => {}
+            Kind::Reconfigure(id, _) => {
+                let setting = self.cluster.setup.layout.read_leases.clone();
+                self.reconfigure(id, setting, active.at).await;
+            }
+            Kind::StepDown(_) | Kind::Restart(_) => {}
         }
     }
 
@@ -426,14 +453,17 @@ impl Faults {
                 Kind::Partition(_, links) => self.cluster.conditions.cut(links.iter().copied()),
                 Kind::Delay(longest) => self.cluster.conditions.set_delay(*longest),
                 Kind::Loss(percent) => self.cluster.conditions.set_loss(*percent),
+                Kind::Lag(links, delay) => self.cluster.conditions.lag(links, *delay),
                 _ => {}
             }
         }
     }
 
-    /// Restarts a node if it is down. In some cases it stays sealed until the end.
+    /// Restarts a node if it is down. In some cases it stays sealed until the end, but not in runs with read leases,
+    /// where few nodes would be left to serve reads.
     pub(crate) async fn restart(&self, id: u64) {
-        if self.cluster.start(id).await.is_ok() && self.rng.percent(75) {
+        let started = self.cluster.start(id).await.is_ok();
+        if started && (self.options.read_leases || self.rng.percent(75)) {
             self.unseal(id);
         }
     }
@@ -471,8 +501,10 @@ impl Faults {
             .count()
     }
 
-    fn has_lost_data(&self) -> bool {
-        !self.nodes_without_data().is_empty() || self.rollback.is_some()
+    /// The time limits for detecting a loss assume a network without distances.
+    fn may_lose_data(&self) -> bool {
+        let is_near = self.cluster.setup.layout.geography == Geography::Near;
+        is_near && self.nodes_without_data().is_empty() && self.rollback.is_none()
     }
 
     /// Only syncs of the log table are skipped. Its journal is still synced, so the node can detect the loss.

@@ -111,7 +111,8 @@ pub(crate) async fn load(client: Client<'_>) -> Result<Cluster, Failure> {
     let mut regions: Vec<Region> = Vec::new();
     for member in nodes {
         let region = member["region"].as_str().unwrap_or_default();
-        let node = node(member, leader_index, own);
+        let mut node = node(member, leader_index, own);
+        node.facts.extend(read_lease(member, &data["answered_by"]));
         match regions.iter_mut().find(|known| known.name == region) {
             Some(known) => known.nodes.push(node),
             None => regions.push(Region {
@@ -240,6 +241,22 @@ fn node(member: &Json, leader_index: Option<u64>, own: Option<u64>) -> Node {
     }
 }
 
+/// Whether a member holds a read lease. Only the node that answered knows how many of its reads were local.
+fn read_lease(member: &Json, own: &Json) -> Vec<Fact> {
+    let holds = member["read_lease"] == true;
+    if !holds && own["read_leases"] != true {
+        return Vec::new();
+    }
+    let mut facts = vec![("Read lease", if holds { "yes" } else { "no" }.to_owned())];
+    if member["node_id"] == own["node_id"] {
+        let count = |name: &str| own[name].as_u64().unwrap_or_default();
+        let local = count("local_reads");
+        let all = local.saturating_add(count("quorum_reads"));
+        facts.push(("Local reads", format!("{local} of {all}")));
+    }
+    facts
+}
+
 fn alarm(bad: bool, text: String, advice: &str) -> Alarm {
     Alarm {
         bad,
@@ -316,6 +333,22 @@ fn alarms_of(node: &Json) -> Vec<Alarm> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn read_leases_are_shown_only_where_they_are_used() {
+        let own = json!({ "node_id": 1, "read_leases": true, "local_reads": 9, "quorum_reads": 1 });
+        let member = |id: u64, holds: bool| json!({ "node_id": id, "read_lease": holds });
+        let fact = |name: &'static str, value: &str| (name, value.to_owned());
+        assert_eq!(
+            read_lease(&member(1, true), &own),
+            [fact("Read lease", "yes"), fact("Local reads", "9 of 10")]
+        );
+        assert_eq!(
+            read_lease(&member(2, false), &own),
+            [fact("Read lease", "no")]
+        );
+        assert!(read_lease(&member(1, false), &json!({ "node_id": 1 })).is_empty());
+    }
 
     #[test]
     fn each_problem_gives_an_alarm() {

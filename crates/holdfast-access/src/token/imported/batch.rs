@@ -222,13 +222,12 @@ pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, Tx
     let Some(mut record) = home.and_then(|home| keys.record(entry, home.id)) else {
         return Ok(None);
     };
-    let now_ms = txn.now_ms();
     if !parent.is_empty() {
         let stayed = match keys.parent_name(&parent) {
             Some(name) => txn.load::<BatchParent>(&name)?,
             None => None,
         };
-        if stayed.is_none_or(|stayed| stayed.valid_until_ms <= now_ms) {
+        if stayed.is_none_or(|stayed| txn.has_passed(stayed.valid_until_ms)) {
             record.parent = Some(token_key(txn, &parent));
         }
     }
@@ -236,7 +235,7 @@ pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, Tx
         Some(parent) => validate(txn, parent.clone())?.is_some(),
         None => true,
     };
-    Ok((has_valid_parent && record.is_valid_at(now_ms)).then_some(record))
+    Ok((has_valid_parent && record.is_valid_in(txn)).then_some(record))
 }
 
 /// Refuses the batch tokens that Vault creates from now on. Part of finishing a migration.

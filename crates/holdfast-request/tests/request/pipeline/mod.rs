@@ -4,6 +4,7 @@ mod authorization;
 pub(crate) mod consistency;
 mod full_disks;
 mod idempotency;
+mod read_leases;
 mod revision;
 pub(crate) mod tenants;
 mod vault_behavior;

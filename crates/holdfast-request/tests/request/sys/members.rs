@@ -113,13 +113,18 @@ async fn joining_node_inherits_the_current_settings() {
     cluster.other.0.set_cluster_settings(ClusterSettings {
         timing: "wan".to_owned(),
         home_region: "north".to_owned(),
-        discard_restored_ca: false,
+        read_leases: true,
+        read_lease_regions: vec!["south".to_owned()],
+        ..ClusterSettings::default()
     });
     let body = request(&invite(&cluster).await, &NodeKey::generate().unwrap());
     let identity = cluster.other.post("", "sys/cluster/join", body).await;
     let identity = identity.data.unwrap();
     assert_eq!(identity["timing"], "wan");
     assert_eq!(identity["home_region"], "north");
+    assert_eq!(identity["read_leases"], true);
+    assert_eq!(identity["read_lease_holders"], json!([]));
+    assert_eq!(identity["read_lease_regions"], json!(["south"]));
 }
 
 #[tokio::test]

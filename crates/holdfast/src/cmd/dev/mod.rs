@@ -43,6 +43,9 @@ pub(crate) struct DevArgs {
     /// Serve HTTPS with a certificate from the cluster CA.
     #[arg(long)]
     tls: bool,
+    /// Let all nodes answer linearizable reads locally, under read leases.
+    #[arg(long)]
+    read_leases: bool,
     /// Start sealed, as in production. A new cluster is left uninitialized.
     #[arg(long)]
     sealed: bool,
@@ -77,7 +80,7 @@ async fn serve(args: &DevArgs) -> anyhow::Result<ExitCode> {
         files::remove(file)?;
     }
     let mut files = Files::open(args)?;
-    let mut nodes = Nodes::start(&mut files)?;
+    let mut nodes = Nodes::start(&mut files, args.read_leases)?;
     let ready = tokio::select! {
         ready = prepare(args, &mut files, &mut nodes) => Some(ready),
         () = signals.stopped() => None,

@@ -29,12 +29,12 @@ struct Node {
 
 impl Nodes {
     /// Starts all servers. Call this on the main thread: the servers exit with the thread that started them.
-    pub(super) fn start(files: &mut Files) -> anyhow::Result<Self> {
+    pub(super) fn start(files: &mut Files, read_leases: bool) -> anyhow::Result<Self> {
         let mut started = Self(Vec::new());
         for node in &mut files.state.nodes {
             let id = node.id;
             let log = files.dir.join(format!("node{id}.log"));
-            let child = spawn(&files.dir.join(format!("node{id}.toml")), &log);
+            let child = spawn(&files.dir.join(format!("node{id}.toml")), &log, read_leases);
             let child = child.with_context(|| format!("cannot start node {id}"))?;
             node.pid = Some(child.id());
             started.0.push(Node {
@@ -110,7 +110,7 @@ impl Drop for Nodes {
     }
 }
 
-fn spawn(config: &Path, log: &Path) -> anyhow::Result<Child> {
+fn spawn(config: &Path, log: &Path, read_leases: bool) -> anyhow::Result<Child> {
     let log = OpenOptions::new().create(true).append(true).open(log)?;
     let mut command = Command::new(std::env::current_exe()?);
     // The variables of a real node must not give these nodes its data directory or its ports.
@@ -118,6 +118,10 @@ fn spawn(config: &Path, log: &Path) -> anyhow::Result<Child> {
         if holdfast_node::key_of_variable(&name).is_some_and(|key| !key.starts_with("log.")) {
             command.env_remove(name);
         }
+    }
+    // Not in the configuration, which later runs reuse.
+    if read_leases {
+        command.env("HOLDFAST_CLUSTER_READ_LEASES", "true");
     }
     let child = command
         .args(["server", "--die-with-parent", "--config"])

@@ -1,19 +1,24 @@
 //! Startup after the processes run: initialize, unseal, mount the first engine with a secret, and set the root token.
 //!
-//! Each step polls a condition. It fails with the last error at its deadline, and at once if a server exits.
+//! Each step polls a condition. It fails with the last error at its deadline, and at once if a server exits. On a busy
+//! machine, a write can take effect although its request failed, so every step can be repeated.
 
 use super::files::{Files, NodeState, State};
 use super::nodes::Nodes;
+use crate::output::print_stderr;
 use anyhow::{Context, bail};
 use holdfast_client::{CallError, Client, Token};
 use serde_json::json;
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-/// Maximum duration of one step of starting a dev cluster.
-const STEP_MAX: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(10);
-/// Maximum duration of a request to a node while a dev cluster starts.
-const CALL_MAX: Duration = Duration::from_secs(5);
+/// Maximum duration of one step of starting a dev cluster, and of one request in it. The response
+/// to `sys/init` has the only copy of the keys, so the client must not give up before the server.
+const STEP_MAX: Duration = Duration::from_secs(120);
+/// The pause between attempts grows within this range, so that they do not starve slow servers.
+const PAUSE: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(1);
+/// Interval at which a slow step is reported.
+const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
 
 /// Waits until every node responds.
 pub(super) async fn await_responses(state: &State, nodes: &mut Nodes) -> anyhow::Result<()> {
@@ -75,7 +80,7 @@ pub(super) async fn unseal(
         .await?;
     }
     match root_token {
-        Some(wanted) if wanted != token => replace_token(files, &root, wanted).await,
+        Some(wanted) if wanted != token => replace_token(files, nodes, &root, wanted).await,
         _ => Ok(()),
     }
 }
@@ -85,7 +90,7 @@ fn client(state: &State, node: &NodeState) -> anyhow::Result<Client> {
     let mut builder = Client::builder()
         .addr(&node.api_addr)
         .attempts(1)
-        .timeout(CALL_MAX);
+        .timeout(STEP_MAX);
     if let Some(ca) = &state.ca_cert {
         builder = builder.ca_cert(ca.as_bytes());
     }
@@ -94,26 +99,56 @@ fn client(state: &State, node: &NodeState) -> anyhow::Result<Client> {
 
 /// Mounts KV version 2 at `secret/`, if it is not mounted yet.
 async fn enable_kv(root: &Client, nodes: &mut Nodes) -> anyhow::Result<()> {
+    let is_mounted = async || {
+        let mounts = root.sys().mounts().await;
+        mounts.map(|mounts| mounts.contains_key("secret/"))
+    };
     until("the mount secret/", nodes, async || {
-        if root.sys().mounts().await?.contains_key("secret/") {
+        if is_mounted().await? {
             return Ok(());
         }
         let settings = json!({ "type": "kv", "options": { "version": "2" }, "description": "key/value secrets" });
-        root.sys().enable("secret", settings).await
+        let enabled = root.sys().enable("secret", settings).await;
+        if enabled.is_err() && is_mounted().await? {
+            return Ok(());
+        }
+        enabled
     })
     .await
 }
 
 /// Creates the requested root token, stores it, and revokes the previous one.
-async fn replace_token(files: &mut Files, root: &Client, wanted: &str) -> anyhow::Result<()> {
+async fn replace_token(
+    files: &mut Files,
+    nodes: &mut Nodes,
+    root: &Client,
+    wanted: &str,
+) -> anyhow::Result<()> {
     let settings =
         json!({ "id": wanted, "policies": ["root"], "no_parent": true, "display_name": "root" });
-    let made = root.token_auth().create(settings).await;
-    made.context("--root-token")?;
+    let new = root.with_token(Token::new(wanted));
+    let is_root = async || {
+        let found = new.token_auth().lookup_self().await;
+        found.is_ok_and(|token| token.get("policies") == Some(&settings["policies"]))
+    };
+    let made = until("the root token", nodes, async || {
+        let made = root.token_auth().create(settings.clone()).await;
+        if made.is_err() && is_root().await {
+            return Ok(());
+        }
+        made.map(drop)
+    });
+    made.await.context("--root-token")?;
     files.state.root_token = Some(wanted.to_owned());
     files.save()?;
-    let revoked = root.token_auth().revoke_self().await;
-    revoked.context("cannot revoke the previous root token")
+    let what = "the revocation of the previous root token";
+    until(what, nodes, async || {
+        match root.token_auth().revoke_self().await {
+            Err(error) if error.status() == Some(403) => Ok(()),
+            revoked => revoked,
+        }
+    })
+    .await
 }
 
 /// Repeats `attempt` until it succeeds, a server exits, the error is permanent, or the time limit passes.
@@ -122,7 +157,8 @@ async fn until<T>(
     nodes: &mut Nodes,
     mut attempt: impl AsyncFnMut() -> Result<T, CallError>,
 ) -> anyhow::Result<T> {
-    let deadline = Instant::now() + STEP_MAX;
+    let started = Instant::now();
+    let mut reported = started;
     loop {
         let error = match attempt().await {
             Ok(value) => return Ok(value),
@@ -134,9 +170,14 @@ async fn until<T>(
         let permanent = error
             .status()
             .is_some_and(|status| (400..500).contains(&status) && status != 429 && status != 412);
-        if permanent || Instant::now() > deadline {
+        if permanent || started.elapsed() > STEP_MAX {
             return Err(error).with_context(|| format!("failed while waiting for {what}"));
         }
-        tokio::time::sleep(POLL).await;
+        if reported.elapsed() > PROGRESS_PERIOD {
+            reported = Instant::now();
+            print_stderr(&format!("Still waiting for {what}: {error}"));
+        }
+        let pause = (started.elapsed() / 20).clamp(*PAUSE.start(), *PAUSE.end());
+        tokio::time::sleep(pause).await;
     }
 }

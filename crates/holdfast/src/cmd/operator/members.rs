@@ -111,26 +111,40 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
         return session.out.body(response.body.as_ref());
     }
     let body = response.body.unwrap_or_default();
-    let rows: Vec<Vec<String>> = elements(&body["nodes"])
-        .iter()
-        .filter_map(Json::as_object)
-        .map(member_row)
-        .collect();
-    session.out.table(
-        &[
-            "Node",
-            "Role",
-            "State",
-            "Version",
-            "API address",
-            "Peer address",
-            "Region",
-            "Free disk",
-            "Last index",
-            "Last contact",
-        ],
-        &rows,
-    )
+    let (nodes, own) = (elements(&body["nodes"]), &body["answered_by"]);
+    let mut headings = vec![
+        "Node",
+        "Role",
+        "State",
+        "Version",
+        "API address",
+        "Peer address",
+        "Region",
+        "Free disk",
+        "Last index",
+        "Last contact",
+    ];
+    let has_leases =
+        own["read_leases"] == true || nodes.iter().any(|node| node["read_lease"] == true);
+    headings.extend(has_leases.then_some("Read lease"));
+    let row = |member: &Map<String, Json>| {
+        let holds = member.get("read_lease").and_then(Json::as_bool) == Some(true);
+        let mut row = member_row(member);
+        row.extend(has_leases.then(|| if holds { "yes" } else { "no" }.to_owned()));
+        row
+    };
+    let rows: Vec<Vec<String>> = nodes.iter().filter_map(Json::as_object).map(row).collect();
+    session.out.table(&headings, &rows)?;
+    if !has_leases {
+        return Ok(());
+    }
+    let number = |name: &str| own[name].as_u64().unwrap_or_default();
+    let (node, local) = (number("node_id"), number("local_reads"));
+    let all = local.saturating_add(number("quorum_reads"));
+    session.out.line("")?;
+    session.out.line(&format!(
+        "Node {node} has answered {local} of {all} linearizable reads locally since it started."
+    ))
 }
 
 /// Such as `1.5 of 20.0 GiB (low)`.

@@ -78,7 +78,7 @@ impl Checked {
 type Rule = fn(&Facts) -> Part<Checked>;
 
 /// All checks. Among findings of the same weight, the first ones are shown first.
-const RULES: [(&str, Rule); 17] = [
+const RULES: [(&str, Rule); 18] = [
     ("voters", rules_of_nodes::voters),
     ("nodes", rules_of_nodes::nodes),
     ("disks", rules_of_nodes::disks),
@@ -95,6 +95,7 @@ const RULES: [(&str, Rule); 17] = [
     ("clocks", rules_of_nodes::clocks),
     ("places", rules_of_nodes::places),
     ("cluster settings", rules_of_nodes::cluster_settings),
+    ("read leases", rules_of_nodes::read_leases),
     ("versions", rules_of_nodes::versions),
 ];
 

@@ -3,6 +3,7 @@
 use super::facts::{Facts, Part, seconds};
 use super::{Checked, Weight};
 use crate::majority;
+use crate::response::elements;
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const SILENT_MS: u64 = 10_000;
 /// Maximum lag of a node in log entries before `operator check` reports it.
 const LAG_MAX: u64 = 10_000;
+/// The first data format with read leases.
+const READ_LEASES_FORMAT: u64 = 8;
 const DAY_S: i64 = 24 * 60 * 60;
 /// Offsets of clocks, in milliseconds. A node that is off by more than the second one cannot lead.
 const CLOCK_ADVICE_MS: u64 = 1_000;
@@ -308,24 +311,29 @@ pub(super) fn cluster_settings(facts: &Facts) -> Part<Checked> {
         Some((node.id, own))
     });
     let known: Vec<(u64, &Json)> = known.collect();
+    let holders_differ = "each node follows its own list, and so do the nodes that join through it";
     for (key, why) in [
         (
             "timing",
             "a node with shorter timeouts starts needless elections",
         ),
         ("home_region", "leadership moves between the regions"),
+        ("read_leases", "leases come and go with the leader"),
+        ("read_lease_holders", holders_differ),
+        ("read_lease_regions", holders_differ),
     ] {
-        let mut values: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        let mut values: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (id, own) in &known {
             // Earlier releases do not report it. The check of the versions names them.
-            if let Some(value) = own[key].as_str() {
+            if !own[key].is_null() {
+                let value = own[key].to_string();
                 values.entry(value).or_default().push(id.to_string());
             }
         }
         if values.len() > 1 {
             let shown = values.iter().map(|(value, nodes)| {
                 let nodes = nodes.join(", ");
-                format!("{value:?} (nodes: {nodes})")
+                format!("{value} (nodes: {nodes})")
             });
             let shown: Vec<String> = shown.collect();
             checked.add(
@@ -337,6 +345,39 @@ pub(super) fn cluster_settings(facts: &Facts) -> Part<Checked> {
         }
     }
     facts.members.as_ref()?;
+    Ok(checked)
+}
+
+pub(super) fn read_leases(facts: &Facts) -> Part<Checked> {
+    let members = facts.members.as_ref()?;
+    let mut checked = Checked::default();
+    // The facts have a node for each member, in the same order.
+    for (member, node) in members.iter().zip(&facts.nodes) {
+        let own = checked.known(node, &node.own);
+        let Some(own) = own.filter(|own| own["read_leases"] == true) else {
+            continue;
+        };
+        let why = "its linearizable reads wait for the leader";
+        let format = own["data_format"].as_u64().unwrap_or_default();
+        if format < READ_LEASES_FORMAT {
+            let what = format!(
+                "Read leases need data format {READ_LEASES_FORMAT}, and the cluster has {format}"
+            );
+            let fix = "upgrade all members, and start or remove those that do not answer";
+            checked.add(Weight::Advice, what, "no lease is granted", fix);
+            break;
+        }
+        let ids = elements(&own["read_lease_holders"]);
+        let regions = elements(&own["read_lease_regions"]);
+        let is_chosen = ids.contains(&member["node_id"])
+            || regions.contains(&member["region"])
+            || (ids.is_empty() && regions.is_empty());
+        if is_chosen && own["read_lease"] != true {
+            let what = format!("Node {} holds no read lease", node.id);
+            let fix = "check its disk, its load and its network to the leader";
+            checked.add(Weight::Advice, what, why, fix);
+        }
+    }
     Ok(checked)
 }
 

@@ -1,0 +1,383 @@
+//! Sends append requests to one peer: log entries in a pipeline, and heartbeats.
+//!
+//! - A request leaves when those before it are answered, or [`SPACING`] after the last one. So batches grow with the load
+//!   on a fast link, and no entry or commit index waits for a round trip on a slow one.
+//! - Raft learns that the peer has an entry only when every holder of a read lease has it too (`lease/`).
+//! - A new leader's search for the end of the peer's log takes one round trip, see [`Search`].
+
+use crate::append_window::AppendWindow;
+use crate::codec;
+use crate::link::{Link, LinkError};
+use crate::network::{RpcResult, check_term, malformed_answer, rpc_error};
+use crate::raft_types::{Entry, LogId, TypeConfig, Vote};
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, FuturesOrdered, FuturesUnordered};
+use futures::{Stream, StreamExt as _};
+use holdfast_proto::peer::v1 as pb;
+use holdfast_store::LogStore;
+use holdfast_transport::Channel;
+use openraft::errors::{RPCError, Unreachable};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use pb::request::Body as Ask;
+use pb::response::Body as Answer;
+use prost::Message as _;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Shortest interval between append requests that are in flight together.
+const SPACING: Duration = Duration::from_millis(5);
+/// Maximum number of AppendEntries requests to one peer that are in flight, or whose responses wait for lease holders.
+const OUTSTANDING_MAX: usize = 256;
+/// Maximum number of copies of a heartbeat that are in flight to one peer.
+const COPIES_MAX: u32 = 8;
+/// Number of committed entries that a new leader sends again without asking whether the peer has them.
+const RESENT_MAX: u64 = 16;
+
+type Request = AppendEntriesRequest<TypeConfig>;
+type Response = AppendEntriesResponse<TypeConfig>;
+/// What Raft learns of one request.
+pub(crate) type Appended = RpcResult<StreamAppendResult<TypeConfig>>;
+type Called = Result<Answer, LinkError>;
+
+/// The sender of append requests to one peer.
+pub(crate) struct Appender {
+    link: Arc<Link>,
+    log: Arc<LogStore>,
+    target: u64,
+    window: AppendWindow,
+    search: Search,
+}
+
+/// As a new leader, openraft bisects its whole log for the last entry that a peer has, and commits nothing until it is
+/// found. Each step would cost a round trip and send old entries again. So we first ask whether the peer has the last
+/// committed entry, and if so, answer the steps before it ourselves.
+#[derive(Clone, Copy)]
+enum Search {
+    NotStarted,
+    /// The peer has all entries up to `common`, and Raft has been told of those up to `told`.
+    Skipping {
+        common: u64,
+        told: u64,
+    },
+    Over,
+}
+
+/// A request that has left.
+struct Sent {
+    vote: Vote,
+    prev: Option<LogId>,
+    last: Option<LogId>,
+    /// It has all entries that Raft wanted to send.
+    is_whole: bool,
+    /// The size of its entries, and that of the entries in flight before it.
+    bytes: usize,
+    ahead: usize,
+    deadline: Duration,
+    at: Instant,
+    lease_clock: Duration,
+}
+
+impl Appender {
+    /// `fast`: see [`AppendWindow::new`].
+    pub(crate) const fn new(
+        link: Arc<Link>,
+        log: Arc<LogStore>,
+        target: u64,
+        fast: Duration,
+    ) -> Self {
+        Self {
+            link,
+            log,
+            target,
+            window: AppendWindow::new(fast),
+            search: Search::NotStarted,
+        }
+    }
+
+    /// Sends a heartbeat, and a copy after each `interval` without an answer. Raft sends one at a time, so a lost one
+    /// would otherwise be followed by a long silence, or a late answer would not count.
+    pub(crate) async fn heartbeat(&self, rpc: &Request, interval: Duration) -> RpcResult<Response> {
+        let (sent, body) = self.prepare(rpc, 0)?;
+        let (target, wait) = (self.target, interval * COPIES_MAX);
+        let mut copies = FuturesUnordered::new();
+        loop {
+            let copy = body.clone();
+            copies.push(self.link.call(target, Channel::Heartbeat, copy, wait));
+            if let Ok(Some(called)) = tokio::time::timeout(interval, copies.next()).await {
+                let response = self.decode(called)?;
+                return self.record(&sent, response);
+            }
+        }
+    }
+
+    /// Sends the requests, and returns their results in order. It ends early if Raft must start again from the last result.
+    pub(crate) fn pipeline<S>(&mut self, requests: S) -> BoxStream<'_, Appended>
+    where
+        S: Stream<Item = Request> + Send + Unpin + 'static,
+    {
+        let start = async move {
+            let mut requests = requests.fuse();
+            let first = requests.next().await;
+            if let Some(rpc) = &first
+                && let Some(result) = self.skip(rpc).await.transpose()
+            {
+                return stream::iter([result.map(|matching| Ok(Some(matching)))]).boxed();
+            }
+            let pipeline = Pipeline {
+                appender: self,
+                requests: Some(Box::pin(stream::iter(first).chain(requests))),
+                in_flight: FuturesOrdered::new(),
+                bytes: 0,
+                sent_at: Instant::now(),
+                answered: VecDeque::new(),
+            };
+            stream::unfold(pipeline, Pipeline::advance).boxed()
+        };
+        stream::once(start).flatten().boxed()
+    }
+
+    /// Answers a step of the [`Search`] with the entry that precedes its entries; `None` if it must be sent.
+    ///
+    /// For Raft, such an answer accepts none of the entries, and so it does not confirm leadership.
+    async fn skip(&mut self, rpc: &Request) -> RpcResult<Option<LogId>> {
+        let Some(prev) = rpc.prev_log_id.filter(|_| !rpc.entries.is_empty()) else {
+            return Ok(None);
+        };
+        if matches!(self.search, Search::NotStarted) {
+            self.search = self.start_search(rpc.vote, prev).await?;
+        }
+        match &mut self.search {
+            Search::Skipping { common, told } if *told < prev.index && prev.index <= *common => {
+                *told = prev.index;
+                Ok(Some(prev))
+            }
+            search => {
+                *search = Search::Over;
+                Ok(None)
+            }
+        }
+    }
+
+    async fn start_search(&self, vote: Vote, prev: LogId) -> RpcResult<Search> {
+        let committed = self.log.committed();
+        let committed = committed.and_then(|bytes| codec::to_log_id_bytes(&bytes).ok());
+        let is_new = !self.link.acknowledged.has_any(self.target, vote);
+        let is_worth_it = |id: &LogId| is_new && id.index > prev.index + RESENT_MAX;
+        let Some(committed) = committed.filter(is_worth_it) else {
+            return Ok(Search::Over);
+        };
+        let question = Request {
+            vote,
+            prev_log_id: Some(committed),
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        let (sent, body) = self.prepare(&question, 0)?;
+        let call = self
+            .link
+            .call(self.target, Channel::Log, body, sent.deadline);
+        let response = self.decode(call.await)?;
+        let common = committed.index;
+        Ok(match self.record(&sent, response)? {
+            Response::Success => Search::Skipping { common, told: 0 },
+            _ => Search::Over,
+        })
+    }
+
+    fn prepare(&self, rpc: &Request, ahead: usize) -> RpcResult<(Sent, Ask)> {
+        if self.link.acknowledged.has_lost(self.target) {
+            return Err(lost_entries());
+        }
+        let at = Instant::now();
+        if !self.link.gate.is_open(at) {
+            let text = "no quorum answers: replication is paused";
+            return Err(Unreachable::from_string(text).into());
+        }
+        let (entries, bytes) = self.fitting(&rpc.entries);
+        let last = entries.len().checked_sub(1);
+        let deadline = self.window.deadline(entries.len(), ahead + bytes);
+        let sent = Sent {
+            vote: rpc.vote,
+            prev: rpc.prev_log_id,
+            last: last.map_or(rpc.prev_log_id, |last| Some(rpc.entries[last].log_id)),
+            is_whole: entries.len() == rpc.entries.len(),
+            bytes,
+            ahead,
+            deadline: deadline.saturating_add(self.link.gate.patience()),
+            at,
+            lease_clock: self.link.leases.now(),
+        };
+        let body = Ask::Append(pb::AppendRequest {
+            vote: Some(codec::vote(&rpc.vote)),
+            prev: rpc.prev_log_id.as_ref().map(codec::log_id),
+            entries,
+            leader_commit: rpc.leader_commit.as_ref().map(codec::log_id),
+            promise_ms: self.link.leases.promise_ms(),
+        });
+        Ok((sent, body))
+    }
+
+    /// The first entries, as many as fit in one append request but at least one, and their size in bytes.
+    fn fitting(&self, entries: &[Entry]) -> (Vec<pb::Entry>, usize) {
+        let (mut first, mut carried) = (Vec::new(), 0);
+        for entry in entries {
+            let entry = codec::entry(entry);
+            let size = entry.encoded_len();
+            if !self.window.has_room(carried, size) {
+                break;
+            }
+            carried += size;
+            first.push(entry);
+        }
+        (first, carried)
+    }
+
+    fn adapt_window(&mut self, sent: &Sent, is_answered: bool) {
+        let (carried, took) = (sent.ahead + sent.bytes, sent.at.elapsed());
+        if is_answered {
+            self.window.on_response(carried, took);
+        } else if took >= sent.deadline {
+            self.window.on_timeout(carried);
+        } else {
+            self.window.on_disconnect();
+        }
+    }
+
+    fn decode(&self, called: Called) -> RpcResult<Response> {
+        let Answer::Append(answer) = called.map_err(rpc_error)? else {
+            return Err(malformed_answer());
+        };
+        let response = codec::to_append_response(&answer).map_err(|_| malformed_answer())?;
+        if let Response::HigherVote(vote) = &response {
+            check_term(&self.link, vote)?;
+        }
+        Ok(response)
+    }
+
+    /// Records what the peer has, and returns the response for Raft.
+    fn record(&self, sent: &Sent, response: Response) -> RpcResult<Response> {
+        let (link, target) = (&self.link, self.target);
+        match (&response, sent.last, sent.prev) {
+            (Response::Success, Some(last), _) => {
+                link.acknowledged.record(target, sent.vote, last);
+                let leader = sent.vote.leader_id;
+                link.leases
+                    .acknowledge(leader, target, last.index, sent.lease_clock);
+                if !sent.is_whole {
+                    return Ok(Response::PartialSuccess(Some(last)));
+                }
+            }
+            (Response::Conflict, _, Some(prev))
+                if link.acknowledged.is_lost(target, sent.vote, prev) =>
+            {
+                return Err(lost_entries());
+            }
+            _ => {}
+        }
+        Ok(response)
+    }
+}
+
+fn lost_entries() -> RPCError<TypeConfig> {
+    Unreachable::from_string("the node has lost entries that it had acknowledged").into()
+}
+
+struct Pipeline<'a> {
+    appender: &'a mut Appender,
+    /// `None` once no more are sent.
+    requests: Option<BoxStream<'static, Request>>,
+    in_flight: FuturesOrdered<BoxFuture<'static, (Sent, Called)>>,
+    /// The size of the entries in flight.
+    bytes: usize,
+    sent_at: Instant,
+    /// Results, each with the index that must be released before Raft gets it.
+    answered: VecDeque<(u64, Appended)>,
+}
+
+impl Pipeline<'_> {
+    async fn advance(mut self) -> Option<(Appended, Self)> {
+        loop {
+            let leases = &self.appender.link.leases;
+            let held = self.answered.front().map(|(index, _)| *index);
+            if held.is_some_and(|index| leases.blocked_for(index).is_none()) {
+                let (_, result) = self.answered.pop_front()?;
+                return Some((result, self));
+            }
+            let may_send = self.requests.is_some()
+                && self.in_flight.len() + self.answered.len() < OUTSTANDING_MAX
+                && self.appender.window.has_room(self.bytes, 1);
+            let send_at = (!self.in_flight.is_empty()).then(|| self.sent_at + SPACING);
+            tokio::select! {
+                biased;
+                Some((sent, called)) = self.in_flight.next() => self.receive(&sent, called),
+                () = leases.released(held.unwrap_or(0)), if held.is_some() => {}
+                request = next(&mut self.requests, send_at), if may_send => self.send(request),
+                else => return None,
+            }
+        }
+    }
+
+    fn send(&mut self, request: Option<Request>) {
+        let Some(rpc) = request else {
+            self.requests = None;
+            return;
+        };
+        let (sent, body) = match self.appender.prepare(&rpc, self.bytes) {
+            Ok(prepared) => prepared,
+            Err(error) => return self.end(Some(Err(error))),
+        };
+        // Raft's next request would begin after the entries that were left out.
+        if !sent.is_whole {
+            self.requests = None;
+        }
+        self.bytes += sent.bytes;
+        self.sent_at = sent.at;
+        let (link, target) = (Arc::clone(&self.appender.link), self.appender.target);
+        self.in_flight.push_back(Box::pin(async move {
+            let called = link.call(target, Channel::Log, body, sent.deadline).await;
+            (sent, called)
+        }));
+    }
+
+    fn receive(&mut self, sent: &Sent, called: Called) {
+        self.bytes -= sent.bytes;
+        self.appender.adapt_window(sent, called.is_ok());
+        let response = match self.appender.decode(called) {
+            // It may have overtaken the entries before it, so it does not show that the peer lacks any.
+            Ok(Response::Conflict) if sent.ahead > 0 => return self.end(None),
+            Ok(response) => self.appender.record(sent, response),
+            Err(error) => Err(error),
+        };
+        let is_complete = matches!(response, Ok(Response::Success));
+        let result = response.map(|response| response.into_stream_result(sent.prev, sent.last));
+        match result {
+            Ok(Ok(matching)) => {
+                let index = matching.map_or(0, |id| id.index);
+                self.answered.push_back((index, Ok(Ok(matching))));
+                if !is_complete {
+                    self.end(None);
+                }
+            }
+            failed => self.end(Some(failed)),
+        }
+    }
+
+    /// Sends nothing more, and ignores what is in flight.
+    fn end(&mut self, last: Option<Appended>) {
+        self.requests = None;
+        self.in_flight = FuturesOrdered::new();
+        self.answered.extend(last.map(|result| (0, result)));
+    }
+}
+
+async fn next(
+    requests: &mut Option<BoxStream<'static, Request>>,
+    not_before: Option<Instant>,
+) -> Option<Request> {
+    if let Some(time) = not_before {
+        tokio::time::sleep_until(time).await;
+    }
+    requests.as_mut()?.next().await
+}

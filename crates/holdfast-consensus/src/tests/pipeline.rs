@@ -1,0 +1,85 @@
+//! Append requests that are in flight together.
+
+use super::cluster::{Cluster, SOON, STABLE_TIMING, eventually};
+use holdfast_machine::Replica as _;
+use holdfast_transport::{Channel, Verdict};
+use holdfast_types::NodeId;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn entries_and_commits_do_not_wait_for_earlier_answers() {
+    let cluster = Cluster::memory(3).stable().up().await;
+    let leader = cluster.leader().await;
+    let far = 1 + leader % 3;
+    cluster.put(far, "a", 0).await;
+    cluster.memory_net().filter(move |packet| {
+        match packet.channel == Some(Channel::Log) && packet.from == NodeId(far) {
+            true => Verdict::Delay(SOON),
+            false => Verdict::Deliver,
+        }
+    });
+    let start = Instant::now();
+    for value in 1..=3 {
+        cluster.put(far, "a", value).await;
+    }
+    let took = start.elapsed();
+    assert!(took < STABLE_TIMING.election_max, "took {took:?}");
+    cluster.down().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn request_that_overtakes_another_is_not_taken_for_lost_entries() {
+    let cluster = Cluster::memory(3).stable().up().await;
+    let leader = cluster.leader().await;
+    let follower = 1 + leader % 3;
+    let requests = Arc::new(AtomicUsize::new(0));
+    cluster.memory_net().filter(move |packet| {
+        let is_request = packet.channel == Some(Channel::Log) && packet.to == NodeId(follower);
+        match is_request && requests.fetch_add(1, Ordering::Relaxed).is_multiple_of(3) {
+            true => Verdict::Delay(Duration::from_millis(50)),
+            false => Verdict::Deliver,
+        }
+    });
+    for value in 1..=100 {
+        cluster.put(leader, "a", value).await;
+    }
+    let has_all = async || cluster.local(follower, "a") == Some(100);
+    eventually("the follower has all entries", has_all).await;
+    let node = cluster.node(leader);
+    assert!(!node.inner.link.acknowledged.has_lost(follower));
+    assert_eq!(node.status().leader, Some(NodeId(leader)));
+    cluster.down().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_leader_does_not_send_old_entries_again() {
+    const WRITES: u64 = 400;
+    let cluster = Cluster::memory(3).stable().up().await;
+    let old = cluster.leader().await;
+    let (new, other) = (1 + old % 3, 1 + (old + 1) % 3);
+    let bytes = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&bytes);
+    cluster.memory_net().filter(move |packet| {
+        if packet.channel == Some(Channel::Log) && packet.to == NodeId(other) {
+            counter.fetch_add(packet.size, Ordering::Relaxed);
+        }
+        Verdict::Deliver
+    });
+    let is_everywhere = async |value| {
+        let has_it = async || (1..=3).all(|id| cluster.local(id, "a") == Some(value));
+        eventually("all nodes have the value", has_it).await;
+    };
+    for value in 1..=WRITES {
+        cluster.put(old, "a", value).await;
+    }
+    is_everywhere(WRITES).await;
+    let whole_log = bytes.swap(0, Ordering::Relaxed);
+    cluster.lead(new).await;
+    cluster.put(new, "a", 0).await;
+    is_everywhere(0).await;
+    let sent = bytes.load(Ordering::Relaxed);
+    assert!(sent < whole_log / 10, "{sent} of {whole_log} bytes");
+    cluster.down().await;
+}
