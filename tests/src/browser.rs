@@ -3,8 +3,11 @@
 use crate::node::free_tcp_port;
 use crate::process::Process;
 use crate::wait::until;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use reqwest::Method;
 use serde_json::{Value, json};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -38,6 +41,7 @@ impl Browser {
             .stderr(Stdio::null())
             .spawn()
             .expect("chromedriver starts");
+        let _first_wins = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let client = reqwest::Client::builder().no_proxy().build();
         let mut browser = Self {
             client: client.expect("an HTTP client"),
@@ -47,7 +51,9 @@ impl Browser {
         };
         let options = json!({ "args": ["--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1280,900"] });
         let wanted = json!({ "capabilities": { "alwaysMatch": {
+            "acceptInsecureCerts": true,
             "goog:chromeOptions": options, "goog:loggingPrefs": { "browser": "ALL" },
+            "timeouts": { "script": 180_000 },
         } } });
         let started = until("chromedriver", Duration::from_secs(30), || async {
             browser
@@ -142,6 +148,141 @@ impl Browser {
             },
         )
         .await;
+    }
+
+    /// Signs in with a token, in place of whoever was signed in. `api` is the address of a node.
+    pub async fn sign_in(&self, api: &str, token: &str, namespace: &str) {
+        let page = format!("{api}/ui/sign-in?method=token&namespace={namespace}");
+        self.open(&page).await;
+        self.devtools("Network.clearBrowserCookies", json!({}))
+            .await;
+        self.open(&page).await;
+        self.fill("[name=token]", token).await;
+        self.follow("button.primary").await;
+        self.find(".who").await;
+    }
+
+    /// Clicks on a link or button, also a folded one, and waits for the next page.
+    pub async fn follow(&self, selector: &str) {
+        self.unfold(selector).await;
+        self.run("window.left = true", json!([])).await;
+        self.click(selector).await;
+        let script = "return !window.left && document.readyState === 'complete'";
+        let script = json!({ "script": script, "args": [] });
+        let what = format!("the page after {selector}");
+        until(&what, Duration::from_secs(30), || async {
+            let loaded = self.try_send(Method::POST, "execute/sync", Some(&script));
+            match loaded.await? {
+                Value::Bool(true) => Ok(()),
+                _ => Err("the browser is on the same page".to_owned()),
+            }
+        })
+        .await;
+    }
+
+    /// Opens the folded parts around an element.
+    async fn unfold(&self, selector: &str) {
+        self.find(selector).await;
+        let script = "const element = document.querySelector(arguments[0]);
+            for (let at = element; at; at = at.parentElement) if (at.tagName === 'DETAILS') at.open = true;
+            element.scrollIntoView({ block: 'center' });";
+        self.run(script, json!([selector])).await;
+    }
+
+    /// Fills in the form with this ID. A checkbox takes `true` or `false`, and a file field takes a path.
+    pub async fn set(&self, form: &str, fields: &[(&str, &str)]) {
+        let script = "const field = document.querySelector(arguments[0]);
+            if (field.type === 'file') return false;
+            if (field.type === 'checkbox') field.checked = arguments[1] === 'true';
+            else field.value = arguments[1];
+            if (field.tagName === 'SELECT' && field.selectedIndex < 0) throw new Error('no such option');
+            field.dispatchEvent(new Event('input', { bubbles: true }));
+            return true;";
+        for (name, value) in fields {
+            let selector = format!("[data-do='{form}'] [name='{name}']");
+            self.unfold(&selector).await;
+            if self.run(script, json!([selector, value])).await == false {
+                let element = self.find(&selector).await;
+                self.send(
+                    &format!("element/{element}/value"),
+                    json!({ "text": value }),
+                )
+                .await;
+            }
+        }
+    }
+
+    /// Fills in the form with this ID, sends it, and waits for the next page.
+    pub async fn submit(&self, form: &str, fields: &[(&str, &str)]) {
+        self.set(form, fields).await;
+        self.follow(&format!("[data-do='{form}'] [data-submit]"))
+            .await;
+    }
+
+    /// Whether the page has an element now.
+    pub async fn has(&self, selector: &str) -> bool {
+        let script = "return document.querySelector(arguments[0]) !== null";
+        self.run(script, json!([selector])).await == true
+    }
+
+    /// The text of an element, also a folded one, or the value of a field.
+    pub async fn text(&self, selector: &str) -> String {
+        self.find(selector).await;
+        let script = "const element = document.querySelector(arguments[0]);
+            return element.matches('input, textarea, select') ? element.value : element.textContent";
+        let text = self.run(script, json!([selector])).await;
+        text.as_str().unwrap_or_default().to_owned()
+    }
+
+    /// Saves later downloads in a directory.
+    pub async fn download_to(&self, directory: &Path) {
+        let wanted = json!({ "behavior": "allow", "downloadPath": directory });
+        self.devtools("Browser.setDownloadBehavior", wanted).await;
+    }
+
+    async fn devtools(&self, command: &str, parameters: Value) -> Value {
+        let command = json!({ "cmd": command, "params": parameters });
+        self.send("goog/cdp/execute", command).await
+    }
+
+    /// Saves the whole page as `NAME-light.png`, `NAME-dark.png` and `NAME-phone.png`, if `HOLDFAST_SCREENSHOTS` names a
+    /// directory.
+    ///
+    /// # Panics
+    /// If a file cannot be written.
+    pub async fn screenshot(&self, name: &str) {
+        let Some(directory) = std::env::var_os("HOLDFAST_SCREENSHOTS") else {
+            return;
+        };
+        std::fs::create_dir_all(&directory).expect("a directory for screenshots");
+        let looks = [
+            ("dark", "dark", 1280),
+            ("phone", "light", 390),
+            ("light", "light", 1280),
+        ];
+        for (look, scheme, width) in looks {
+            let media = json!({ "features": [
+                { "name": "prefers-color-scheme", "value": scheme },
+                { "name": "prefers-reduced-motion", "value": "reduce" },
+            ] });
+            self.devtools("Emulation.setEmulatedMedia", media).await;
+            self.resize(width, json!(800)).await;
+            let height = "return document.documentElement.scrollHeight";
+            self.resize(width, self.run(height, json!([])).await).await;
+            let image = self.devtools("Page.captureScreenshot", json!({})).await;
+            let image = STANDARD.decode(image["data"].as_str().expect("an image"));
+            let file = Path::new(&directory).join(format!("{name}-{look}.png"));
+            std::fs::write(file, image.expect("base64")).expect("the screenshot is saved");
+        }
+        self.devtools("Emulation.clearDeviceMetricsOverride", json!({}))
+            .await;
+    }
+
+    async fn resize(&self, width: u32, height: Value) {
+        let size =
+            json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
+        self.devtools("Emulation.setDeviceMetricsOverride", size)
+            .await;
     }
 
     /// Runs a script in the page.

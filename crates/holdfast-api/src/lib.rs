@@ -25,6 +25,7 @@ mod connection;
 mod cors;
 mod dispatch;
 mod events;
+mod form_file;
 mod grpc;
 mod headers;
 mod help;

@@ -6,14 +6,17 @@
 use crate::body::BodyClass;
 use crate::dispatch::Origin;
 use crate::http_front::HttpFront;
-use crate::{headers, status};
-use axum::body::Body;
+use crate::{form_file, headers, status, transfer};
+use axum::body::{Body, HttpBody as _};
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use holdfast_contract::Refusal;
 use holdfast_request::UiHeaders;
+use holdfast_ui::{Download, Upload};
 use http::header::{CONNECTION, HeaderName};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body_util::BodyExt;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 /// The page with which key holders unseal the cluster. Its forms have memory of their own while they arrive.
@@ -49,7 +52,14 @@ pub(crate) async fn answer(
     let is_head = parts.method == Method::HEAD;
     let mut memory = None;
     let mut bytes = Bytes::new();
-    if parts.method == Method::POST {
+    let mut file = None;
+    let is_post = parts.method == Method::POST;
+    if let Some(delimiter) = form_file::delimiter(&parts.headers).filter(|_| is_post) {
+        match form_file::split(body, &delimiter).await {
+            Ok((fields, content)) => (bytes, file) = (fields, Some(content)),
+            Err(refusal) => return refused(&refusal, parts.version),
+        }
+    } else if is_post {
         // Forms are small, also those of users who are signed in.
         let class = match parts.uri.path() {
             RESERVED => BodyClass::Reserved,
@@ -66,33 +76,48 @@ pub(crate) async fn answer(
                 // Requests that wait for a quorum must not occupy what unsealing needs. These forms are as small as headers.
                 memory = (class != BodyClass::Reserved).then_some(whole.memory);
             }
-            Err(refusal) => {
-                let code = StatusCode::from_u16(status::of(&refusal).http).unwrap_or_default();
-                let mut response = holdfast_ui::refuse(code, &refusal.to_string());
-                if parts.version < Version::HTTP_2 {
-                    let close = HeaderValue::from_static("close");
-                    response.headers_mut().insert(CONNECTION, close);
-                }
-                return response.map(Body::from);
-            }
+            Err(refusal) => return refused(&refusal, parts.version),
         }
     }
     parts.headers = headers::with_url(&parts, &origin);
+    let has_file = file.is_some();
     let api = Inside {
         front,
         headers: passed_on(&parts.headers),
         origin,
+        upload: Mutex::new(file),
+        download: Mutex::new(None),
     };
-    let answering = holdfast_ui::answer(&api, Request::from_parts(parts, bytes));
-    // Changes that have begun are completed.
-    let answered = timeout(front.request_time, answering).await;
+    let answering = Box::pin(holdfast_ui::answer(&api, Request::from_parts(parts, bytes)));
+    // Changes that have begun are completed. The API has its own, longer limit for an upload.
+    let answered = if has_file {
+        Ok(answering.await)
+    } else {
+        timeout(front.request_time, answering).await
+    };
     drop(memory);
+    // A browser shows the response only if the file that it is still sending is read.
+    drop(api.upload.into_inner().map(transfer::receive));
     let response = answered.unwrap_or_else(|_| {
         let text = "The cluster took too long. Reload the page to see what was done.";
         holdfast_ui::refuse(StatusCode::SERVICE_UNAVAILABLE, text)
     });
     if is_head {
         return response.map(|_| Body::empty());
+    }
+    match api.download.into_inner() {
+        Some(file) if response.extensions().get::<Download>().is_some() => response.map(|_| file),
+        _ => response.map(Body::from),
+    }
+}
+
+/// The page for a form that was not read to its end.
+fn refused(refusal: &Refusal, version: Version) -> Response<Body> {
+    let code = StatusCode::from_u16(status::of(refusal).http).unwrap_or_default();
+    let mut response = holdfast_ui::refuse(code, &refusal.to_string());
+    if version < Version::HTTP_2 {
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(CONNECTION, close);
     }
     response.map(Body::from)
 }
@@ -124,6 +149,10 @@ struct Inside<'a> {
     front: &'a HttpFront,
     headers: HeaderMap,
     origin: Origin,
+    /// The file in the browser's form, until a call takes it.
+    upload: Mutex<Option<Body>>,
+    /// The file that a call has returned.
+    download: Mutex<Option<Body>>,
 }
 
 impl holdfast_ui::Api for Inside<'_> {
@@ -131,16 +160,27 @@ impl holdfast_ui::Api for Inside<'_> {
         for (name, value) in &self.headers {
             request.headers_mut().entry(name).or_insert(value.clone());
         }
+        let wants_file = request.extensions().get::<Download>().is_some();
+        let request = if request.extensions().get::<Upload>().is_some() {
+            request.map(|_| self.upload.lock().take().unwrap_or_default())
+        } else {
+            request.map(Body::from)
+        };
         Box::pin(async move {
-            let origin = self.origin.clone();
-            let response = self.front.answer(request.map(Body::from), origin).await;
-            let (parts, body) = response.into_parts();
-            // Only snapshots are sent in parts that can break off, and the UI does not read them.
-            let body = body
-                .collect()
-                .await
-                .map(http_body_util::Collected::to_bytes);
-            Response::from_parts(parts, body.unwrap_or_default())
+            let response = self.front.answer(request, self.origin.clone()).await;
+            let (mut parts, body) = response.into_parts();
+            let is_json = headers::media_type(&parts.headers) == Some("application/json");
+            let is_file = parts.status.is_success() && !is_json && !body.is_end_stream();
+            if wants_file && is_file {
+                *self.download.lock() = Some(body);
+                parts.extensions.insert(Download);
+                return Response::from_parts(parts, Bytes::new());
+            }
+            let Ok(whole) = body.collect().await else {
+                parts.status = StatusCode::BAD_GATEWAY;
+                return Response::from_parts(parts, Bytes::new());
+            };
+            Response::from_parts(parts, whole.to_bytes())
         })
     }
 }

@@ -379,9 +379,16 @@ fn data(
         let whole = json!([subject.body, subject.query]);
         return Json::from(hasher.text(&whole.to_string()));
     }
+    // For a field that can be in both, the handler uses the body.
+    let is_overridden = |name: &String| {
+        let is_it = |field: &Field| field.place == Place::Input && field.name == name;
+        subject.body.contains_key(name)
+            && matched.is_some_and(|matched| matched.route.fields.iter().any(is_it))
+    };
     let query = subject
         .query
         .iter()
+        .filter(|(name, _)| !is_overridden(name))
         .map(|(name, value)| (name, Json::from(value.as_str()), false));
     let accepts_payload = matched.is_some_and(|matched| matched.route.body == Body::Payload);
     let body = subject

@@ -183,6 +183,19 @@ struct Request {
     path: String,
     namespace: Namespace,
     remote_address: String,
+    data: Json,
+}
+
+impl Request {
+    /// The source and the destination of a move or a copy, with the path of the namespace.
+    fn secrets(&self) -> Option<[String; 2]> {
+        let is_transfer = matches!(&*self.path, "sys/kv/move" | "sys/kv/copy");
+        let path_in = |field: &str| {
+            let path = self.data[field].as_str().unwrap_or_default();
+            format!("{}{}", self.namespace.path, path.trim_start_matches('/'))
+        };
+        is_transfer.then(|| ["from", "to"].map(path_in))
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -308,18 +321,23 @@ impl Search {
             }
             "no response".clone_into(&mut error);
         }
+        let secrets = request.secrets();
+        let mut path = request.namespace.path + &request.path;
+        if let Some([from, to]) = &secrets {
+            path = format!("{path} {from} -> {to}");
+        }
         let event = Event {
             time_ms,
             id: request.id,
             operation: request.operation,
-            path: request.namespace.path + &request.path,
+            path,
             display_name: line.auth.display_name,
             entity_id: line.auth.entity_id,
             accessor: line.auth.accessor,
             remote_address: request.remote_address,
             error,
         };
-        if self.query.matches(&event) {
+        if self.query.matches(&event, secrets.as_ref()) {
             self.size += event.size();
             self.lines += 1;
             self.events.insert((time_ms, u64::MAX - self.lines), event);
@@ -357,10 +375,18 @@ impl Search {
 }
 
 impl Query {
-    fn matches(&self, event: &Event) -> bool {
+    /// Whether the query's path, with or without the `data/` of KV version 2, includes a secret.
+    fn includes(&self, secret: &str) -> bool {
+        let without = |part: &str| self.path.replacen(part, "/", 1);
+        let forms = [self.path.clone(), without("/data/"), without("/metadata/")];
+        forms.iter().any(|path| secret.starts_with(path))
+    }
+
+    fn matches(&self, event: &Event, secrets: Option<&[String; 2]>) -> bool {
+        let mut secrets = secrets.into_iter().flatten();
         let is = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
         (self.since_ms..=self.until_ms).contains(&event.time_ms)
-            && event.path.starts_with(&self.path)
+            && (event.path.starts_with(&self.path) || secrets.any(|path| self.includes(path)))
             && is(&self.operation, &event.operation)
             && is(&self.accessor, &event.accessor)
             && is(&self.entity_id, &event.entity_id)
@@ -422,6 +448,23 @@ mod tests {
 
     fn ids(found: &Found) -> Vec<&str> {
         found.events.iter().map(|event| &*event.id).collect()
+    }
+
+    #[test]
+    fn copy_is_found_by_both_of_its_paths() {
+        let mut copy = record("response", 1);
+        copy["request"]["path"] = json!("sys/kv/copy");
+        copy["request"]["data"] = json!({ "from": "kv/a/b", "to": "/other/c" });
+        let paths = |wanted: &str| -> Vec<String> {
+            let text = format!("{copy}\n");
+            let found = search(&text, |query| wanted.clone_into(&mut query.path));
+            found.events.into_iter().map(|event| event.path).collect()
+        };
+        for wanted in ["team/kv/data/a/", "team/other/c", "team/sys/kv"] {
+            let expected = ["team/sys/kv/copy team/kv/a/b -> team/other/c"];
+            assert_eq!(paths(wanted), expected, "{wanted}");
+        }
+        assert!(paths("team/kv/data/c").is_empty() && paths("kv/a").is_empty());
     }
 
     #[test]

@@ -24,6 +24,8 @@ pub struct Field {
     pub help: &'static str,
     /// What setting the field does.
     pub support: Support,
+    /// Whether a write without this secret removes the stored one. The web UI then asks for it again.
+    pub resent: bool,
 }
 
 /// What Holdfast does with a field of Vault's API. `default` is Vault's default, as JSON.
@@ -57,6 +59,7 @@ impl Field {
             sensitivity: Sensitivity::Sensitive,
             help,
             support: Support::Enforced,
+            resent: false,
         }
     }
 
@@ -101,6 +104,13 @@ impl Field {
     #[must_use]
     pub const fn public(mut self) -> Self {
         self.sensitivity = Sensitivity::Public;
+        self
+    }
+
+    /// Marks a secret that each write must send again: see [`Field::resent`].
+    #[must_use]
+    pub const fn resent(mut self) -> Self {
+        self.resent = true;
         self
     }
 

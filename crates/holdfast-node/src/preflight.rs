@@ -49,6 +49,7 @@ impl Preflight {
                 found.errors.clone_from(&config.ignored_variables);
                 found.certificates(&config);
                 found.directories(&config);
+                found.proxies(&config);
                 if let Ok(all) = Value::try_from(&config) {
                     found.references("", &all);
                 }
@@ -98,6 +99,21 @@ impl Preflight {
         };
         self.warnings
             .push(format!("{key}: the certificate {state}"));
+    }
+
+    fn proxies(&mut self, config: &Config) {
+        let api = &config.api;
+        for (key, networks) in [
+            ("x_forwarded_for", &api.x_forwarded_for_authorized_addrs),
+            ("proxy_protocol", &api.proxy_protocol_authorized_addrs),
+        ] {
+            let networks = networks.iter().map(|network| String::from(*network));
+            for network in networks.filter(|network| network.ends_with("/0")) {
+                self.warnings.push(format!(
+                    "api.{key}_authorized_addrs: {network} lets every client choose its address, which defeats bound CIDRs and rate limits and falsifies the audit log; list only the proxies"
+                ));
+            }
+        }
     }
 
     fn directories(&mut self, config: &Config) {

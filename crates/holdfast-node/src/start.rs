@@ -367,6 +367,8 @@ async fn start_node(
     let audit_directories = config.audit.allowed_directories.clone();
     let process = crate::process::OwnProcess(config.clone());
     let unseal_from_peers = config.cluster.unseal_from_peers;
+    let non_voters = config.cluster.members.iter().filter(|one| !one.voter);
+    let non_voters = non_voters.map(|one| one.id).collect();
     let (consensus, transport, identity) = raft_threads.run(start_consensus(config, port)).await?;
     let host: Arc<dyn Host> = Arc::new(SystemHost);
     let environment = Arc::new(SystemEnvironment);
@@ -376,6 +378,7 @@ async fn start_node(
         core.with_settings(settings, outbound)
             .with_audit_directories(audit_directories)
             .with_plugins(plugin_directory)
+            .with_non_voters(non_voters)
             .with_process(process)
             .with_traces(follow_client)
     };

@@ -117,6 +117,13 @@ impl Core {
         self
     }
 
+    /// Keeps autopilot from promoting these members.
+    #[must_use]
+    pub fn with_non_voters(mut self, nodes: Vec<u64>) -> Self {
+        self.observed.non_voters = nodes;
+        self
+    }
+
     /// Lets operators inspect the node's process.
     #[must_use]
     pub fn with_process(mut self, process: impl Process + 'static) -> Self {

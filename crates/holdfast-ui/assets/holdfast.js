@@ -6,13 +6,15 @@
 document.documentElement.classList.add("js");
 
 const HIDE_AFTER_MS = 60_000;
+const FILTER_FROM_ROWS = 20;
 
 // The answer to a form can contain something that is shown only once. A second click would replace it by the next answer.
 let sent = false;
 addEventListener("submit", (event) => {
   if (event.defaultPrevented || event.target.getAttribute("method") !== "post") return;
   if (sent) event.preventDefault();
-  sent = true;
+  // A download leaves the page as it is.
+  sent = !["download", "read"].includes(event.target.dataset.do);
 });
 addEventListener("pageshow", () => {
   sent = false;
@@ -118,6 +120,53 @@ for (const button of document.querySelectorAll("[data-copy]")) {
   button.addEventListener("click", () => copy(button, document.getElementById(button.dataset.copy).textContent));
 }
 
+for (const button of document.querySelectorAll("[data-copy-near]")) {
+  button.addEventListener("click", () => copy(button, button.closest("[data-copyable]").querySelector("code").textContent));
+}
+
+for (const value of document.querySelectorAll("[data-masked]")) {
+  value.addEventListener("toggle", () => {
+    value.firstElementChild.textContent = value.open ? "Hide" : "Reveal";
+  });
+}
+
+/** Adds one filter above long lists. It sees only the rows of this page, not those of the next. */
+function addFilter(lists) {
+  if (lists.flatMap((list) => [...list.children]).length < FILTER_FROM_ROWS) return;
+  const field = document.createElement("input");
+  field.type = "search";
+  field.placeholder = "Filter this page";
+  field.setAttribute("aria-label", field.placeholder);
+  const count = document.createElement("span");
+  count.className = "hint";
+  count.setAttribute("role", "status");
+  const filter = document.createElement("p");
+  filter.className = "row filter";
+  filter.append(field, count);
+  lists[0].parentElement.before(filter);
+  field.addEventListener("input", () => {
+    const wanted = field.value.trim().toLowerCase();
+    let shown = 0;
+    let all = 0;
+    for (const list of lists) {
+      const rows = [...list.children];
+      for (const row of rows) row.hidden = !row.textContent.toLowerCase().includes(wanted);
+      const matches = rows.filter((row) => !row.hidden).length;
+      list.parentElement.hidden = matches === 0 && !list.parentElement.querySelector("[rel=next]");
+      shown += matches;
+      all += rows.length;
+    }
+    count.textContent = wanted ? `${shown} of ${all} on this page` : "";
+  });
+}
+
+// In a form, such as the policy editor, Enter in the filter would submit the form.
+addFilter([...document.querySelectorAll("main .entries:not(form *, aside *)")]);
+
+// On a narrow phone the navigation scrolls sideways.
+const currentTab = document.querySelector(".tabs [aria-current]");
+if (currentTab) currentTab.parentElement.scrollLeft = currentTab.offsetLeft - innerWidth / 2;
+
 for (const rows of document.querySelectorAll("[data-rows]")) {
   const remove = (event) => {
     const button = event.target.closest("[data-remove]");
@@ -189,4 +238,7 @@ document.addEventListener("keydown", (event) => {
 });
 
 // A page that the browser shows again after "Back" must not contain values.
-addEventListener("pagehide", () => document.querySelectorAll("[data-key]").forEach((row) => row.hide?.()));
+addEventListener("pagehide", () => {
+  document.querySelectorAll("[data-key]").forEach((row) => row.hide?.());
+  document.querySelectorAll("[data-masked]").forEach((value) => value.parentElement.replaceChildren("No longer shown."));
+});

@@ -1,8 +1,10 @@
 //! Calls of the node's HTTP API.
 
+use crate::reply::{Reply, of_type};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http::header::CONTENT_DISPOSITION;
+use http::{Extensions, HeaderValue, Method, Request, Response, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value as Json, json};
 use url::form_urlencoded;
@@ -13,6 +15,17 @@ pub trait Api: Send + Sync {
     fn call(&self, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>>;
 }
 
+/// Marks a request for the [`Api`] whose body is the file in the browser's form.
+#[derive(Clone, Copy)]
+pub struct Upload;
+
+/// Marks a request for the [`Api`] whose response can be a file of any size. If it is one, the response has this mark and no
+/// body: that becomes the body of the UI's response, if the UI marks it too.
+#[derive(Clone, Copy)]
+pub struct Download;
+
+/// The status of a [`Failure`] for a request that a control group holds.
+const HELD: u16 = 202;
 /// The header that asks for a wrapped response.
 const WRAP_TTL: &str = "x-vault-wrap-ttl";
 /// What has to be encoded in a path. Slashes separate its segments, which never contain any.
@@ -46,6 +59,23 @@ impl Failure {
         }
     }
 
+    /// A refusal by the UI that a form shows at a field.
+    pub(crate) fn field(name: &str, text: &str) -> Self {
+        Self::invalid(&format!("field \"{name}\": {text}"))
+    }
+
+    pub(crate) fn no_page() -> Self {
+        Self {
+            status: 404,
+            ..Self::invalid("There is no such page.")
+        }
+    }
+
+    /// Whether the request waits for approval. `data` is then `wrap_info` of the response.
+    pub(crate) const fn is_held(&self) -> bool {
+        self.status == HELD
+    }
+
     pub(crate) const fn is_denied(&self) -> bool {
         self.status == 403
     }
@@ -77,6 +107,12 @@ impl Failure {
     }
 }
 
+/// A response that can be a file.
+pub(crate) enum Answer {
+    Json(Json),
+    File(Reply),
+}
+
 /// The API, with the token and the namespace of a session.
 #[derive(Clone, Copy)]
 pub(crate) struct Client<'a> {
@@ -92,16 +128,18 @@ pub(crate) struct Ask<'a> {
     query: Vec<(&'a str, String)>,
     body: Option<Json>,
     headers: Vec<(&'static str, String)>,
+    marks: Extensions,
 }
 
 impl<'a> Ask<'a> {
-    pub(crate) const fn new(method: &'static str, path: &'a str) -> Self {
+    pub(crate) fn new(method: &'static str, path: &'a str) -> Self {
         Self {
             method,
             path,
             query: Vec::new(),
             body: None,
             headers: Vec::new(),
+            marks: Extensions::new(),
         }
     }
 
@@ -112,6 +150,12 @@ impl<'a> Ask<'a> {
 
     pub(crate) fn body(mut self, body: Json) -> Self {
         self.body = Some(body);
+        self
+    }
+
+    /// Sends the file in the browser's form as the body, while it arrives. This works once.
+    pub(crate) fn upload(mut self) -> Self {
+        self.marks.insert(Upload);
         self
     }
 
@@ -151,18 +195,29 @@ impl<'a> Ask<'a> {
         }
         let body = match self.body {
             Some(body) => {
-                request = request.header("content-type", "application/json");
+                let kind = match self.method {
+                    "PATCH" => "application/merge-patch+json",
+                    _ => "application/json",
+                };
+                request = request.header("content-type", kind);
                 Bytes::from(body.to_string())
             }
             None => Bytes::new(),
         };
-        request.body(body).ok()
+        let mut request = request.body(body).ok()?;
+        *request.extensions_mut() = self.marks;
+        Some(request)
     }
 }
 
 impl<'a> Client<'a> {
     /// Sends a request and returns the whole body of the response.
     pub(crate) async fn send(&self, ask: Ask<'_>) -> Result<Json, Failure> {
+        Ok(self.exchange(ask).await?.unwrap_or_default())
+    }
+
+    /// `None` if the response is a [`Download`].
+    async fn exchange(&self, ask: Ask<'_>) -> Result<Option<Json>, Failure> {
         let wraps = ask.headers.iter().any(|(name, _)| *name == WRAP_TTL);
         let Some(request) = ask.request(self) else {
             return Err(Failure::invalid(
@@ -173,12 +228,17 @@ impl<'a> Client<'a> {
         let status = response.status();
         let mut body: Json = serde_json::from_slice(response.body()).unwrap_or_default();
         if status.is_success() && !wraps && body["wrap_info"].is_object() {
-            return Err(Failure::invalid(
-                "This needs the approval of others, and nothing was done yet. Use the command line: it says what to do next.",
-            ));
+            return Err(Failure {
+                status: HELD,
+                errors: vec![
+                    "This needs the approval of others, and nothing was done yet.".to_owned(),
+                ],
+                data: body["wrap_info"].take(),
+            });
         }
         if status.is_success() {
-            return Ok(body);
+            let is_file = response.extensions().get::<Download>().is_some();
+            return Ok((!is_file).then_some(body));
         }
         let errors = body["errors"].as_array();
         let errors = errors.into_iter().flatten().filter_map(Json::as_str);
@@ -191,6 +251,28 @@ impl<'a> Client<'a> {
                 body["data"].take()
             },
         })
+    }
+
+    /// Passes a response on to the browser as a file, while it arrives. `name` has only letters, digits and `-_.`.
+    pub(crate) async fn download(&self, ask: Ask<'_>, name: &str) -> Result<Reply, Failure> {
+        match self.fetch(ask, name).await? {
+            Answer::File(reply) => Ok(reply),
+            Answer::Json(_) => Err(Failure::invalid("The response is not a file.")),
+        }
+    }
+
+    /// The same, unless the response is JSON.
+    pub(crate) async fn fetch(&self, mut ask: Ask<'_>, name: &str) -> Result<Answer, Failure> {
+        ask.marks.insert(Download);
+        if let Some(body) = self.exchange(ask).await? {
+            return Ok(Answer::Json(body));
+        }
+        let mut reply = of_type("application/octet-stream", Bytes::new());
+        let saved = HeaderValue::from_str(&format!("attachment; filename=\"{name}\""));
+        let saved = saved.unwrap_or(HeaderValue::from_static("attachment"));
+        reply.headers_mut().insert(CONTENT_DISPOSITION, saved);
+        reply.extensions_mut().insert(Download);
+        Ok(Answer::File(reply))
     }
 
     /// Reads a path. Returns `data` of the response.

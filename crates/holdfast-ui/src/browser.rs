@@ -21,7 +21,7 @@ pub(crate) const ONE_TIME_LINK: &str = "open";
 pub(crate) struct Form(Vec<(String, String)>);
 
 impl Form {
-    fn parse(text: &[u8]) -> Self {
+    pub(crate) fn parse(text: &[u8]) -> Self {
         let fields = form_urlencoded::parse(text).into_owned();
         Self(fields.take(FIELDS_MAX).collect())
     }
@@ -123,6 +123,17 @@ impl<'a> Browser<'a> {
         })
     }
 
+    /// The same in the namespace in which the user signed in. The policy `default` applies only there.
+    pub(crate) fn at_home(&self) -> Result<Client<'_>, Failure> {
+        let client = self.client()?;
+        let session = self.session.as_ref();
+        let home = session.and_then(|session| session.home.as_deref());
+        Ok(Client {
+            namespace: home.unwrap_or(client.namespace),
+            ..client
+        })
+    }
+
     /// The API without a token.
     pub(crate) fn stranger<'b>(&'b self, namespace: &'b str) -> Client<'b> {
         Client {
@@ -135,6 +146,32 @@ impl<'a> Browser<'a> {
     /// The API with the session's token, if there is one.
     pub(crate) fn anyone(&self) -> Client<'_> {
         self.client().unwrap_or_else(|_| self.stranger(""))
+    }
+
+    /// The ID of the form that was sent; empty if none was.
+    pub(crate) fn action(&self) -> &str {
+        if self.is_post {
+            self.form.get("do")
+        } else {
+            ""
+        }
+    }
+
+    /// The address of this page, without the notice about an earlier change.
+    pub(crate) fn here(&self) -> String {
+        self.without("done")
+    }
+
+    /// The same, and without another parameter.
+    pub(crate) fn without(&self, parameter: &str) -> String {
+        let mut query = form_urlencoded::Serializer::new(String::new());
+        let fields = self.query.0.iter();
+        query.extend_pairs(fields.filter(|(name, _)| name != "done" && name != parameter));
+        let page = self.address.split('?').next().unwrap_or_default();
+        match query.finish().as_str() {
+            "" => page.to_owned(),
+            query => format!("{page}?{query}"),
+        }
     }
 
     /// Scheme and host, as the browser knows them.
@@ -174,7 +211,7 @@ impl<'a> Browser<'a> {
         let Some(mut session) = due.cloned() else {
             return;
         };
-        let Ok(client) = self.client() else { return };
+        let Ok(client) = self.at_home() else { return };
         let answer = client.write("auth/token/renew-self", json!({})).await;
         let left_s = answer
             .ok()

@@ -21,6 +21,7 @@ pub(crate) enum Tab {
     Cluster,
     Holders,
     Audit,
+    Admin,
     /// None, and no navigation either: the visitor signs in, or opens a one-time link.
     Alone,
     None,
@@ -43,19 +44,31 @@ const fn item(tab: Tab, label: &'static str, url: &'static str, icon: &'static s
 }
 
 /// The last one is shown only to those who can use it.
-static ITEMS: [Item; 8] = [
+static ITEMS: [Item; 9] = [
     item(Tab::Overview, "Overview", "/ui/", "home"),
     item(Tab::Secrets, "Secrets", "/ui/secrets/", "key"),
     item(Tab::Share, "Share", "/ui/share", "link"),
     item(Tab::Expiring, "Expiring", "/ui/expiring", "clock"),
     item(Tab::Access, "Access", "/ui/access", "shield"),
+    item(Tab::Admin, "Admin", "/ui/admin/", "sliders"),
     item(Tab::Cluster, "Cluster", "/ui/cluster", "nodes"),
     item(Tab::Holders, "Holders", "/ui/key-holders", "people"),
     item(Tab::Audit, "Audit", "/ui/audit", "log"),
 ];
 
 /// What a page says about the change that led to it, by the parameter `done`.
-static NOTICES: [(&str, &str); 16] = [
+static NOTICES: &[(&str, &str)] = &[
+    ("made", "Created."),
+    ("stored", "Saved."),
+    ("gone", "Deleted."),
+    ("ok", "Done."),
+    ("same", "Nothing was changed."),
+    ("moved", "Moved."),
+    ("copied", "Copied."),
+    ("rotated", "Rotated."),
+    ("approved", "Approved."),
+    ("rejected", "Rejected."),
+    ("started", "Started. It continues in the background."),
     ("created", "The secret is stored."),
     (
         "saved",
@@ -219,6 +232,7 @@ pub(crate) fn icon(name: &str) -> Icon {
             "M9 5a3 3 0 1 0 0 6 3 3 0 0 0 0-6zM3.5 19c.4-3.2 2.5-5 5.5-5s5.1 1.8 5.5 5M15.5 5.4a3 3 0 0 1 0 5.2M17 14.3c2 .6 3.2 2.2 3.5 4.7"
         }
         "log" => "M6 3.5h12v17H6zM9 8h6M9 12h6M9 16h3.5",
+        "sliders" => "M4 7h16M4 12h16M4 17h16M9 5v4M15 10v4M8 15v4",
         "folder" => "M4 6.5h5.5l2 2.5H20v10H4z",
         "lock" => "M6 11h12v8.5H6zM8.5 11V8a3.5 3.5 0 0 1 7 0v3",
         "search" => "M10.5 5a5.5 5.5 0 1 0 0 11 5.5 5.5 0 0 0 0-11zM15 15l4.5 4.5",

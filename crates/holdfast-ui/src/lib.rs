@@ -11,10 +11,13 @@
 //! - Text from the API or the browser is escaped by the templates. The only unescaped text is what templates have rendered.
 //! - Main flows work without scripts.
 
+mod admin;
 mod api;
 mod assets;
 mod browser;
 mod frame;
+mod generated;
+mod kit;
 mod pages;
 mod reply;
 mod route;
@@ -22,7 +25,7 @@ mod secrets;
 mod session;
 mod text;
 
-pub use api::Api;
+pub use api::{Api, Download, Upload};
 pub use route::{answer, refuse};
 
 /// Where the browser finds the UI, with a trailing slash.

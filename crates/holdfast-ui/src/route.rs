@@ -4,7 +4,7 @@ use crate::api::{Api, Client, Failure, status_of};
 use crate::browser::{Browser, ONE_TIME_LINK, comes_from_elsewhere};
 use crate::frame::{Tab, forward, plain};
 use crate::reply::{Reply, protected, redirect, with_cookie};
-use crate::{ROOT, assets, pages, secrets};
+use crate::{ROOT, admin, assets, generated, pages, secrets};
 use askama::Template;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
@@ -68,6 +68,8 @@ async fn page(browser: &Browser<'_>) -> Result<Reply, Failure> {
             None => pages::oidc::callback(browser, rest).await,
         },
         "secrets" => secrets::answer(browser, rest).await,
+        "admin" => Box::pin(admin::answer(browser, rest)).await,
+        "api" => Box::pin(generated::answer(browser, rest)).await,
         "search" => pages::search::answer(browser).await,
         "share" => pages::share::answer(browser).await,
         "open" => pages::share::open(browser).await,
@@ -76,11 +78,7 @@ async fn page(browser: &Browser<'_>) -> Result<Reply, Failure> {
         "audit" => pages::audit::answer(browser).await,
         "cluster" => pages::cluster::answer(browser).await,
         "key-holders" => pages::holders::answer(browser).await,
-        _ => Err(Failure {
-            status: 404,
-            errors: vec!["There is no such page.".to_owned()],
-            data: serde_json::Value::Null,
-        }),
+        _ => Err(Failure::no_page()),
     }
 }
 
@@ -105,7 +103,10 @@ async fn failed(browser: &Browser<'_>, failure: Failure) -> Reply {
     if failure.is_sealed() {
         return redirect("/ui/key-holders");
     }
-    let over = match browser.client() {
+    if failure.is_held() {
+        return admin::approvals::held(browser, &failure.data);
+    }
+    let over = match browser.at_home() {
         Ok(client) => failure.is_denied() && is_over(client).await,
         Err(_) => failure.status == 401,
     };

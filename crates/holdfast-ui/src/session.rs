@@ -23,6 +23,9 @@ pub(crate) struct Session {
     pub(crate) token: String,
     #[serde(rename = "n", default)]
     pub(crate) namespace: String,
+    /// The namespace in which the user signed in, once the user has switched to another.
+    #[serde(rename = "h", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) home: Option<String>,
     /// The user's name, to show it.
     #[serde(rename = "u", default)]
     pub(crate) name: String,

@@ -2,6 +2,7 @@
 
 use crate::browser::now_s;
 use askama::filters::HtmlSafe;
+use serde_json::Value as Json;
 use std::fmt::{Display, Formatter, Result};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -36,6 +37,19 @@ pub(crate) fn size(bytes: u64) -> String {
         None => format!("{bytes} B"),
         Some((unit, name)) if bytes / unit >= 100 => format!("{} {name}", bytes / unit),
         Some((unit, name)) => format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit),
+    }
+}
+
+/// A value of the API as text: nothing for null, a list with one entry on each line, and JSON for the rest.
+pub(crate) fn plain(value: &Json) -> String {
+    match value {
+        Json::Null => String::new(),
+        Json::String(text) => text.clone(),
+        Json::Array(items) if !items.iter().any(|item| item.is_object() || item.is_array()) => {
+            items.iter().map(plain).collect::<Vec<_>>().join("\n")
+        }
+        Json::Object(members) if members.is_empty() => String::new(),
+        _ => format!("{value:#}"),
     }
 }
 

@@ -2,10 +2,10 @@
 
 use crate::cmd::suggestion;
 use crate::failure::{Failure, TEMPORARY, is_outcome_unknown, lacks_leader};
-use crate::majority;
 use crate::output::quoted;
 use crate::session::Session;
 use holdfast_client::Request;
+use holdfast_readiness::majority;
 
 const DENIED: &str = "answered 403: permission denied";
 const LOGIN_REFUSED: &str = "The login was refused: check the path, the credentials, the role and what the role is bound to. Your own token plays no part in it.";

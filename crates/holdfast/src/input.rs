@@ -5,10 +5,14 @@ use crate::output::{print_stderr, printable};
 use crate::vault;
 use holdfast_text::{LineEnds, decode};
 use serde_json::{Map, Value as Json};
+use signal_hook::consts::SIGINT;
+use signal_hook::flag::register_conditional_default;
 use std::error::Error;
 use std::fs::File;
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use zeroize::Zeroizing;
 
 const STDIN: &str = "standard input";
@@ -120,10 +124,28 @@ fn prompted(prompt: &str) -> Result<Zeroizing<String>, Failure> {
             "cannot prompt without a terminal: pass the value on standard input with `-`",
         ));
     }
-    let typed = rpassword::prompt_password(prompt);
-    typed
+    hidden_line(prompt)
         .map(Zeroizing::new)
         .map_err(|error| Failure::caused_by("cannot read from the terminal", &error))
+}
+
+/// At Ctrl-C, `rpassword` raises SIGINT while the terminal's echo is still off. So the signal takes
+/// effect only after it has restored the terminal.
+fn hidden_line(prompt: &str) -> std::io::Result<String> {
+    // A handler cannot be removed, so outside of prompts it does what the default does.
+    static ENDS_PROCESS: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
+        let ends = Arc::new(AtomicBool::new(true));
+        // Fails only for signals that cannot have a handler.
+        let _registered = register_conditional_default(SIGINT, Arc::clone(&ends));
+        ends
+    });
+    ENDS_PROCESS.store(false, Ordering::SeqCst);
+    let typed = rpassword::prompt_password(prompt);
+    ENDS_PROCESS.store(true, Ordering::SeqCst);
+    if matches!(&typed, Err(error) if error.kind() == ErrorKind::Interrupted) {
+        signal_hook::low_level::raise(SIGINT)?;
+    }
+    typed
 }
 
 /// Asks before something is deleted or replaced. Scripts have no terminal and must pass `--yes`.

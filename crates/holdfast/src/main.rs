@@ -9,7 +9,6 @@ mod failure;
 mod folder;
 mod help;
 mod input;
-mod majority;
 mod new_file;
 mod output;
 mod recipient;

@@ -360,3 +360,29 @@ async fn modules_and_clouds_unseal_a_node() {
     cluster.start(1).await;
     wait_until_sealed_is(&cluster, 1, false).await;
 }
+
+#[tokio::test]
+async fn init_does_not_ask_to_unseal_a_node_that_unseals_itself() {
+    let mut cluster = Cluster::configured(1);
+    configure(
+        &cluster,
+        "[[seal]]\nname = \"disk\"\ntype = \"key-file\"\npath = \"seal.key\"\n",
+    );
+    write_secret(&cluster.dir().join("seal.key"), &"5a".repeat(32));
+    cluster.start(1).await;
+    let shown = until("the initialization", Duration::from_secs(30), || {
+        let mut init = Command::new(binary());
+        init.args(["operator", "init"]).env_clear();
+        init.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
+        let done = init.output().expect("holdfast operator init");
+        std::future::ready(if done.status.success() {
+            Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+        } else {
+            Err(String::from_utf8_lossy(&done.stderr).into_owned())
+        })
+    })
+    .await;
+    assert!(shown.ends_with("Next: holdfast login\n"));
+    assert!(!shown.contains("operator unseal"));
+    wait_until_sealed_is(&cluster, 1, false).await;
+}

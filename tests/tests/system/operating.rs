@@ -360,3 +360,21 @@ async fn check_finds_faults_of_files_and_variables_beside_a_running_node() {
     }
     cluster.root(1).get("sys/mounts").await.expect(200);
 }
+
+#[test]
+fn check_warns_if_every_address_is_a_trusted_proxy() {
+    let cluster = Cluster::configured(1);
+    for key in ["X_FORWARDED_FOR", "PROXY_PROTOCOL"] {
+        for (network, warns) in [("0.0.0.0/0", true), ("::/0", true), ("10.0.0.0/20", false)] {
+            let mut command = Command::new(binary());
+            command.args(["server", "--check", "--json", "--config"]);
+            command.arg(&cluster.nodes[0].config);
+            let name = format!("HOLDFAST_API_{key}_AUTHORIZED_ADDRS");
+            let output = command.env(name, json!([network]).to_string()).output();
+            let found = report(&output.unwrap());
+            assert_eq!(found["valid"], true, "{found}");
+            let warnings = found["warnings"].to_string();
+            assert_eq!(warnings.contains("choose its address"), warns, "{found}");
+        }
+    }
+}

@@ -10,7 +10,7 @@ const LAYERS: [&str; 7] = [
     "connectors recipients memory keys totp types",
     // These work without the server, and all others can use them.
     "ui kubernetes agent client",
-    "cloud hcl proto sanitize scan template text workload",
+    "cloud hcl proto readiness sanitize scan template text workload",
     "check",
 ];
 /// Tests and tools, with the crates that each can use. The chaos harness also reads the databases of stopped nodes.

@@ -296,7 +296,7 @@ impl Members {
         let chosen = view.choose(&fault.target, u64::try_from(minority)?, 0);
         let chosen = chosen.with_context(|| {
             let target = json!(fault.target);
-            format!("the cluster has no node for the target {target}")
+            format!("the cluster has no node for the target {target}; compare the plan with `holdfast operator members`")
         })?;
         let lost = self.only(&chosen).iter().filter(|one| one.voter).count();
         ensure!(

@@ -12,6 +12,8 @@ use tokio::time::{MissedTickBehavior, interval};
 
 /// Time between two writes through one node. The next one does not wait for the answer.
 const PERIOD: Duration = Duration::from_millis(200);
+/// Number of secrets that are written in turn through one node, because concurrent writes to one secret conflict.
+const SECRETS: u64 = 32;
 
 /// The results of all test writes.
 pub(super) struct Writes {
@@ -50,7 +52,7 @@ impl Writes {
         }
     }
 
-    /// Writes a secret through one node until this is dropped.
+    /// Writes secrets through one node until this is dropped.
     pub(super) async fn send(self: Arc<Self>, client: Client, node: u64) {
         let mut ticks = interval(PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -64,9 +66,8 @@ impl Writes {
             let (writes, client) = (Arc::clone(&self), client.clone());
             pending.spawn(async move {
                 let body = json!({ "data": { "number": number } });
-                let done = client
-                    .write(&format!("canary/data/node-{node}"), body)
-                    .await;
+                let path = format!("canary/data/node-{node}-{}", number % SECRETS);
+                let done = client.write(&path, body).await;
                 writes.add(Instant::now(), done.is_ok());
             });
         }

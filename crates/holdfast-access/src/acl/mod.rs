@@ -500,7 +500,8 @@ impl Acl {
         })
     }
 
-    fn rules(&self) -> impl Iterator<Item = (&str, &Rule)> {
+    /// All rules, with the names of their policies.
+    pub fn rules(&self) -> impl Iterator<Item = (&str, &Rule)> {
         self.policies
             .iter()
             .flat_map(|(name, policy)| policy.rules().iter().map(|rule| (&**name, rule)))

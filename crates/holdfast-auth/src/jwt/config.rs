@@ -45,7 +45,8 @@ const OWN: [Field; 16] = [
         "oidc_client_secret",
         FieldKind::Text,
         "OAuth client secret for OIDC logins.",
-    ),
+    )
+    .resent(),
     text("oidc_response_mode", "query (default) or form_post."),
     list("oidc_response_types", "Only code is supported."),
     text("jwks_url", "URL of a JSON Web Key Set."),
@@ -59,7 +60,8 @@ const OWN: [Field; 16] = [
         "provider_config",
         FieldKind::Any,
         "How the provider sends groups. `provider` is azure, gsuite, ibmisam or secureauth.",
-    ),
+    )
+    .resent(),
     list(
         "jwt_validation_pubkeys",
         "Public keys or certificates (PEM).",

@@ -51,7 +51,8 @@ static CONFIG: [Field; 8] = [
         "token_reviewer_jwt",
         FieldKind::Text,
         "Token for TokenReview requests. By default that of this server's pod, or else the token to review.",
-    ),
+    )
+    .resent(),
     list(
         "pem_keys",
         "Public keys or certificates (PEM) that must have signed the tokens.",

@@ -37,7 +37,7 @@ fn describe(txn: &Txn, changed: &[ChangedRecord]) -> Vec<MountEvent> {
             Some(of_secret(txn, changed, record, &path.join("/")))
         }
         // An inherited secret that is deleted has no record of its own.
-        (first, path) if first == kv_v1::OBJECTS && !changed.iter().any(is_secret) => {
+        (first, path) if first == kv_v1::OBJECTS && !has_record(changed, path) => {
             let is_deleted = record.change == RecordChange::Deleted;
             is_deleted.then(|| of_secret(txn, changed, record, &path.join("/")))
         }
@@ -49,6 +49,11 @@ fn describe(txn: &Txn, changed: &[ChangedRecord]) -> Vec<MountEvent> {
 fn is_secret(record: &ChangedRecord) -> bool {
     let first = below_mount(record).first();
     first.is_some_and(|first| first == "meta")
+}
+
+fn has_record(changed: &[ChangedRecord], path: &[String]) -> bool {
+    let mut secrets = changed.iter().filter(|record| is_secret(record));
+    secrets.any(|record| below_mount(record).get(1..) == Some(path))
 }
 
 /// The part of a record's name that follows the mount's id.

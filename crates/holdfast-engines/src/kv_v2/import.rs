@@ -153,12 +153,6 @@ fn own(ctx: &mut Context<'_>, path: &str) -> Result<Option<Arc<SecretRecord>>, R
     Ok(ctx.txn.load(&name)?)
 }
 
-/// The numbers of the versions that have a value.
-fn with_value(secret: &SecretRecord) -> impl Iterator<Item = u64> {
-    let kept = secret.versions().filter(|(_, version)| !version.destroyed);
-    kept.map(|(number, _)| number)
-}
-
 fn has_value(secret: &SecretRecord, number: u64) -> bool {
     secret.version(number).is_some_and(|found| !found.destroyed)
 }
@@ -180,7 +174,10 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
         ctx.txn.delete(&name)?;
     }
     let old = own(ctx, path)?.unwrap_or_else(|| Arc::new(SecretRecord::new(0)));
-    for number in with_value(&old).filter(|number| !has_value(&secret, *number)) {
+    for number in old
+        .with_value()
+        .filter(|number| !has_value(&secret, *number))
+    {
         let name = names::value(ctx, path, number);
         ctx.txn.delete(&name)?;
     }
@@ -192,7 +189,9 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
         let name = names::value(ctx, path, *number);
         put_text(ctx.txn, &name, text)?;
     }
-    let added = with_value(&secret).filter(|number| !has_value(&old, *number));
+    let added = secret
+        .with_value()
+        .filter(|number| !has_value(&old, *number));
     let added: Vec<u64> = added.collect();
     for number in added.iter().rev().step_by(added.len() / CHECKED_MAX + 1) {
         let name = names::value(ctx, path, *number);
@@ -212,7 +211,7 @@ fn remove(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
     let Some(secret) = own(ctx, path)? else {
         return Ok(());
     };
-    let numbers: Vec<u64> = with_value(&secret).collect();
+    let numbers: Vec<u64> = secret.with_value().collect();
     for number in numbers.into_iter().rev().take(REMOVED_AT_ONCE_MAX) {
         let name = names::value(ctx, path, number);
         ctx.txn.delete(&name)?;

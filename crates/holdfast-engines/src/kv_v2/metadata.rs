@@ -141,8 +141,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let Some(secret) = names::load(ctx, path)? else {
         return Ok(Reply::none());
     };
-    let kept = secret.versions().filter(|(_, version)| !version.destroyed);
-    let mut numbers: Vec<u64> = kept.map(|(number, _)| number).collect();
+    let mut numbers: Vec<u64> = secret.with_value().collect();
     let has_more = numbers.len() > REMOVED_AT_ONCE_MAX;
     numbers.truncate(REMOVED_AT_ONCE_MAX);
     for number in &numbers {

@@ -31,10 +31,12 @@ mod record;
 mod response;
 mod rotation;
 mod subkeys;
+mod transfer;
 mod versions;
 
 pub(crate) use data::{latest, read_of};
 pub(crate) use names::readable_version;
+pub use transfer::KvTransfer;
 
 use crate::support::listing::{AFTER, LIMIT};
 use fields::{

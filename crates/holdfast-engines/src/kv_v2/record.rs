@@ -199,6 +199,37 @@ impl SecretRecord {
         (self.first()..).zip(&self.versions)
     }
 
+    /// The numbers of the versions that have a value.
+    pub(super) fn with_value(&self) -> impl Iterator<Item = u64> {
+        let kept = self.versions().filter(|(_, version)| !version.destroyed);
+        kept.map(|(number, _)| number)
+    }
+
+    /// Forgets all versions but the current one, which keeps its number.
+    pub(super) fn keep_current(&mut self) {
+        if self.versions.len() > 1 {
+            self.versions.drain(..self.versions.len() - 1);
+            self.oldest = self.current;
+        }
+    }
+
+    /// Has all values deleted at a time, unless that happens earlier. Returns whether this changed any.
+    pub(super) fn delete_by(&mut self, limit_ms: u64) -> bool {
+        let mut has_changed = false;
+        for version in &mut self.versions {
+            let is_later = match version.deletion {
+                Deletion::Never => true,
+                Deletion::At(ms) => ms > limit_ms,
+                Deletion::Done(_) => false,
+            };
+            if is_later && !version.destroyed {
+                version.deletion = Deletion::At(limit_ms);
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
     pub(super) fn version(&self, number: u64) -> Option<&VersionRecord> {
         let at = number.checked_sub(self.first())?;
         self.versions.get(usize::try_from(at).ok()?)

@@ -63,7 +63,7 @@ fn deletion_time(deletion: Deletion) -> String {
         .unwrap_or_default()
 }
 
-fn custom_metadata(secret: &SecretRecord) -> Json {
+pub(super) fn custom_metadata(secret: &SecretRecord) -> Json {
     if secret.custom_metadata.is_empty() {
         return Json::Null;
     }

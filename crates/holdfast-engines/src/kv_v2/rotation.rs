@@ -173,10 +173,13 @@ fn is_safe(url: &str) -> bool {
     url.scheme() == "https" || url.scheme() == "http" && is_local
 }
 
+pub(super) fn is_rotated(ctx: &mut Context<'_>, path: &str) -> Result<bool, Refusal> {
+    KvRotation::RECORDS.contains(ctx, path)
+}
+
 /// The caller's read of the latest version, if the secret is changed regularly.
 pub(super) fn last_read(ctx: &mut Context<'_>, path: &str) -> Result<Option<SecretRead>, Refusal> {
-    let is_rotated = KvRotation::RECORDS.contains(ctx, path)?;
-    Ok(is_rotated.then(|| rotation::read_by::<KvRotation>(ctx, path)))
+    Ok(is_rotated(ctx, path)?.then(|| rotation::read_by::<KvRotation>(ctx, path)))
 }
 
 fn load(ctx: &mut Context<'_>, call: &Call) -> Result<Option<KvRotation>, Refusal> {

@@ -102,6 +102,12 @@ pub(super) fn check_readable(
     is_allowed.then_some(()).ok_or(Refusal::Denied)
 }
 
+/// Whether a path of the context's mount has an association that is not being removed.
+pub(crate) fn is_synced(ctx: &mut Context<'_>, path: &str) -> Result<bool, Refusal> {
+    let found = association::of_secret(ctx.txn, ctx.namespace, ctx.mount.id, path)?;
+    Ok(found.iter().any(|association| !association.ends))
+}
+
 /// Called when a secret was deleted. Its copies stay, and the result says where they are, unless the request deletes them too.
 /// They are compared at once, because a new secret with this path can get the same version number.
 pub(crate) fn on_delete(

@@ -177,7 +177,7 @@ pub struct Member {
     #[serde(default)]
     pub zone: String,
     /// Whether the node is a voter when the cluster is created. A non-voter replicates all data,
-    /// serves reads and forwards writes, but does not count toward the quorum.
+    /// serves reads and forwards writes, but does not count toward the quorum. Autopilot does not promote it.
     #[serde(default = "votes")]
     pub voter: bool,
 }

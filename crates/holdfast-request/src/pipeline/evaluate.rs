@@ -368,11 +368,10 @@ impl Evaluation<'_, '_> {
     /// The call of a handler. Invalid parameters must be reported only after the policy check;
     /// otherwise there are warnings.
     fn call(&self, matched: &Matched) -> (Call, Result<Vec<String>, Refusal>) {
-        let (fields, decoded) = match self
-            .seen
-            .request
-            .decode(matched, self.core.base.settings.compatibility)
-        {
+        let request = &self.seen.request;
+        let decoded = sys::kv::check_query(matched.route, &request.query, &request.body)
+            .and_then(|()| request.decode(matched, self.core.base.settings.compatibility));
+        let (fields, decoded) = match decoded {
             Ok((fields, warnings)) => (fields, Ok(warnings)),
             Err(refusal) => (Fields::default(), Err(refusal)),
         };

@@ -1,8 +1,10 @@
 //! The routes below `sys/`.
 
 pub(crate) mod cors;
+mod declarations;
 pub(crate) mod diagnostics;
 mod imports;
+pub(crate) mod kv;
 mod mount_settings;
 mod mounts;
 mod namespaces;
@@ -51,6 +53,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         ceremonies::routes::ROUTES,
         mounts::ROUTES,
         visible::ROUTES,
+        declarations::ROUTES,
         cors::ROUTES,
         ui_headers::ROUTES,
         plugins::ROUTES,
@@ -68,6 +71,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         namespaces::ROUTES,
         wrapping::routes::ROUTES,
         remount::ROUTES,
+        kv::ROUTES,
         snapshots::resume::ROUTES,
         migration::ROUTES,
         anomalies::routes::ROUTES,

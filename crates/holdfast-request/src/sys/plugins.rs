@@ -47,12 +47,13 @@ static REGISTRATION: [Field; 10] = [
         "SHA-256 checksum of the file, in hexadecimal.",
     )
     .formerly(&["sha_256"]),
-    Field::new("args", FieldKind::StatementList, "Arguments of the plugin."),
+    Field::new("args", FieldKind::StatementList, "Arguments of the plugin.").resent(),
     Field::new(
         "env",
         FieldKind::StatementList,
         "Environment variables of the plugin, as `NAME=value`. They are never returned.",
-    ),
+    )
+    .resent(),
     Field::refused("oci_image", FieldKind::Text, "\"\"", NO_CONTAINERS).public(),
     Field::refused("runtime", FieldKind::Text, "\"\"", NO_CONTAINERS).public(),
     Field::refused(

@@ -4,11 +4,12 @@
 use super::mounts::shown_with_kind;
 use holdfast_access::Acl;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Method, Object, Refusal, Reply, Route, mounts,
-    namespaces,
+    Call, Context, Field, FieldKind, Guard, Method, MountEntry, Object, Refusal, Reply, Route,
+    mounts, namespaces,
 };
 use holdfast_types::{CanonPath, NamespaceId};
 use serde_json::{Value as Json, json};
+use std::sync::Arc;
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -65,7 +66,11 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::json(json!({ "secret": secret, "auth": auth })))
 }
 
-fn one(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+/// The mount of the parameter `path` if the caller may see it, its path from the request's namespace, and the caller's rights.
+pub(super) fn find(
+    ctx: &mut Context<'_>,
+    call: &Call,
+) -> Result<(Arc<MountEntry>, String, Acl), Refusal> {
     let path = CanonPath::parse(call.param("path"))
         .map_err(|why| Refusal::field("path", &why.to_string()))?;
     let acl = acl(ctx)?;
@@ -78,6 +83,11 @@ fn one(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if entry.listing_visibility != "unauth" && !acl.grants_below(&shown_path) {
         return Err(HIDDEN);
     }
+    Ok((entry, shown_path, acl))
+}
+
+fn one(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let (entry, shown_path, _) = find(ctx, call)?;
     let mut data = shown_with_kind(&entry);
     // As in the list, an auth method's path is relative to `auth/`.
     data["path"] = Json::from(shown_path.strip_prefix("auth/").unwrap_or(&shown_path));

@@ -3,13 +3,14 @@
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::frame::Tab;
+use crate::kit::Html;
 use crate::reply::Reply;
 use askama::Template;
 use holdfast_sanitize::one_line;
 use http::StatusCode;
 use serde_json::{Value as Json, json};
 
-const OPERATIONS: [&str; 7] = [
+pub(crate) const OPERATIONS: [&str; 7] = [
     "read", "create", "update", "patch", "delete", "list", "scan",
 ];
 
@@ -20,11 +21,15 @@ struct Rule {
     capabilities: String,
 }
 
-struct Verdict {
+/// Whether a request is allowed, and by which rules.
+#[derive(Template)]
+#[template(path = "verdict.html")]
+pub(crate) struct Verdict {
     allowed: bool,
     path: String,
     operation: String,
     missing: String,
+    needs_approval: String,
     needs_policy: bool,
     is_root: bool,
     rules: Vec<Rule>,
@@ -52,7 +57,7 @@ struct Access<'a> {
     operation: &'a str,
     operations: &'a [&'static str],
     policies: &'a str,
-    verdict: Option<Verdict>,
+    verdict: Option<Html>,
     /// Who else can use the path, if the user may know.
     holders: Option<Holders>,
     error: String,
@@ -73,14 +78,15 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     };
     if !page.path.is_empty() {
         let path = on_route(client, page.path.trim_start_matches('/')).await;
+        let subject = json!({ "policies": policy_names(page.policies) });
         let (verdict, holders) = futures::join!(
-            verdict(client, &path, page.operation, page.policies),
+            verdict(client, &path, page.operation, subject),
             holders(client, &path)
         );
         match verdict {
-            Ok(verdict) => page.verdict = Some(verdict),
+            Ok(verdict) => page.verdict = Some(Html::of(&verdict)),
             Err(failure) if failure.is_denied() => {
-                "Asking about other policies needs `sudo` on sys/policies/test. Leave the field empty to ask about yourself.".clone_into(&mut page.error);
+                "Asking about other policies needs the right to read them, or `sudo` on sys/policies/test. Leave the field empty to ask about yourself.".clone_into(&mut page.error);
             }
             Err(failure) if failure.status < 500 => page.error = failure.text(),
             Err(failure) => return Err(failure),
@@ -96,7 +102,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
 }
 
 /// The path that a policy needs. People think of `secret/app/db`, but the API has it at `secret/data/app/db`.
-async fn on_route(client: Client<'_>, path: &str) -> String {
+pub(crate) async fn on_route(client: Client<'_>, path: &str) -> String {
     const PARTS: [&str; 9] = [
         "data",
         "metadata",
@@ -125,23 +131,26 @@ async fn on_route(client: Client<'_>, path: &str) -> String {
     }
 }
 
-async fn verdict(
+/// Names that are separated by commas or spaces.
+pub(crate) fn policy_names(text: &str) -> Vec<&str> {
+    let names = text.split([',', ' ']);
+    names.filter(|name| !name.is_empty()).collect()
+}
+
+/// `body` has the fields of `sys/policies/test` that say whose rights to test.
+pub(crate) async fn verdict(
     client: Client<'_>,
     path: &str,
     operation: &str,
-    policies: &str,
+    mut body: Json,
 ) -> Result<Verdict, Failure> {
     let operation = if operation.is_empty() {
         "read"
     } else {
         operation
     };
-    let mut body = json!({ "path": path, "operation": operation });
-    let policies = policies.split([',', ' ']).filter(|name| !name.is_empty());
-    let policies: Vec<&str> = policies.collect();
-    if !policies.is_empty() {
-        body["policies"] = json!(policies);
-    }
+    body["path"] = json!(path);
+    body["operation"] = json!(operation);
     let mut answer = client.write("sys/policies/test", body).await?;
     let data = answer["data"].take();
     let text = |name: &str| data[name].as_str().unwrap_or_default().to_owned();
@@ -151,6 +160,7 @@ async fn verdict(
         path: text("path"),
         operation: text("operation"),
         missing: text("missing"),
+        needs_approval: text("needs_approval"),
         needs_policy: data["needs_policy"] == true,
         is_root: policies.iter().any(|policy| policy == "root"),
         rules: rules(&data["rules"]),
@@ -159,7 +169,8 @@ async fn verdict(
     })
 }
 
-fn texts(list: &Json) -> Vec<String> {
+/// The texts in a list. Null has none.
+pub(crate) fn texts(list: &Json) -> Vec<String> {
     let list = list.as_array().into_iter().flatten();
     list.filter_map(Json::as_str).map(str::to_owned).collect()
 }

@@ -1,37 +1,42 @@
 //! Secrets with a maximum age.
 
-use super::expiring::{EACH_MAX, Item};
-use crate::api::{Ask, Client};
+use super::expiring::{EACH_MAX, Found, Item};
+use crate::api::{Ask, Client, encoded};
 use crate::text::When;
 use serde_json::Value as Json;
 
 /// Maximum number of secrets per KV mount that the web UI checks against their maximum age.
 const EXAMINED_MAX: usize = 1_000;
 
-/// The secrets that must be changed first, and whether there are more.
-pub(super) async fn all(client: Client<'_>) -> (Vec<Item>, bool) {
-    let mounts = client
-        .read("sys/internal/ui/mounts")
-        .await
-        .unwrap_or_default();
-    let mounts = mounts["secret"].as_object().into_iter().flatten();
-    let mounts = mounts
-        .filter(|(_, about)| about["type"] == "kv" && about["options"]["version"] == "2")
-        .map(|(mount, _)| mount);
-    let (mut found, mut more) = (Vec::new(), false);
+/// The secrets that must be changed first.
+pub(super) async fn all(client: Client<'_>, mounts: &Json) -> Found {
+    let mounts = mounts.as_object().into_iter().flatten();
+    let mounts =
+        mounts.filter(|(_, about)| about["type"] == "kv" && about["options"]["version"] == "2");
+    let mounts: Vec<&String> = mounts.map(|(mount, _)| mount).collect();
+    let mut found = Found::default();
     for mount in mounts {
         let path = format!("{mount}detailed-metadata/");
         let ask = Ask::new("SCAN", &path).query("limit", EXAMINED_MAX);
-        let listed = client.listing(ask).await.unwrap_or_default();
+        let listed = match client.listing(ask).await {
+            Ok(listed) => listed,
+            Err(failure) => {
+                let what = format!("the ages of the secrets in {mount}");
+                found.lacks(&what, "scan", &path, &failure);
+                continue;
+            }
+        };
         let secrets = listed["key_info"].as_object();
-        more |= secrets.is_some_and(|secrets| secrets.len() == EXAMINED_MAX);
+        found.more |= secrets.is_some_and(|secrets| secrets.len() == EXAMINED_MAX);
         let secrets = secrets.into_iter().flatten();
-        found.extend(secrets.filter_map(|(name, about)| one(mount, name, about)));
+        found
+            .items
+            .extend(secrets.filter_map(|(name, about)| one(mount, name, about)));
     }
-    found.sort_by_key(|item| item.expires);
-    more |= found.len() > EACH_MAX;
-    found.truncate(EACH_MAX);
-    (found, more)
+    found.items.sort_by_key(|item| item.expires);
+    found.more |= found.items.len() > EACH_MAX;
+    found.items.truncate(EACH_MAX);
+    found
 }
 
 fn one(mount: &str, name: &str, about: &Json) -> Option<Item> {
@@ -39,10 +44,10 @@ fn one(mount: &str, name: &str, about: &Json) -> Option<Item> {
     Some(Item {
         kind: "secret to change",
         name: format!("{mount}{name}"),
+        url: format!("/ui/secrets/{}", encoded(&format!("{mount}{name}"))),
         detail: owner.map_or_else(|| "no owner".to_owned(), |owner| format!("owner {owner}")),
         expires: Some(When::parse(about["change_by"].as_str()?)?),
-        lease: String::new(),
-        renewable: false,
+        renewable: String::new(),
         error: String::new(),
     })
 }

@@ -1,57 +1,73 @@
 //! The certificates that PKI engines have issued and stored.
 
-use super::expiring::{AT_ONCE, EACH_MAX, Item};
-use crate::api::{Ask, Client, names};
+use super::expiring::{AT_ONCE, EACH_MAX, Found, Item};
+use crate::api::{Ask, Client, Failure, names};
+use crate::kit::url;
 use crate::text::When;
 use futures::future::join_all;
+use serde_json::Value as Json;
 use std::net::IpAddr;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 
-/// The certificates of all engines that the user sees, and whether there are more.
-pub(super) async fn all(client: Client<'_>) -> (Vec<Item>, bool) {
-    let mounts = client
-        .read("sys/internal/ui/mounts")
-        .await
-        .unwrap_or_default();
-    let mounts = mounts["secret"].as_object().into_iter().flatten();
+/// The certificates of all engines that the user sees.
+pub(super) async fn all(client: Client<'_>, mounts: &Json) -> Found {
+    let mounts = mounts.as_object().into_iter().flatten();
     let mounts = mounts.filter(|(_, about)| about["type"] == "pki");
     let mounts: Vec<&String> = mounts.map(|(mount, _)| mount).collect();
-    let (mut found, mut more) = (Vec::new(), false);
+    let mut found = Found::default();
     for mount in mounts {
-        let path = format!("{mount}certs");
+        let (path, what) = (
+            format!("{mount}certs"),
+            format!("the certificates of {mount}"),
+        );
         let ask = Ask::new("LIST", &path).query("limit", EACH_MAX);
-        let serials = names(&client.listing(ask).await.unwrap_or_default());
-        more |= serials.len() == EACH_MAX;
+        let serials = match client.listing(ask).await {
+            Ok(listed) => names(&listed),
+            Err(failure) => {
+                found.lacks(&what, "list", &path, &failure);
+                continue;
+            }
+        };
+        found.more |= serials.len() == EACH_MAX;
         for serials in serials.chunks(AT_ONCE) {
             let read = join_all(serials.iter().map(|serial| one(client, mount, serial))).await;
-            found.extend(read.into_iter().flatten());
+            for item in read {
+                match item {
+                    Ok(item) => found.items.extend(item),
+                    // It was tidied meanwhile.
+                    Err(failure) if failure.is_missing() => {}
+                    Err(failure) => found.lacks(&what, "read", &format!("{mount}cert/*"), &failure),
+                }
+            }
         }
     }
-    (found, more)
+    found
 }
 
 /// `None` if it was revoked or has expired, so that nobody depends on it.
-async fn one(client: Client<'_>, mount: &str, serial: &str) -> Option<Item> {
-    let data = client.read(&format!("{mount}cert/{serial}")).await.ok()?;
+async fn one(client: Client<'_>, mount: &str, serial: &str) -> Result<Option<Item>, Failure> {
+    let data = client.read(&format!("{mount}cert/{serial}")).await?;
     if data["revocation_time"].as_u64().unwrap_or_default() > 0 {
-        return None;
+        return Ok(None);
     }
-    let (name, expires) = subject(data["certificate"].as_str()?)?;
-    (expires.seconds_left() > 0).then(|| Item {
+    let about = data["certificate"].as_str().and_then(subject);
+    let (name, expires) = about.ok_or_else(|| Failure::invalid("one is not valid X.509"))?;
+    let page = [("mount", mount.trim_end_matches('/')), ("serial", serial)];
+    Ok((expires.seconds_left() > 0).then(|| Item {
         kind: "certificate",
         name,
+        url: url("/ui/admin/pki/certificate", &page),
         detail: format!("{mount} {serial}"),
         expires: Some(expires),
-        lease: String::new(),
-        renewable: false,
+        renewable: String::new(),
         error: String::new(),
-    })
+    }))
 }
 
 /// Whom a certificate is for, and when it expires.
-fn subject(pem: &str) -> Option<(String, When)> {
+pub(crate) fn subject(pem: &str) -> Option<(String, When)> {
     let (_, pem) = parse_x509_pem(pem.as_bytes()).ok()?;
     let certificate = pem.parse_x509().ok()?;
     let expires = When::from_unix(certificate.validity().not_after.timestamp())?;

@@ -73,6 +73,8 @@ impl Cluster {
 #[template(path = "cluster.html")]
 struct Page {
     part: String,
+    /// Whether the user may see the members.
+    visible: bool,
 }
 
 pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
@@ -81,13 +83,19 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     if browser.query.has("part") {
         return Ok(html(StatusCode::OK, part));
     }
-    browser.page("Cluster", Tab::Cluster, &Page { part })
+    let visible = cluster.visible;
+    browser.page("Cluster", Tab::Cluster, &Page { part, visible })
 }
 
 /// Reads the state of the cluster. This also works without a leader.
 pub(crate) async fn load(client: Client<'_>) -> Result<Cluster, Failure> {
+    let public = Client {
+        token: "",
+        namespace: "",
+        ..client
+    };
     let (seal, members) = futures::join!(
-        client.send(Ask::new("GET", "sys/seal-status")),
+        public.send(Ask::new("GET", "sys/seal-status")),
         client.send(Ask::new("GET", "sys/ha-status").stale())
     );
     let name = seal?["cluster_name"]
@@ -95,7 +103,10 @@ pub(crate) async fn load(client: Client<'_>) -> Result<Cluster, Failure> {
         .unwrap_or("cluster")
         .to_owned();
     let data = match members {
-        Err(failure) if failure.is_denied() => return limited(client, name).await,
+        // The members are shown only in the root namespace.
+        Err(failure) if failure.is_denied() || !client.namespace.is_empty() => {
+            return limited(public, name).await;
+        }
         members => members?["data"].take(),
     };
     let nodes = data["nodes"]
@@ -132,7 +143,7 @@ pub(crate) async fn load(client: Client<'_>) -> Result<Cluster, Failure> {
     let spare = up.saturating_sub(all / 2 + 1);
     let summary = match spare {
         _ if up <= all / 2 => "Too few nodes are left to change anything.".to_owned(),
-        0 => "All data is available, but no other node may fail.".to_owned(),
+        0 => "All data is available, but the cluster tolerates no node failure.".to_owned(),
         1 => "One node may fail without an interruption.".to_owned(),
         _ => format!("{spare} nodes may fail without an interruption."),
     };
@@ -167,7 +178,7 @@ async fn limited(client: Client<'_>, name: String) -> Result<Cluster, Failure> {
 }
 
 /// What is wrong with a node: how bad it is, and a word for it.
-fn problem(node: &Json) -> Option<(&'static str, &'static str)> {
+pub(crate) fn problem(node: &Json) -> Option<(&'static str, &'static str)> {
     let silent = node["last_contact_ms"]
         .as_u64()
         .is_none_or(|ms| ms > SILENCE_MS_MAX);
@@ -304,7 +315,7 @@ fn alarms_of(node: &Json) -> Vec<Alarm> {
         "in quarantine" => alarm(
             true,
             format!("Node {id} is in quarantine: its disk has lost data."),
-            &format!("Replace it: holdfast operator members replace {id}"),
+            "Replace it on the page “Members”.",
         ),
         _ => alarm(
             bad == "bad",

@@ -4,11 +4,12 @@ use super::{ageing, certificates};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::frame::Tab;
+use crate::kit::{Rights, url};
 use crate::reply::{Reply, redirect};
-use crate::text::When;
+use crate::text::{When, plain};
 use askama::Template;
 use futures::future::join_all;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 /// Maximum number of leases, of secrets, and of certificates per CA on the web UI's expiry page.
 pub(super) const EACH_MAX: usize = 100;
@@ -16,15 +17,18 @@ pub(super) const EACH_MAX: usize = 100;
 const FOLDERS_MAX: usize = 50;
 /// Requests at once.
 pub(super) const AT_ONCE: usize = 8;
+const LOOKUP: &str = "sys/leases/lookup";
+const RENEW: &str = "sys/leases/renew";
 
 pub(super) struct Item {
     pub(super) kind: &'static str,
     pub(super) name: String,
+    /// Its own page.
+    pub(super) url: String,
     pub(super) detail: String,
     pub(super) expires: Option<When>,
-    /// The id of a lease, for its buttons.
-    pub(super) lease: String,
-    pub(super) renewable: bool,
+    /// The ID of a lease that can be renewed.
+    pub(super) renewable: String,
     /// Why it could not be revoked.
     pub(super) error: String,
 }
@@ -42,68 +46,137 @@ impl Item {
     }
 }
 
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) items: Vec<Item>,
+    /// Whether a limit has left some out.
+    pub(super) more: bool,
+    /// What could not be read, and why.
+    gaps: Vec<String>,
+}
+
+impl Found {
+    /// Notes that something is not shown. `needs` are the capabilities for the request that failed.
+    pub(super) fn lacks(&mut self, what: &str, needs: &str, path: &str, failure: &Failure) {
+        let gap = if failure.is_denied() {
+            format!("You may not see {what}. That needs {needs} on {path}.")
+        } else {
+            format!("Could not read {what}: {}", failure.text())
+        };
+        if !self.gaps.contains(&gap) {
+            self.gaps.push(gap);
+        }
+    }
+}
+
 #[derive(Template)]
 #[template(path = "expiring.html")]
 struct Expiring {
     items: Vec<Item>,
-    /// Whether there are more.
-    partly: bool,
-    /// Whether the user may not see leases.
-    leases_hidden: bool,
+    more: bool,
+    gaps: Vec<String>,
+    may_renew: bool,
     form_token: String,
 }
 
 pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let client = browser.client()?;
     if browser.is_post {
-        return act(browser, client).await;
+        if browser.action() != "renew" {
+            return Err(Failure::no_page());
+        }
+        let body = json!({ "lease_id": browser.form.get("lease") });
+        client.write(RENEW, body).await?;
+        return Ok(redirect("/ui/expiring?done=renewed"));
     }
-    let (leases, certificates, secrets) = futures::join!(
-        leases(client),
-        certificates::all(client),
-        ageing::all(client)
-    );
-    let leases_hidden = leases.as_ref().is_err_and(Failure::is_denied);
-    let (mut items, partly) = match leases {
-        Err(failure) if !failure.is_denied() => return Err(failure),
-        leases => leases.unwrap_or_default(),
+    let mut found = Found::default();
+    let mounts = match client.read("sys/internal/ui/mounts").await {
+        Ok(mut mounts) => mounts["secret"].take(),
+        // In a namespace, this is the answer to a user who may use no engine.
+        Err(failure) if failure.is_denied() => {
+            // Fails if the token has expired.
+            client.read("sys/internal/ui/types").await?;
+            Json::Null
+        }
+        Err(failure) => return Err(failure),
     };
-    let more = certificates.1 || secrets.1;
-    items.extend(certificates.0.into_iter().chain(secrets.0));
-    items.sort_by_key(|item| (item.expires.is_none(), item.expires));
+    let (leases, certificates, secrets) = futures::join!(
+        leases(client, &mounts),
+        certificates::all(client, &mounts),
+        ageing::all(client, &mounts)
+    );
+    for part in [leases, certificates, secrets] {
+        found.items.extend(part.items);
+        found.gaps.extend(part.gaps);
+        found.more |= part.more;
+    }
+    let rights = Rights::ask(client, &[RENEW]).await;
+    found
+        .items
+        .sort_by_key(|item| (item.expires.is_none(), item.expires));
     let page = Expiring {
-        items,
-        partly: partly || more,
-        leases_hidden,
+        items: found.items,
+        more: found.more,
+        gaps: found.gaps,
+        may_renew: rights.may(RENEW, "update"),
         form_token: browser.form_token(),
     };
     browser.page("Expiring", Tab::Expiring, &page)
 }
 
-async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
-    let body = json!({ "lease_id": browser.form.get("lease") });
-    let (path, done) = match browser.form.get("do") {
-        "renew" => ("sys/leases/renew", "renewed"),
-        _ => ("sys/leases/revoke", "revoked"),
+/// The paths of the engines that have leases.
+///
+/// As in Vault, the rule `sys/leases/lookup` of the policy `default` is more specific than `*`, so it hides the top of the
+/// list even from an administrator. It does not apply to the folders below.
+async fn engines_with_leases(client: Client<'_>, mounts: &Json, found: &mut Found) -> Vec<String> {
+    let failure = match client.list(&format!("{LOOKUP}/")).await {
+        Ok(names) => return names,
+        Err(failure) => failure,
     };
-    client.write(path, body).await?;
-    Ok(redirect(&format!("/ui/expiring?done={done}")))
+    let mut paths = Vec::new();
+    if let Ok(counted) = client.read("sys/leases/count").await {
+        for part in ["counts", "removed_mounts"] {
+            let counts = counted[part].as_object().into_iter().flatten();
+            paths.extend(counts.map(|(path, _)| path.clone()));
+        }
+        paths.sort_unstable();
+        paths.dedup();
+        return paths;
+    }
+    let (top, needs) = (format!("{LOOKUP}/*"), "list and sudo");
+    found.lacks("all leases", needs, &top, &failure);
+    for (path, about) in mounts.as_object().into_iter().flatten() {
+        let kind = about["type"].as_str().unwrap_or_default();
+        if !matches!(kind, "kv" | "cubbyhole" | "identity" | "system" | "transit") {
+            paths.push(path.clone());
+        }
+    }
+    paths
 }
 
-/// The leases, and whether there are more.
-async fn leases(client: Client<'_>) -> Result<(Vec<Item>, bool), Failure> {
-    let (mut folders, mut ids) = (vec![String::new()], Vec::new());
+async fn leases(client: Client<'_>, mounts: &Json) -> Found {
+    let mut found = Found::default();
+    let mut folders = engines_with_leases(client, mounts, &mut found).await;
+    // These are tokens, which have no secret and are not renewed as leases.
+    folders.retain(|folder| !folder.starts_with("auth/"));
+    let mut ids: Vec<String> = Vec::new();
     let mut at = 0;
-    while let Some(folder) = folders.get(at).cloned() {
+    while at < folders.len().min(FOLDERS_MAX) && ids.len() < EACH_MAX {
+        let folder = folders[at].clone();
         at += 1;
-        if at > FOLDERS_MAX || ids.len() >= EACH_MAX {
-            break;
-        }
-        for name in client.list(&format!("sys/leases/lookup/{folder}")).await? {
-            // These are tokens, which have no secret and are not renewed as leases.
-            if folder.is_empty() && name == "auth/" {
+        let names = match client.list(&format!("{LOOKUP}/{folder}")).await {
+            Ok(names) => names,
+            Err(failure) => {
+                found.lacks(
+                    "all leases",
+                    "list and sudo",
+                    &format!("{LOOKUP}/*"),
+                    &failure,
+                );
                 continue;
             }
+        };
+        for name in names {
             let list = if name.ends_with('/') {
                 &mut folders
             } else {
@@ -112,34 +185,34 @@ async fn leases(client: Client<'_>) -> Result<(Vec<Item>, bool), Failure> {
             list.push(format!("{folder}{name}"));
         }
     }
-    let more = at < folders.len() || ids.len() > EACH_MAX;
+    found.more = at < folders.len() || ids.len() > EACH_MAX;
     ids.truncate(EACH_MAX);
-    let mut found = Vec::new();
     for ids in ids.chunks(AT_ONCE) {
         let leases = join_all(ids.iter().map(|id| lease(client, id))).await;
-        found.extend(leases.into_iter().flatten());
+        for lease in leases {
+            match lease {
+                Ok(item) => found.items.push(item),
+                // It has expired meanwhile.
+                Err(failure) if matches!(failure.status, 400 | 404) => {}
+                Err(failure) => found.lacks("when leases expire", "update", LOOKUP, &failure),
+            }
+        }
     }
-    Ok((found, more))
+    found
 }
 
-/// `None` if it has ended meanwhile.
-async fn lease(client: Client<'_>, id: &str) -> Option<Item> {
-    let found = client
-        .write("sys/leases/lookup", json!({ "lease_id": id }))
-        .await
-        .ok()?;
+async fn lease(client: Client<'_>, id: &str) -> Result<Item, Failure> {
+    let found = client.write(LOOKUP, json!({ "lease_id": id })).await?;
     let found = &found["data"];
     let (path, number) = id.rsplit_once('/').unwrap_or((id, ""));
-    Some(Item {
+    let renewable = if found["renewable"] == true { id } else { "" };
+    Ok(Item {
         kind: "lease",
         name: path.to_owned(),
+        url: url("/ui/admin/leases", &[("id", id)]),
         detail: number.to_owned(),
         expires: found["expire_time"].as_str().and_then(When::parse),
-        renewable: found["renewable"] == true,
-        error: found["revoke_error"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned(),
-        lease: id.to_owned(),
+        renewable: renewable.to_owned(),
+        error: plain(&found["revoke_error"]),
     })
 }

@@ -38,6 +38,10 @@ struct Holders<'a> {
     can_rekey: bool,
     can_make_root: bool,
     signed_in: bool,
+    /// What was typed to create shares, or the defaults.
+    shares: &'a str,
+    threshold: &'a str,
+    recipients: &'a str,
     error: &'a str,
     form_token: String,
 }
@@ -96,6 +100,7 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
             .any(|open| kinds.contains(&open.kind.as_str()))
     };
     let open = state["sealed"] == false;
+    let form = &browser.form;
     let page = Holders {
         state: changes,
         initialized: state["initialized"] == true,
@@ -104,6 +109,17 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
         can_make_root: open && !is_open(&["generate-root"]),
         ceremonies,
         signed_in: browser.session.is_some(),
+        shares: if form.has("shares") {
+            form.get("shares")
+        } else {
+            "5"
+        },
+        threshold: if form.has("threshold") {
+            form.get("threshold")
+        } else {
+            "3"
+        },
+        recipients: form.get("recipients"),
         error,
         form_token: browser.form_token(),
     };
@@ -156,7 +172,7 @@ fn describe(kind: &str, pending: &Json) -> (&'static str, String) {
     match kind {
         "unseal" => {
             let nodes = list(&pending["sealed_nodes"]);
-            ("Unseal the cluster", format!("Sealed nodes: {nodes}. They store the data but cannot read it. One ceremony unseals all of them."))
+            ("Unseal the cluster", format!("IDs of the sealed nodes: {nodes}. They store the data but cannot read it. One ceremony unseals all of them."))
         }
         "rekey" => {
             let recipients = list(&about["recipients"]);
@@ -217,6 +233,7 @@ async fn act(browser: &Browser<'_>) -> Result<Reply, Failure> {
             answer if answer["complete"] == true => root_token(browser, &answer),
             _ => back("share"),
         },
+        "init" => initialize(browser, client).await,
         "start-rekey" => start_rekey(browser, client).await,
         "start-root" => start_root(browser, client).await,
         "cancel" => {
@@ -240,7 +257,8 @@ async fn act(browser: &Browser<'_>) -> Result<Reply, Failure> {
     }
 }
 
-async fn start_rekey(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
+/// The fields of the API that say which shares to create.
+fn sharing(browser: &Browser<'_>) -> Result<Json, Failure> {
     let form = &browser.form;
     let number = |name: &str| form.trimmed(name).parse::<u8>();
     let (Ok(shares), Ok(threshold)) = (number("shares"), number("threshold")) else {
@@ -254,15 +272,35 @@ async fn start_rekey(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply,
         .map(str::trim)
         .filter(|line| !line.is_empty());
     let recipients: Vec<&str> = recipients.collect();
-    let mut body = json!({
-        "secret_shares": shares,
-        "secret_threshold": threshold,
-        "require_verification": true,
-        "key": form.trimmed("key"),
-    });
+    let mut body = json!({ "secret_shares": shares, "secret_threshold": threshold });
     if !recipients.is_empty() {
         body["pgp_keys"] = json!(recipients);
     }
+    Ok(body)
+}
+
+async fn initialize(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
+    let answer = client.write("sys/init", sharing(browser)?).await?;
+    let mut made = shares_in(&answer);
+    made.push(Made {
+        label: "Root token".to_owned(),
+        value: answer["root_token"].as_str().unwrap_or_default().to_owned(),
+    });
+    let page = Outcome {
+        title: "The cluster is initialized",
+        text: "Give each share to a different person, and save the root token. They are not shown again, and without enough \
+            shares nobody can unseal the cluster. The key holders then enter their shares on the next page.",
+        made,
+        encoded: "",
+        form_token: browser.form_token(),
+    };
+    browser.page("Key shares", Tab::Holders, &page)
+}
+
+async fn start_rekey(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
+    let mut body = sharing(browser)?;
+    body["require_verification"] = true.into();
+    body["key"] = browser.form.trimmed("key").into();
     let answer = client.write("sys/rekey/init", body).await?;
     if answer["complete"] == true {
         return new_shares(browser, &answer);
@@ -294,7 +332,7 @@ fn share_number(hexadecimal: &str) -> Option<u8> {
     u8::from_str_radix(last, 16).ok()
 }
 
-fn new_shares(browser: &Browser<'_>, answer: &Json) -> Result<Reply, Failure> {
+fn shares_in(answer: &Json) -> Vec<Made> {
     let shares = answer["keys"]
         .as_array()
         .into_iter()
@@ -307,11 +345,15 @@ fn new_shares(browser: &Browser<'_>, answer: &Json) -> Result<Reply, Failure> {
         },
         value: share.to_owned(),
     });
+    shares.collect()
+}
+
+fn new_shares(browser: &Browser<'_>, answer: &Json) -> Result<Reply, Failure> {
     let page = Outcome {
         title: "New key shares",
         text: "Give each share to another person. They are not shown again. The former shares stay valid until every new holder has \
             shown theirs on the page “Holders”.",
-        made: shares.collect(),
+        made: shares_in(answer),
         encoded: "",
         form_token: browser.form_token(),
     };

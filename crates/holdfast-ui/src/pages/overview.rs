@@ -4,10 +4,13 @@ use super::cluster::{self, Cluster};
 use crate::api::{Ask, Failure, encoded};
 use crate::browser::Browser;
 use crate::frame::Tab;
+use crate::kit::Rights;
 use crate::reply::Reply;
 use crate::text::When;
 use askama::Template;
 use serde_json::Value as Json;
+
+const FIRST_STORE: &str = "sys/mounts/secret";
 
 struct Store {
     path: String,
@@ -20,6 +23,7 @@ struct Store {
 struct Overview<'a> {
     name: &'a str,
     stores: Vec<Store>,
+    may_mount: bool,
     cluster: Option<Cluster>,
     policies: Vec<String>,
     /// When the session ends. `None` for tokens that do not expire.
@@ -32,10 +36,11 @@ struct Overview<'a> {
 }
 
 pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
-    let client = browser.client()?;
-    let (mounts, own, cluster, holders, leases) = futures::join!(
+    let (client, home) = (browser.client()?, browser.at_home()?);
+    let (rights, mounts, own, cluster, holders, leases) = futures::join!(
+        Rights::ask(client, &[FIRST_STORE]),
         client.read("sys/internal/ui/mounts"),
-        client.read("auth/token/lookup-self"),
+        home.read("auth/token/lookup-self"),
         cluster::load(client),
         client.send(Ask::new("GET", "sys/ceremonies")),
         client.read("sys/leases/count")
@@ -67,6 +72,7 @@ pub(crate) async fn answer(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let page = Overview {
         name: browser.session.as_ref().map_or("", |session| &session.name),
         stores: stores.collect(),
+        may_mount: rights.may_write(FIRST_STORE),
         cluster: cluster.ok(),
         is_root: policies.iter().any(|policy| policy == "root"),
         policies,

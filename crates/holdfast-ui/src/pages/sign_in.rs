@@ -202,6 +202,7 @@ async fn by_token(browser: &Browser<'_>, namespace: &str) -> Result<Reply, Failu
         by_login: false,
         renew_at_s: 0,
         sees_audit: false,
+        home: None,
     };
     begin(browser, session, browser.form.get("next")).await
 }
@@ -310,6 +311,7 @@ pub(super) async fn logged_in(
         by_login: true,
         renew_at_s: if renews { now_s() + left_s / 2 } else { 0 },
         sees_audit: false,
+        home: None,
     };
     begin(browser, session, next).await
 }
@@ -356,7 +358,11 @@ async fn second_factor(browser: &Browser<'_>, namespace: &str) -> Result<Reply, 
 }
 
 /// Starts a session and continues to the page that the user wanted.
-async fn begin(browser: &Browser<'_>, mut session: Session, next: &str) -> Result<Reply, Failure> {
+pub(crate) async fn begin(
+    browser: &Browser<'_>,
+    mut session: Session,
+    next: &str,
+) -> Result<Reply, Failure> {
     let client = Client {
         api: browser.api,
         token: &session.token,
@@ -389,7 +395,7 @@ pub(crate) async fn sign_out(browser: &Browser<'_>) -> Result<Reply, Failure> {
         let client = Client {
             api: browser.api,
             token: &session.token,
-            namespace: &session.namespace,
+            namespace: session.home.as_deref().unwrap_or(&session.namespace),
         };
         match client.write("auth/token/revoke-self", json!({})).await {
             // It has ended already.

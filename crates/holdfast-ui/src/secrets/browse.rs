@@ -5,6 +5,7 @@ use super::{Crumb, Place, edit};
 use crate::api::{Ask, Client, Failure, encoded, grants, names};
 use crate::browser::Browser;
 use crate::frame::Tab;
+use crate::kit::Rights;
 use crate::reply::{Reply, redirect};
 use crate::text::When;
 use askama::Template;
@@ -99,6 +100,8 @@ struct Folder<'a> {
     after: Option<String>,
     is_first: bool,
     can_create: bool,
+    can_copy: bool,
+    can_move: bool,
     /// Whether the user may not list the names.
     is_hidden: bool,
 }
@@ -126,8 +129,18 @@ pub(super) async fn folder(
     };
     let keys = names(&data);
     let more = keys.len() == PAGE;
-    let example = place.at(format!("{}x", place.path)).api("data");
-    let granted = client.capabilities(&[&example]).await;
+    // The rights on the secret that is listed first, or on a new one, stand for those on all.
+    let new = place.at(format!("{}x", place.path)).api("data");
+    let first = keys.iter().find(|name| !name.ends_with('/'));
+    let first = place.at(format!(
+        "{}{}",
+        place.path,
+        first.map_or("x", String::as_str)
+    ));
+    let (data_path, metadata_path) = (first.api("data"), first.api("metadata"));
+    let rights = Rights::ask(client, &[&new, &data_path, &metadata_path]).await;
+    let can_copy =
+        place.is_shared() && rights.may(&data_path, "read") && rights.may(&metadata_path, "read");
     let entry = |name: &String| {
         let info = &data["key_info"][name];
         Entry {
@@ -148,9 +161,9 @@ pub(super) async fn folder(
         entries,
         after: keys.last().filter(|_| more).map(|last| encoded(last)),
         is_first: after.is_empty(),
-        can_create: granted
-            .iter()
-            .any(|granted| grants(granted, &["create", "update"])),
+        can_create: rights.may_write(&new),
+        can_copy,
+        can_move: can_copy && rights.may(&metadata_path, "delete"),
         is_hidden,
     };
     browser.page(place.name(), Tab::Secrets, &page)

@@ -1,4 +1,4 @@
-//! Key-value secrets: browse, show, edit, compare versions.
+//! Key-value secrets: browse, show, edit, compare versions, move and copy.
 //!
 //! Pages list the keys of a secret. Values are sent only in the response to a form that asks for them.
 
@@ -6,11 +6,17 @@ mod browse;
 mod compare;
 mod edit;
 mod engine;
+mod metadata;
 mod show;
+mod transfer;
 mod values;
+
+pub(crate) use engine::engine_page;
 
 use crate::api::{Client, Failure, encoded};
 use crate::browser::Browser;
+use crate::frame::Tab;
+use crate::kit::Page;
 use crate::reply::Reply;
 use serde_json::{Map, Value as Json};
 
@@ -72,6 +78,20 @@ impl Place {
         path.rsplit('/').next().unwrap_or(path)
     }
 
+    /// Whether secrets can be moved and copied from here. A cubbyhole belongs to its token.
+    fn is_shared(&self) -> bool {
+        self.mount != "cubbyhole/"
+    }
+
+    /// A page below that of this place.
+    fn page(&self, title: &str) -> Page {
+        let mut page = Page::in_tab(title, Tab::Secrets);
+        for crumb in self.crumbs() {
+            page = page.under(&crumb.label, &crumb.url);
+        }
+        page.under(self.name(), &self.url())
+    }
+
     /// The folders above.
     fn crumbs(&self) -> Vec<Crumb> {
         let mut crumbs = vec![Crumb {
@@ -119,11 +139,19 @@ pub(crate) async fn answer(browser: &Browser<'_>, path: &str) -> Result<Reply, F
         path: path.strip_prefix(&at).unwrap_or_default().to_owned(),
         mount: at,
     };
+    for verb in &transfer::VERBS {
+        if browser.query.has(verb.id) {
+            return Box::pin(transfer::answer(browser, client, &place, verb)).await;
+        }
+    }
     if place.is_folder() {
         return browse::folder(browser, client, &place).await;
     }
     if browser.query.has("edit") {
         return edit::answer(browser, client, &place).await;
+    }
+    if browser.query.has("metadata") && place.versioned {
+        return Box::pin(metadata::answer(browser, client, &place)).await;
     }
     if browser.query.has("from") && place.versioned {
         return compare::answer(browser, client, &place).await;

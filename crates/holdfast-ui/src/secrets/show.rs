@@ -5,6 +5,7 @@ use super::{Crumb, Place, read};
 use crate::api::{Ask, Client, Failure, grants};
 use crate::browser::Browser;
 use crate::frame::Tab;
+use crate::kit::{Editor, Html, confirmed};
 use crate::pages::share;
 use crate::reply::{self, Reply, redirect};
 use crate::text::When;
@@ -30,6 +31,8 @@ struct Version {
 /// What the session may do with the secret.
 struct Rights {
     edit: bool,
+    edit_metadata: bool,
+    copy: bool,
     delete: bool,
     undelete: bool,
     destroy: bool,
@@ -54,6 +57,8 @@ struct Secret<'a> {
     versions: Vec<Version>,
     notes: Vec<(String, String)>,
     rights: Rights,
+    /// The forms that delete something.
+    deletions: Vec<Html>,
     form_token: String,
 }
 
@@ -108,6 +113,7 @@ async fn show(
         }
     };
     let shown_version = about["metadata"]["version"].as_u64().unwrap_or(version);
+    let deletions = deletions(browser, place, &rights, shown_version, keys.is_none());
     let key = |name: String| Key {
         value: revealed.get(&name).map(shown),
         name,
@@ -135,10 +141,42 @@ async fn show(
         notes: notes
             .map(|(name, value)| (name.clone(), shown(value)))
             .collect(),
+        deletions,
         rights,
         form_token: browser.form_token(),
     };
     browser.page(place.name(), Tab::Secrets, &page)
+}
+
+/// The forms that the user may use. One that was sent with a wrong name shows that.
+fn deletions(
+    browser: &Browser<'_>,
+    place: &Place,
+    rights: &Rights,
+    version: u64,
+    is_gone: bool,
+) -> Vec<Html> {
+    let form = |id: &str, label: &str, intro: &str| {
+        let editor = Editor::new(browser, id, label).title(label).intro(intro);
+        editor.closed().hidden("version", &version.to_string())
+    };
+    let wrong_name = confirmed(browser, place.name()).err();
+    let mut forms = Vec::new();
+    if place.versioned && rights.delete && !is_gone {
+        let label = format!("Delete version {version}");
+        forms.push(form("delete", &label, "It can be brought back later."));
+    }
+    if place.versioned && rights.destroy {
+        let label = format!("Destroy version {version}");
+        let intro = "Its values are erased. This cannot be undone.";
+        forms.push(form("destroy", &label, intro).confirm(place.name()));
+    }
+    if rights.remove {
+        let intro = "It is erased with all its versions. This cannot be undone.";
+        forms.push(form("remove", "Erase the secret", intro).confirm(place.name()));
+    }
+    let shown = |editor: Editor<'_>| Html::of(&editor.failed(wrong_name.as_ref()));
+    forms.into_iter().map(shown).collect()
 }
 
 fn missing(browser: &Browser<'_>, place: &Place) -> Result<Reply, Failure> {
@@ -213,11 +251,9 @@ async fn rights(client: Client<'_>, place: &Place) -> Rights {
     let write = ["create", "update"];
     Rights {
         edit: may(0, &write) && may(0, &["read"]),
-        delete: if place.versioned {
-            may(1, &write)
-        } else {
-            may(0, &["delete"])
-        },
+        edit_metadata: place.versioned && may(4, &["read"]) && may(4, &["update"]),
+        copy: place.is_shared() && may(0, &["read"]) && may(4, &["read"]),
+        delete: may(1, &write),
         undelete: may(2, &write),
         destroy: may(3, &write),
         remove: may(4, &["delete"]),
@@ -268,11 +304,14 @@ async fn act(browser: &Browser<'_>, client: Client<'_>, place: &Place) -> Result
             client.write(&place.api("undelete"), versions).await?;
             back("undeleted")
         }
+        "destroy" | "remove" if confirmed(browser, place.name()).is_err() => {
+            show(browser, client, place, version, &Map::new()).await
+        }
         "destroy" => {
             client.write(&place.api("destroy"), versions).await?;
             back("destroyed")
         }
-        "remove" | "delete" => {
+        "remove" => {
             client.delete(&place.api("metadata")).await?;
             let folder = place.crumbs().pop().map(|crumb| crumb.url);
             Ok(redirect(&format!(

@@ -5,11 +5,11 @@
 
 use crate::failure::{Failure, cannot};
 use crate::input;
-use crate::majority;
 use crate::output::{Output, plain_text};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
+use holdfast_readiness::majority;
 use holdfast_transport::{ClusterAuthority, write_secret_file};
 use holdfast_types::NodeId;
 use holdfast_types::limits::NODES_MAX;

@@ -252,6 +252,14 @@ mod tests {
     }
 
     #[test]
+    fn configured_non_voter_gets_no_vote() {
+        let (mut leader, status) = (Leader::new(), status(3, true));
+        leader.plans.keep_without_vote(&[4]);
+        assert_eq!(leader.after(SECOND, &status), None);
+        assert_eq!(leader.after(60 * SECOND, &status), None);
+    }
+
+    #[test]
     fn stable_learner_gets_a_vote() {
         let mut leader = Leader::new();
         let promote = Some(MemberChange::Promote(NodeId(4)));

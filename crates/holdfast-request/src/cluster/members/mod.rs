@@ -44,9 +44,13 @@ pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(800 * 24 * 60 * 6
 /// Maximum length in bytes of a node's address or label.
 const TEXT_BYTES_MAX: usize = 255;
 
-/// What this node has seen of the other members.
+/// What this node knows of the other members.
 #[derive(Default)]
-pub(crate) struct Observed(Mutex<Observations>);
+pub(crate) struct Observed {
+    seen: Mutex<Observations>,
+    /// The members that its configuration lists as non-voters.
+    pub(crate) non_voters: Vec<u64>,
+}
 
 /// Runs an action on the members. The caller has checked the route's guard.
 pub(crate) async fn act_on_members(
@@ -322,12 +326,13 @@ fn due_change(
     carried::check(&txn).ok()?;
     let settings = autopilot::load(&mut txn).ok()?;
     let now = Instant::now();
-    let mut seen = observed.0.lock();
+    let mut seen = observed.seen.lock();
     seen.update(&status, &settings, now);
     if !leads() {
         return None;
     }
-    let plans = plans::load(&mut txn).ok()?;
+    let mut plans = plans::load(&mut txn).ok()?;
+    plans.keep_without_vote(&observed.non_voters);
     autopilot::next(&status, &seen, &settings, &plans, now)
 }
 

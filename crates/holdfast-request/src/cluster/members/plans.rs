@@ -31,6 +31,13 @@ impl Plans {
         self.0.get(&node).copied().unwrap_or_default()
     }
 
+    /// Autopilot does not promote these nodes. An operator still can.
+    pub(super) fn keep_without_vote(&mut self, nodes: &[u64]) {
+        for node in nodes {
+            self.0.entry(*node).or_default().standby = true;
+        }
+    }
+
     pub(super) fn set(&mut self, node: u64, plan: Plan) {
         if plan == Plan::default() {
             self.0.remove(&node);

@@ -47,7 +47,7 @@ pub(super) fn show_state(barrier: &Barrier, observed: &Observed) -> Result<Reply
     let mut txn = barrier.begin_local().map_err(|_| Refusal::Sealed)?;
     let settings = autopilot::load(&mut txn)?;
     let (now, wall_ms) = (Instant::now(), barrier.environment().wall_ms());
-    let mut seen = observed.0.lock();
+    let mut seen = observed.seen.lock();
     seen.update(&status, &settings, now);
     let mut servers = Map::new();
     let mut healthy_voters = 0;

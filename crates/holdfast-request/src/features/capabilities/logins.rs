@@ -141,52 +141,18 @@ impl Search<'_> {
 
     /// The data of a route's response. `None` if there is nothing, or a gap.
     fn call(&mut self, ctx: &mut Context<'_>, operation: Operation, path: &str) -> Option<Object> {
-        match self.try_call(ctx, operation, path) {
-            Ok(data) => return Some(data),
+        match call_route(ctx, &self.acl, operation, path) {
+            Ok((data, is_filtered)) => {
+                if is_filtered {
+                    self.gap(DENIED.to_owned());
+                }
+                return Some(data);
+            }
             Err(Refusal::NotFound) if operation == Operation::List || path == ALL_USERS.0 => {}
             Err(Refusal::Denied) => self.gap(DENIED.to_owned()),
             Err(_) => self.failed(ctx.mount, "has users or roles that could not be read"),
         }
         None
-    }
-
-    fn try_call(
-        &mut self,
-        ctx: &mut Context<'_>,
-        operation: Operation,
-        path: &str,
-    ) -> Result<Object, Refusal> {
-        let unknown = || Refusal::Internal("route of an auth method");
-        let mount = ctx.mount;
-        let routes = mount.kind(ctx.kinds).ok_or_else(unknown)?.routes;
-        let path = CanonPath::parse(path).map_err(|_| unknown())?;
-        let matched = route_call(routes, operation, &path).map_err(|_| unknown())?;
-        let Run::InTransaction(handler) = matched.method.run else {
-            return Err(unknown());
-        };
-        let (fields, _) = decode(matched.route, &matched.params, &[], Object::new())?;
-        let acl = self.acl.clone().with_names(&matched.names(&mount.path));
-        let call = Call {
-            operation,
-            path: matched.path,
-            params: matched.params,
-            fields,
-        };
-        // Before the check, because an empty list leaves no gap for a caller who may not see it.
-        let mut data = handler(ctx, &call)?.data.unwrap_or_default();
-        let capability = match operation {
-            Operation::List => Capability::List,
-            _ => Capability::Read,
-        };
-        if !acl.allows(&full_path("", mount, &call.path)?, capability) {
-            return Err(Refusal::Denied);
-        }
-        let listed = texts(&data, "keys").count();
-        filter_keys(&acl, mount, &call, &mut data);
-        if texts(&data, "keys").count() < listed {
-            self.gap(DENIED.to_owned());
-        }
-        Ok(data)
     }
 
     /// Which of the policies a token of this user or role can have.
@@ -226,7 +192,45 @@ impl Search<'_> {
     }
 }
 
-fn texts<'a>(data: &'a Object, field: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+/// Reads or lists a path of the context's mount with these rights. Returns the data, and whether keys were left out.
+pub(super) fn call_route(
+    ctx: &mut Context<'_>,
+    acl: &Acl,
+    operation: Operation,
+    path: &str,
+) -> Result<(Object, bool), Refusal> {
+    let unknown = || Refusal::Internal("route of a mount");
+    let mount = ctx.mount;
+    let routes = mount.kind(ctx.kinds).ok_or_else(unknown)?.routes;
+    let path = CanonPath::parse(path).map_err(|_| unknown())?;
+    let matched = route_call(routes, operation, &path).map_err(|_| unknown())?;
+    let Run::InTransaction(handler) = matched.method.run else {
+        return Err(unknown());
+    };
+    let (fields, _) = decode(matched.route, &matched.params, &[], Object::new())?;
+    let acl = acl.clone().with_names(&matched.names(&mount.path));
+    let call = Call {
+        operation,
+        path: matched.path,
+        params: matched.params,
+        fields,
+    };
+    // Before the check, because an empty list leaves no gap for a caller who may not see it.
+    let mut data = handler(ctx, &call)?.data.unwrap_or_default();
+    let capability = match operation {
+        Operation::List => Capability::List,
+        _ => Capability::Read,
+    };
+    if !acl.allows(&full_path("", mount, &call.path)?, capability) {
+        return Err(Refusal::Denied);
+    }
+    let listed = texts(&data, "keys").count();
+    filter_keys(&acl, mount, &call, &mut data);
+    let is_filtered = texts(&data, "keys").count() < listed;
+    Ok((data, is_filtered))
+}
+
+pub(super) fn texts<'a>(data: &'a Object, field: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     let list = data.get(field).and_then(Json::as_array);
     list.into_iter().flatten().filter_map(Json::as_str)
 }

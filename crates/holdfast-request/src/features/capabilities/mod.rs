@@ -1,8 +1,10 @@
-//! Who may do what: `capabilities*`, `policies/test`, `access/` and `internal/ui/resultant-acl`.
+//! Who may do what: `capabilities*`, `policies/test`, `policies/preview`, `access/` and `internal/ui/resultant-acl`.
 //!
 //! All answers come from the evaluation that also decides about requests.
 
+mod changes;
 pub(crate) mod logins;
+mod preview;
 
 use crate::base::request::add_policies;
 use holdfast_access::policies::{self, StoredPolicy};
@@ -56,10 +58,12 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route::new(
         TEST,
-        "Shows whether policies allow a request, and which rule decides. Testing anything but the calling token requires `sudo`.",
+        "Shows whether policies allow a request, and which rule decides. Testing anything but the calling token requires `sudo`, \
+         or the right to read the policies, the entity and its groups, and to look up the accessor.",
         TEST_FIELDS,
         &[Method::query(test)],
     ),
+    preview::ROUTE,
     Route::new(
         "access/{path*}",
         "Shows which policies apply to a path, and which tokens, entities, groups, users and roles have them.",
@@ -436,7 +440,64 @@ fn parameters(
     }
 }
 
-/// Whose rights to test. Only callers with `sudo` can ask about others.
+/// What a caller may find out about the rights of others: everything with `sudo` on [`TEST`], and
+/// otherwise what follows from records that the caller may read. An administrator's `*` gives no
+/// `sudo` there, because the rule of `default` is more specific.
+struct Insight {
+    acl: Acl,
+    /// The same rights on paths that end in a policy's name.
+    on_policies: Acl,
+    has_sudo: bool,
+}
+
+impl Insight {
+    fn of(acl: Acl) -> Self {
+        Self {
+            has_sudo: acl.has_sudo(&format!("sys/{TEST}")),
+            on_policies: acl.clone().with_names(&[3]),
+            acl,
+        }
+    }
+
+    fn covers_policies(&self, names: &[String]) -> bool {
+        let is_readable = |name: &String| {
+            let path = format!("sys/policies/acl/{name}");
+            allows(&self.on_policies, &path, Capability::Read)
+        };
+        self.has_sudo || names.iter().all(is_readable)
+    }
+
+    fn covers_record(&self, kind: &str, id: &str) -> bool {
+        let path = format!("identity/{kind}/id/{id}");
+        self.has_sudo || allows(&self.acl, &path, Capability::Read)
+    }
+
+    fn covers_accessors(&self) -> bool {
+        // A request without parameters would pass a rule that allows only some accessors.
+        let allows_all = |path: CanonPath| {
+            let rules = self.acl.rules_on(&path);
+            self.acl.allows(&path, Capability::Update)
+                && !rules.iter().any(|(_, rule)| rule.is_constrained())
+        };
+        self.has_sudo || CanonPath::parse("auth/token/lookup-accessor").is_ok_and(allows_all)
+    }
+
+    fn covers(&self, subject: &Subject) -> bool {
+        let is_readable = |identity: &Identity| {
+            let mut groups = identity.groups.iter();
+            self.covers_record("entity", &identity.id)
+                && groups.all(|group| self.covers_record("group", &group.id))
+        };
+        self.covers_policies(&subject.policies)
+            && subject.identity.as_deref().is_none_or(is_readable)
+    }
+}
+
+fn allows(acl: &Acl, path: &str, capability: Capability) -> bool {
+    CanonPath::parse(path).is_ok_and(|path| acl.allows(&path, capability))
+}
+
+/// Whose rights to test.
 fn test_subject(ctx: &mut Context<'_>, fields: &Fields) -> Result<Subject, Refusal> {
     let accessor = fields.text("accessor").unwrap_or_default();
     let entity = fields.text("entity").unwrap_or_default();
@@ -445,12 +506,20 @@ fn test_subject(ctx: &mut Context<'_>, fields: &Fields) -> Result<Subject, Refus
     if accessor.is_empty() && entity.is_empty() && named.is_empty() {
         return Ok(caller);
     }
-    let own_path = format!("{}{TEST}", ctx.mount.path);
-    if !caller.acl(ctx, None)?.has_sudo(&own_path) {
+    let insight = Insight::of(caller.acl(ctx, None)?);
+    // Before anything is loaded, because the errors tell what exists.
+    let may_ask = insight.covers_policies(named)
+        && (entity.is_empty() || insight.covers_record("entity", entity))
+        && (accessor.is_empty() || insight.covers_accessors());
+    if !may_ask {
         return Err(Refusal::Denied);
     }
+    let covered = |subject: Subject| {
+        let is_covered = insight.covers(&subject);
+        is_covered.then_some(subject).ok_or(Refusal::Denied)
+    };
     if !accessor.is_empty() {
-        return Subject::with_accessor(ctx, accessor);
+        return covered(Subject::with_accessor(ctx, accessor)?);
     }
     let home = namespaces::by_id(ctx.txn, ctx.namespace)?;
     let home = home.ok_or(Refusal::Internal("unknown namespace"))?;
@@ -470,7 +539,7 @@ fn test_subject(ctx: &mut Context<'_>, fields: &Fields) -> Result<Subject, Refus
         }
     }
     add_policies(&mut subject.policies, named);
-    Ok(subject)
+    covered(subject)
 }
 
 /// The policy in the request.

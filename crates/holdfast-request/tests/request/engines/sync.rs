@@ -531,3 +531,14 @@ impl Copies {
         self.post(path, body).await;
     }
 }
+
+#[tokio::test]
+async fn synced_secret_is_not_moved() {
+    let copies = Copies::open().await;
+    assert_eq!(copies.set("gcp-sm", false).await, "SYNCED");
+    let paths = || json!({ "from": "secret/app/db", "to": "secret/app/new" });
+    let refusal = expect_refusal(copies.cluster.write("sys/kv/move", paths()).await);
+    assert!(refusal.to_string().contains("synced"), "{refusal}");
+    expect_ok(copies.remove("gcp-sm", json!({})).await);
+    copies.post("sys/kv/move", paths()).await;
+}

@@ -109,6 +109,26 @@ async fn new_caller_gives_one_finding_after_learning() {
 }
 
 #[tokio::test]
+async fn copy_from_kv_version_1_counts_as_a_read() {
+    let (cluster, payments) = open(0).await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    cluster.mount("flat", "1").await;
+    cluster.post("flat/a", json!({ "k": 1 })).await;
+    let policy = "path \"flat/*\" { capabilities = [\"read\"] }";
+    cluster.policy(node, "payments", policy).await;
+    read(node, &payments, OFFICE, "flat/a").await;
+    assert!(findings(&cluster, root).await.is_empty());
+    cluster.set_time_ms(START_MS + 20 * DAY_MS).await;
+    let copy = json!({ "from": "flat/a", "to": "secret/a" });
+    node.post(root, "sys/kv/copy", copy).await;
+    let found = findings(&cluster, root).await;
+    assert_eq!(found[0]["secrets"], json!(["flat/a"]));
+    let records = cluster.records();
+    node.0.write_read_times().await.unwrap();
+    assert_eq!(cluster.records(), records);
+}
+
+#[tokio::test]
 async fn new_network_and_sudden_rate_are_reported() {
     let (cluster, token) = open(2).await;
     let (node, root) = (&cluster.node, &cluster.root);

@@ -296,3 +296,16 @@ async fn auth_method_with_aliases_keeps_its_accessor() {
     }
     assert_eq!(cluster.data("sys/auth/token").await["accessor"], accessor);
 }
+
+#[tokio::test]
+async fn moved_secrets_are_changes_of_this_cluster() {
+    let cluster = TestCluster::open().await;
+    let first = [mount("old/", "kv", &json!({})), secret("a", 1)];
+    assert_eq!(import(&cluster, &first, "").await, "moved moved");
+    let paths = json!({ "from": "old/a", "to": "old/b" });
+    cluster.post("sys/kv/move", paths).await;
+    for next in [secret("a", 2), secret("b", 2), another_mount("old/")] {
+        assert_eq!(import(&cluster, &[next], "").await, "conflict");
+    }
+    assert_eq!(cluster.data("old/b").await["value"], 1);
+}

@@ -9,6 +9,7 @@ mod incident;
 pub(crate) mod leases;
 mod migration;
 mod policies;
+mod policy_preview;
 mod quotas;
 mod token_leases;
 mod wrapping;

@@ -167,7 +167,7 @@ async fn test_names_the_deciding_rule() {
         (&json!(true), &Json::Null)
     );
 
-    // Everyone can ask about themselves, but only callers with sudo about others.
+    // Everyone can ask about themselves, but about others only with sudo or the right to read their policies.
     let token = cluster
         .token(&cluster.node, json!({ "policies": ["default"] }))
         .await;

@@ -32,7 +32,7 @@ pub(super) struct Event {
     pub(super) time: String,
     pub(super) node: u64,
     pub(super) operation: String,
-    /// With the path of the namespace.
+    /// With the path of the namespace. A move or a copy also has those of its secrets.
     pub(super) path: String,
     pub(super) address: String,
     /// `ok`, the error, or `no response`.
@@ -157,15 +157,20 @@ impl Timeline {
             (_, "") => "no response",
             (_, error) => error,
         };
+        let full = |pointer: &str| {
+            let path = text(pointer).trim_start_matches('/');
+            format!("{}{path}", text("/request/namespace/path"))
+        };
+        let mut path = full("/request/path");
+        if matches!(text("/request/path"), "sys/kv/move" | "sys/kv/copy") {
+            let (from, to) = (full("/request/data/from"), full("/request/data/to"));
+            path = format!("{path} {from} -> {to}");
+        }
         let event = Event {
             time: time.to_owned(),
             node: 0,
             operation: text("/request/operation").to_owned(),
-            path: format!(
-                "{}{}",
-                text("/request/namespace/path"),
-                text("/request/path")
-            ),
+            path,
             address: text("/request/remote_address").to_owned(),
             result: result.to_owned(),
         };
@@ -272,6 +277,22 @@ mod tests {
             record.as_object_mut().unwrap().extend(more.clone());
         }
         format!("{record}\n")
+    }
+
+    #[test]
+    fn copy_names_its_secrets() {
+        let request = json!({
+            "id": "r1", "path": "sys/kv/copy", "namespace": { "path": "team/" },
+            "data": { "from": "kv/a", "to": "/kv/b" },
+        });
+        let mut timeline = Timeline {
+            hashes: BTreeSet::from(["h1".to_owned()]),
+            ..Timeline::default()
+        };
+        let record = json!({ "auth": { "accessor": "h1" }, "request": request });
+        assert!(timeline.examine(0, &record).is_ok());
+        let expected = "team/sys/kv/copy team/kv/a -> team/kv/b";
+        assert_eq!(timeline.events()[0].path, expected);
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod location;
 mod metadata;
 mod read;
 mod rollback;
+mod transfer;
 mod values;
 mod write;
 
@@ -30,6 +31,16 @@ pub(crate) enum Kv {
     Destroy(write::Versions),
     List(read::List),
     Rollback(rollback::Rollback),
+    /// Move or rename a secret or a folder, with all versions and metadata.
+    ///
+    /// An existing secret is never overwritten. Each secret moves in one transaction, and running the command again finishes a
+    /// folder.
+    Mv(transfer::Transfer),
+    /// Copy a secret or a folder, with all versions and metadata.
+    ///
+    /// An existing secret is never overwritten. Each secret is copied in one transaction, and running the command again
+    /// finishes a folder.
+    Cp(transfer::Transfer),
     /// Upgrade a mount from KV version 1 to version 2. The API paths of its secrets change.
     EnableVersioning {
         /// Mount path of the KV engine.
@@ -61,6 +72,8 @@ impl Kv {
             Self::Destroy(command) => command.run(session, "destroy", "Destroyed").await,
             Self::List(command) => command.run(session).await,
             Self::Rollback(command) => command.run(session).await,
+            Self::Mv(command) => command.run(session, &transfer::MOVE).await,
+            Self::Cp(command) => command.run(session, &transfer::COPY).await,
             Self::EnableVersioning { mount } => {
                 let body = json!({ "options": { "version": "2" } });
                 SECRETS.tune(session, &mount, body).await

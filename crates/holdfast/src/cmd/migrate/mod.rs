@@ -5,7 +5,7 @@
 
 mod open;
 mod plan;
-mod progress;
+pub(super) mod progress;
 mod report;
 mod send;
 mod stream;

@@ -1,4 +1,4 @@
-//! Shows on standard error how far a step of the migration is.
+//! Shows on standard error how far a step of a command is.
 
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval if standard error is not a terminal. Each report then has its own line.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) struct Progress {
+pub(crate) struct Progress {
     what: &'static str,
     total: Option<usize>,
     done: usize,
@@ -18,7 +18,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(what: &'static str, total: Option<usize>) -> Self {
+    pub(crate) fn new(what: &'static str, total: Option<usize>) -> Self {
         Self {
             what,
             total,
@@ -29,11 +29,11 @@ impl Progress {
         }
     }
 
-    pub(super) fn add(&mut self, more: usize) {
+    pub(crate) fn add(&mut self, more: usize) {
         self.set(self.done + more);
     }
 
-    pub(super) fn set(&mut self, done: usize) {
+    pub(crate) fn set(&mut self, done: usize) {
         self.done = done;
         let now = Instant::now();
         if now < self.next {

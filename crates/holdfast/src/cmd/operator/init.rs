@@ -100,7 +100,10 @@ impl Init {
         match file {
             None if vault::is_link() => vault::seal::initialized(session.out, &keys, &threshold),
             None if session.out.is_json() => session.out.json(&keys),
-            None => print(session, &keys, &threshold, &holders),
+            None => {
+                print(session, &keys, &threshold, &holders)?;
+                print_next_step(session).await
+            }
             Some(file) => {
                 let path = file.path().to_owned();
                 if let Err(error) = file.write(&format!("{keys:#}\n")) {
@@ -112,14 +115,26 @@ impl Init {
                     return Err(Failure::local(""));
                 }
                 session.out.done(&format!(
-                    "Initialized with {} key shares, of which {} unseal the cluster. The shares and the root token are in {}. Give the shares to their holders, then delete the file.\nNext: holdfast operator unseal",
+                    "Initialized with {} key shares, of which {} unseal the cluster. The shares and the root token are in {}. Give the shares to their holders, then delete the file.",
                     shares,
                     threshold,
                     path.display()
-                ))
+                ))?;
+                print_next_step(session).await
             }
         }
     }
+}
+
+/// Asks only after the keys are safe, because the server returns them once.
+async fn print_next_step(session: &Session) -> Result<(), Failure> {
+    let status = session.get("sys/seal-status").await;
+    let is_automatic = status.is_ok_and(|status| status["recovery_seal"] == true);
+    session.out.done(if is_automatic {
+        "The nodes unseal automatically; the shares are for when their seal fails.\nNext: holdfast login"
+    } else {
+        "Next: holdfast operator unseal"
+    })
 }
 
 fn print(
@@ -146,6 +161,6 @@ fn print(
         "\nSend each share to its holder, who decrypts it with `holdfast ceremony open --key KEY_FILE` or `base64 -d | gpg -d`."
     };
     session.out.line(&format!(
-        "\nThese are shown only once. Any {threshold} of the shares unseal the cluster: give each to a different person.{hint}\nNext: holdfast operator unseal"
+        "\nThese are shown only once. Any {threshold} of the shares unseal the cluster: give each to a different person.{hint}"
     ))
 }

@@ -5,124 +5,77 @@ use crate::response::{data_of, optional};
 use crate::session::Session;
 use futures::future::join_all;
 use holdfast_client::{Client, Request};
+use holdfast_readiness::{Facts, Node, Part};
 use serde_json::Value as Json;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// Longest wait for one answer of a node. It may ask other systems meanwhile.
 const ANSWER_TIME: Duration = Duration::from_secs(15);
 const SCHEDULES: &str = "sys/storage/raft/snapshot-auto";
 
-/// A fact, or why it could not be read.
-pub(super) type Part<T> = Result<T, String>;
-
-pub(super) struct Facts {
-    /// This machine's time, in seconds since the Unix epoch.
-    pub(super) now_s: i64,
-    pub(super) seal: Json,
-    pub(super) members: Part<Vec<Json>>,
-    /// The answers of the members themselves.
-    pub(super) nodes: Vec<Node>,
-    pub(super) audit: Part<Json>,
-    /// The accessor of the token of this command.
-    pub(super) own_accessor: String,
-    /// Who has access to everything.
-    pub(super) access: Part<Json>,
-    pub(super) schedules: Part<Vec<Json>>,
-    /// The numbers of leases.
-    pub(super) leases: Part<Json>,
-    /// The background jobs that are parked.
-    pub(super) jobs: Part<Vec<Json>>,
-    /// The status of a migration from Vault; null if the server does not say.
-    pub(super) migration: Json,
-}
-
-/// One member.
-pub(super) struct Node {
-    pub(super) id: u64,
-    /// What only this node knows.
-    pub(super) own: Part<Json>,
-    pub(super) health: Part<Json>,
-    pub(super) seals: Part<Vec<Json>>,
-}
-
-impl Facts {
-    pub(super) async fn collect(session: &Session) -> Result<Self, Failure> {
-        let client = &session.client;
-        // If this fails, there is no cluster to check.
-        let seal = session.get("sys/seal-status").await?;
-        if seal["sealed"] == true {
-            let (what, next) = match seal["initialized"] == false {
-                true => ("not initialized", "Run `holdfast operator init`."),
-                false => (
-                    "sealed",
-                    "Key holders unseal it with `holdfast operator unseal`.",
-                ),
-            };
-            let text = format!("nothing can be checked while the cluster is {what}");
-            return Err(Failure::local(text).with_hint(next));
-        }
-        let members = read(client, Request::get("sys/ha-status")).await;
-        let members = members.map(|found| list(&found, "nodes"));
-        let asked = members.as_deref().unwrap_or_default().iter();
-        let asked = asked.map(|member| Node::ask(session, member));
-        let token = read(client, Request::get("auth/token/lookup-self")).await;
-        let token = token.unwrap_or_default();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        Ok(Self {
-            now_s: i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX),
-            seal,
-            nodes: join_all(asked).await,
-            members,
-            audit: read(client, Request::get("sys/audit")).await,
-            own_accessor: token["accessor"].as_str().unwrap_or_default().to_owned(),
-            // On a path that no policy names, only tokens for everything have rights.
-            access: read(client, Request::get("sys/access/holdfast-operator-check")).await,
-            schedules: schedules(client).await,
-            leases: read(client, Request::get("sys/leases/count")).await,
-            jobs: parked_jobs(client).await,
-            // Earlier versions do not have the route.
-            migration: (read(client, Request::get("sys/migration")).await).unwrap_or_default(),
-        })
-    }
-}
-
-impl Node {
-    async fn ask(session: &Session, member: &Json) -> Self {
-        let id = member["node_id"].as_u64().unwrap_or_default();
-        let address = member["api_address"].as_str().unwrap_or_default();
-        let client = match session.client_of(address) {
-            Ok(client) => client,
-            Err(failure) => return Self::silent(id, &failure.first_line()),
+pub(super) async fn collect(session: &Session) -> Result<Facts, Failure> {
+    let client = &session.client;
+    // If this fails, there is no cluster to check.
+    let seal = session.get("sys/seal-status").await?;
+    if seal["sealed"] == true {
+        let (what, next) = match seal["initialized"] == false {
+            true => ("not initialized", "Run `holdfast operator init`."),
+            false => (
+                "sealed",
+                "Key holders unseal it with `holdfast operator unseal`.",
+            ),
         };
-        // Followers answer with another code otherwise, which counts as a refusal.
-        let health = Request::get("sys/health")
-            .query("standbyok", "true")
-            .query("sealedcode", "200")
-            .query("haunhealthycode", "200")
-            .query("uninitcode", "200");
-        let health = read(&client, health).await;
-        if let Err(why) = &health {
-            return Self::silent(id, why);
-        }
-        let own = read(&client, Request::get("sys/ha-status")).await;
-        let seals = read(&client, Request::get("sys/auto-unseal")).await;
-        Self {
-            id,
-            own: own.map(|found| found["answered_by"].clone()),
-            health,
-            seals: seals.map(|found| list(&found, "seals")),
-        }
+        let text = format!("nothing can be checked while the cluster is {what}");
+        return Err(Failure::local(text).with_hint(next));
     }
+    let members = read(client, Request::get("sys/ha-status")).await;
+    let members = members.map(|found| list(&found, "nodes"));
+    let asked = members.as_deref().unwrap_or_default().iter();
+    let asked = asked.map(|member| ask(session, member));
+    let token = read(client, Request::get("auth/token/lookup-self")).await;
+    let token = token.unwrap_or_default();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    Ok(Facts {
+        now_s: i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX),
+        seal,
+        nodes: join_all(asked).await,
+        members,
+        audit: read(client, Request::get("sys/audit")).await,
+        own_accessor: token["accessor"].as_str().unwrap_or_default().to_owned(),
+        // On a path that no policy names, only tokens for everything have rights.
+        access: read(client, Request::get("sys/access/holdfast-operator-check")).await,
+        schedules: schedules(client).await,
+        leases: read(client, Request::get("sys/leases/count")).await,
+        jobs: parked_jobs(client).await,
+        // Earlier versions do not have the route.
+        migration: (read(client, Request::get("sys/migration")).await).unwrap_or_default(),
+    })
+}
 
-    fn silent(id: u64, why: &str) -> Self {
-        Self {
-            id,
-            own: Err(why.to_owned()),
-            health: Err(why.to_owned()),
-            seals: Err(why.to_owned()),
-        }
+async fn ask(session: &Session, member: &Json) -> Node {
+    let id = member["node_id"].as_u64().unwrap_or_default();
+    let address = member["api_address"].as_str().unwrap_or_default();
+    let client = match session.client_of(address) {
+        Ok(client) => client,
+        Err(failure) => return Node::silent(id, &failure.first_line()),
+    };
+    // Followers answer with another code otherwise, which counts as a refusal.
+    let health = Request::get("sys/health")
+        .query("standbyok", "true")
+        .query("sealedcode", "200")
+        .query("haunhealthycode", "200")
+        .query("uninitcode", "200");
+    let health = read(&client, health).await;
+    if let Err(why) = &health {
+        return Node::silent(id, why);
+    }
+    let own = read(&client, Request::get("sys/ha-status")).await;
+    let seals = read(&client, Request::get("sys/auto-unseal")).await;
+    Node {
+        id,
+        own: own.map(|found| found["answered_by"].clone()),
+        health,
+        seals: seals.map(|found| list(&found, "seals")),
     }
 }
 
@@ -160,10 +113,4 @@ async fn schedules(client: &Client) -> Part<Vec<Json>> {
         schedules.push(schedule);
     }
     Ok(schedules)
-}
-
-/// A time in a response, in seconds since the Unix epoch.
-pub(super) fn seconds(time: &Json) -> Option<i64> {
-    let time = OffsetDateTime::parse(time.as_str()?, &Rfc3339).ok()?;
-    Some(time.unix_timestamp())
 }

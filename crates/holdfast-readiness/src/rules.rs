@@ -1,13 +1,12 @@
 //! Checks of the cluster as a whole.
 
-use super::facts::{Facts, Part, seconds};
-use super::{Checked, Weight};
-use crate::output::{plain_text, quoted};
+use crate::facts::{Facts, Part, seconds};
+use crate::report::{Checked, Weight};
 use serde_json::Value as Json;
 
 const HOUR_S: i64 = 60 * 60;
 
-pub(super) fn key_shares(facts: &Facts) -> Part<Checked> {
+pub(crate) fn key_shares(facts: &Facts) -> Part<Checked> {
     let mut checked = Checked::default();
     let number = |name: &str| facts.seal[name].as_u64().unwrap_or_default();
     match (number("t"), number("n")) {
@@ -29,7 +28,7 @@ pub(super) fn key_shares(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn backups(facts: &Facts) -> Part<Checked> {
+pub(crate) fn backups(facts: &Facts) -> Part<Checked> {
     let mut checked = schedules(facts).unwrap_or_else(Checked::unchecked);
     if facts.seal["outbound_paused"] == true {
         checked.add(
@@ -42,7 +41,7 @@ pub(super) fn backups(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn audit(facts: &Facts) -> Part<Checked> {
+pub(crate) fn audit(facts: &Facts) -> Part<Checked> {
     let devices = facts.audit.as_ref()?.as_object();
     let devices = devices.ok_or("the answer has an unknown form")?;
     let mut checked = Checked::default();
@@ -73,7 +72,7 @@ pub(super) fn audit(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn root_tokens(facts: &Facts) -> Part<Checked> {
+pub(crate) fn root_tokens(facts: &Facts) -> Part<Checked> {
     let access = facts.access.as_ref()?;
     let mut checked = Checked::default();
     let tokens = access["tokens"].as_array().into_iter().flatten();
@@ -111,7 +110,7 @@ pub(super) fn root_tokens(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn leases(facts: &Facts) -> Part<Checked> {
+pub(crate) fn leases(facts: &Facts) -> Part<Checked> {
     let leases = facts.leases.as_ref()?;
     let mut checked = Checked::default();
     if facts.migration["source"].is_string() {
@@ -123,7 +122,7 @@ pub(super) fn leases(facts: &Facts) -> Part<Checked> {
         );
     }
     for (path, count) in leases["removed_mounts"].as_object().into_iter().flatten() {
-        let prefix = quoted(path.trim_end_matches('/'));
+        let prefix = shell_word(path.trim_end_matches('/'));
         checked.add(
             Weight::Serious,
             format!("{path} is disabled, but secrets of it remain in another system ({count})"),
@@ -136,11 +135,21 @@ pub(super) fn leases(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn jobs(facts: &Facts) -> Part<Checked> {
+/// A path as one word of a shell command.
+fn shell_word(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/_.-=".contains(c);
+    if text.chars().all(is_plain) && !text.starts_with('-') {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+pub(crate) fn jobs(facts: &Facts) -> Part<Checked> {
     let parked = facts.jobs.as_ref()?;
     let mut checked = Checked::default();
     for job in parked {
-        let [name, mount, error] = ["job", "mount", "error"].map(|field| plain_text(&job[field]));
+        let [name, mount, error] =
+            ["job", "mount", "error"].map(|field| job[field].as_str().unwrap_or_default());
         checked.add(
             Weight::Serious,
             format!("The job {name} of {mount} is parked ({error})"),

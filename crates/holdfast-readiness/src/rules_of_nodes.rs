@@ -1,9 +1,8 @@
 //! Checks of the nodes.
 
-use super::facts::{Facts, Part, seconds};
-use super::{Checked, Weight};
+use crate::facts::{Facts, Part, seconds};
 use crate::majority;
-use crate::response::elements;
+use crate::report::{Checked, Weight};
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +25,11 @@ fn text<'a>(value: &'a Json, name: &str) -> &'a str {
     value[name].as_str().unwrap_or_default()
 }
 
-pub(super) fn nodes(facts: &Facts) -> Part<Checked> {
+fn elements(array: &Json) -> &[Json] {
+    array.as_array().map_or(&[], Vec::as_slice)
+}
+
+pub(crate) fn nodes(facts: &Facts) -> Part<Checked> {
     let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     let indexes = members
@@ -83,7 +86,7 @@ pub(super) fn nodes(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn disks(facts: &Facts) -> Part<Checked> {
+pub(crate) fn disks(facts: &Facts) -> Part<Checked> {
     let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     for member in members {
@@ -106,7 +109,7 @@ pub(super) fn disks(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn voters(facts: &Facts) -> Part<Checked> {
+pub(crate) fn voters(facts: &Facts) -> Part<Checked> {
     let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     if let Some(lost) = majority::lost(members) {
@@ -133,7 +136,7 @@ pub(super) fn voters(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn automatic_seals(facts: &Facts) -> Part<Checked> {
+pub(crate) fn automatic_seals(facts: &Facts) -> Part<Checked> {
     let mut checked = Checked::default();
     let mut kinds = BTreeSet::new();
     for node in &facts.nodes {
@@ -167,7 +170,7 @@ pub(super) fn automatic_seals(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn encryption(facts: &Facts) -> Part<Checked> {
+pub(crate) fn encryption(facts: &Facts) -> Part<Checked> {
     let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     let plain = members
@@ -185,7 +188,7 @@ pub(super) fn encryption(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn certificates(facts: &Facts) -> Part<Checked> {
+pub(crate) fn certificates(facts: &Facts) -> Part<Checked> {
     let mut checked = Checked::default();
     for node in &facts.nodes {
         let Some(own) = checked.known(node, &node.own) else {
@@ -229,7 +232,7 @@ pub(super) fn certificates(facts: &Facts) -> Part<Checked> {
 /// Metrics that were read within this time are scraped.
 const SCRAPED_S: i64 = 10 * 60;
 
-pub(super) fn monitoring(facts: &Facts) -> Part<Checked> {
+pub(crate) fn monitoring(facts: &Facts) -> Part<Checked> {
     let mut checked = Checked::default();
     let mut silent = Vec::new();
     for node in &facts.nodes {
@@ -252,7 +255,7 @@ pub(super) fn monitoring(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn clocks(facts: &Facts) -> Part<Checked> {
+pub(crate) fn clocks(facts: &Facts) -> Part<Checked> {
     let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     for member in members {
@@ -276,7 +279,7 @@ pub(super) fn clocks(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn places(facts: &Facts) -> Part<Checked> {
+pub(crate) fn places(facts: &Facts) -> Part<Checked> {
     let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
     let voters = members.iter().filter(|member| member["voter"] == true);
@@ -304,7 +307,7 @@ pub(super) fn places(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn cluster_settings(facts: &Facts) -> Part<Checked> {
+pub(crate) fn cluster_settings(facts: &Facts) -> Part<Checked> {
     let mut checked = Checked::default();
     let known = facts.nodes.iter().filter_map(|node| {
         let own = checked.known(node, &node.own)?;
@@ -348,9 +351,10 @@ pub(super) fn cluster_settings(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(super) fn read_leases(facts: &Facts) -> Part<Checked> {
+pub(crate) fn read_leases(facts: &Facts) -> Part<Checked> {
     let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
+    let mut unmatched = BTreeSet::new();
     // The facts have a node for each member, in the same order.
     for (member, node) in members.iter().zip(&facts.nodes) {
         let own = checked.known(node, &node.own);
@@ -369,19 +373,28 @@ pub(super) fn read_leases(facts: &Facts) -> Part<Checked> {
         }
         let ids = elements(&own["read_lease_holders"]);
         let regions = elements(&own["read_lease_regions"]);
+        for (list, field) in [(ids, "node_id"), (regions, "region")] {
+            let is_unmatched = |entry: &&Json| members.iter().all(|one| one[field] != **entry);
+            unmatched.extend(list.iter().filter(is_unmatched).map(Json::to_string));
+        }
         let is_chosen = ids.contains(&member["node_id"])
             || regions.contains(&member["region"])
             || (ids.is_empty() && regions.is_empty());
         if is_chosen && own["read_lease"] != true {
             let what = format!("Node {} holds no read lease", node.id);
-            let fix = "check its disk, its load and its network to the leader";
+            let fix = "set read_leases on the leader too; otherwise check this node's disk, its load and its network to the leader";
             checked.add(Weight::Advice, what, why, fix);
         }
+    }
+    for entry in unmatched {
+        let what = format!("No member matches the read lease holder {entry}");
+        let fix = "correct read_lease_holders or read_lease_regions in each holdfast.toml";
+        checked.add(Weight::Advice, what, "a node may lack its lease", fix);
     }
     Ok(checked)
 }
 
-pub(super) fn versions(facts: &Facts) -> Part<Checked> {
+pub(crate) fn versions(facts: &Facts) -> Part<Checked> {
     let mut checked = Checked::default();
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for node in &facts.nodes {

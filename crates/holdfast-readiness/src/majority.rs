@@ -7,15 +7,16 @@ const SILENT_MS: u64 = 3_000;
 
 /// A majority does not answer.
 #[derive(Debug)]
-pub(crate) struct Lost {
+pub struct Lost {
     /// How many nodes answer.
-    pub(crate) what: String,
+    pub what: String,
     /// What to do.
-    pub(crate) fix: String,
+    pub fix: String,
 }
 
 /// Whether too few voting nodes answer. `members` is the list of `sys/ha-status`.
-pub(crate) fn lost(members: &[Json]) -> Option<Lost> {
+#[must_use]
+pub fn lost(members: &[Json]) -> Option<Lost> {
     let voters = members.iter().filter(|member| member["voter"] == true);
     let answers = |member: &&Json| {
         let contact_ms = member["last_contact_ms"].as_u64();

@@ -1,0 +1,10 @@
+//! The checks of a production cluster. They do no I/O: `holdfast operator check` and the web UI collect the [`Facts`].
+
+mod facts;
+pub mod majority;
+mod report;
+mod rules;
+mod rules_of_nodes;
+
+pub use facts::{Facts, Node, Part};
+pub use report::{Finding, Report, Weight};

@@ -1,0 +1,198 @@
+//! Tests of `sys/policies/preview`.
+
+use crate::fixture::{TestCluster, Write, expect_denied, expect_refusal};
+use serde_json::{Map, Value as Json, json};
+
+const PREVIEW: &str = "sys/policies/preview/app";
+const OLD: &str = r#"path "kv/app/*" { capabilities = ["read", "list"] }"#;
+const NEW: &str = r#"path "kv/app/*" { capabilities = ["read", "update"] }"#;
+
+async fn preview(cluster: &TestCluster, token: &str, text: &str) -> Map<String, Json> {
+    let body = json!({ "policy": text });
+    cluster.other.post(token, PREVIEW, body).await.data.unwrap()
+}
+
+/// Such as `user bob: +update -list on kv/app/*`, sorted.
+fn effects(data: &Map<String, Json>) -> Vec<String> {
+    let mut lines = Vec::new();
+    for holder in data["holders"].as_array().unwrap() {
+        for change in holder["changes"].as_array().unwrap() {
+            let mut line = format!("{} {}:", holder["type"], holder["name"]);
+            for (sign, field) in [(" +", "gained"), (" -", "lost")] {
+                for capability in change[field].as_array().unwrap() {
+                    line.push_str(sign);
+                    line.push_str(capability.as_str().unwrap());
+                }
+            }
+            lines.push(format!("{line} on {}", change["path"]).replace('"', ""));
+        }
+    }
+    lines.sort();
+    lines
+}
+
+/// `ann` has `app` through two groups, and `bob` as a user.
+async fn with_holders() -> TestCluster {
+    let cluster = TestCluster::open().await;
+    cluster.policy(&cluster.node, "app", OLD).await;
+    let other = r#"path "kv/app/*" { capabilities = ["list"] }
+        path "kv/+/db" { capabilities = ["delete"] }"#;
+    cluster.policy(&cluster.node, "other", other).await;
+    let ann = json!({ "name": "ann", "policies": ["other"] });
+    let ann = cluster.post("identity/entity", ann).await.data.unwrap();
+    let inner = json!({ "name": "inner", "member_entity_ids": [ann["id"]] });
+    let inner = cluster.post("identity/group", inner).await.data.unwrap();
+    let outer = json!({ "name": "outer", "policies": ["app"], "member_group_ids": [inner["id"]] });
+    cluster.post("identity/group", outer).await;
+    let userpass = json!({ "type": "userpass" });
+    cluster.post("sys/auth/userpass", userpass).await;
+    let bob = json!({ "password": "long enough", "token_policies": ["app"] });
+    cluster.post("auth/userpass/users/bob", bob).await;
+    let token = json!({ "policies": ["app"], "display_name": "ci" });
+    cluster.post("auth/token/create", token).await;
+    cluster
+}
+
+#[tokio::test]
+async fn holders_are_compared_with_their_other_policies() {
+    let cluster = with_holders().await;
+    let data = preview(&cluster, &cluster.root, NEW).await;
+    assert_eq!(
+        effects(&data),
+        [
+            "entity ann: +update on kv/app/*",
+            "group inner: +update -list on kv/app/*",
+            "group outer: +update -list on kv/app/*",
+            "token token-ci: +update -list on kv/app/*",
+            "user bob: +update -list on kv/app/*",
+        ]
+    );
+    assert_eq!(data["complete"], true);
+    let stored = cluster.node.data(&cluster.root, "sys/policies/acl/app");
+    assert_eq!(stored.await["policy"], OLD);
+
+    // A more specific rule takes away what another policy grants.
+    let wider = format!("{OLD} path \"kv/team/*\" {{ capabilities = [\"read\"] }}");
+    let found = effects(&preview(&cluster, &cluster.root, &wider).await);
+    assert_eq!(found[0], "entity ann: +read -delete on kv/team/*");
+
+    let deleted = effects(&preview(&cluster, &cluster.root, "").await);
+    assert_eq!(deleted[4], "user bob: -list -read on kv/app/*");
+
+    let same = preview(&cluster, &cluster.root, &format!("# Moved.\n{OLD}")).await;
+    assert_eq!((effects(&same).len(), &same["unaffected"]), (0, &json!(5)));
+
+    let wrapped = OLD.replace('}', "max_wrapping_ttl = \"1m\" }");
+    let data = preview(&cluster, &cluster.root, &wrapped).await;
+    assert_eq!(data["changes"][0]["constraints_changed"], true);
+}
+
+#[tokio::test]
+async fn preview_shows_only_what_the_caller_could_read_elsewhere() {
+    let cluster = with_holders().await;
+    let body = json!({ "policy": NEW });
+    let reader = r#"path "sys/policies/acl/*" { capabilities = ["read"] }"#;
+    let token = cluster.token_with(reader).await;
+    expect_denied(cluster.node.call(&token, Write, PREVIEW, body).await);
+
+    let writer = reader.replace("read", "update");
+    let token = cluster.token_with(&writer).await;
+    let data = preview(&cluster, &token, "path \"v1/kv\" { policy = \"read\" }").await;
+    assert_eq!(data["findings"][0]["line"], 1);
+    assert_eq!((&data["changes"], effects(&data).len()), (&Json::Null, 0));
+
+    let editor = format!("{reader} {writer}");
+    let token = cluster.token_with(&editor).await;
+    let data = preview(&cluster, &token, NEW).await;
+    assert_eq!(data["changes"][0]["gained"], json!(["update"]));
+    assert_eq!(
+        (&data["complete"], effects(&data).len()),
+        (&json!(false), 0)
+    );
+
+    // Without rights on users and groups, neither they nor the members are named.
+    let sudo = r#"path "sys/access/*" { policy = "sudo" }
+        path "sys/policies/test" { policy = "sudo" }"#;
+    let token = cluster.token_with(&format!("{editor} {sudo}")).await;
+    let data = preview(&cluster, &token, NEW).await;
+    assert_eq!(
+        effects(&data),
+        ["token token-ci: +update -list on kv/app/*"]
+    );
+    assert_eq!(data["complete"], false);
+}
+
+#[tokio::test]
+async fn others_are_tested_without_sudo_if_all_their_records_are_readable() {
+    let cluster = with_holders().await;
+    let node = &cluster.node;
+    let ann = node.data(&cluster.root, "identity/entity/name/ann").await;
+    // As with `default`, the exact rule takes away `sudo`.
+    let admin = r#"path "*" { policy = "sudo" } path "sys/policies/test" { policy = "write" }"#;
+    for (denied, holders) in [
+        ("nothing", 5),
+        ("sys/policies/acl/other", 4),
+        ("identity/entity/id/*", 4),
+        ("identity/group/id/*", 2),
+    ] {
+        let text = format!("{admin} path \"{denied}\" {{ policy = \"deny\" }}");
+        let token = cluster.token_with(&text).await;
+        let question = json!({ "path": "kv/app/db", "entity": ann["id"] });
+        let answer = node
+            .call(&token, Write, "sys/policies/test", question)
+            .await;
+        assert_eq!(answer.is_ok(), denied == "nothing", "{denied}");
+        let data = preview(&cluster, &token, NEW).await;
+        assert_eq!(effects(&data).len(), holders, "{denied}");
+        assert_eq!(data["complete"], denied == "nothing", "{denied}");
+    }
+}
+
+#[tokio::test]
+async fn lint_names_only_engines_that_the_caller_may_see() {
+    let cluster = TestCluster::open().await;
+    cluster.mount("hidden", "2").await;
+    let guess = r#"path "hidden/app" { capabilities = ["read"] }"#;
+    for (readable, is_named) in [
+        ("kv/a", false),
+        ("hidden/data/a", true),
+        ("sys/mounts", true),
+    ] {
+        let text = format!(
+            "path \"sys/policies/acl/*\" {{ policy = \"write\" }} path \"{readable}\" {{ policy = \"read\" }}"
+        );
+        let token = cluster.token_with(&text).await;
+        let findings = preview(&cluster, &token, guess).await["findings"].to_string();
+        assert_eq!(findings.contains("KV version 2"), is_named, "{readable}");
+    }
+}
+
+#[tokio::test]
+async fn right_to_look_up_some_accessors_does_not_cover_all() {
+    let cluster = TestCluster::open().await;
+    let node = &cluster.node;
+    let other = cluster
+        .token(node, json!({ "policies": ["default"] }))
+        .await;
+    let other = node.data(&other, "auth/token/lookup-self").await;
+    let only_one = r#"allowed_parameters = { "accessor" = ["one"] }"#;
+    for (limit, is_allowed) in [("", true), (only_one, false)] {
+        let text = format!(
+            "path \"sys/policies/*\" {{ policy = \"write\" }} \
+             path \"auth/token/lookup-accessor\" {{\npolicy = \"write\"\n{limit}\n}}"
+        );
+        let token = cluster.token_with(&text).await;
+        let question = json!({ "path": "kv/a", "accessor": other["accessor"] });
+        let answer = node.call(&token, Write, "sys/policies/test", question);
+        assert_eq!(answer.await.is_ok(), is_allowed, "{limit}");
+    }
+}
+
+#[tokio::test]
+async fn invalid_policy_is_refused_with_its_line() {
+    let cluster = TestCluster::open().await;
+    let body = json!({ "policy": "\npath \"a\" { capabilities = [\"fly\"] }" });
+    let refused = cluster.node.call(&cluster.root, Write, PREVIEW, body).await;
+    let text = expect_refusal(refused).to_string();
+    assert!(text.contains("line 2"), "{text}");
+}
