@@ -37,7 +37,7 @@ pub(super) static VERBS: [Verb; 2] = [
         label: "Copy",
         past: "copied",
         command: "kv cp",
-        intro: "The copy has all versions and the metadata. Whoever may read the new path can read them.",
+        intro: "The copy has all versions and the metadata. Anyone who may read the new path can read them.",
     },
 ];
 

@@ -109,7 +109,7 @@ async fn start(
     if let Some(role) = sign.filter(|_| !has_no_ca) {
         let editor = Editor::new(browser, "sign", "Sign")
             .title("Sign a CSR")
-            .intro("The private key stays with whoever made the CSR.")
+            .intro("The requester keeps the private key.")
             .closed()
             .input(role);
         page =
