@@ -150,7 +150,7 @@ impl Browser {
         .await;
     }
 
-    /// Signs in with a token, in place of whoever was signed in. `api` is the address of a node.
+    /// Signs in with a token, which replaces the current session. `api` is the address of a node.
     pub async fn sign_in(&self, api: &str, token: &str, namespace: &str) {
         let page = format!("{api}/ui/sign-in?method=token&namespace={namespace}");
         self.open(&page).await;
