@@ -27,7 +27,7 @@ mod state;
 
 pub use fault::FaultHook;
 pub use local::{check_owner, lock, read_entries, read_row};
-pub use log::{Batches, DurableCallback, LogBounds, LogStore, Purged, SyncTimings};
+pub use log::{Batches, DurableCallback, LogBounds, LogStore, Purged};
 pub use open::{OpenError, Quarantine, Stores, VOTE_FLOOR_FILE, create, open};
 pub use options::Options;
 pub use snapshot::{

@@ -70,12 +70,6 @@ fn callbacks_are_ordered_and_entries_readable_at_once() {
     }
     let answered: Vec<u64> = receiver.iter().take(200).map(|(i, _)| i).collect();
     assert_eq!(answered, (0..200).collect::<Vec<_>>());
-    let timings = stores.log.sync_timings();
-    assert!(
-        (1..=200).contains(&timings.count) && timings.longest_us > 0,
-        "{timings:?}"
-    );
-    assert_eq!(stores.log.sync_timings().longest_us, 0);
 }
 
 #[test]

@@ -166,7 +166,6 @@ fn queued_operations_share_one_sync() {
     simulated.pass(Duration::from_millis(2));
     assert!(answers.iter().all(|answer| answer.try_recv().is_ok()));
     assert_eq!(*seen.lock().unwrap(), [DiskOp::Sync { ops: 5 }]);
-    assert_eq!(stores.log.sync_timings().longest_us, 20_000);
 }
 
 #[test]

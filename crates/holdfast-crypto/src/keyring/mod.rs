@@ -1,7 +1,7 @@
 //! The cluster's keys, which are encrypted with the root key.
 //!
 //! Records are encrypted with a key derived from a term and a namespace. Data that must stay readable after a
-//! rotation (names, tokens, audit, batch tokens, cursors) has separate random keys.
+//! rotation (names, tokens, audit, batch tokens) has separate random keys.
 
 use crate::ring_key::{
     KEYRING_BYTES_MAX, KeyringDecodeError, Parts, Term, TermInfo, TermState, Versioned,
@@ -108,14 +108,6 @@ impl Keyring {
             .expect("a ring has an active term")
             .info
             .term
-    }
-
-    /// Creation time of a term, milliseconds since the Unix epoch.
-    #[must_use]
-    pub fn term_created_ms(&self, term: u32) -> Option<u64> {
-        self.terms()
-            .find(|known| known.term == term)
-            .map(|known| known.created_ms)
     }
 
     /// All terms, oldest first.
@@ -238,12 +230,6 @@ impl Keyring {
     #[must_use]
     pub const fn audit_key(&self) -> &SecretKey {
         &self.parts.audit
-    }
-
-    /// The key that encrypts page cursors.
-    #[must_use]
-    pub const fn cursor_key(&self) -> &SecretKey {
-        &self.parts.cursor
     }
 }
 

@@ -60,10 +60,8 @@ fn old_term_decrypts_until_retired() {
     let token = ring.token_hmac(b"token");
     assert_eq!(ring.rotate(&mut TestRng::new(3), 2000), Ok(2));
     assert_eq!(ring.active_term(), 2);
-    assert_eq!(
-        (ring.term_created_ms(2), ring.term_created_ms(3)),
-        (Some(2000), None)
-    );
+    let created = ring.terms().last().map(|term| term.created_ms);
+    assert_eq!(created, Some(2000));
     assert!(same(
         &ring.record_key(1, NamespaceId::ROOT, None).unwrap(),
         &before

@@ -7,7 +7,7 @@ use holdfast_machine::StorageFault;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long the committed id waits for the next batch. A busy node then neither wakes the thread nor writes for it alone.
 const LINGER: Duration = Duration::from_millis(10);
@@ -35,9 +35,8 @@ fn run(mut committer: Committer) {
         faults: Arc::clone(committer.faults()),
     };
     while let Some(ops) = queue.take(LINGER) {
-        let begun = Instant::now();
         let written = committer.write(&ops);
-        committer.answer(ops, &written, begun.elapsed());
+        committer.answer(ops, &written);
     }
     committer.finish();
 }

@@ -8,7 +8,6 @@ use super::edits::{self, Encoded};
 use super::keys;
 use super::progress::Progress;
 use super::queue::{Op, Queue};
-use super::timings::Timings;
 use super::{DurableCallback, Purged};
 use crate::disk::{Edits, LogTable};
 use crate::failpoint::step;
@@ -16,7 +15,6 @@ use crate::fault::{Faults, failed};
 use crate::journal::{Journal, Mark};
 use holdfast_machine::StorageFault;
 use std::sync::Arc;
-use std::time::Duration;
 
 pub(crate) struct Committer {
     pub(super) table: Arc<dyn LogTable>,
@@ -24,7 +22,6 @@ pub(crate) struct Committer {
     pub(super) faults: Arc<Faults>,
     pub(super) journal: Journal,
     pub(super) extent: Extent,
-    pub(super) timings: Arc<Timings>,
     pub(super) progress: Arc<Progress>,
 }
 
@@ -38,7 +35,6 @@ pub(super) struct Extent {
 /// The result of writing a batch.
 pub(crate) struct Written {
     result: Result<(), StorageFault>,
-    synced: bool,
 }
 
 impl Committer {
@@ -57,10 +53,7 @@ impl Committer {
             self.commit(ops, synced)
                 .map_err(|fault| self.faults.raise(fault))
         });
-        Written {
-            result: written,
-            synced,
-        }
+        Written { result: written }
     }
 
     fn commit(&mut self, ops: &[Op], durable: bool) -> Result<(), StorageFault> {
@@ -120,8 +113,8 @@ impl Committer {
         }
     }
 
-    /// Answers operations that were written. `took` is how long the write took.
-    pub(crate) fn answer(&mut self, ops: Vec<Op>, written: &Written, took: Duration) {
+    /// Answers operations that were written.
+    pub(crate) fn answer(&mut self, ops: Vec<Op>, written: &Written) {
         let mut purged = false;
         let mut answers: Vec<DurableCallback> = Vec::new();
         let mut end = None;
@@ -140,13 +133,10 @@ impl Committer {
                 Op::Truncate { .. } | Op::Committed { .. } => {}
             }
         }
-        if written.result.is_ok() {
-            if written.synced {
-                self.timings.note(took);
-            }
-            if let Some((epoch, end)) = end {
-                self.queue.lock().tail.on_written(epoch, end);
-            }
+        if written.result.is_ok()
+            && let Some((epoch, end)) = end
+        {
+            self.queue.lock().tail.on_written(epoch, end);
         }
         for done in answers {
             done(written.result.clone());

@@ -8,11 +8,9 @@ mod queue;
 mod recover;
 mod store;
 mod tail;
-mod timings;
 
 pub use progress::Batches;
 pub use store::LogStore;
-pub use timings::SyncTimings;
 
 pub(crate) use committer::Committer;
 #[cfg(feature = "testing")]

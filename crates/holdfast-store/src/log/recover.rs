@@ -80,7 +80,6 @@ pub(crate) fn recover(
             mark: loaded.mark,
             first,
         },
-        timings: Arc::default(),
         progress: Arc::clone(&progress),
     });
     let pristine = loaded.mark.batch == 0;

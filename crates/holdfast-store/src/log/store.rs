@@ -6,7 +6,6 @@ use super::keys;
 use super::progress::{Batches, Progress};
 use super::queue::{Op, Queue};
 use super::tail::Source;
-use super::timings::{SyncTimings, Timings};
 use super::{DurableCallback, LogBounds, Purged};
 use crate::disk::{CommitterHandle, Disk, LogTable};
 use crate::fault::{FaultHook, Faults};
@@ -20,7 +19,6 @@ pub struct LogStore {
     table: Arc<dyn LogTable>,
     queue: Arc<Queue>,
     faults: Arc<Faults>,
-    timings: Arc<Timings>,
     progress: Arc<Progress>,
     handle: Mutex<Option<Box<dyn CommitterHandle>>>,
 }
@@ -33,9 +31,6 @@ impl LogStore {
         faults: Arc<Faults>,
         committer: Option<Committer>,
     ) -> std::io::Result<Self> {
-        let timings = committer
-            .as_ref()
-            .map(|committer| Arc::clone(&committer.timings));
         let handle = committer
             .map(|committer| disk.run_committer(committer))
             .transpose()?;
@@ -43,7 +38,6 @@ impl LogStore {
             table,
             queue,
             faults,
-            timings: timings.unwrap_or_default(),
             progress,
             handle: Mutex::new(handle),
         })
@@ -285,12 +279,6 @@ impl LogStore {
     #[must_use]
     pub fn batches(&self) -> Batches {
         self.progress.batches()
-    }
-
-    /// Durations of synced writes. Each call resets `longest_us`.
-    #[must_use]
-    pub fn sync_timings(&self) -> SyncTimings {
-        self.timings.take()
     }
 
     /// Whether writes are still accepted.

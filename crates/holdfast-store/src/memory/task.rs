@@ -23,7 +23,7 @@ struct CommitterState {
 enum Stage {
     Idle,
     Taken(Vec<Op>),
-    Written(Vec<Op>, Written, Duration),
+    Written(Vec<Op>, Written),
 }
 
 struct Task(Arc<Mutex<CommitterState>>);
@@ -53,7 +53,7 @@ async fn run(state: Arc<Mutex<CommitterState>>, queue: Arc<Queue>, incarnation: 
         });
         state.lock().stage = Stage::Taken(ops);
         wait(took / 2).await;
-        state.lock().write(took);
+        state.lock().write();
         wait(took - took / 2).await;
         state.lock().answer();
         if incarnation.is_over() {
@@ -70,14 +70,14 @@ async fn wait(latency: Duration) {
 }
 
 impl CommitterState {
-    fn write(&mut self, took: Duration) {
+    fn write(&mut self) {
         if self.incarnation.is_over() {
             return;
         }
         let stage = std::mem::replace(&mut self.stage, Stage::Idle);
         if let (Stage::Taken(ops), Some(committer)) = (stage, &mut self.committer) {
             let written = committer.write(&ops);
-            self.stage = Stage::Written(ops, written, took);
+            self.stage = Stage::Written(ops, written);
         }
     }
 
@@ -86,9 +86,9 @@ impl CommitterState {
             return;
         }
         let stage = std::mem::replace(&mut self.stage, Stage::Idle);
-        if let (Stage::Written(ops, written, took), Some(committer)) = (stage, &mut self.committer)
+        if let (Stage::Written(ops, written), Some(committer)) = (stage, &mut self.committer)
         {
-            committer.answer(ops, &written, took);
+            committer.answer(ops, &written);
         }
     }
 }
@@ -99,7 +99,7 @@ impl CommitterHandle for Task {
         let queue = Arc::clone(&state.queue);
         loop {
             if let Stage::Taken(_) = state.stage {
-                state.write(Duration::ZERO);
+                state.write();
             }
             state.answer();
             if state.incarnation.is_over() {
