@@ -317,6 +317,39 @@ async fn cluster_grows_from_one_machine() {
 }
 
 #[tokio::test]
+async fn replacement_of_a_permanent_non_voter_gets_no_vote() {
+    let parent = tempfile::tempdir().unwrap();
+    let [mut one, mut two, mut three] =
+        ["one", "two", "three"].map(|name| Machine::new(&parent, name));
+    one.start(&[]);
+    let keys = initialize(&one).await;
+    let http = one.http().with_token(&keys.root);
+    let members = || async {
+        let answer = http.get("sys/storage/raft/configuration").await;
+        let servers = answer.body["data"]["config"]["servers"].as_array().cloned();
+        let role = |server: &Value| json!([server["node_id"], server["voter"]]);
+        servers.iter().flatten().map(role).collect::<Value>()
+    };
+    two.start(&invite(&one, &keys, &["cluster", "invite", "--standby"]));
+    two.await_log("joined; next").await;
+    assert_eq!(members().await, json!([["1", true], ["2", false]]));
+
+    two.kill();
+    three.start(&invite(
+        &one,
+        &keys,
+        &["operator", "members", "replace", "2"],
+    ));
+    // Autopilot promotes a replacement before it removes the old node.
+    until("the removal", Duration::from_secs(40), || async {
+        let members = members().await;
+        (members[1][0] == "3").then_some(()).ok_or(members)
+    })
+    .await;
+    assert_eq!(members().await, json!([["1", true], ["3", false]]));
+}
+
+#[tokio::test]
 async fn certificates_are_renewed_while_nodes_run() {
     let parent = tempfile::tempdir().unwrap();
     let [mut one, mut two] = ["one", "two"].map(|name| Machine::new(&parent, name));

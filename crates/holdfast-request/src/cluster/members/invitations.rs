@@ -6,7 +6,7 @@
 
 use super::authority;
 use super::names::check_tls_names;
-use super::plans::Plan;
+use super::plans::{self, Plan};
 use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use holdfast_machine::NewMember;
@@ -126,6 +126,11 @@ pub(crate) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let replaces = replaces
         .transpose()
         .map_err(|_| Refusal::field("replaces", "must be a node id"))?;
+    // A replacement takes the role of its predecessor, so that the quorum stays as it was planned.
+    let standby = match (call.fields.boolean("standby"), replaces) {
+        (None, Some(node)) => plans::load(ctx.txn)?.of(node).standby,
+        (given, _) => given == Some(true),
+    };
     let authority = authority::load(ctx.txn)?.ok_or_else(authority::missing)?;
     let tls_names = call.fields.texts("tls_names").unwrap_or_default();
     check_tls_names(tls_names, &authority.cluster)
@@ -152,10 +157,7 @@ pub(crate) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     all.open.push(Open {
         id,
         expires_ms,
-        plan: Plan {
-            standby: call.fields.boolean("standby") == Some(true),
-            replaces,
-        },
+        plan: Plan { standby, replaces },
         used: None,
         admitted: false,
     });

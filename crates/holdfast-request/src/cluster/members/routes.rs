@@ -109,7 +109,7 @@ pub(crate) static ROUTES: &[Route] = &[
             field(
                 "standby",
                 FieldKind::Boolean,
-                "Join as a permanent non-voter, which replicates the log and serves reads.",
+                "Join as a permanent non-voter, which replicates the log and serves reads. With `replaces`, the default is the role of that node.",
             ),
             field(
                 "replaces",
