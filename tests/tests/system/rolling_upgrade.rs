@@ -67,8 +67,25 @@ async fn upgrade(cluster: &mut Cluster, id: usize, writers: &[Writer]) {
     }
 }
 
+/// When one of everything is stored.
+#[derive(PartialEq)]
+enum Stored {
+    BeforeTheUpgrade,
+    /// What a new node stores, an old one reads.
+    ThroughTheFirstNewNode,
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn previous_release_is_upgraded_node_by_node_under_load() {
+    upgrade_under_load(Stored::BeforeTheUpgrade).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn previous_release_reads_what_an_upgraded_node_stores() {
+    upgrade_under_load(Stored::ThroughTheFirstNewNode).await;
+}
+
+async fn upgrade_under_load(stored: Stored) {
     let release = client_program("HOLDFAST_RELEASE_BIN");
     let (Some(release), Some(postgres)) = (release, DatabaseServer::postgres()) else {
         return;
@@ -83,16 +100,22 @@ async fn previous_release_is_upgraded_node_by_node_under_load() {
     let stop = Arc::new(AtomicBool::new(false));
     let writers = [1, 2, 3].map(|node| Writer::start(&cluster, node, Arc::clone(&stop)));
 
-    // What a new node stores, an old one reads. What it could not read is refused.
     let ([first, second], last) = (
-        <[usize; 2]>::try_from(cluster.followers().await).unwrap(),
+        <[usize; 2]>::try_from(cluster.followers().await).expect("two followers"),
         cluster.leader().await,
     );
-    upgrade(&mut cluster, first, &writers).await;
+    if stored == Stored::ThroughTheFirstNewNode {
+        upgrade(&mut cluster, first, &writers).await;
+    }
     let mut requests = everything::write(&cluster.root(first), &postgres, RELEASE_FORMAT).await;
     requests.retain(|request| request.contains("GET "));
     let checks = everything::record(&cluster.root(second), requests).await;
+    if stored == Stored::BeforeTheUpgrade {
+        upgrade(&mut cluster, first, &writers).await;
+    }
     upgrade(&mut cluster, second, &writers).await;
+
+    // What an old node could not read is refused.
     let (root, newer) = (
         cluster.root(first),
         json!({"type": "kv", "seal_wrap": true}),
@@ -114,7 +137,7 @@ async fn previous_release_is_upgraded_node_by_node_under_load() {
     .await;
     stop.store(true, Ordering::Relaxed);
     for writer in writers {
-        writer.task.await.unwrap();
+        writer.task.await.expect("no write fails");
         let other = cluster.root(writer.node % 3 + 1);
         for n in 0..writer.written.load(Ordering::Relaxed) {
             let path = format!("load/data/{}/{n}", writer.node);
