@@ -120,7 +120,7 @@ spec:
                     app.kubernetes.io/name: holdfast-webhook
       containers:
         - name: webhook
-          image: "holdfast:0.1.0"
+          image: "holdfast:0.2.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -137,7 +137,7 @@ spec:
             - kubernetes
             - webhook
             - --name=holdfast-webhook
-            - "--image=holdfast:0.1.0"
+            - "--image=holdfast:0.2.0"
             - "--auth-path=kubernetes"
           ports:
             - name: https

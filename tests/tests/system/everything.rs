@@ -166,11 +166,14 @@ pub(crate) fn is_last_valid_moment(at: &str, then: &Value, now: &Value) -> bool 
         && times.is_some_and(|(then, now)| then.0 == now.0 && (then.1 - now.1 - 0.001).abs() < 1e-6)
 }
 
-/// Whether a value has only taken the form that it has in Vault, or is in [`CORRECTED`].
+/// Whether a value has only taken the form that it has in Vault, names this version, or is in [`CORRECTED`].
 fn is_corrected(at: &str, then: &Value, now: &Value) -> bool {
     let is_listed =
         |(end, right): &(&str, &str)| at.ends_with(end) && now.to_string().starts_with(right);
     match then {
+        _ if at.ends_with(".running_plugin_version") => {
+            *now == concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.holdfast")
+        }
         Value::Array(items) if items.is_empty() => now.is_null(),
         Value::String(pem) if pem.ends_with("-----") => *now == format!("{pem}\n"),
         _ => CORRECTED.iter().any(is_listed) || is_last_valid_moment(at, then, now),

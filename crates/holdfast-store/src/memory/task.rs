@@ -86,8 +86,7 @@ impl CommitterState {
             return;
         }
         let stage = std::mem::replace(&mut self.stage, Stage::Idle);
-        if let (Stage::Written(ops, written), Some(committer)) = (stage, &mut self.committer)
-        {
+        if let (Stage::Written(ops, written), Some(committer)) = (stage, &mut self.committer) {
             committer.answer(ops, &written);
         }
     }
