@@ -61,7 +61,7 @@ pub(super) struct Environment {
     /// A table comes before the keys within it.
     settings: Vec<Setting>,
     /// Names that begin as those of a section do but set no key, each with advice.
-    misspelled: Vec<(String, String)>,
+    ignored: Vec<(String, String)>,
 }
 
 impl Environment {
@@ -92,12 +92,17 @@ impl Environment {
                 continue;
             }
             match keys::meaning(&own_name) {
+                // Start scripts that are older than these variables keep a node's name in it, as Vault's IDs are names.
+                Meaning::Key(key) if key.path == ["node", "id"] && text.parse::<i64>().is_err() => {
+                    let advice = "must be an integer to set node.id".to_owned();
+                    environment.ignored.push((name.clone(), advice));
+                }
                 Meaning::Key(key) => environment.settings.push(Setting {
                     name: name.clone(),
                     key,
                     text: text.clone(),
                 }),
-                Meaning::Misspelled(advice) => environment.misspelled.push((name.clone(), advice)),
+                Meaning::Misspelled(advice) => environment.ignored.push((name.clone(), advice)),
                 Meaning::Unrelated => {}
             }
         }
@@ -118,8 +123,7 @@ impl Environment {
             insert(&mut table, &setting.key.path, value);
         }
         let merged = Value::Table(table);
-        let misspelled = self.misspelled.iter();
-        let ignored_variables = misspelled
+        let ignored_variables = (self.ignored.iter())
             .filter(|(name, _)| !names_variable(&merged, name))
             .map(|(name, advice)| format!("{name}: {advice}"))
             .collect();

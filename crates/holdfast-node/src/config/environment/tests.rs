@@ -192,6 +192,15 @@ fn errors_name_the_variable_and_not_its_value() {
 }
 
 #[test]
+fn name_in_place_of_a_node_id_is_only_a_warning() {
+    let name = ("HOLDFAST_NODE_ID".to_owned(), "node2".to_owned());
+    let config = Environment::new([name].into_iter()).parse(FILE, |why| panic!("{why}"));
+    let config = config.unwrap();
+    assert_eq!(config.node.id, 1);
+    assert_eq!(config.ignored_variables.len(), 1);
+}
+
+#[test]
 fn fault_of_the_file_keeps_its_line_beside_variables() {
     let file = FILE.replace("data_dir", "dta_dir");
     let error = load(&file, &[("HOLDFAST_NODE_ID", "1")]).unwrap_err();
