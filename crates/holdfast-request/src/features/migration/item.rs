@@ -14,6 +14,8 @@ use zeroize::Zeroizing;
 
 /// The import of `sys/` whose key is the path of a mount.
 const MOUNT: &str = "mount";
+/// The import of service tokens.
+const TOKEN: &str = "token";
 const OWN_DATA: &str = "the source no longer has it, but it contains what was written only in Holdfast; copy that elsewhere, because --overwrite deletes it";
 
 /// Has no `Debug`, because its data is secret.
@@ -167,6 +169,19 @@ fn deletes_own_data(ctx: &mut Context<'_>, item: &Item) -> Result<bool, Refusal>
     Ok(false)
 }
 
+/// The digest for the ledger. A token that came without its auth method gets another one than the item's, so that each
+/// later run sends it again, and makes it renewable once the method has moved.
+fn ledger_digest(ctx: &mut Context<'_>, item: &Item) -> Result<String, Refusal> {
+    let login = &item.data["login"];
+    if let Some(path) = login["mount_path"].as_str().filter(|_| item.import == TOKEN) {
+        let method = mounts::at(ctx.txn, ctx.namespace, path)?;
+        if method.is_none_or(|method| login["mount_accessor"] != method.accessor) {
+            return Ok(format!("{} without login", item.digest));
+        }
+    }
+    Ok(item.digest.clone())
+}
+
 struct Put<'a> {
     item: &'a Item,
     name: Name,
@@ -180,8 +195,9 @@ struct Put<'a> {
 impl Put<'_> {
     fn run(&self, ctx: &mut Context<'_>, run: &Run) -> Result<Verdict, Refusal> {
         let item = self.item;
+        let digest = ledger_digest(ctx, item)?;
         let current = (self.entry.as_deref())
-            .filter(|entry| entry.digest == item.digest && entry.version == ctx.mount.version);
+            .filter(|entry| entry.digest == digest && entry.version == ctx.mount.version);
         if current.is_some() && !run.overwrite {
             return Ok(Verdict::Unchanged);
         }
@@ -228,7 +244,7 @@ impl Put<'_> {
             import: item.import.clone(),
             key: item.key.clone(),
             label: item.label.clone(),
-            digest: item.digest.clone(),
+            digest,
             state: hash(ctx.txn, after.as_ref()),
             expires_ms: item.data["expires_ms"].as_u64().unwrap_or_default(),
             order: self.order,

@@ -298,6 +298,35 @@ async fn auth_method_with_aliases_keeps_its_accessor() {
 }
 
 #[tokio::test]
+async fn token_becomes_renewable_when_its_auth_method_moves_later() {
+    let cluster = TestCluster::open().await;
+    let (accessor, end_ms) = ("A".repeat(40), 4_000_000_000_000_u64);
+    let login = json!({ "mount_path": "auth/people/", "mount_accessor": "auth_userpass_1", "issuer": { "alias": "bob" } });
+    let data = json!({
+        "token": "hvs.of-bob", "policies": ["default"], "meta": {}, "display_name": "bob",
+        "path": "auth/people/login/bob", "role": "", "entity_id": "", "bound_cidrs": [],
+        "created_ms": 1, "renewed_ms": 0, "expires_ms": end_ms, "valid_until_ms": end_ms,
+        "ttl_s": 600, "explicit_max_ttl_s": 0, "period_s": 0, "num_uses": 0, "renewable": true, "login": login,
+    });
+    let mut token = [item("auth/token/", &accessor, &data)];
+    token[0]["import"] = json!("token");
+    let renewable = || async {
+        let found = cluster.post("auth/token/lookup", json!({ "token": "hvs.of-bob" }));
+        found.await.data.unwrap()["renewable"].clone()
+    };
+    assert_eq!(import(&cluster, &token, "").await, "moved");
+    assert_eq!(import(&cluster, &token, "").await, "unchanged");
+    assert_eq!(renewable().await, false);
+
+    let mut method = [mount("auth/people/", "userpass", &json!({}))];
+    method[0]["data"]["accessor"] = json!("auth_userpass_1");
+    assert_eq!(import(&cluster, &method, "").await, "moved");
+    assert_eq!(import(&cluster, &token, "").await, "moved");
+    assert_eq!(import(&cluster, &token, "").await, "unchanged");
+    assert_eq!(renewable().await, true);
+}
+
+#[tokio::test]
 async fn moved_secrets_are_changes_of_this_cluster() {
     let cluster = TestCluster::open().await;
     let first = [mount("old/", "kv", &json!({})), secret("a", 1)];
