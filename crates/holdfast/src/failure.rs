@@ -141,11 +141,14 @@ fn refused(refusal: ServerRefusal) -> Failure {
     .with_hint(hint)
 }
 
+/// Go's clients accept such a certificate, and rustls does not.
+pub(crate) const CA_AS_SERVER: &str = "The server presents a CA certificate as its own. Give it a certificate with basicConstraints=CA:FALSE.";
+
 fn connection_hint(text: &str) -> &'static str {
     if text.contains("certificate not valid for name") {
         "Connect to a name that the certificate has, or add this one to it: `peer.tls_names` for a node's own certificate."
     } else if text.contains("CaUsedAsEndEntity") {
-        "The server presents a CA certificate as its own. Give it a certificate with basicConstraints=CA:FALSE."
+        CA_AS_SERVER
     } else if text.contains("certificate") || text.contains("UnknownIssuer") {
         "The server's certificate is not trusted: pass its CA certificate with --ca-cert FILE or HOLDFAST_CACERT."
     } else if text.contains("https://")

@@ -243,7 +243,7 @@ fn replace(ctx: &mut Context<'_>, old: &MountEntry, new: &MountEntry) -> Result<
     if old.accessor != new.accessor
         && holdfast_identity::has_aliases(ctx.txn, ctx.namespace, &old.accessor)?
     {
-        let text = "cannot replace the one that aliases in Holdfast name; move the auth method to another path, or delete its aliases";
+        let text = "cannot replace the one that aliases in Holdfast name; move the auth method to another path with `holdfast auth move`, or delete its aliases";
         return Err(Refusal::field("accessor", text));
     }
     mounts::unmark_imported(ctx.txn, ctx.namespace, &old.accessor)?;

@@ -148,6 +148,9 @@ impl Report {
                 out.line(&format!("  {}", line(remark)))?;
             }
         }
+        if !self.conflicts.is_empty() {
+            out.line("\nTo keep a mount of Holdfast beside Vault's, move it first with `holdfast auth move` or `holdfast secrets move`.\nAn auth method that has aliases must be moved. --overwrite also replaces the policies of your own token.")?;
+        }
         out.line(match (self.dry_run, self.is_complete()) {
             (true, _) => "\nThis was a dry run: nothing was written.",
             (false, true) => {

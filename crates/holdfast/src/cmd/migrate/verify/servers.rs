@@ -1,6 +1,6 @@
 //! Sends the same request to the source and to Holdfast, each with its own token.
 
-use crate::failure::Failure;
+use crate::failure::{CA_AS_SERVER, Failure};
 use holdfast_client::{CallError, Client, Request, Token};
 use holdfast_types::limits::LIST_KEYS_MAX;
 use serde_json::{Map, Value as Json};
@@ -149,5 +149,9 @@ fn names(data: Option<Data>) -> BTreeSet<String> {
 
 /// A local failure, so that nothing explains an error of the source by asking Holdfast.
 fn at(side: &str, error: CallError) -> Failure {
-    Failure::caused_by(&format!("cannot read from {side}"), &error)
+    let failure = Failure::caused_by(&format!("cannot read from {side}"), &error);
+    match failure.first_line().contains("CaUsedAsEndEntity") {
+        true => failure.with_hint(CA_AS_SERVER),
+        false => failure,
+    }
 }

@@ -40,7 +40,10 @@ pub(super) async fn restore(
         .into_iter()
         .map(|(path, change)| vec![path, change.to_owned()]);
     let rows: Vec<_> = rows.collect();
-    session.out.table(&["Secret", "Result"], &rows)
+    session.out.table(&["Secret", "Result"], &rows)?;
+    session.out.line(
+        "\nA restored value is a new version. Earlier versions, their numbers and metadata are not restored.",
+    )
 }
 
 struct Restoring<'a> {
