@@ -225,7 +225,9 @@ impl Bucket {
     }
 
     fn url(&self, name: &str) -> Result<Url, Error> {
-        let invalid = Error::Settings("the endpoint must be a URL such as https://s3.example.com, without a path; http:// is allowed only on a loopback address");
+        let invalid = Error::Settings(
+            "the endpoint must be a URL such as https://s3.example.com, without a path; http:// is allowed only on a loopback address",
+        );
         let region = self.region();
         let is_letter =
             |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';

@@ -173,7 +173,10 @@ fn deletes_own_data(ctx: &mut Context<'_>, item: &Item) -> Result<bool, Refusal>
 /// later run sends it again, and makes it renewable once the method has moved.
 fn ledger_digest(ctx: &mut Context<'_>, item: &Item) -> Result<String, Refusal> {
     let login = &item.data["login"];
-    if let Some(path) = login["mount_path"].as_str().filter(|_| item.import == TOKEN) {
+    if let Some(path) = login["mount_path"]
+        .as_str()
+        .filter(|_| item.import == TOKEN)
+    {
         let method = mounts::at(ctx.txn, ctx.namespace, path)?;
         if method.is_none_or(|method| login["mount_accessor"] != method.accessor) {
             return Ok(format!("{} without login", item.digest));
