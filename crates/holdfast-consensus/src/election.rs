@@ -9,6 +9,7 @@
 
 use crate::inner::{Inner, leadership};
 use crate::leader_rank;
+use crate::quorum_gate;
 use crate::raft_types::{LeaderId, Raft, Vote};
 use openraft::{Instant as _, ServerState};
 use parking_lot::Mutex;
@@ -42,7 +43,7 @@ impl Patience {
         self.0.lock().map_or(Duration::ZERO, |(peak, _)| peak)
     }
 
-    fn at(&self, now: Instant) -> Duration {
+    pub(crate) fn at(&self, now: Instant) -> Duration {
         decayed(*self.0.lock(), now)
     }
 }
@@ -83,10 +84,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
         let mut pause = inner.timing.heartbeat;
         if let Ok(raft) = inner.raft() {
             if leadership(&raft).leads {
-                inner
-                    .link
-                    .gate
-                    .set_patience(inner.patience.at(Instant::now()));
+                quorum_gate::update(&inner, &raft);
                 // `watch_raft` reports a Raft that has stopped.
                 let _stopped = raft.trigger().heartbeat().await;
             } else if let Some(wait) = follow(&inner, &raft, &mut retry_at).await {

@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Normal interval between pings of a peer.
-const PING_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for the leader, whose answers say how fresh this node's state is, and for peers that do not answer.
 const PING_INTERVAL_SHORT: Duration = Duration::from_millis(100);
 /// Round trips are reported if they are too long for this time. On a busy machine they are for moments, as after a start.

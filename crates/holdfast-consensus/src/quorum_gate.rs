@@ -3,8 +3,16 @@
 //! If a leader can send but not receive, its messages keep the followers from electing another one. So the gate is closed
 //! for one period, open for the next, and so on. openraft's `quorum_loss_probe_interval` pauses only heartbeats, and
 //! cannot wait longer on a starved machine.
+//!
+//! A pause ends when a quorum answers pings. The leader can receive then, and the others may be unable to elect anyone
+//! without the entries that only it has.
 
+use crate::gossip::PING_INTERVAL;
+use crate::inner::{Inner, metrics};
+use crate::peers::PeerView;
+use crate::raft_types::Raft;
 use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -16,6 +24,8 @@ pub(crate) struct QuorumGate {
     acked_at: Mutex<Option<Instant>>,
     /// Lengthens the lease and the closed periods, see `election.rs`.
     patience: Mutex<Duration>,
+    /// The lease has ended, but a quorum has answered pings since.
+    hears_quorum: AtomicBool,
 }
 
 impl QuorumGate {
@@ -25,6 +35,7 @@ impl QuorumGate {
             period,
             acked_at: Mutex::new(None),
             patience: Mutex::new(Duration::ZERO),
+            hears_quorum: AtomicBool::new(false),
         }
     }
 
@@ -32,7 +43,7 @@ impl QuorumGate {
         *self.acked_at.lock() = acked_at;
     }
 
-    pub(crate) fn set_patience(&self, patience: Duration) {
+    fn set_patience(&self, patience: Duration) {
         *self.patience.lock() = patience;
     }
 
@@ -44,6 +55,9 @@ impl QuorumGate {
         let Some(acked_at) = *self.acked_at.lock() else {
             return true;
         };
+        if self.hears_quorum.load(Ordering::Relaxed) {
+            return true;
+        }
         let age = now.saturating_duration_since(acked_at);
         let patience = self.patience();
         let Some(over) = age.checked_sub(self.lease + patience) else {
@@ -53,6 +67,30 @@ impl QuorumGate {
         let closed = self.period + patience * 2;
         over.as_nanos() % (closed + self.period).as_nanos().max(1) >= closed.as_nanos()
     }
+}
+
+/// Brings the gate of a leader up to date. Called for each heartbeat.
+pub(crate) fn update(inner: &Inner, raft: &Raft) {
+    let (gate, now) = (&inner.link.gate, Instant::now());
+    gate.set_patience(inner.patience.at(now));
+    let lease_end = gate.acked_at.lock().map(|at| at + gate.lease);
+    let hears = lease_end.is_some_and(|end| end < now && has_heard_quorum(inner, raft, end));
+    gate.hears_quorum.store(hears, Ordering::Relaxed);
+}
+
+/// Whether a quorum of voters that could acknowledge this leader has answered pings recently, and after `since`.
+fn has_heard_quorum(inner: &Inner, raft: &Raft, since: Instant) -> bool {
+    let is_good = |view: PeerView| {
+        let is_recent = view.answered_at > since && view.answered_at.elapsed() < PING_INTERVAL * 2;
+        is_recent && view.in_service && view.rtt < inner.link.gate.lease
+    };
+    let is_heard = |id: u64| {
+        id == inner.node()
+            || !inner.link.acknowledged.has_lost(id) && inner.peers.get(id).is_some_and(is_good)
+    };
+    let membership = metrics(raft).membership_config;
+    let mut configs = membership.membership().get_joint_config().iter();
+    configs.all(|voters| voters.iter().filter(|id| is_heard(**id)).count() > voters.len() / 2)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Leaders that crash, are disconnected, or hand over.
 
 use super::cluster::{Cluster, SOON, STABLE_TIMING, eventually};
+use crate::inner::metrics;
 use crate::leader_rank;
 use holdfast_machine::{Outcome, ProposeError, Replica as _, Role};
 use holdfast_transport::{Channel, Verdict};
@@ -160,6 +161,44 @@ async fn leader_that_receives_nothing_is_replaced() {
         .expect("the writer is done")
         .down()
         .await;
+}
+
+/// Leaves the leader alone with an entry that only it has, until it pauses. The pause is longer than [`SOON`], and the
+/// follower that returns cannot be elected.
+async fn follower_returns_during_a_pause(during_transfer: bool) {
+    let mut cluster = Cluster::memory(3).stable().up().await;
+    let leader = cluster.leader().await;
+    let follower = 1 + leader % 3;
+    cluster.crash(1 + follower % 3).await;
+    cluster.crash(follower).await;
+    let write = cluster.try_put(leader, "a", 1, Duration::from_millis(200));
+    assert!(write.await.is_err());
+    let inner = Arc::clone(&cluster.node(leader).inner);
+    let raft = inner.raft().expect("it runs");
+    let has_entry =
+        || metrics(&raft).last_log_index > metrics(&raft).last_applied.map(|id| id.index);
+    eventually("the leader has the entry", async || has_entry()).await;
+    if during_transfer {
+        let began = raft.trigger().transfer_leader(follower).await;
+        began.expect("it runs");
+    }
+    let is_paused = async || !inner.link.gate.is_open(tokio::time::Instant::now());
+    eventually("the leader pauses", is_paused).await;
+    cluster.start(follower).await;
+    eventually("the entry is committed", async || !has_entry()).await;
+    assert_eq!(cluster.local(leader, "a"), Some(1));
+    drop((inner, raft));
+    for id in [leader, follower] {
+        cluster.crash(id).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn paused_leader_sends_again_when_a_quorum_answers() {
+    tokio::join!(
+        follower_returns_during_a_pause(false),
+        follower_returns_during_a_pause(true)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
