@@ -21,6 +21,7 @@ use crate::log::{self, LogStore};
 use crate::options::Options;
 use crate::snapshot::SnapshotDir;
 use crate::state::{StateStore, open_state};
+use holdfast_machine::StorageFault;
 use holdfast_types::StoreId;
 use std::io;
 use std::path::Path;
@@ -97,14 +98,45 @@ pub enum OpenError {
          `holdfast operator members replace` against another node"
     )]
     Corrupt(String),
+    /// The machine lacks space, memory or file descriptors.
+    #[error(
+        "cannot open the data directory: {0}. Free some space or raise the limit, and start the node again. \
+         Delete nothing in the directory"
+    )]
+    Exhausted(String),
     /// The operating system returned an error.
     #[error("cannot open the data directory: {0}")]
     Io(String),
 }
 
+/// How the operating system says that a resource is used up. RocksDB passes on only the text.
+const EXHAUSTED: [&str; 6] = [
+    "no space left",
+    "no storage space",
+    "quota exceeded",
+    "file too large",
+    "too many open files",
+    "cannot allocate memory",
+];
+
+impl OpenError {
+    /// The error for a fault of the log or the state.
+    pub(crate) fn of(fault: StorageFault) -> Self {
+        Self::exhausted_or(fault.0, Self::Corrupt)
+    }
+
+    fn exhausted_or(text: String, other: fn(String) -> Self) -> Self {
+        let lower = text.to_lowercase();
+        match EXHAUSTED.iter().any(|words| lower.contains(words)) {
+            true => Self::Exhausted(text),
+            false => other(text),
+        }
+    }
+}
+
 impl From<io::Error> for OpenError {
     fn from(error: io::Error) -> Self {
-        Self::Io(error.to_string())
+        Self::exhausted_or(error.to_string(), Self::Io)
     }
 }
 
@@ -256,4 +288,22 @@ fn check_unused(disk: &dyn Disk, dir: &Path) -> Result<(), OpenError> {
         return Err(OpenError::Foreign(text));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lack_of_a_resource_is_not_corruption() {
+        let of = |text: &str| OpenError::of(StorageFault(format!("opening the log: {text}")));
+        // ENOSPC, EDQUOT, EFBIG, EMFILE, ENFILE and ENOMEM.
+        for code in [28, 122, 27, 24, 23, 12] {
+            let error = of(&format!("IO error: {}", io::Error::from_raw_os_error(code)));
+            assert!(matches!(error, OpenError::Exhausted(_)), "{error}");
+        }
+        for text in ["Corruption: bad checksum", "IO error: No such file"] {
+            assert!(matches!(of(text), OpenError::Corrupt(_)), "{text}");
+        }
+    }
 }

@@ -246,6 +246,47 @@ fn full_disk_stops_store_until_reopened() {
     assert_eq!(kept.try_recv(), Ok(Ok(())));
 }
 
+/// A disk whose journal has entry 0, and entry 1 without a sync, from a process that failed to write it.
+fn with_unsynced_batch() -> Simulated {
+    let simulated = Simulated::new(1);
+    let stores = simulated.open();
+    for index in [0, 1] {
+        simulated.disk.set_full(index == 1);
+        let answers = append_later(&stores.log, vec![entry(index, 9)]);
+        simulated.settle();
+        let is_written = answers.try_recv() == Ok(Ok(()));
+        assert_eq!(is_written, index == 0);
+    }
+    simulated.disk.kill(0);
+    simulated.disk.set_full(false);
+    simulated
+}
+
+#[test]
+fn recovery_that_fails_at_any_write_survives_a_power_cut() {
+    for (nth, seed) in (0..4).flat_map(|nth| (0..4).map(move |seed| (nth, seed))) {
+        let simulated = with_unsynced_batch();
+        simulated.disk.fail_write(nth);
+        drop(simulated.open_with(&options()));
+        simulated.disk.fail_no_write();
+        simulated.disk.crash(seed);
+        let stores = simulated.open();
+        assert_eq!(stores.quarantine, None, "write {nth}, seed {seed}");
+        assert!(stores.log.bounds().last.is_some(), "entry 0 was durable");
+    }
+}
+
+#[test]
+fn full_disk_is_not_reported_as_corruption() {
+    let simulated = with_unsynced_batch();
+    simulated.disk.set_full(true);
+    let error = simulated.open_with(&options()).err().expect("it is full");
+    assert!(matches!(error, OpenError::Exhausted(_)), "{error}");
+    simulated.disk.kill(0);
+    simulated.disk.set_full(false);
+    assert_eq!(simulated.open().quarantine, None);
+}
+
 #[test]
 fn damaged_data_is_detected_on_read() {
     let simulated = Simulated::new(1);

@@ -186,6 +186,11 @@ impl Journal {
         Ok(true)
     }
 
+    /// Makes the loaded batches durable. The last one may be from a process that ended before its sync.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+
     /// Records that the table has synced everything up to a batch, and uses the file from its start again.
     pub(crate) fn restart(&mut self, synced: Mark) -> io::Result<()> {
         self.record(IN_USE, synced)

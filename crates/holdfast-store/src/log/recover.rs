@@ -35,9 +35,8 @@ pub(crate) fn recover(
     found: Found,
     faults: &Arc<Faults>,
 ) -> Result<Recovered, OpenError> {
-    let corrupt = |fault: StorageFault| OpenError::Corrupt(fault.0);
-    let table = disk.open_log_read_only(dir).map_err(corrupt)?;
-    let mark = load_mark(&*table).map_err(corrupt)?;
+    let table = disk.open_log_read_only(dir).map_err(OpenError::of)?;
+    let mark = load_mark(&*table).map_err(OpenError::of)?;
     let quarantine = compare(&found, mark);
     let durable = match &found {
         Found::Journal(_, kept) => kept.durable().batch,
@@ -46,9 +45,12 @@ pub(crate) fn recover(
     let (table, loaded, journal) = match (found, &quarantine) {
         (Found::Journal(mut journal, kept), None) => {
             drop(table);
-            let table = disk.open_log(dir, faults).map_err(corrupt)?;
-            replay(&*table, &kept).map_err(corrupt)?;
-            let loaded = load(&*table).map_err(corrupt)?;
+            // Otherwise a power cut could leave the table with a batch that the journal has lost, and the next replay
+            // would set the table's mark back.
+            journal.sync()?;
+            let table = disk.open_log(dir, faults).map_err(OpenError::of)?;
+            replay(&*table, &kept).map_err(OpenError::of)?;
+            let loaded = load(&*table).map_err(OpenError::of)?;
             journal.reopen(loaded.mark)?;
             (table, loaded, Some(journal))
         }

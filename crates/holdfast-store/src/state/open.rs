@@ -5,7 +5,6 @@ use super::generation::{self, Generation};
 use crate::disk::Disk;
 use crate::files;
 use crate::open::OpenError;
-use holdfast_machine::StorageFault;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -18,8 +17,7 @@ pub(crate) fn open_state(
     root: &Path,
     new: bool,
 ) -> Result<Applier, OpenError> {
-    let corrupt = |fault: StorageFault| OpenError::Corrupt(fault.0);
-    let number = match generation::current(&**disk, root).map_err(corrupt)? {
+    let number = match generation::current(&**disk, root).map_err(OpenError::of)? {
         Some(number) => number,
         None if new => FIRST,
         None => {
@@ -31,10 +29,10 @@ pub(crate) fn open_state(
     if new && !disk.exists(&root.join(number.to_string())) {
         files::make_private_dir(&**disk, &root.join(number.to_string()))?;
     }
-    let opened = Generation::open(disk, root, number, new).map_err(corrupt)?;
-    let applier = Applier::load(opened).map_err(corrupt)?;
+    let opened = Generation::open(disk, root, number, new).map_err(OpenError::of)?;
+    let applier = Applier::load(opened).map_err(OpenError::of)?;
     if new {
-        generation::set_current(&**disk, root, number).map_err(corrupt)?;
+        generation::set_current(&**disk, root, number).map_err(OpenError::of)?;
     }
     Ok(applier)
 }
