@@ -138,7 +138,7 @@ impl Report {
         out.table(&headings, &rows.collect::<Vec<Vec<String>>>())?;
         for (title, remarks) in [
             ("Notes", &self.notes),
-            ("Conflicts, which --overwrite replaces", &self.conflicts),
+            ("Conflicts", &self.conflicts),
             ("Left out", &self.omitted),
         ] {
             if !remarks.is_empty() {
@@ -149,7 +149,7 @@ impl Report {
             }
         }
         if !self.conflicts.is_empty() {
-            out.line("\nTo keep a mount of Holdfast beside Vault's, move it first with `holdfast auth move` or `holdfast secrets move`.\nAn auth method that has aliases must be moved. --overwrite also replaces the policies of your own token.")?;
+            out.line("\nTo keep a mount of Holdfast beside Vault's, move it first with `holdfast auth move` or `holdfast secrets move`.\n--overwrite replaces conflicts with Vault's version, including the policies of your own token, but no auth method that has aliases.")?;
         }
         out.line(match (self.dry_run, self.is_complete()) {
             (true, _) => "\nThis was a dry run: nothing was written.",

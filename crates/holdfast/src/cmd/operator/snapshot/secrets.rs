@@ -79,7 +79,9 @@ impl Restoring<'_> {
             }
         }
         if changes.is_empty() {
-            return Err(Failure::local("the snapshot has no secret there"));
+            return Err(Failure::local(
+                "the snapshot has no secret there; give the path as for `holdfast kv get`, without `data/`",
+            ));
         }
         Ok(changes)
     }
