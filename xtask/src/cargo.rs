@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::child::Progress;
 use crate::install::install;
 use crate::places::Places;
-use crate::rocksdb;
+use crate::rocksdb::{self, Need};
 
 /// Time limit for a cargo command: four times that of the longest, a complete build from scratch.
 pub(crate) const LIMIT: Duration = Duration::from_hours(1);
@@ -66,9 +66,13 @@ pub(crate) fn metadata(places: &Places) -> Result<Value> {
 
 /// Cargo with everything needed to compile the workspace. Installs missing packages and builds RocksDB first.
 pub(crate) fn ready(places: &Places) -> Result<Command> {
+    ready_with(places, Need::Optimised)
+}
+
+fn ready_with(places: &Places, need: Need) -> Result<Command> {
     let mut progress = Progress::start(places, "installing build requirements");
     install(places, "build", &mut progress)?;
-    let library = rocksdb::ensure(places)?;
+    let library = rocksdb::ensure(places, need)?;
     let mut command = plain(places);
     command
         .env("ROCKSDB_STATIC", "1")
@@ -95,6 +99,14 @@ pub(crate) fn build_harness(places: &Places, release: bool) -> Result<()> {
 pub(crate) fn build_server(places: &Places, release: bool) -> Result<PathBuf> {
     build(places, "holdfast", "--bins --package holdfast", release)?;
     Ok(places.built("holdfast", release))
+}
+
+/// Builds the server in the least time, for a dev cluster. Returns the path of the binary.
+pub(crate) fn build_server_quickly(places: &Places) -> Result<PathBuf> {
+    let mut command = ready_with(places, Need::Any)?;
+    command.args(["build", "--locked", "--bins", "--package", "holdfast"]);
+    Progress::start(places, "building holdfast").finish("build", LIMIT, &mut command)?;
+    Ok(places.built("holdfast", false))
 }
 
 /// Builds a release of the server whose panic messages name no directory of this machine. Returns the path of the binary.

@@ -60,7 +60,8 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
         "rocksdb" => {
             args.finish()?;
             cargo::ready(places)?;
-            println!("{}", rocksdb::ensure(places)?.display());
+            let library = rocksdb::ensure(places, rocksdb::Need::Optimised)?;
+            println!("{}", library.display());
         }
         "reference" => args
             .finish()

@@ -28,7 +28,7 @@ const GENERATED_SOURCE: &str = "util/build_version.cc";
 /// The number of files that are compiled instead of RocksDB's 300. Fixed, because sources that define the same local
 /// names must be in different groups, which another number could break.
 const GROUPS: usize = 16;
-/// Four minutes on two idle cores; a loaded laptop may take several times that.
+/// Six minutes on two idle cores; a loaded laptop may take several times that.
 const LIMIT: Duration = Duration::from_hours(2);
 /// Prints target, kind and version of the C++ compiler: `x86_64-linux-gnu-gcc-12.2.0`.
 const COMPILER: &str = r#"
@@ -38,8 +38,17 @@ const COMPILER: &str = r#"
 /// The archive must depend only on what its directory's name contains.
 const IGNORED_VARIABLES: [&str; 3] = ["CXXFLAGS", "RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS"];
 
+/// Which archive a build accepts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// That of releases, tests and benchmarks.
+    Optimised,
+    /// The optimised one if the cache has it. Otherwise one without optimisation, which compiles in half the time.
+    Any,
+}
+
 /// The directory that holds the static archive; builds it if the cache has none.
-pub(crate) fn ensure(places: &Places) -> Result<PathBuf> {
+pub(crate) fn ensure(places: &Places, need: Need) -> Result<PathBuf> {
     if let Some(own) = env::var_os("ROCKSDB_LIB_DIR") {
         return Ok(own.into());
     }
@@ -56,7 +65,10 @@ pub(crate) fn ensure(places: &Places) -> Result<PathBuf> {
     let key = format!("{version}-{features}-{}-{processor}", compiler.trim());
 
     let cache = places.cache.join("rocksdb");
-    let library = cache.join(key).join("lib");
+    let mut library = cache.join(&key).join("lib");
+    if need == Need::Any && !library.join(ARCHIVE).exists() {
+        library = cache.join(format!("{key}-O0")).join("lib");
+    }
     let archive = library.join(ARCHIVE);
     if archive.exists() {
         return Ok(library);
@@ -70,13 +82,13 @@ pub(crate) fn ensure(places: &Places) -> Result<PathBuf> {
     // The one that held the lock may have built it.
     if !archive.exists() {
         let work = cache.join("build");
-        build(places, &features, &work, &archive)?;
+        build(places, &features, need, &work, &archive)?;
         fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))?;
     }
     Ok(library)
 }
 
-fn build(places: &Places, features: &str, work: &Path, archive: &Path) -> Result<()> {
+fn build(places: &Places, features: &str, need: Need, work: &Path, archive: &Path) -> Result<()> {
     if work.exists() {
         fs::remove_dir_all(work).with_context(|| format!("cannot remove {}", work.display()))?;
     }
@@ -89,6 +101,11 @@ fn build(places: &Places, features: &str, work: &Path, archive: &Path) -> Result
         .context("cannot copy Cargo.lock")?;
     group_sources(&source)?;
 
+    let (level, minutes) = match need {
+        // RocksDB's own level; the third would take longer and gain nothing measurable.
+        Need::Optimised => ("2", 6),
+        Need::Any => ("0", 3),
+    };
     let target = work.join("target");
     let mut command = cargo::plain(places);
     for name in IGNORED_VARIABLES {
@@ -101,11 +118,10 @@ fn build(places: &Places, features: &str, work: &Path, archive: &Path) -> Result
         .arg(source.join("Cargo.toml"))
         .arg("--target-dir")
         .arg(&target)
-        // RocksDB's own level; the third would take longer and gain nothing measurable.
-        .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "2")
+        .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", level)
         // Debug information would make the archive ten times larger.
         .env("CARGO_PROFILE_RELEASE_DEBUG", "false");
-    let title = "compiling RocksDB, once (about 4 minutes on 2 cores)";
+    let title = format!("compiling RocksDB, once (about {minutes} minutes on 2 cores)");
     Progress::start(places, title).finish("rocksdb", LIMIT, &mut command)?;
 
     let scripts = fs::read_dir(target.join("release/build"))?.flatten();
