@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
-use std::{env, fmt, fs, thread};
+use std::{fmt, fs};
 
 use anyhow::{Context, Result};
 
@@ -96,13 +96,9 @@ pub(crate) fn nextest(
     command
         .current_dir(&places.root)
         .args("nextest run --locked --workspace --no-tests=pass --filterset".split(' '))
-        .arg(format!("{not}package(holdfast-tests)"));
-    if !system_tests && env::var_os("NEXTEST_TEST_THREADS").is_none() {
-        // Many of them wait for timers.
-        let cores = thread::available_parallelism().map_or(1, usize::from);
-        command.arg(format!("--test-threads={}", cores + cores / 2));
-    }
-    command.arg("--").args(args);
+        .arg(format!("{not}package(holdfast-tests)"))
+        .arg("--")
+        .args(args);
     Ok(command)
 }
 
