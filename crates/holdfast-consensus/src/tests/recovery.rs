@@ -130,6 +130,8 @@ async fn member_without_vote_can_recover_the_cluster() {
 async fn member_with_a_forged_term_counts_as_lost() {
     let mut cluster = Cluster::memory(3).up().await;
     let store_id = cluster.node(1).inner.link.store_id;
+    // Node 3 can know the leader before it has a log, and could not recover then.
+    assert_eq!(cluster.get(3, "a").await, Ok(None));
     for id in [1, 2] {
         cluster.crash(id).await;
     }
