@@ -28,6 +28,12 @@ pub(crate) const OPTIMISED: &str = "--config profile.dev.package.holdfast-check.
      --config profile.dev.package.holdfast-consensus.opt-level=1 \
      --config profile.dev.package.holdfast-sim.opt-level=1";
 
+/// For code that is compiled once and not debugged. A panic names its line without debug information.
+const BUILT_ONCE: [(&str, &str); 2] = [
+    ("CARGO_INCREMENTAL", "0"),
+    ("CARGO_PROFILE_DEV_DEBUG", "false"),
+];
+
 /// Cargo without RocksDB, for commands that compile none of the repository's crates.
 pub(crate) fn plain(places: &Places) -> Command {
     let mut command = Command::new("cargo");
@@ -38,10 +44,7 @@ pub(crate) fn plain(places: &Places) -> Command {
         }
     }
     if env::var_os("CI").is_some() {
-        // CI compiles each crate once, so data for incremental builds would only cost time.
-        command.env("CARGO_INCREMENTAL", "0");
-        // Nor does it run a debugger, and a panic names its line without debug information.
-        command.env("CARGO_PROFILE_DEV_DEBUG", "false");
+        command.envs(BUILT_ONCE);
     }
     command
         .current_dir(&places.root)
@@ -104,6 +107,7 @@ pub(crate) fn build_server(places: &Places, release: bool) -> Result<PathBuf> {
 /// Builds the server in the least time, for a dev cluster. Returns the path of the binary.
 pub(crate) fn build_server_quickly(places: &Places) -> Result<PathBuf> {
     let mut command = ready_with(places, Need::Any)?;
+    command.envs(BUILT_ONCE);
     command.args(["build", "--locked", "--bins", "--package", "holdfast"]);
     Progress::start(places, "building holdfast").finish("build", LIMIT, &mut command)?;
     Ok(places.built("holdfast", false))

@@ -43,7 +43,7 @@ const IGNORED_VARIABLES: [&str; 3] = ["CXXFLAGS", "RUSTFLAGS", "CARGO_ENCODED_RU
 pub(crate) enum Need {
     /// That of releases, tests and benchmarks.
     Optimised,
-    /// The optimised one if the cache has it. Otherwise one without optimisation, which compiles in half the time.
+    /// The optimised one if the cache has it. Otherwise one without optimisation, which compiles in two thirds of the time.
     Any,
 }
 
@@ -104,7 +104,7 @@ fn build(places: &Places, features: &str, need: Need, work: &Path, archive: &Pat
     let (level, minutes) = match need {
         // RocksDB's own level; the third would take longer and gain nothing measurable.
         Need::Optimised => ("2", 6),
-        Need::Any => ("0", 3),
+        Need::Any => ("0", 4),
     };
     let target = work.join("target");
     let mut command = cargo::plain(places);
