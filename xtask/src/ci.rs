@@ -26,7 +26,7 @@ type Step = (
 );
 
 /// Steps run in this order: fast ones first.
-const STEPS: [Step; 17] = [
+const STEPS: [Step; 18] = [
     ("setup", "install missing build requirements", Ci::setup),
     ("fmt", "check the formatting", Ci::fmt),
     ("tidy", "check the repository's conventions", Ci::tidy),
@@ -35,21 +35,22 @@ const STEPS: [Step; 17] = [
     ("rocksdb", "build RocksDB", Ci::rocksdb),
     ("clippy", "run clippy on all targets", Ci::clippy),
     ("deny", "check bans, licenses, sources", Ci::deny),
-    ("binary", "check the server as users build it", Ci::binary),
+    ("testbuild", "build the tests", Ci::testbuild),
+    ("simbuild", "build the simulator", Ci::simbuild),
     ("unit", "run unit, model and documentation tests", Ci::unit),
     ("packages", "make and install the packages", Ci::packages),
-    ("simbuild", "build the simulator", Ci::simbuild),
     ("system", "run system tests on real clusters", Ci::system),
     ("chaos", "run fault-injection scenarios", Ci::chaos),
     ("sim", "run simulations, check determinism", Ci::sim),
     ("mutants", "check that seeded bugs are found", Ci::mutants),
+    ("binary", "check the server as users build it", Ci::binary),
     ("docs", "build the crates' documentation", Ci::docs),
 ];
 
-/// These steps mostly wait for timers and other processes.
-const WAITING: [&str; 2] = ["system", "chaos"];
+/// These steps often wait for timers and other processes.
+const WAITING: [&str; 4] = ["unit", "packages", "system", "chaos"];
 /// These steps only compute, so a busy machine cannot change their results.
-const COMPUTING: [&str; 3] = ["sim", "mutants", "docs"];
+const COMPUTING: [&str; 4] = ["sim", "mutants", "binary", "docs"];
 
 /// The scripts that shellcheck checks.
 const SCRIPTS: [&str; 4] = [
@@ -90,7 +91,7 @@ struct Ended {
 pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     if args.flag("--list") {
         for (name, what, _) in STEPS {
-            println!("{name:<8}  {what}");
+            println!("{name:<9}  {what}");
         }
         return Ok(());
     }
@@ -361,6 +362,10 @@ impl Ci {
         dist::ci(&self.places, &server, progress)
     }
 
+    fn testbuild(&mut self, progress: &mut Progress) -> Result<String> {
+        self.program("holdfast", progress).map(|_| String::new())
+    }
+
     fn simbuild(&mut self, _: &mut Progress) -> Result<String> {
         self.simulator().map(|_| String::new())
     }
@@ -394,7 +399,7 @@ mod tests {
     fn only_and_from_choose_steps() {
         assert_eq!(chosen("").unwrap().len(), STEPS.len());
         assert_eq!(chosen("--only sim --only unit").unwrap(), ["unit", "sim"]);
-        assert_eq!(chosen("--from mutants").unwrap(), ["mutants", "docs"]);
+        assert_eq!(chosen("--from binary").unwrap(), ["binary", "docs"]);
         let unknown = chosen("--only dance").unwrap_err();
         assert!(unknown.to_string().contains("dance"));
         assert!(chosen("--from").is_err());

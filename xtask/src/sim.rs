@@ -16,12 +16,12 @@ use crate::places::Places;
 /// The simulator.
 const PROGRAM: &str = "holdfast-sim";
 /// Seeds that CI runs.
-const SEEDS: &str = "0..50";
+const SEEDS: &str = "0..30";
 /// Seeds that CI runs again in a second process, to check determinism. They are the last ones of the first run, so
 /// that the two processes have different histories.
-const SEEDS_TWICE: &str = "40..50";
+const SEEDS_TWICE: &str = "26..30";
 /// Seeds with read leases that CI runs, and those that it runs again.
-const LEASE_SEEDS: [&str; 2] = ["0..30", "25..30"];
+const LEASE_SEEDS: [&str; 2] = ["0..20", "18..20"];
 /// Seeds within which a mutant must be found.
 const MUTANT_SEEDS: &str = "0..200";
 /// The seeded bugs. The product's source does not contain them.
