@@ -35,22 +35,23 @@ const STEPS: [Step; 18] = [
     ("rocksdb", "build RocksDB", Ci::rocksdb),
     ("clippy", "run clippy on all targets", Ci::clippy),
     ("deny", "check bans, licenses, sources", Ci::deny),
-    ("testbuild", "build the tests", Ci::testbuild),
+    ("compile", "build the tests", Ci::compile),
     ("simbuild", "build the simulator", Ci::simbuild),
     ("unit", "run unit, model and documentation tests", Ci::unit),
     ("packages", "make and install the packages", Ci::packages),
     ("system", "run system tests on real clusters", Ci::system),
     ("chaos", "run fault-injection scenarios", Ci::chaos),
-    ("sim", "run simulations, check determinism", Ci::sim),
     ("mutants", "check that seeded bugs are found", Ci::mutants),
     ("binary", "check the server as users build it", Ci::binary),
     ("docs", "build the crates' documentation", Ci::docs),
+    ("sim", "run simulations, check determinism", Ci::sim),
 ];
 
 /// These steps often wait for timers and other processes.
 const WAITING: [&str; 4] = ["unit", "packages", "system", "chaos"];
-/// These steps only compute, so a busy machine cannot change their results.
-const COMPUTING: [&str; 4] = ["sim", "mutants", "binary", "docs"];
+/// These steps only compute, so a busy machine cannot change their results. Those that run cargo lock the target
+/// directory, which a test step needs in order to start. So they are neither the first nor the last.
+const COMPUTING: [&str; 4] = ["mutants", "binary", "docs", "sim"];
 
 /// The scripts that shellcheck checks.
 const SCRIPTS: [&str; 4] = [
@@ -91,7 +92,7 @@ struct Ended {
 pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     if args.flag("--list") {
         for (name, what, _) in STEPS {
-            println!("{name:<9}  {what}");
+            println!("{name:<8}  {what}");
         }
         return Ok(());
     }
@@ -362,7 +363,7 @@ impl Ci {
         dist::ci(&self.places, &server, progress)
     }
 
-    fn testbuild(&mut self, progress: &mut Progress) -> Result<String> {
+    fn compile(&mut self, progress: &mut Progress) -> Result<String> {
         self.program("holdfast", progress).map(|_| String::new())
     }
 
@@ -399,7 +400,7 @@ mod tests {
     fn only_and_from_choose_steps() {
         assert_eq!(chosen("").unwrap().len(), STEPS.len());
         assert_eq!(chosen("--only sim --only unit").unwrap(), ["unit", "sim"]);
-        assert_eq!(chosen("--from binary").unwrap(), ["binary", "docs"]);
+        assert_eq!(chosen("--from docs").unwrap(), ["docs", "sim"]);
         let unknown = chosen("--only dance").unwrap_err();
         assert!(unknown.to_string().contains("dance"));
         assert!(chosen("--from").is_err());
