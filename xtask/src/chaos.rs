@@ -44,9 +44,11 @@ pub(crate) fn ci(
     server: &Path,
     progress: &mut Progress,
 ) -> Result<String> {
-    build_shim(places, false)?;
     let out = places.target.join("chaos").join("ci");
     let mut harness = harness(places, program, server);
+    // It was built with the tests. Asking cargo again would wait for the steps that run beside this one.
+    let shim = places.built("deps/libholdfast_shim.so", false);
+    harness.env("HOLDFAST_SHIM", shim);
     harness.args(CI).arg("--out").arg(&out);
     let outcome = progress.run("chaos", CI_LIMIT, &mut harness)?;
     let report = out.join("index.html");
@@ -61,13 +63,8 @@ pub(crate) fn ci(
 
 fn build(places: &Places, release: bool) -> Result<()> {
     cargo::build_server(places, release)?;
-    build_shim(places, release)?;
+    cargo::build(places, "shim", "--lib --package holdfast-shim", release)?;
     cargo::build_harness(places, release)
-}
-
-/// Builds the library that injects faults between a server and its disk and clock.
-fn build_shim(places: &Places, release: bool) -> Result<()> {
-    cargo::build(places, "shim", "--lib --package holdfast-shim", release)
 }
 
 /// The harness, with variables for the server to start, the directory for reports, and the command that users type.

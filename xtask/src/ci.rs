@@ -1,7 +1,7 @@
 //! `cargo xtask ci`: runs the steps in order, also after one has failed, and prints a summary.
 //!
-//! Invariant: CI runs the same code as a developer. Each step can run alone. With `CI` set, the last
-//! steps overlap.
+//! Invariant: CI runs the same code as a developer. Each step can run alone. With `CI` set, steps
+//! overlap.
 
 use std::panic::resume_unwind;
 use std::path::PathBuf;
@@ -50,8 +50,8 @@ const STEPS: [Step; 18] = [
 /// These steps often wait for timers and other processes.
 const WAITING: [&str; 4] = ["unit", "packages", "system", "chaos"];
 /// These steps only compute, so a busy machine cannot change their results. Those that run cargo lock the target
-/// directory, which a test step needs in order to start. So they are neither the first nor the last.
-const COMPUTING: [&str; 4] = ["mutants", "binary", "docs", "sim"];
+/// directory, which `unit` and `system` need in order to start. In this order, the simulator runs at those times.
+const COMPUTING: [&str; 5] = ["mutants", "binary", "docs", "sim", "clippy"];
 
 /// The scripts that shellcheck checks.
 const SCRIPTS: [&str; 4] = [
@@ -177,9 +177,10 @@ impl Ci {
 
     /// Runs the computing steps beside the waiting ones, with the lowest priority.
     fn run_overlapping(&mut self, steps: &[Step]) -> Vec<Ended> {
-        let (computing, others): (Vec<Step>, Vec<Step>) = steps
+        let (mut computing, others): (Vec<Step>, Vec<Step>) = steps
             .iter()
             .partition(|(name, ..)| COMPUTING.contains(name));
+        computing.sort_by_key(|(name, ..)| COMPUTING.iter().position(|other| other == name));
         let (waiting, first): (Vec<Step>, Vec<Step>) =
             others.iter().partition(|(name, ..)| WAITING.contains(name));
         let mut results = self.run_in_order(&first);
