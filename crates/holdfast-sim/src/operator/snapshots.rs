@@ -112,6 +112,7 @@ impl Operator {
     /// Tries until the state is replaced. Returns `None` if it was not changed.
     async fn replace_state(&self, saved: &Saved) -> Option<(Restored, u64)> {
         let mut restorer = Restorer::Operator { force: false };
+        let earlier = self.cluster.operator.restores().last().map(|it| it.index);
         loop {
             let attempt = self.try_restore(saved, restorer);
             let result = if restorer == Restorer::Anyone && self.rng.percent(50) {
@@ -131,6 +132,8 @@ impl Operator {
             tokio::time::sleep(PAUSE).await;
             match self.progress().await {
                 Progress::Unchanged => return None,
+                // This restore was refused, and the nodes report the previous one.
+                Progress::Done(_, index) if Some(index) == earlier => return None,
                 Progress::Done(restored, index) => return Some((restored, index)),
                 Progress::Begun => {
                     // There are no tokens now, and the snapshot itself is the permission.
