@@ -1,6 +1,6 @@
 //! Applies commands: clock, deduplication, compare-and-set, digest.
 //!
-//! Invariants, checked by `tests/model.rs`:
+//! Invariants, checked by `tests/machine/model/`:
 //! - The digest equals that of a full scan.
 //! - The same log gives the same rows, however it is divided into batches.
 //! - A transaction keeps its first outcome as long as it is remembered.

@@ -3,7 +3,7 @@
 //! A child process (this test binary again) runs a workload and aborts at its n-th step. The parent reopens the
 //! directory and checks that its content matches what was acknowledged. n increases from 1 until the child finishes.
 //! Data given to the operating system survives a killed process, so these tests do not prove that acknowledged data
-//! was synced; `tests/memory.rs` does, with simulated power cuts.
+//! was synced; `tests/store/memory.rs` does, with simulated power cuts.
 
 use crate::failpoint::CRASH_AT;
 use crate::{

@@ -1,7 +1,7 @@
 //! The interface of a transport: the calls that a node makes, and the handler that answers its peers.
 //!
 //! [`crate::QuicTransport`] implements it for real networks and [`crate::MemoryTransport`] for tests and simulation.
-//! The tests in `tests/contract` run against both.
+//! The tests in `tests/transport/contract` run against both.
 
 use crate::frames::{FrameSink, FrameSource, Frames, OpenError};
 use bytes::Bytes;

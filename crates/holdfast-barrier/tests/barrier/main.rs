@@ -10,4 +10,6 @@ mod peers;
 mod races;
 mod replay;
 mod rotate;
+mod schema;
+mod snapshots;
 mod transactions;

@@ -14,7 +14,7 @@
 //! ```
 //! A torn write can damage only what it writes, on which nothing relies yet; a flipped bit damages only one copy.
 //!
-//! Invariants, checked by `crash.rs` and `tests/memory.rs`:
+//! Invariants, checked by `crash.rs` and `tests/store/memory.rs`:
 //! - the table gets a batch after this file, unless the batch only adds what may be lost;
 //! - all batches that were written here since the last mark are here, without gaps.
 

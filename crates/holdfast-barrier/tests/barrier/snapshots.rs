@@ -1,8 +1,4 @@
 //! Tests of saving and restoring snapshots on the real state machine.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 use holdfast_barrier::snapshot::{Keep, RestoreError, Restorer, Snapshot, SnapshotError, unpacked};
 use holdfast_barrier::{

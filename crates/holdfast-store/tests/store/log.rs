@@ -1,15 +1,12 @@
 //! The log's public interface: order, durability, truncation, purge, disk space, faults.
 
-#[cfg(test)]
-mod support;
-
+use crate::support::{append, entry, open_at, options, purged, size_of, vote, wal_of};
 use holdfast_store::{LogBounds, OpenError, Options, Purged, open};
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
-use support::{append, entry, open_at, options, purged, size_of, vote, wal_of};
 
 fn indexes(found: &[(u64, bytes::Bytes)]) -> Vec<u64> {
     found.iter().map(|(index, _)| *index).collect()
@@ -103,7 +100,10 @@ fn purge_past_end_survives_reopen() {
     assert_eq!(stores.log.bounds().last, None);
     stores
         .state
-        .apply(vec![support::applied(50, holdfast_store::Payload::Blank)])
+        .apply(vec![crate::support::applied(
+            50,
+            holdfast_store::Payload::Blank,
+        )])
         .unwrap();
     stores.state.build_snapshot().unwrap();
     drop(stores);

@@ -1,8 +1,8 @@
 //! Shutdowns, crashes and restarts of nodes.
 
-use crate::fabric::Fabric;
-use crate::for_both;
-use crate::node::{DEADLINE, Node, eventually, set_peers, two};
+use super::fabric::Fabric;
+use super::for_both;
+use super::node::{DEADLINE, Node, eventually, set_peers, two};
 use holdfast_transport::{CallError, Channel, OpenError, PeerState, Settings};
 use holdfast_types::NodeId;
 use std::sync::Arc;

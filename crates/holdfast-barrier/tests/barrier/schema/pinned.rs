@@ -1,6 +1,6 @@
 //! Compares the layouts in the source with the pinned ones.
 
-use crate::source::{Layout, Source};
+use super::source::{Layout, Source};
 use holdfast_machine::Formats;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

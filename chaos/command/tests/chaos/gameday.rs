@@ -119,7 +119,7 @@ fn recorded(cluster: &Cluster) -> Vec<[String; 3]> {
 /// A token with the policy that the manual gives for game days.
 async fn token(cluster: &Cluster) -> String {
     let root = cluster.root(1);
-    let text = include_str!("../../../docs/operations/game-days.md");
+    let text = include_str!("../../../../docs/operations/game-days.md");
     let policy = text.split("```hcl").nth(1).unwrap();
     let policy = json!({ "policy": policy.split("```").next() });
     let stored = root.post("sys/policies/acl/gameday", policy).await;

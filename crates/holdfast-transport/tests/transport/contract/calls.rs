@@ -1,8 +1,8 @@
 //! Calls: messages and their answers.
 
-use crate::fabric::Fabric;
-use crate::for_both;
-use crate::node::{DEADLINE, Node, eventually, introduce, set_peers, two};
+use super::fabric::Fabric;
+use super::for_both;
+use super::node::{DEADLINE, Node, eventually, introduce, set_peers, two};
 use bytes::Bytes;
 use holdfast_transport::{CallError, Channel, Part, Refused, Settings};
 use holdfast_types::NodeId;

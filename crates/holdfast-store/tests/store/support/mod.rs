@@ -1,11 +1,5 @@
 //! Helpers for the store's tests.
 
-#![allow(
-    dead_code,
-    clippy::allow_attributes,
-    reason = "no test file uses all helpers"
-)]
-
 pub(crate) mod crash_test;
 pub(crate) mod node;
 pub(crate) mod random;

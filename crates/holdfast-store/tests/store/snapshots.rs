@@ -1,11 +1,8 @@
 //! Sends snapshots from one store to another: complete, interrupted and damaged.
 
-#[cfg(test)]
-mod support;
-
+use crate::support::{filled, names, open_at, put, send};
 use holdfast_machine::{SystemKey, View as _};
 use holdfast_store::{ReceiveError, SnapshotCursor};
-use support::{filled, names, open_at, put, send};
 
 #[test]
 fn installed_snapshot_replaces_state_and_keeps_old_views() {

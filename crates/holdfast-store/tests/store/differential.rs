@@ -3,12 +3,9 @@
 //!
 //! A killed process loses only unflushed state. On RocksDB it is simulated by continuing with a copy of the files.
 
-#[cfg(test)]
-mod support;
-
-use support::node::TestNode;
-use support::random::Random;
-use support::script::{Action, Script};
+use crate::support::node::TestNode;
+use crate::support::random::Random;
+use crate::support::script::{Action, Script};
 
 const STEPS: u64 = 70;
 

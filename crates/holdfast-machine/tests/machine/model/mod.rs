@@ -1,18 +1,20 @@
 //! Compares the machine with a simple oracle: random logs in random batches, with invariants checked after each
 //! batch. One test per invariant violates it and checks that this is detected.
 
-#[cfg(test)]
-mod model_support;
+mod invariants;
+mod oracle;
+mod plan;
+mod run;
 
 use holdfast_machine::testing::MemoryTable;
 use holdfast_machine::{Batch, Command, Machine, Outcome, Space, Write};
-use model_support::invariants::{
+use invariants::{
     clock_is_highest_proposed_time, digest_equals_full_scan, outcomes_agree,
     records_are_written_once, repeated_transactions_keep_first_outcome, rows_agree,
 };
-use model_support::plan::{Plan, plans};
-use model_support::run::{Run, apply_all};
+use plan::{Plan, plans};
 use proptest::prelude::*;
+use run::{Run, apply_all};
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
@@ -130,8 +132,8 @@ fn clock_going_back_is_detected() {
 
 #[test]
 fn different_order_gives_different_state() {
-    let first = model_support::plan::put_at(1, 0, 10);
-    let second = model_support::plan::put_at(2, 0, 20);
+    let first = plan::put_at(1, 0, 10);
+    let second = plan::put_at(2, 0, 20);
     let one = apply_all(&[first.clone(), second.clone()], &[9], |_| Ok(())).unwrap();
     let two = apply_all(&[second, first], &[9], |_| Ok(())).unwrap();
     assert_ne!(one.table, two.table);
@@ -153,7 +155,7 @@ fn reloaded_machine_has_the_same_state() {
 fn last_eight_checkpoints_are_kept() {
     let mut log: Vec<Command> = Vec::new();
     for round in 0..12 {
-        log.push(model_support::plan::put_at(round, round, 5));
+        log.push(plan::put_at(round, round, 5));
         log.push(Command::Checkpoint { proposed_at_ms: 7 });
     }
     let mut machine = Machine::load(&MemoryTable::default()).unwrap();

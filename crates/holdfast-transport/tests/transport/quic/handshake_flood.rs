@@ -1,6 +1,6 @@
 //! Clients that start handshakes and never finish them, to use up the server's handshake slots.
 
-use crate::connections::{client_config, introduce, ping};
+use super::connections::{client_config, introduce, ping};
 use holdfast_transport::testing::{ANY_PORT, eventually, identity, start, start_with};
 use holdfast_transport::{ClusterAuthority, Settings};
 use holdfast_types::NodeId;

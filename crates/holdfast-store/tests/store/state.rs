@@ -1,8 +1,6 @@
 //! The state's public interface: batches, views, scans, the digest, damaged data.
 
-#[cfg(test)]
-mod support;
-
+use crate::support::{append, applied, entry, open_at, options, put, tables_of};
 use holdfast_machine::{
     Command, Delete, DiskSpace, Outcome, Row, Space, SystemKey, Transaction, View as _, Write,
 };
@@ -10,7 +8,6 @@ use holdfast_store::{OpenError, Payload, VerifyError, open};
 use holdfast_types::TxnId;
 use std::fs;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
-use support::{append, applied, entry, open_at, options, put, tables_of};
 
 #[test]
 fn rows_position_and_membership_change_atomically() {
@@ -167,11 +164,11 @@ fn state_behind_purged_log_leads_to_quarantine() {
         .state
         .apply((1..5).map(|i| put(i, b"x")).collect())
         .unwrap();
-    stores.log.purge(support::purged(4)).unwrap();
+    stores.log.purge(crate::support::purged(4)).unwrap();
     drop(stores);
     assert_eq!(open_at(dir.path()).quarantine, None);
     let stores = open_at(dir.path());
-    stores.log.purge(support::purged(5)).unwrap();
+    stores.log.purge(crate::support::purged(5)).unwrap();
     drop(stores);
     let why = open_at(dir.path()).quarantine.unwrap().to_string();
     assert!(why.contains("the state ends at entry 4"), "{why}");

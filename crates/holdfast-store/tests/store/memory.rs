@@ -1,17 +1,14 @@
 //! The simulated disk: what survives crashes, injected faults, and that the store detects them.
 
-#[cfg(test)]
-mod support;
-
+use crate::support::crash_test::run;
+use crate::support::simulated::{Simulated, append_later, counted};
+use crate::support::{entry, options, put};
 use holdfast_machine::{SystemKey, View as _};
 use holdfast_store::memory::{DiskOp, IgnoredSyncs};
 use holdfast_store::{OpenError, Options, Stores, VerifyError};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use support::crash_test::run;
-use support::simulated::{Simulated, append_later, counted};
-use support::{entry, options, put};
 
 #[test]
 fn acknowledged_data_survives_crashes() {

@@ -1,6 +1,6 @@
 //! A node under test, with a handler that follows the commands in the messages.
 
-use crate::fabric::Fabric;
+use super::fabric::Fabric;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;

@@ -18,13 +18,13 @@ macro_rules! for_both {
         mod quic {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $name() {
-                super::$name::<crate::fabric::Quic>().await;
+                super::$name::<$crate::contract::fabric::Quic>().await;
             })+
         }
         mod memory {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $name() {
-                super::$name::<crate::fabric::Memory>().await;
+                super::$name::<$crate::contract::fabric::Memory>().await;
             })+
         }
     };

@@ -1,8 +1,8 @@
 //! Framed streams.
 
-use crate::fabric::Fabric;
-use crate::for_both;
-use crate::node::{DEADLINE, two};
+use super::fabric::Fabric;
+use super::for_both;
+use super::node::{DEADLINE, two};
 use bytes::Bytes;
 use holdfast_transport::{Channel, FrameSource, OpenError, Settings, StreamError};
 use holdfast_types::NodeId;
@@ -240,7 +240,7 @@ async fn stream_to_absent_node_fails<F: Fabric>() {
         ..Settings::default()
     });
     let (one, _two) = two(&fabric).await;
-    crate::node::set_peers(&fabric, &one, &[1, 2, 3]);
+    super::node::set_peers(&fabric, &one, &[1, 2, 3]);
     let begun = Instant::now();
     for id in [3, 9] {
         let error = one.transport.open_stream(NodeId(id)).await.err();

@@ -3,10 +3,5 @@
 //! `postcard` is positional, so a member that moves or changes its type makes old records decode
 //! wrongly. `HOLDFAST_WRITE_GOLDEN=1` writes the file again, but only if old records still decode.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
-
 mod pinned;
 mod source;

@@ -1,8 +1,8 @@
 //! Peers that are unknown, added or removed.
 
-use crate::fabric::Fabric;
-use crate::for_both;
-use crate::node::{DEADLINE, Node, eventually, introduce, set_peers, two};
+use super::fabric::Fabric;
+use super::for_both;
+use super::node::{DEADLINE, Node, eventually, introduce, set_peers, two};
 use holdfast_transport::{CallError, Channel, OpenError, PeerState, Settings, StreamError};
 use holdfast_types::NodeId;
 use std::sync::atomic::Ordering;

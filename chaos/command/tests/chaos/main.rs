@@ -1,0 +1,4 @@
+//! Tests that run `holdfast-chaos` against real servers.
+
+mod broken_server;
+mod gameday;
