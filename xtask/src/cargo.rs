@@ -46,6 +46,7 @@ pub(crate) fn plain(places: &Places) -> Command {
     if env::var_os("CI").is_some() {
         command.envs(BUILT_ONCE);
     }
+    places.checkout.configure(&mut command);
     command
         .current_dir(&places.root)
         .env("CARGO_TARGET_DIR", &places.target)
@@ -115,7 +116,7 @@ pub(crate) fn build_server_quickly(places: &Places) -> Result<PathBuf> {
 
 /// Builds a release of the server whose panic messages name no directory of this machine. Returns the path of the binary.
 pub(crate) fn build_for_others(places: &Places) -> Result<PathBuf> {
-    let flags = remap_flags(&metadata(places)?, &places.target);
+    let flags = remap_flags(&metadata(places)?, &places.checkout.build);
     let mut command = ready(places)?;
     command.args(["build", "--locked", "--release", "--package", "holdfast"]);
     // Unlike RUSTFLAGS, this adds to the flags in `.cargo/config.toml`.

@@ -237,11 +237,7 @@ mod tests {
 
     fn shell(script: &str, limit: Duration) -> Outcome {
         let target = tempfile::tempdir().unwrap();
-        let places = Places {
-            root: PathBuf::new(),
-            cache: PathBuf::new(),
-            target: target.path().to_owned(),
-        };
+        let places = Places::open(target.path(), target.path(), target.path()).unwrap();
         let mut progress = Progress::start(&places, "test");
         let mut command = Command::new("sh");
         progress

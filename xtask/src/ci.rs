@@ -266,8 +266,10 @@ impl Ci {
     }
 
     fn clippy(&mut self, progress: &mut Progress) -> Result<String> {
-        let args = "clippy --locked --workspace --all-targets -- -D warnings";
-        self.cargo(progress, "clippy", args)
+        let mut command = cargo::ready(&self.places)?;
+        self.places.checkout.use_clippy(&mut command);
+        command.args(["check", "--locked", "--workspace", "--all-targets"]);
+        check(progress, "clippy", &mut command)
     }
 
     fn deny(&mut self, progress: &mut Progress) -> Result<String> {

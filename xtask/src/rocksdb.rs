@@ -118,6 +118,7 @@ fn build(places: &Places, features: &str, need: Need, work: &Path, archive: &Pat
         .arg(source.join("Cargo.toml"))
         .arg("--target-dir")
         .arg(&target)
+        .env("CARGO_BUILD_BUILD_DIR", &target)
         .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", level)
         // Debug information would make the archive ten times larger.
         .env("CARGO_PROFILE_RELEASE_DEBUG", "false");
