@@ -65,33 +65,25 @@ build)
   command -v "${cxx%% *}" >/dev/null || set -- g++
   if [ -z "${LIBCLANG_PATH:-}" ] &&
     [ -z "$(ls /usr/lib/llvm*/lib/libclang.so /usr/lib*/libclang.so* /usr/local/lib*/libclang.so* 2>/dev/null)" ]; then
-    set -- "$@" libclang-dev
+    # The compiler is a small addition, and builds the first RocksDB sooner.
+    set -- "$@" libclang-dev clang
   fi
   [ $# -eq 0 ] || packages "$@"
   ;;
-components)
+components | clippy)
   { cargo fmt --version && cargo clippy --version; } || rustup component add rustfmt clippy
   ;;
 cargo-deny)
-  home=$HOLDFAST_CACHE/tools/cargo-deny-0.20.2
-  if [ ! -e "$home/bin/cargo-deny" ]; then
+  home=$HOLDFAST_CACHE/tools/cargo-deny-0.19.0
+  if command -v micromamba >/dev/null; then
+    conda cargo-deny=0.19.0
+  elif [ ! -e "$home/bin/cargo-deny" ]; then
     # Without debug information, this takes half the time.
-    CARGO_PROFILE_DEV_DEBUG=false cargo install --locked --debug --version 0.20.2 \
+    CARGO_PROFILE_DEV_DEBUG=false cargo install --locked --debug --version 0.19.0 \
       --root "$home" --target-dir "$home/build" cargo-deny
     rm -r "$home/build"
   fi
   echo "$home/bin/cargo-deny"
-  ;;
-cargo-nextest)
-  home=$HOLDFAST_CACHE/tools/cargo-nextest-0.9.132
-  if command -v micromamba >/dev/null; then
-    conda cargo-nextest=0.9.132
-  elif [ ! -e "$home/bin/cargo-nextest" ]; then
-    CARGO_PROFILE_DEV_DEBUG=false cargo install --locked --debug --version 0.9.132 \
-      --root "$home" --target-dir "$home/build" cargo-nextest
-    rm -r "$home/build"
-  fi
-  echo "$home/bin/cargo-nextest"
   ;;
 shellcheck)
   command -v shellcheck >/dev/null || packages shellcheck
@@ -129,10 +121,12 @@ verification)
 END
   [ $# -eq 0 ] || packages "$@"
   ;;
-servers)
-  # Programs that tests start, with their packages.
+servers | /*)
+  # Programs that tests start, with their packages: all, or the one with this path.
   while read -r file package; do
-    [ -e "$file" ] || set -- "$@" "$package"
+    case $what in
+    servers | "$file"*) [ -e "$file" ] || set -- "$@" "$package" ;;
+    esac
   done <<END
 /usr/bin/jq jq
 /usr/sbin/slapd slapd
@@ -146,7 +140,7 @@ servers)
 /usr/bin/age age
 /usr/bin/softhsm2-util softhsm2
 /usr/bin/swtpm swtpm
-/usr/bin/tpm2_create tpm2-tools
+/usr/bin/tpm2_activatecredential tpm2-tools
 /usr/bin/chromedriver chromium-driver
 /usr/bin/prometheus prometheus
 /usr/bin/amtool prometheus-alertmanager
@@ -156,7 +150,10 @@ servers)
 /usr/sbin/rsyslogd rsyslog
 /usr/sbin/haproxy haproxy
 /usr/bin/curl curl
-/usr/bin/openssl openssl
+/usr/bin/git git
+/usr/bin/pkill procps
+/usr/bin/promtool prometheus
+/usr/bin/ssh openssh-client
 END
   [ $# -eq 0 ] || packages "$@"
   ;;

@@ -1,92 +1,63 @@
-//! Counts instructions, allocations and syncs for a read and a write, because times differ between machines and runs. A
-//! program of its own, because other tests would slow it down too much.
+//! Counts the instructions, allocations and syncs that a read and a write cause, because times differ between machines
+//! and runs.
+//!
+//! The counts must not depend on how busy the machine is. So Valgrind counts only within the functions that serve a
+//! request, and writes one profile per request. Profiles with log entries of the node's own, such as clock ticks, are
+//! left out.
 
 use holdfast_tests::{Cluster, Http, Response, are_installed, until};
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 const VALGRIND: &str = "/usr/bin/valgrind";
+/// Requests of each kind that are measured, after as many that are not.
 const REQUESTS: usize = 50;
+/// Fewest profiles of each kind that must be left.
+const SAMPLES_MIN: u64 = 5;
 /// The expected counts, one per line.
 const EXPECTED: &str = include_str!("../../benches/instructions.txt");
-/// A count that is higher by more than this is an error.
+/// A count that is higher by more than this is an error. Processors differ by up to 4 %.
 const PERCENT_MAX: u64 = 5;
-/// The parts of a request, by the function that contains each. What a node does without requests is not counted.
-const PARTS: [(&str, &str); 4] = [
-    (
-        "http",
-        "holdfast_api::http_front::HttpFront::serve::{{closure}}",
-    ),
-    (
-        "request",
-        "holdfast_request::core::Core>::handle_traced::{{closure}}",
-    ),
-    ("apply", "holdfast_store::state::store::StateStore::apply"),
-    ("log", "holdfast_store::log::committer::Committer::write"),
-];
-/// The functions whose calls are counted, for ten requests. Calls of the node's background work count too.
-const CALLS: [(&str, &str); 2] = [("allocations", "__rust_alloc"), ("syncs", "fdatasync")];
+
+/// Called once per request; a new profile begins with it.
+const BEGIN: &str = "holdfast_api::http_front::HttpFront::serve";
+const HTTP: &str = "holdfast_api::http_front::HttpFront::serve::{{closure}}";
+/// Runs within `HTTP`.
+const REQUEST: &str = "holdfast_request::core::Core>::handle_traced::{{closure}}";
+const APPLY: &str = "holdfast_store::state::store::StateStore::apply";
+const LOG: &str = "holdfast_store::log::committer::Committer::write";
+/// Called once per log entry.
+const ENTRY: &str = "holdfast_machine::machine::Machine::apply";
 
 #[tokio::test]
 async fn requests_need_no_more_instructions_than_recorded() {
     if !are_installed(&[VALGRIND]) {
         return;
     }
-    let mut cluster = Cluster::configured(1);
-    let output = cluster.dir().join("calls");
-    let arguments = [
-        "--tool=callgrind",
-        "--instr-atstart=no",
-        // Valgrind runs one thread at a time. By default, a busy one can keep the others waiting for seconds.
-        "--fair-sched=yes",
-        &format!("--callgrind-out-file={}", output.display()),
-    ];
-    cluster.node(1).launcher = [VALGRIND]
-        .iter()
-        .chain(&arguments)
-        .map(|word| (*word).to_owned())
-        .collect();
-    cluster.node(1).start();
-    let http = cluster.http(1);
-    let slow = Duration::from_secs(180);
-    until("the server to start", slow, || async {
-        http.try_send("GET", "sys/seal-status", None).await
-    })
-    .await;
-    cluster.initialize(1, 1).await;
-    cluster.unseal(1).await;
-    let root = cluster.root(1);
-    let mount = json!({ "type": "kv", "options": { "version": "2" } });
-    root.post("sys/mounts/secret", mount).await.expect(204);
-    let process = cluster.nodes[0].pid();
+    let (mut cluster, profiles) = start().await;
+    let (root, process) = (cluster.root(1), cluster.nodes[0].pid());
     let mut counts = BTreeMap::new();
     control(process, &["-i", "on"]);
-    for (kind, method) in [("write", "POST"), ("read", "GET")] {
+    for (kind, method, entries) in [("write", "POST", 1), ("read", "GET", 0)] {
         // Valgrind translates code when it first runs, which on a busy machine takes longer than a request may.
-        until("the first request", slow, || async {
+        until("the first request", Duration::from_secs(180), || async {
             let response = request(&root, method, "first").await;
             (response.status == 200).then_some(()).ok_or(response.text)
         })
         .await;
-        send(&root, method).await;
-        control(process, &["-z"]);
-        send(&root, method).await;
-        control(process, &["-d", kind]);
+        // One after the other, so that equal versions do equal work. The last one ends the profile before it.
+        for number in 0..=2 * REQUESTS {
+            let name = (number % 10).to_string();
+            request(&root, method, &name).await.expect(200);
+        }
+        let found = averages(&newest(&profiles), entries);
+        counts.extend(found.map(|(part, count)| (format!("{kind} {part}"), count)));
     }
     control(process, &["-i", "off"]);
     cluster.node(1).stop();
-    for (number, kind) in ["write", "read"].iter().enumerate() {
-        let file = output.with_file_name(format!("calls.{}", number + 1));
-        counts.extend(parts(kind, &file));
-        let profile = std::fs::read_to_string(&file).expect("a profile");
-        for (what, function) in CALLS {
-            let count = calls(&profile, function) * 10 / REQUESTS as u64;
-            counts.insert(format!("{kind} {what}"), count);
-        }
-    }
     let found: String = counts
         .iter()
         .map(|(part, count)| format!("{part} {count}\n"))
@@ -94,21 +65,49 @@ async fn requests_need_no_more_instructions_than_recorded() {
     for line in EXPECTED.lines().filter(|line| !line.starts_with('#')) {
         let (part, expected) = line.rsplit_once(' ').expect("a name and a number");
         let expected: u64 = expected.parse().expect("a number");
-        let count = counts.get(part).copied().unwrap_or(u64::MAX);
+        let (count, margin) = (counts[part], expected * PERCENT_MAX / 100);
         assert!(
-            count <= expected + expected * PERCENT_MAX / 100,
+            count <= expected + margin,
             "`{part}` needs {count} instead of {expected}. If the change is worth it, replace the \
+             numbers in benches/instructions.txt:\n{found}"
+        );
+        assert!(
+            count >= expected / 2,
+            "`{part}` is only {count}. Correct the name of its function in this test, or lower the \
              numbers in benches/instructions.txt:\n{found}"
         );
     }
 }
 
-/// Sends requests one after the other, so that equal versions do equal work.
-async fn send(root: &Http, method: &str) {
-    for number in 0..REQUESTS {
-        let name = (number % 10).to_string();
-        request(root, method, &name).await.expect(200);
-    }
+/// An unsealed node under Valgrind with a KV engine, and the directory of its profiles.
+async fn start() -> (Cluster, PathBuf) {
+    let mut cluster = Cluster::configured(1);
+    let profiles = cluster.dir().join("profiles");
+    std::fs::create_dir(&profiles).expect("a directory");
+    let mut launcher = vec![
+        VALGRIND.to_owned(),
+        "--tool=callgrind".to_owned(),
+        "--instr-atstart=no".to_owned(),
+        "--compress-strings=no".to_owned(),
+        // Valgrind runs one thread at a time. By default, a busy one can keep the others waiting for seconds.
+        "--fair-sched=yes".to_owned(),
+        format!("--callgrind-out-file={}/calls", profiles.display()),
+        format!("--dump-before={BEGIN}"),
+    ];
+    launcher.extend([HTTP, APPLY, LOG].map(|function| format!("--toggle-collect={function}")));
+    cluster.node(1).launcher = launcher;
+    cluster.node(1).start();
+    let http = cluster.http(1);
+    until("the server to start", Duration::from_secs(180), || async {
+        http.try_send("GET", "sys/seal-status", None).await
+    })
+    .await;
+    cluster.initialize(1, 1).await;
+    cluster.unseal(1).await;
+    let mount = json!({ "type": "kv", "options": { "version": "2" } });
+    let mounted = cluster.root(1).post("sys/mounts/secret", mount).await;
+    mounted.expect(204);
+    (cluster, profiles)
 }
 
 async fn request(root: &Http, method: &str, name: &str) -> Response {
@@ -132,51 +131,71 @@ fn control(process: u32, arguments: &[&str]) {
     );
 }
 
-/// The instructions of each part for one request.
-fn parts(kind: &str, file: &Path) -> BTreeMap<String, u64> {
-    let run = Command::new("callgrind_annotate")
-        .args(["--inclusive=yes", "--threshold=100"])
-        .arg(file)
-        .output();
-    let text = String::from_utf8(run.expect("callgrind_annotate runs").stdout).expect("text");
-    let mut counts = BTreeMap::new();
-    for line in text.lines() {
-        let Some((count, _)) = line.trim_start().split_once(' ') else {
-            continue;
-        };
-        let Ok(count) = count.replace(',', "").parse::<u64>() else {
-            continue;
-        };
-        let Some((part, _)) = PARTS.iter().find(|(_, name)| line.contains(name)) else {
-            continue;
-        };
-        // A function can have several entries, one for each file from which code was inlined. The first has the most.
-        counts
-            .entry(format!("{kind} {part}"))
-            .or_insert(count / REQUESTS as u64);
-    }
-    // A request runs within the function that serves it.
-    let request = counts.get(&format!("{kind} request")).copied();
-    if let (Some(http), Some(request)) = (counts.get_mut(&format!("{kind} http")), request) {
-        *http = http.checked_sub(request).expect("a part of it");
-    }
-    counts
+/// The profiles of the last requests, in order.
+fn newest(directory: &Path) -> Vec<Profile> {
+    let file = |number: usize| directory.join(format!("calls.{number}"));
+    let count = (1..).take_while(|&number| file(number).exists()).count();
+    assert!(count > REQUESTS, "`{BEGIN}` began only {count} profiles");
+    let read = |number| Profile::parse(&std::fs::read_to_string(file(number)).expect("a profile"));
+    (count - REQUESTS + 1..=count).map(read).collect()
 }
 
-/// How often the functions were called whose names end like this. A profile gives a name only with the first use of its
-/// number, and the number of calls after the function that is called.
-fn calls(profile: &str, function: &str) -> u64 {
-    let (mut numbers, mut called, mut sum) = (Vec::new(), "", 0);
-    for (key, value) in profile.lines().filter_map(|line| line.split_once('=')) {
-        let (first, rest) = value.split_once(' ').unwrap_or((value, ""));
-        match key {
-            "fn" | "cfn" => {
-                numbers.extend(rest.ends_with(function).then_some(first));
-                called = first;
+/// Instructions of each part for one request; allocations and syncs for ten. A request makes `entries` log entries.
+fn averages(profiles: &[Profile], entries: u64) -> [(&'static str, u64); 6] {
+    // An entry may be written during one request and applied during the next.
+    let is_undisturbed = |near: &&[Profile]| near.iter().all(|it| it.of(ENTRY).calls == entries);
+    let samples = || profiles.windows(3).filter(is_undisturbed).map(|it| &it[1]);
+    let count = samples().count() as u64;
+    assert!(
+        count >= SAMPLES_MIN,
+        "only {count} requests and their neighbors made {entries} log entries"
+    );
+    let instructions = |name| samples().map(|it| it.of(name).instructions).sum::<u64>() / count;
+    let calls = |name| samples().map(|it| it.of(name).calls).sum::<u64>() * 10 / count;
+    [
+        ("allocations", calls("__rust_alloc")),
+        ("apply", instructions(APPLY)),
+        ("http", instructions(HTTP) - instructions(REQUEST)),
+        ("log", instructions(LOG)),
+        ("request", instructions(REQUEST)),
+        ("syncs", calls("fdatasync") + calls("fsync")),
+    ]
+}
+
+#[derive(Clone, Copy, Default)]
+struct Cost {
+    calls: u64,
+    /// With those of the functions that it calls.
+    instructions: u64,
+}
+
+/// The cost of each function in a file of callgrind.
+struct Profile(BTreeMap<String, Cost>);
+
+impl Profile {
+    /// A call has three lines: `cfn=NAME`, `calls=COUNT POSITION` and `POSITION INSTRUCTIONS`.
+    fn parse(text: &str) -> Self {
+        let number = |word: Option<&str>| word.map_or(0, |it| it.parse::<u64>().expect("a number"));
+        let (mut costs, mut called) = (BTreeMap::<String, Cost>::new(), "");
+        let mut lines = text.lines();
+        while let Some(line) = lines.next() {
+            if let Some(name) = line.strip_prefix("cfn=") {
+                called = name;
+            } else if let Some(calls) = line.strip_prefix("calls=") {
+                let cost = costs.entry(called.to_owned()).or_default();
+                cost.calls += number(calls.split(' ').next());
+                cost.instructions += number(lines.next().expect("a cost").split(' ').nth(1));
             }
-            "calls" if numbers.contains(&called) => sum += first.parse::<u64>().expect("a number"),
-            _ => {}
         }
+        Self(costs)
     }
-    sum
+
+    /// The sum for the functions whose names end like this.
+    fn of(&self, name: &str) -> Cost {
+        let functions = self.0.iter().filter(|(it, _)| it.ends_with(name));
+        functions.fold(Cost::default(), |sum, (_, cost)| Cost {
+            calls: sum.calls + cost.calls,
+            instructions: sum.instructions + cost.instructions,
+        })
+    }
 }

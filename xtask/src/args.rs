@@ -12,27 +12,33 @@ Usage: cargo xtask <COMMAND>
 
   up [ARGS]            Run an unsealed three-node dev cluster until Ctrl-C; ARGS are passed to
                        `holdfast dev`
-  build [--release]    Build the `holdfast` binary
+  test                 Run the self-contained tests, and the main ones on real clusters
+  test TARGET [NAME]…  Build one crate's tests and run them, or those with NAME in their names.
+                       TARGET is a crate such as `engines`, or `system`, or `instructions`.
+      --lib, --bin, --integration    only the tests in `src/`, or only those in `tests/`
+      --exact, --ignored, --list     as with `cargo test`
+  test -- NAME…        Build all tests, and run those with NAME in their names
+  build                Build the `holdfast` binary, and print its path
+      --optimized        fast code in a fraction of a release's build time; also for `sim`, `chaos`
+      --release          what users get; also for `sim`, `chaos`
   dist                 Make a tarball, a Debian package, a container image, an SBOM and checksums
                        from a release build, and print their directory
       --binary PATH      package this binary instead
       --fast             compress less
       --verify           install each artifact in a chroot and run a cluster from it; needs root
-  test                 Same as `ci`
-  ci                   Run all checks and tests
+  ci                   Run the linters, every test that has not passed in `test`, the packages,
+                       chaos scenarios, simulations and seeded bugs
       --only STEP        run only this step (can be repeated)
       --from STEP        run this step and all later ones
       --list             list the steps
-      -- ARGS            select tests by name, as with `cargo test`
   STEP                 Same as `ci --only STEP`, for example `tidy` or `deny`
+  advisories           Check the dependencies against today's security advisories
   reference            Regenerate the pages in docs/reference
   rocksdb              Build RocksDB into the cache if needed, and print its path
   sim [ARGS]           Run deterministic simulations: --seeds A..B --jobs N, --replay SEED, --mutant all,
                        --read-leases, --measure failover|scale
-      --release          optimized build: takes longer to build, runs twice as fast
   chaos [ARGS]         Run fault-injection tests on real processes: `list` shows the scenarios; the
                        default is what CI runs
-      --release          test an optimized build
       --nightly          run everything: 20,000 seeds, all mutants, all scenarios; takes hours;
                          --seeds A..B and --minutes N (for scenarios) change the length
   bench [-- ARGS]      Build in release mode and run the benchmarks, beside etcd and Vault
@@ -41,13 +47,14 @@ Usage: cargo xtask <COMMAND>
 Environment:
   HOLDFAST_CACHE       directory for downloads and build results (default: ~/.cache/holdfast)
   HOLDFAST_NO_APT      print the command for missing system packages instead of running it
-  CARGO_TARGET_DIR     cargo's target directory (default: in the cache, shared by all clones)";
+  CARGO_TARGET_DIR     directory for compiled crates, shared by all checkouts (default: in the cache);
+                       programs are in `target` of each checkout";
 
 /// The arguments of a command that have not been read yet.
 pub(crate) struct Args {
     words: Vec<String>,
     /// Those after `--`.
-    pub(crate) after: Vec<String>,
+    after: Vec<String>,
 }
 
 impl Args {
@@ -81,6 +88,21 @@ impl Args {
         let value = self.words.remove(at);
         let parsed = value.parse().map(Some);
         parsed.map_err(|_| anyhow!("`{value}` is not a valid value of `{name}`"))
+    }
+
+    /// The first argument before `--`, unless it is a flag.
+    pub(crate) fn first_word(&mut self) -> Option<String> {
+        let is_word = self
+            .words
+            .first()
+            .is_some_and(|word| !word.starts_with('-'));
+        is_word.then(|| self.words.remove(0))
+    }
+
+    /// Puts an argument before all others.
+    pub(crate) fn after_word(mut self, word: &str) -> Self {
+        self.words.insert(0, word.to_owned());
+        self
     }
 
     /// All arguments that are left, for another program.

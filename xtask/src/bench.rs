@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use anyhow::Result;
 
 use crate::args::Args;
-use crate::cargo;
+use crate::cargo::{self, Profile};
 use crate::child::{Progress, exec};
 use crate::install::install;
 use crate::places::Places;
@@ -16,7 +16,7 @@ use crate::places::Places;
 pub(crate) fn run(places: &Places, args: Args) -> Result<ExitCode> {
     // Together, because linking each takes minutes on one processor.
     let packages = "--bins --package holdfast --package holdfast-benches";
-    cargo::build(places, "server and benchmarks", packages, true)?;
+    cargo::build(places, "server and benchmarks", packages, Profile::Release)?;
     let mut path = env::var("PATH").unwrap_or_default();
     for peer in ["etcd", "vault"] {
         let mut progress = Progress::start(places, format!("downloading {peer}"));
@@ -25,9 +25,9 @@ pub(crate) fn run(places: &Places, args: Args) -> Result<ExitCode> {
             Err(error) => println!("– cannot download {peer}: {error}"),
         }
     }
-    let mut benches = Command::new(places.built("holdfast-benches", true));
+    let mut benches = Command::new(places.built("holdfast-benches", Profile::Release));
     benches.args(args.rest()).current_dir(&places.root);
     benches.env("PATH", path);
-    benches.env("HOLDFAST_BIN", places.built("holdfast", true));
+    benches.env("HOLDFAST_BIN", places.built("holdfast", Profile::Release));
     exec(&mut benches)
 }

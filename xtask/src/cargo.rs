@@ -1,7 +1,8 @@
-//! Runs cargo with the cached RocksDB and the shared target directory.
+//! Runs cargo with the cached RocksDB and the shared build directory.
 //!
-//! Invariant: the nested cargo gets the environment of the user's shell. Variables that `cargo run` adds, such as
-//! `CARGO_PKG_NAME`, are removed, because build scripts that depend on them would run each time.
+//! Invariants: the nested cargo gets the environment of the user's shell, without the variables that `cargo run` adds,
+//! because build scripts that depend on them would run each time. All builds but releases have the features of the
+//! whole workspace, so that a dependency is compiled once per profile.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -9,9 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
+use crate::args::Args;
 use crate::child::Progress;
 use crate::install::install;
 use crate::places::Places;
@@ -22,20 +24,44 @@ pub(crate) const LIMIT: Duration = Duration::from_hours(1);
 /// The same for a release build, which takes 35 minutes on two cores.
 const RELEASE_LIMIT: Duration = Duration::from_hours(3);
 
-/// Optimises the crates in which simulations spend most of their time. openraft is generic, so it is compiled in
-/// `holdfast-consensus`.
-pub(crate) const OPTIMISED: &str = "--config profile.dev.package.holdfast-check.opt-level=1 \
-     --config profile.dev.package.holdfast-consensus.opt-level=1 \
-     --config profile.dev.package.holdfast-sim.opt-level=1";
+/// A profile of the workspace's manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Profile {
+    Dev,
+    Optimized,
+    Release,
+}
 
-/// For code that is compiled once and not debugged. A panic names its line without debug information.
-const BUILT_ONCE: [(&str, &str); 2] = [
-    ("CARGO_INCREMENTAL", "0"),
-    ("CARGO_PROFILE_DEV_DEBUG", "false"),
-];
+impl Profile {
+    /// Reads `--optimized` and `--release`.
+    pub(crate) fn from_flags(args: &mut Args) -> Result<Self> {
+        Ok(match (args.flag("--optimized"), args.flag("--release")) {
+            (false, false) => Self::Dev,
+            (true, false) => Self::Optimized,
+            (false, true) => Self::Release,
+            (true, true) => bail!("pass either `--optimized` or `--release`"),
+        })
+    }
 
-/// Cargo without RocksDB, for commands that compile none of the repository's crates.
-pub(crate) fn plain(places: &Places) -> Command {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Dev => "dev",
+            Self::Optimized => "optimized",
+            Self::Release => "release",
+        }
+    }
+
+    /// Its directory below `target`.
+    pub(crate) const fn directory(self) -> &'static str {
+        match self {
+            Self::Dev => "debug",
+            other => other.name(),
+        }
+    }
+}
+
+/// Cargo for another project than this workspace.
+pub(crate) fn foreign(places: &Places) -> Command {
     let mut command = Command::new("cargo");
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
@@ -43,23 +69,40 @@ pub(crate) fn plain(places: &Places) -> Command {
             command.env_remove(&name);
         }
     }
-    if env::var_os("CI").is_some() {
-        command.envs(BUILT_ONCE);
-    }
-    places.checkout.configure(&mut command);
     command
         .current_dir(&places.root)
-        .env("CARGO_TARGET_DIR", &places.target)
         .env("CARGO_TERM_COLOR", "never")
         .env("CARGO_TERM_PROGRESS_WHEN", "always")
         .env("CARGO_TERM_PROGRESS_WIDTH", "100");
     command
 }
 
+/// Cargo without RocksDB, for commands that do not link it.
+pub(crate) fn plain(places: &Places) -> Command {
+    let mut command = foreign(places);
+    // CI compiles each crate once.
+    if env::var_os("CI").is_some() {
+        command.env("CARGO_INCREMENTAL", "0");
+    }
+    command.env("CARGO_TARGET_DIR", &places.target);
+    places.checkout.configure(&mut command);
+    command
+}
+
 /// The output of `cargo metadata`. Downloads the crates if needed.
 pub(crate) fn metadata(places: &Places) -> Result<Value> {
+    read_metadata(places, None)
+}
+
+/// The same without the packages outside of the workspace, which is faster.
+pub(crate) fn workspace_metadata(places: &Places) -> Result<Value> {
+    read_metadata(places, Some("--no-deps"))
+}
+
+fn read_metadata(places: &Places, flag: Option<&str>) -> Result<Value> {
     let output = plain(places)
         .args(["metadata", "--locked", "--format-version", "1"])
+        .args(flag)
         // It can download crates. Without a terminal, its progress would be hundreds of lines.
         .env("CARGO_TERM_PROGRESS_WHEN", "auto")
         .stderr(Stdio::inherit())
@@ -69,11 +112,7 @@ pub(crate) fn metadata(places: &Places) -> Result<Value> {
 }
 
 /// Cargo with everything needed to compile the workspace. Installs missing packages and builds RocksDB first.
-pub(crate) fn ready(places: &Places) -> Result<Command> {
-    ready_with(places, Need::Optimised)
-}
-
-fn ready_with(places: &Places, need: Need) -> Result<Command> {
+pub(crate) fn ready(places: &Places, need: Need) -> Result<Command> {
     let mut progress = Progress::start(places, "installing build requirements");
     install(places, "build", &mut progress)?;
     let library = rocksdb::ensure(places, need)?;
@@ -85,44 +124,36 @@ fn ready_with(places: &Places, need: Need) -> Result<Command> {
 }
 
 /// Runs `cargo build` with these arguments, separated by spaces.
-pub(crate) fn build(places: &Places, title: &str, args: &str, release: bool) -> Result<()> {
-    let mut command = ready(places)?;
-    command.args(["build", "--locked"]).args(args.split(' '));
-    command.args(release.then_some("--release"));
-    Progress::start(places, format!("building {title}")).finish("build", LIMIT, &mut command)
+pub(crate) fn build(places: &Places, title: &str, args: &str, profile: Profile) -> Result<()> {
+    let (need, limit) = match profile {
+        Profile::Dev => (Need::Any, LIMIT),
+        Profile::Optimized | Profile::Release => (Need::Optimised, RELEASE_LIMIT),
+    };
+    let mut command = ready(places, need)?;
+    command.args(["build", "--locked", "--profile", profile.name()]);
+    command.args(args.split(' '));
+    Progress::start(places, format!("building {title}")).finish("build", limit, &mut command)
 }
 
-/// Builds the simulator and the chaos harness together, so that shared crates are compiled once.
-pub(crate) fn build_harness(places: &Places, release: bool) -> Result<()> {
-    let packages = "--bins --package holdfast-sim --package holdfast-chaos";
-    let args = format!("{packages} {OPTIMISED}");
-    build(places, "simulator and chaos harness", &args, release)
-}
-
-/// Builds the server with the features that users get. Returns the path of the binary.
-pub(crate) fn build_server(places: &Places, release: bool) -> Result<PathBuf> {
-    build(places, "holdfast", "--bins --package holdfast", release)?;
-    Ok(places.built("holdfast", release))
-}
-
-/// Builds the server in the least time, for a dev cluster. Returns the path of the binary.
-pub(crate) fn build_server_quickly(places: &Places) -> Result<PathBuf> {
-    let mut command = ready_with(places, Need::Any)?;
-    command.envs(BUILT_ONCE);
-    command.args(["build", "--locked", "--bins", "--package", "holdfast"]);
-    Progress::start(places, "building holdfast").finish("build", LIMIT, &mut command)?;
-    Ok(places.built("holdfast", false))
+/// Builds the server. Returns the path of the binary. Only a release has exactly the features that users get.
+pub(crate) fn build_server(places: &Places, profile: Profile) -> Result<PathBuf> {
+    let args = match profile {
+        Profile::Release => "--package holdfast --bin holdfast",
+        Profile::Dev | Profile::Optimized => "--workspace --bin holdfast",
+    };
+    build(places, "holdfast", args, profile)?;
+    Ok(places.built("holdfast", profile))
 }
 
 /// Builds a release of the server whose panic messages name no directory of this machine. Returns the path of the binary.
 pub(crate) fn build_for_others(places: &Places) -> Result<PathBuf> {
     let flags = remap_flags(&metadata(places)?, &places.checkout.build);
-    let mut command = ready(places)?;
+    let mut command = ready(places, Need::Optimised)?;
     command.args(["build", "--locked", "--release", "--package", "holdfast"]);
     // Unlike RUSTFLAGS, this adds to the flags in `.cargo/config.toml`.
     command.arg(format!("--config=target.'cfg(all())'.rustflags={flags}"));
     Progress::start(places, "building holdfast").finish("build", RELEASE_LIMIT, &mut command)?;
-    Ok(places.built("holdfast", true))
+    Ok(places.built("holdfast", Profile::Release))
 }
 
 /// rustc's flags that rename the directories of dependencies and of generated code. Paths in the workspace are relative.

@@ -1,8 +1,8 @@
 //! `cargo xtask chaos`: runs real processes under faults. Without arguments, it runs what CI runs.
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::num::NonZeroU16;
-use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,10 +12,11 @@ use anyhow::{Context, Result, ensure};
 use signal_hook::consts::SIGINT;
 
 use crate::args::Args;
-use crate::cargo;
+use crate::cargo::{self, Profile};
 use crate::child::{Progress, exec};
 use crate::places::Places;
 use crate::sim;
+use crate::workspace::Workspace;
 
 /// The scenarios that CI runs, once each. Those that this machine does not support are reported as skipped.
 const CI: [&str; 4] = ["sweep", "--ci", "--seeds", "1..2"];
@@ -26,9 +27,9 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<ExitCode> {
     if args.flag("--nightly") {
         return nightly(places, args);
     }
-    let release = args.flag("--release");
-    build(places, release)?;
-    let mut harness = harness_built(places, release);
+    let profile = Profile::from_flags(&mut args)?;
+    build(places, profile)?;
+    let mut harness = harness(places, profile);
     match args.rest().as_slice() {
         [] => harness.args(CI),
         args => harness.args(args),
@@ -38,16 +39,10 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<ExitCode> {
 
 /// The CI step `chaos`. Returns a note for the table. Each run overwrites the report of the last one, so that a build
 /// server finds it in the same directory.
-pub(crate) fn ci(
-    places: &Places,
-    program: &Path,
-    server: &Path,
-    progress: &mut Progress,
-) -> Result<String> {
+pub(crate) fn ci(places: &Places, shim: &OsStr, progress: &mut Progress) -> Result<String> {
     let out = places.target.join("chaos").join("ci");
-    let mut harness = harness(places, program, server);
-    // It was built with the tests. Asking cargo again would wait for the steps that run beside this one.
-    let shim = places.built("deps/libholdfast_shim.so", false);
+    // All programs were built with the tests. Asking cargo again would wait for the steps that run beside this one.
+    let mut harness = harness(places, Profile::Dev);
     harness.env("HOLDFAST_SHIM", shim);
     harness.args(CI).arg("--out").arg(&out);
     let outcome = progress.run("chaos", CI_LIMIT, &mut harness)?;
@@ -61,25 +56,21 @@ pub(crate) fn ci(
     Ok(notes.collect::<Vec<_>>().join("; "))
 }
 
-fn build(places: &Places, release: bool) -> Result<()> {
-    cargo::build_server(places, release)?;
-    cargo::build(places, "shim", "--lib --package holdfast-shim", release)?;
-    cargo::build_harness(places, release)
+fn build(places: &Places, profile: Profile) -> Result<()> {
+    cargo::build_server(places, profile)?;
+    let packages = Workspace::read(places)?.select("holdfast-shim");
+    let args = format!("{packages} --lib --bin holdfast-chaos");
+    cargo::build(places, "chaos harness", &args, profile)
 }
 
 /// The harness, with variables for the server to start, the directory for reports, and the command that users type.
-fn harness(places: &Places, program: &Path, server: &Path) -> Command {
-    let mut command = Command::new(program);
+fn harness(places: &Places, profile: Profile) -> Command {
+    let mut command = Command::new(places.built("holdfast-chaos", profile));
     command
-        .env("HOLDFAST_BIN", server)
+        .env("HOLDFAST_BIN", places.built("holdfast", profile))
         .env("HOLDFAST_CHAOS_REPORTS", places.target.join("chaos"))
         .env("HOLDFAST_CHAOS_COMMAND", "cargo xtask chaos");
     command
-}
-
-fn harness_built(places: &Places, release: bool) -> Command {
-    let built = |name| places.built(name, release);
-    harness(places, &built("holdfast-chaos"), &built("holdfast"))
 }
 
 /// Runs everything that takes too long for CI, one part after the other, even after a failure. Ctrl-C ends the current
@@ -97,10 +88,11 @@ fn nightly(places: &Places, mut args: Args) -> Result<ExitCode> {
 
     let stop = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(SIGINT, Arc::clone(&stop)).context("cannot catch Ctrl-C")?;
-    build(places, true)?;
-    let with_mutants = sim::build_with_mutants(places, false)?;
+    build(places, Profile::Optimized)?;
+    let without_mutants = sim::build(places, Profile::Optimized)?;
+    let with_mutants = sim::build_with_mutants(places, Profile::Optimized)?;
     let simulator = |flag: Option<&str>| {
-        let mut simulator = Command::new(places.built("holdfast-sim", true));
+        let mut simulator = Command::new(&without_mutants);
         simulator.args(["--seeds", &seeds]).args(flag);
         simulator
     };
@@ -108,7 +100,7 @@ fn nightly(places: &Places, mut args: Args) -> Result<ExitCode> {
     let mutants = reports.join("mutants.ndjson");
     let results = fs::create_dir_all(&reports).and_then(|()| File::create(&mutants));
     let results = results.with_context(|| format!("cannot write {}", mutants.display()))?;
-    let mut scenarios = harness_built(places, true);
+    let mut scenarios = harness(places, Profile::Optimized);
     scenarios.args(["sweep", "--budget", &format!("{minutes}m"), "--mutants"]);
     scenarios.arg(&mutants);
     let parts = [

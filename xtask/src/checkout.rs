@@ -45,8 +45,8 @@ const BACKDATED_SECONDS_MIN: i64 = 2;
 pub(crate) struct Checkout {
     /// Cargo's build directory.
     pub(crate) build: PathBuf,
-    /// The wrappers, a link to the source tree, and incremental compilation's data.
-    home: PathBuf,
+    /// The wrappers, a link to the source tree, and other files that are deleted with it.
+    pub(crate) home: PathBuf,
 }
 
 impl Checkout {
@@ -173,7 +173,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::cargo;
+    use crate::cargo::{self, Profile};
     use crate::places::Places;
 
     /// A machine with a cache, and a dependency that is outside of all clones.
@@ -243,9 +243,9 @@ mod tests {
     }
 
     fn assert_built_from(places: &Places, text: &str) {
-        let output = Command::new(places.built("one", false)).output();
+        let output = Command::new(places.built("one", Profile::Dev)).output();
         assert_eq!(output.unwrap().stdout, text.as_bytes());
-        let library = fs::read(places.built("libone.so", false)).unwrap();
+        let library = fs::read(places.built("libone.so", Profile::Dev)).unwrap();
         assert!(library.windows(text.len()).any(|it| it == text.as_bytes()));
     }
 

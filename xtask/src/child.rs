@@ -4,7 +4,7 @@
 //! a terminal at most one line every 15 s, and exactly one line when it ends.
 
 use std::fs::{self, File};
-use std::io::{self, IsTerminal, Read, Seek, SeekFrom};
+use std::io::{self, IsTerminal, Read, Seek, SeekFrom, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -36,12 +36,12 @@ pub(crate) struct Progress {
     started: Instant,
     shown: Instant,
     terminal: bool,
+    appended: String,
 }
 
 /// What a program printed, and how it ended.
 pub(crate) struct Outcome {
     pub(crate) success: bool,
-    pub(crate) timed_out: bool,
     pub(crate) output: String,
     /// The exit status and the path of the log.
     pub(crate) status: String,
@@ -55,7 +55,20 @@ impl Progress {
             started: Instant::now(),
             shown: Instant::now(),
             terminal: io::stderr().is_terminal(),
+            appended: String::new(),
         }
+    }
+
+    /// Does the work of a step, which returns a note, and prints the result.
+    pub(crate) fn step(
+        places: &Places,
+        label: &str,
+        work: impl FnOnce(&mut Self) -> Result<String>,
+    ) -> Result<()> {
+        let mut progress = Self::start(places, label);
+        let ended = work(&mut progress);
+        progress.end(ended.is_ok(), ended.as_deref().unwrap_or_default());
+        ended.map(drop)
     }
 
     /// Runs a program to its end. `name` is that of its log.
@@ -85,6 +98,23 @@ impl Progress {
         fs::read_to_string(self.logs.join(&out)).with_context(|| format!("cannot read {out}"))
     }
 
+    /// Prints the compiler's warnings in a log.
+    pub(crate) fn print_warnings(&self, name: &str) {
+        let log = fs::read_to_string(self.logs.join(format!("{name}.log"))).unwrap_or_default();
+        let lines = log.lines().skip_while(|line| !line.starts_with("warning"));
+        let is_status = |line: &&str| {
+            ["Compiling ", "Executable ", "Finished "]
+                .iter()
+                .any(|it| line.trim_start().starts_with(it))
+        };
+        print_end(
+            &lines
+                .filter(|line| !is_status(line))
+                .collect::<Vec<_>>()
+                .join("\n"),
+        );
+    }
+
     fn create(&self, name: &str) -> Result<File> {
         let file = self.logs.join(name);
         fs::create_dir_all(&self.logs)
@@ -109,26 +139,37 @@ impl Progress {
                 child.wait()?;
                 break None;
             }
-            self.show(&log);
+            self.show(|| last_line(&log).unwrap_or_default());
             thread::sleep(POLL);
         };
-        if self.terminal {
-            eprint!("\r\x1b[K");
-        }
+        self.clear();
         let status = match ended {
             Some(status) => status.to_string(),
             None => format!("killed after {}", duration(limit)),
         };
         Ok(Outcome {
             success: ended.is_some_and(|status| status.success()),
-            timed_out: ended.is_none(),
             output: remove_progress_bars(&log)?,
             status: format!("{name}: {status} (complete output: {})", log.display()),
         })
     }
 
+    /// Adds text to a log. The first call of a step replaces the log.
+    pub(crate) fn append_log(&mut self, name: &str, text: &str) -> Result<()> {
+        self.appended.push_str(text);
+        let mut log = self.create(&format!("{name}.log"))?;
+        Ok(log.write_all(self.appended.as_bytes())?)
+    }
+
+    /// Erases the progress line, so that something else can be printed.
+    pub(crate) fn clear(&self) {
+        if self.terminal {
+            eprint!("\r\x1b[K");
+        }
+    }
+
     /// Updates the progress line if it is due.
-    fn show(&mut self, log: &Path) {
+    pub(crate) fn show(&mut self, detail: impl FnOnce() -> String) {
         let interval = if self.terminal {
             TERMINAL_INTERVAL
         } else {
@@ -139,8 +180,7 @@ impl Progress {
         }
         self.shown = Instant::now();
         let took = duration(self.started.elapsed());
-        let detail = last_line(log).unwrap_or_default();
-        let line = format!("  {}  {took}  {detail}", self.label);
+        let line = format!("  {}  {took}  {}", self.label, detail());
         let line: String = line.chars().take(WIDTH_MAX).collect();
         if self.terminal {
             eprint!("\r\x1b[K{line}");
@@ -158,6 +198,7 @@ impl Progress {
 
     /// Ends the step and prints its result. Returns the printed line.
     pub(crate) fn end(self, success: bool, note: &str) -> String {
+        self.clear();
         let took = duration(self.started.elapsed());
         let line = format!("{} {:<8} {took:>14}  {note}", mark(success), self.label);
         let line = line.trim_end().to_owned();
@@ -176,13 +217,16 @@ impl Outcome {
         if self.success {
             return Ok(());
         }
-        let passed = |line: &str| line.ends_with("... ok") || line.contains(" PASS [");
-        let lines = self.output.lines().filter(|line| !passed(line));
-        let lines: Vec<&str> = lines.collect();
-        for line in &lines[lines.len().saturating_sub(SHOWN_LINES_MAX)..] {
-            eprintln!("    {line}");
-        }
+        print_end(&self.output);
         bail!("{}", self.status)
+    }
+}
+
+/// Prints the last lines of a failed program's output.
+pub(crate) fn print_end(output: &str) {
+    let lines: Vec<&str> = output.lines().collect();
+    for line in &lines[lines.len().saturating_sub(SHOWN_LINES_MAX)..] {
+        eprintln!("    {line}");
     }
 }
 
@@ -256,7 +300,7 @@ mod tests {
     #[test]
     fn program_is_killed_after_its_limit() {
         let ended = shell("exec sleep 600", Duration::from_millis(50));
-        assert!(ended.timed_out && !ended.success);
+        assert!(ended.status.contains("killed after") && !ended.success);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! `cargo xtask ci`: runs the steps in order, also after one has failed, and prints a summary.
 //!
-//! Invariant: CI runs the same code as a developer. Each step can run alone. With `CI` set, steps
-//! overlap.
+//! Invariants: CI runs the same code as a developer. Each step can run alone. No result depends on the date.
 
 use std::panic::resume_unwind;
 use std::path::PathBuf;
@@ -12,10 +11,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::args::Args;
+use crate::cargo::Profile;
 use crate::child::{Progress, duration};
-use crate::install::{install, install_clients};
+use crate::install::install;
 use crate::places::Places;
-use crate::tests_run::{self, Count};
+use crate::rocksdb::Need;
+use crate::suite::{Count, Suite};
 use crate::{cargo, chaos, dist, sim, tidy};
 
 /// A name, a description, and a function that returns a note for the summary.
@@ -37,21 +38,26 @@ const STEPS: [Step; 18] = [
     ("deny", "check bans, licenses, sources", Ci::deny),
     ("compile", "build the tests", Ci::compile),
     ("simbuild", "build the simulator", Ci::simbuild),
-    ("unit", "run unit, model and documentation tests", Ci::unit),
+    ("tests", "run the tests that `test` has left", Ci::tests),
     ("packages", "make and install the packages", Ci::packages),
-    ("system", "run system tests on real clusters", Ci::system),
     ("chaos", "run fault-injection scenarios", Ci::chaos),
     ("mutants", "check that seeded bugs are found", Ci::mutants),
     ("binary", "check the server as users build it", Ci::binary),
+    (
+        "doctests",
+        "test the examples in the SDK's documentation",
+        Ci::doctests,
+    ),
     ("docs", "build the crates' documentation", Ci::docs),
     ("sim", "run simulations, check determinism", Ci::sim),
 ];
 
 /// These steps often wait for timers and other processes.
-const WAITING: [&str; 4] = ["unit", "packages", "system", "chaos"];
-/// These steps only compute, so a busy machine cannot change their results. Those that run cargo lock the target
-/// directory, which `unit` and `system` need in order to start. In this order, the simulator runs at those times.
-const COMPUTING: [&str; 5] = ["mutants", "binary", "docs", "sim", "clippy"];
+const WAITING: [&str; 3] = ["tests", "packages", "chaos"];
+/// These steps only compute, so a busy machine cannot change their results.
+const COMPUTING: [&str; 7] = [
+    "clippy", "docs", "binary", "doctests", "simbuild", "mutants", "sim",
+];
 
 /// The scripts that shellcheck checks.
 const SCRIPTS: [&str; 4] = [
@@ -72,9 +78,8 @@ const ADVISORIES_LIMIT: Duration = Duration::from_mins(1);
 
 struct Ci {
     places: Places,
-    test_args: Vec<String>,
-    /// Whether a step has built the tests.
-    built: bool,
+    /// The tests, once a step has built them.
+    suite: Option<Suite>,
     /// The simulator with the seeded bugs, once a step has built it.
     simulator: Option<PathBuf>,
     count: Count,
@@ -97,16 +102,10 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
         return Ok(());
     }
     let steps = choose(&mut args)?;
-    let mut ci = Ci {
-        places: places.clone(),
-        test_args: std::mem::take(&mut args.after),
-        built: false,
-        simulator: None,
-        count: Count::default(),
-    };
+    let mut ci = Ci::new(places);
     args.finish()?;
     let started = Instant::now();
-    let results = if cfg!(target_os = "linux") && std::env::var_os("CI").is_some() {
+    let results = if steps.len() == STEPS.len() {
         ci.run_overlapping(&steps)
     } else {
         ci.run_in_order(&steps)
@@ -118,9 +117,6 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     }
     let failed = results.iter().filter(|ended| !ended.success);
     let failed: Vec<&str> = failed.map(|ended| ended.name).collect();
-    if !ci.count.skipped.is_empty() {
-        println!("\nSkipped:\n  {}", ci.count.skipped.join("\n  "));
-    }
     if ci.count != Count::default() {
         println!("\n{}", ci.count);
     }
@@ -153,6 +149,15 @@ fn check(progress: &mut Progress, log: &str, command: &mut Command) -> Result<St
 }
 
 impl Ci {
+    fn new(places: &Places) -> Self {
+        Self {
+            places: places.clone(),
+            suite: None,
+            simulator: None,
+            count: Count::default(),
+        }
+    }
+
     fn run_in_order(&mut self, steps: &[Step]) -> Vec<Ended> {
         let mut results = Vec::new();
         for &(name, _, step) in steps {
@@ -190,13 +195,7 @@ impl Ci {
         {
             return results;
         }
-        let mut beside = Self {
-            places: self.places.clone(),
-            test_args: Vec::new(),
-            built: false,
-            simulator: self.simulator.clone(),
-            count: Count::default(),
-        };
+        let mut beside = Self::new(&self.places);
         thread::scope(|scope| {
             let computed = scope.spawn(|| {
                 // On Linux, this concerns only this thread and the programs that it starts.
@@ -211,7 +210,7 @@ impl Ci {
 
     /// Runs cargo with everything needed to compile the workspace. The arguments are separated by spaces.
     fn cargo(&self, progress: &mut Progress, log: &str, args: &str) -> Result<String> {
-        let mut command = cargo::ready(&self.places)?;
+        let mut command = cargo::ready(&self.places, Need::Optimised)?;
         command.args(args.split(' '));
         check(progress, log, &mut command)
     }
@@ -261,36 +260,30 @@ impl Ci {
     }
 
     fn rocksdb(&mut self, _: &mut Progress) -> Result<String> {
-        cargo::ready(&self.places)?;
+        cargo::ready(&self.places, Need::Optimised)?;
         Ok(String::new())
     }
 
     fn clippy(&mut self, progress: &mut Progress) -> Result<String> {
-        let mut command = cargo::ready(&self.places)?;
+        let mut command = cargo::ready(&self.places, Need::Optimised)?;
         self.places.checkout.use_clippy(&mut command);
-        command.args(["check", "--locked", "--workspace", "--all-targets"]);
+        command.args([
+            "check",
+            "--locked",
+            "--workspace",
+            "--all-targets",
+            "--keep-going",
+        ]);
         check(progress, "clippy", &mut command)
     }
 
     fn deny(&mut self, progress: &mut Progress) -> Result<String> {
-        let tool = install(&self.places, "cargo-deny", progress)?;
-        let deny = |what: &[&str]| {
-            let mut command = Command::new(&tool);
-            command.current_dir(&self.places.root);
-            command.args(["--locked", "check", "--hide-inclusion-graph"]);
-            command.args(what);
-            command
-        };
-        let mut offline = deny(&["bans", "licenses", "sources"]);
-        check(progress, "deny", &mut offline)?;
-        let mut advisories = deny(&["advisories"]);
-        let outcome = progress.run("deny-advisories", ADVISORIES_LIMIT, &mut advisories)?;
-        let unreachable = "failed to fetch advisory database";
-        if outcome.timed_out || outcome.output.contains(unreachable) {
-            return Ok("advisories skipped: their database is unreachable".to_owned());
-        }
-        outcome.require_success()?;
-        Ok(String::new())
+        let mut command = deny(&self.places, progress)?;
+        check(
+            progress,
+            "deny",
+            command.args(["bans", "licenses", "sources"]),
+        )
     }
 
     /// Only a check: the tests build the server with the workspace's features, and a second build of all dependencies
@@ -307,67 +300,51 @@ impl Ci {
         }
         let flags = r#"--config build.rustdocflags=["-D","warnings"]"#;
         let args = "doc --locked --workspace --no-deps --document-private-items";
-        self.cargo(progress, "docs", &format!("{flags} {args}"))
+        let mut command = cargo::ready(&self.places, Need::Optimised)?;
+        // rustdoc needs the metadata of all crates, which clippy has already made.
+        self.places.checkout.use_clippy(&mut command);
+        check(
+            progress,
+            "docs",
+            command.args(flags.split(' ')).args(args.split(' ')),
+        )
     }
 
-    fn unit(&mut self, progress: &mut Progress) -> Result<String> {
-        self.test(progress, false)
+    fn doctests(&mut self, progress: &mut Progress) -> Result<String> {
+        self.cargo(progress, "doctests", "test --locked --workspace --doc")
     }
 
-    fn system(&mut self, progress: &mut Progress) -> Result<String> {
-        self.test(progress, true)
-    }
-
-    fn test(&mut self, progress: &mut Progress, system_tests: bool) -> Result<String> {
-        let mut variables = install_clients(&self.places, system_tests, progress)?;
-        let server = self.program("holdfast", progress)?;
-        variables.push(("HOLDFAST_BIN", server.display().to_string()));
-        let (places, count) = (&self.places, &mut self.count);
-        let mut command = tests_run::nextest(places, system_tests, &self.test_args, progress)?;
-        let filtered = !self.test_args.is_empty();
-        let before = count.passed;
-        let log = if system_tests {
-            "test-system"
-        } else {
-            "test-unit"
+    fn suite(&mut self) -> Result<&mut Suite> {
+        let suite = match self.suite.take() {
+            Some(suite) => suite,
+            None => Suite::build(&self.places, Need::Optimised)?,
         };
-        let mut result = tests_run::run(places, log, command.envs(variables), count, progress);
-        if !system_tests && !filtered {
-            result = result.and(tests_run::documentation(places, count, progress));
-        }
-        result?;
-        let passed = self.count.passed - before;
-        ensure!(passed > 0 || filtered, "no test ran");
-        Ok(format!("{passed} tests"))
+        Ok(self.suite.insert(suite))
     }
 
-    /// A program as it was built for the tests, so that both share all dependencies.
-    fn program(&mut self, name: &str, progress: &mut Progress) -> Result<PathBuf> {
-        if !self.built {
-            tests_run::build(&self.places, progress)?;
-            self.built = true;
-        }
-        Ok(self.places.built(name, false))
+    fn simulator(&mut self) -> Result<PathBuf> {
+        let program = match self.simulator.take() {
+            Some(program) => program,
+            None => sim::build_with_mutants(&self.places, Profile::Dev)?,
+        };
+        Ok(self.simulator.insert(program).clone())
     }
 
-    /// A copy of the simulator: each run of the tests puts their build of it in the original's place.
-    fn simulator(&mut self) -> Result<&PathBuf> {
-        if let Some(copy) = self.simulator.take() {
-            return Ok(self.simulator.insert(copy));
-        }
-        let built = sim::build_with_mutants(&self.places, false)?;
-        let copy = built.with_extension("ci");
-        std::fs::copy(built, &copy).context("cannot copy the simulator")?;
-        Ok(self.simulator.insert(copy))
+    fn compile(&mut self, _: &mut Progress) -> Result<String> {
+        self.suite().map(|_| String::new())
+    }
+
+    fn tests(&mut self, progress: &mut Progress) -> Result<String> {
+        let mut count = Count::default();
+        let ended = self.suite()?.run_second_part(&mut count, progress);
+        self.count = count;
+        ended
     }
 
     fn packages(&mut self, progress: &mut Progress) -> Result<String> {
-        let server = self.program("holdfast", progress)?;
+        self.suite()?;
+        let server = self.places.built("holdfast", Profile::Dev);
         dist::ci(&self.places, &server, progress)
-    }
-
-    fn compile(&mut self, progress: &mut Progress) -> Result<String> {
-        self.program("holdfast", progress).map(|_| String::new())
     }
 
     fn simbuild(&mut self, _: &mut Progress) -> Result<String> {
@@ -375,19 +352,32 @@ impl Ci {
     }
 
     fn sim(&mut self, progress: &mut Progress) -> Result<String> {
-        sim::ci(self.simulator()?, progress)
+        sim::ci(&self.simulator()?, progress)
     }
 
     fn mutants(&mut self, progress: &mut Progress) -> Result<String> {
-        sim::ci_mutants(self.simulator()?, progress)
+        let program = self.simulator()?;
+        sim::ci_mutants(&self.places, &program, progress)
     }
 
     fn chaos(&mut self, progress: &mut Progress) -> Result<String> {
-        let harness = self.program("holdfast-chaos", progress)?;
-        // That of the system tests: another one would compile all its dependencies again.
-        let server = self.program("holdfast", progress)?;
-        chaos::ci(&self.places, &harness, &server, progress)
+        let shim = self.suite()?.shim()?.clone();
+        chaos::ci(&self.places, &shim, progress)
     }
+}
+
+fn deny(places: &Places, progress: &mut Progress) -> Result<Command> {
+    let mut command = Command::new(install(places, "cargo-deny", progress)?);
+    command.current_dir(&places.root);
+    command.args(["--locked", "check", "--hide-inclusion-graph"]);
+    Ok(command)
+}
+
+/// `cargo xtask advisories`. It is not a step, because a new advisory would fail a commit that has passed.
+pub(crate) fn advisories(places: &Places) -> Result<()> {
+    let mut progress = Progress::start(places, "advisories");
+    let mut command = deny(places, &mut progress)?;
+    progress.finish("advisories", ADVISORIES_LIMIT, command.arg("advisories"))
 }
 
 #[cfg(test)]
@@ -402,7 +392,7 @@ mod tests {
     #[test]
     fn only_and_from_choose_steps() {
         assert_eq!(chosen("").unwrap().len(), STEPS.len());
-        assert_eq!(chosen("--only sim --only unit").unwrap(), ["unit", "sim"]);
+        assert_eq!(chosen("--only sim --only tests").unwrap(), ["tests", "sim"]);
         assert_eq!(chosen("--from docs").unwrap(), ["docs", "sim"]);
         let unknown = chosen("--only dance").unwrap_err();
         assert!(unknown.to_string().contains("dance"));

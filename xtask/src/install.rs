@@ -1,6 +1,7 @@
 //! Installs what a machine lacks. `install.sh` knows how.
 
 use std::env;
+use std::ffi::OsString;
 use std::process::Command;
 use std::time::Duration;
 
@@ -14,9 +15,9 @@ const LIMIT: Duration = Duration::from_mins(30);
 const NO_APT: &str = "HOLDFAST_NO_APT";
 const APT_NEEDED: &str = "system packages are needed: ";
 
-/// Programs of others that tests use, with the variables by which tests find them. If one cannot be installed, CI
-/// fails; elsewhere its tests are skipped. Unit tests use only moto.
-const CLIENTS: [(&str, &str); 9] = [
+/// Programs that tests find by a variable.
+const CLIENTS: [(&str, &str); 10] = [
+    ("clippy", "HOLDFAST_CLIPPY"),
     ("moto", "HOLDFAST_MOTO"),
     ("hvac", "HOLDFAST_PYTHON"),
     ("go", "HOLDFAST_GO"),
@@ -35,7 +36,7 @@ pub(crate) fn install(places: &Places, what: &str, progress: &mut Progress) -> R
     let mut command = Command::new("sh");
     command.arg(places.root.join("xtask/install.sh")).arg(what);
     command.env("HOLDFAST_CACHE", &places.cache);
-    let log = format!("install-{what}");
+    let log = format!("install-{}", what.rsplit('/').next().unwrap_or(what));
     let mut outcome = progress.run(&log, LIMIT, command.env(NO_APT, "1"))?;
     let may_use_apt = env::var_os(NO_APT).is_none_or(|value| value.is_empty());
     if may_use_apt && let Some(apt) = outcome.last_line().strip_prefix(APT_NEEDED) {
@@ -47,23 +48,30 @@ pub(crate) fn install(places: &Places, what: &str, progress: &mut Progress) -> R
     Ok(last.to_owned())
 }
 
-/// Installs what tests use. Returns the variables that tests read.
-pub(crate) fn install_clients(
+/// Installs the program that a test has asked for, by its path or by its variable. Returns that variable.
+pub(crate) fn install_for_test(
     places: &Places,
-    system_tests: bool,
+    program: &str,
     progress: &mut Progress,
-) -> Result<Vec<(&'static str, String)>> {
-    let ci = env::var_os("CI").is_some();
-    if ci {
-        install(places, "servers", progress)?;
+) -> Result<Option<(&'static str, OsString)>> {
+    match CLIENTS.into_iter().find(|(_, name)| *name == program) {
+        Some((client, name)) => Ok(Some((name, install(places, client, progress)?.into()))),
+        None => install(places, program, progress).map(|_| None),
     }
+}
+
+/// Installs everything that tests use, so that none runs twice. Returns their variables. Only CI requires success.
+pub(crate) fn install_for_all_tests(
+    places: &Places,
+    progress: &mut Progress,
+) -> Result<Vec<(&'static str, OsString)>> {
     let mut variables = Vec::new();
-    let is_used = |(client, _): &(&str, &str)| system_tests || *client == "moto";
-    for (client, variable) in CLIENTS.into_iter().filter(is_used) {
-        match install(places, client, progress) {
-            Ok(path) => variables.push((variable, path)),
-            Err(error) if ci => bail!("cannot install {client}: {error}"),
-            Err(error) => eprintln!("  – skipping the tests of {client}: {error}"),
+    for program in ["servers"].into_iter().chain(CLIENTS.map(|(_, name)| name)) {
+        match install_for_test(places, program, progress) {
+            Ok(variable) => variables.extend(variable),
+            Err(error) if env::var_os("CI").is_some() => bail!("cannot install {program}: {error}"),
+            // Reported when a test asks for it.
+            Err(_) => {}
         }
     }
     Ok(variables)

@@ -1,7 +1,6 @@
 //! `cargo xtask`: the developer commands of Holdfast. `cargo xtask help` lists them.
 //!
-//! Everything that they build or download is stored in a cache directory outside the clone (see `places`), which all
-//! clones share.
+//! All checkouts share a cache with downloads and compiled dependencies (see `places` and `checkout`).
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -21,9 +20,10 @@ mod places;
 mod rocksdb;
 mod sim;
 mod sources;
-mod tests_run;
+mod suite;
 mod tidy;
 mod up;
+mod workspace;
 
 use std::env;
 use std::process::ExitCode;
@@ -54,21 +54,24 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
         "help" | "--help" | "-h" => println!("{USAGE}"),
         _ if args.flag("--help") || args.flag("-h") => println!("{USAGE}"),
         "build" => {
-            let release = args.flag("--release");
+            let profile = cargo::Profile::from_flags(&mut args)?;
             args.finish()?;
-            println!("{}", cargo::build_server(places, release)?.display());
+            println!("{}", up::build(places, profile)?.display());
         }
         "dist" => dist::run(places, args)?,
         "rocksdb" => {
             args.finish()?;
-            cargo::ready(places)?;
+            cargo::ready(places, rocksdb::Need::Optimised)?;
             let library = rocksdb::ensure(places, rocksdb::Need::Optimised)?;
             println!("{}", library.display());
         }
         "reference" => args
             .finish()
-            .and_then(|()| tests_run::update_reference(places))?,
-        "test" | "ci" => ci::run(places, args)?,
+            .and_then(|()| suite::update_reference(places))?,
+        "advisories" => args.finish().and_then(|()| ci::advisories(places))?,
+        "test" | "unit" => suite::run(places, args)?,
+        "system" => suite::run(places, args.after_word("system"))?,
+        "ci" => ci::run(places, args)?,
         step => ci::run(places, args.only(step))?,
     }
     Ok(ExitCode::SUCCESS)

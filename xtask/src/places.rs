@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use crate::cargo::Profile;
 use crate::checkout::Checkout;
 
 /// The directories, determined once at start.
@@ -55,8 +56,7 @@ impl Places {
     }
 
     /// The path of a program built by cargo.
-    pub(crate) fn built(&self, name: &str, release: bool) -> PathBuf {
-        let profile = if release { "release" } else { "debug" };
-        self.target.join(profile).join(name)
+    pub(crate) fn built(&self, name: &str, profile: Profile) -> PathBuf {
+        self.target.join(profile.directory()).join(name)
     }
 }

@@ -41,9 +41,9 @@ const IGNORED_VARIABLES: [&str; 3] = ["CXXFLAGS", "RUSTFLAGS", "CARGO_ENCODED_RU
 /// Which archive a build accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// That of releases, tests and benchmarks.
+    /// That of releases, benchmarks and CI.
     Optimised,
-    /// The optimised one if the cache has it. Otherwise one without optimisation, which compiles in two thirds of the time.
+    /// The optimised one if the cache has it. Otherwise one without optimisation, which compiles in half the time.
     Any,
 }
 
@@ -104,10 +104,13 @@ fn build(places: &Places, features: &str, need: Need, work: &Path, archive: &Pat
     let (level, minutes) = match need {
         // RocksDB's own level; the third would take longer and gain nothing measurable.
         Need::Optimised => ("2", 6),
-        Need::Any => ("0", 4),
+        Need::Any => ("0", 3),
     };
     let target = work.join("target");
-    let mut command = cargo::plain(places);
+    let mut command = cargo::foreign(places);
+    if need == Need::Any && env::var_os("CXX").is_none() && has_clang() {
+        command.env("CXX", "clang++");
+    }
     for name in IGNORED_VARIABLES {
         command.env_remove(name);
     }
@@ -131,6 +134,13 @@ fn build(places: &Places, features: &str, need: Need, work: &Path, archive: &Pat
         .find(|built| built.exists())
         .context("RocksDB was built, but its archive is not found")?;
     fs::rename(&built, archive).with_context(|| format!("cannot write {}", archive.display()))
+}
+
+/// Whether clang is installed and finds the C++ library. Without optimization, it needs 60 % of GCC's time.
+fn has_clang() -> bool {
+    let mut probe = Command::new("clang++");
+    probe.args("-std=c++20 -fsyntax-only -include chrono -x c++ /dev/null".split(' '));
+    probe.output().is_ok_and(|it| it.status.success())
 }
 
 /// Where cargo keeps the crate's source; downloads it if needed.

@@ -1,6 +1,7 @@
 //! `cargo xtask sim`, and the steps `sim` and `mutants` of CI.
 
 use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::Duration;
@@ -9,21 +10,29 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_json::Value;
 
 use crate::args::Args;
-use crate::cargo::{self, OPTIMISED};
+use crate::cargo::{self, Profile};
 use crate::child::{Progress, exec};
 use crate::places::Places;
+use crate::{checkout, sources};
 
 /// The simulator.
 const PROGRAM: &str = "holdfast-sim";
+/// In the dev profile, optimizes the crates in which simulations spend most of their time. openraft is generic, so it is
+/// compiled in `holdfast-consensus`.
+const HOT_CRATES: [&str; 3] = ["holdfast-check", "holdfast-consensus", "holdfast-sim"];
+/// They have no debug assertions of their own, and those of the standard library hinder the optimizer.
+const HOT_SETTINGS: [&str; 2] = ["opt-level=2", "debug-assertions=false"];
 /// Seeds that CI runs.
-const SEEDS: &str = "0..30";
+const SEEDS: &str = "0..50";
 /// Seeds that CI runs again in a second process, to check determinism. They are the last ones of the first run, so
 /// that the two processes have different histories.
-const SEEDS_TWICE: &str = "26..30";
+const SEEDS_TWICE: &str = "40..50";
 /// Seeds with read leases that CI runs, and those that it runs again.
-const LEASE_SEEDS: [&str; 2] = ["0..20", "18..20"];
+const LEASE_SEEDS: [&str; 2] = ["0..30", "25..30"];
 /// Seeds within which a mutant must be found.
 const MUTANT_SEEDS: &str = "0..200";
+/// The simulator maps each number below this to a sample of the seeded bugs.
+const SAMPLES: u64 = 1000;
 /// The seeded bugs. The product's source does not contain them.
 const MUTANTS: &str = "xtask/mutants.patch";
 /// Only against a hang: in CI, simulations get what the system tests leave of the processors.
@@ -34,15 +43,25 @@ const NOT_DETERMINISTIC: &str =
 
 /// Builds the simulator and replaces this process with it.
 pub(crate) fn run(places: &Places, mut args: Args) -> Result<ExitCode> {
-    let release = args.flag("--release");
+    let profile = Profile::from_flags(&mut args)?;
     let args = args.rest();
     ensure!(cfg!(tokio_unstable), NOT_DETERMINISTIC);
-    if args.iter().any(|arg| arg.starts_with("--mutant")) {
-        build_with_mutants(places, release)?;
+    let program = if args.iter().any(|arg| arg.starts_with("--mutant")) {
+        build_with_mutants(places, profile)?
     } else {
-        cargo::build_harness(places, release)?;
+        build(places, profile)?
+    };
+    exec(Command::new(program).args(args))
+}
+
+/// Builds the simulator. Returns its path.
+pub(crate) fn build(places: &Places, profile: Profile) -> Result<PathBuf> {
+    let mut args = format!("--workspace --bin {PROGRAM}");
+    for name in HOT_CRATES {
+        args.extend(HOT_SETTINGS.map(|it| format!(" --config profile.dev.package.{name}.{it}")));
     }
-    exec(Command::new(places.built(PROGRAM, release)).args(args))
+    cargo::build(places, "simulator", &args, profile)?;
+    Ok(places.built(PROGRAM, profile))
 }
 
 /// Searches for every seeded bug. Writes the results to `into`, in the format that `holdfast-chaos sweep --mutants`
@@ -55,29 +74,31 @@ pub(crate) fn find_all_mutants(program: &Path, into: File) -> Command {
 }
 
 /// Builds the simulator with the seeded bugs, which change nothing until one is activated. Returns its path.
-pub(crate) fn build_with_mutants(places: &Places, release: bool) -> Result<PathBuf> {
-    // With the features of the whole workspace, like all tests, so that both use the same compiled dependencies.
-    let args = format!("--workspace --bin {PROGRAM} {OPTIMISED}");
-    let copy = add_mutants(places)?;
-    cargo::build(&copy, "simulator with seeded bugs", &args, release)?;
-    Ok(places.built(PROGRAM, release))
+pub(crate) fn build_with_mutants(places: &Places, profile: Profile) -> Result<PathBuf> {
+    build(&add_mutants(places)?, profile)
 }
 
-/// Copies the repository into the target directory and applies the patch with the seeded bugs to the copy.
+/// Copies the repository into the cache and applies the patch with the seeded bugs to the copy.
 ///
 /// Both share cargo's build results, except those of `holdfast-machine` and all crates that use it: the patch adds a
 /// dependency to that crate, so cargo keeps two versions. The patch must not change other crates. Files keep their
 /// modification times, or cargo would compile everything again.
 pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
-    let copy = places.target.join("mutants");
-    let script = r#"rm -rf "$0" && mkdir -p "$0" && cp -a $(git ls-tree --name-only HEAD) "$0""#;
-    let mut shell = Command::new("sh");
-    shell.args(["-c", script]).arg(&copy);
-    output(shell.current_dir(&places.root))?;
+    // Below the checkout, cargo would add the flags of both `.cargo/config.toml`, and compile every dependency again.
+    let copy = places.checkout.home.join("mutants");
+    checkout::remove(&copy)?;
+    fs::create_dir_all(&copy).with_context(|| format!("cannot create {}", copy.display()))?;
+    let mut cp = Command::new("cp");
+    cp.args(["-a", "--parents", "--target-directory"])
+        .arg(&copy);
+    output(
+        cp.args(sources::list(&places.root)?)
+            .current_dir(&places.root),
+    )?;
     let mut apply = Command::new("git");
     apply.args(["apply", "--apply", "--reject", "--numstat", MUTANTS]);
-    // The target directory can be in the clone. Git must not take the copy for a part of it.
-    apply.env("GIT_CEILING_DIRECTORIES", &places.target);
+    // The cache can be in a repository. Git must not take the copy for a part of it.
+    apply.env("GIT_CEILING_DIRECTORIES", &places.checkout.home);
     let patched = output(apply.current_dir(&copy)).map_err(|why| {
         let (why, copy) = (why.to_string(), copy.display());
         let errors = why.lines().filter_map(|line| line.strip_prefix("error: "));
@@ -97,6 +118,7 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
     }
     Ok(Places {
         root: copy,
+        target: places.target.join("mutants"),
         ..places.clone()
     })
 }
@@ -134,10 +156,22 @@ pub(crate) fn ci(program: &Path, progress: &mut Progress) -> Result<String> {
     ))
 }
 
-/// The CI step `mutants`: checks that some of the seeded bugs are found. Returns a note for the table.
-pub(crate) fn ci_mutants(program: &Path, progress: &mut Progress) -> Result<String> {
+/// The CI step `mutants`: checks that some of the seeded bugs are found. The source decides which, so a commit always
+/// gets the same ones, and the next commit gets others. Returns a note for the table.
+pub(crate) fn ci_mutants(
+    places: &Places,
+    program: &Path,
+    progress: &mut Progress,
+) -> Result<String> {
+    let mut hasher = DefaultHasher::new();
+    for path in sources::list(&places.root)? {
+        if path.extension().is_some_and(|it| it == "rs") {
+            hasher.write(&fs::read(places.root.join(path))?);
+        }
+    }
     let mut command = Command::new(program);
-    command.args(["--mutant", "daily", "--seeds", MUTANT_SEEDS]);
+    command.args(["--mutant", &format!("sample-{}", hasher.finish() % SAMPLES)]);
+    command.args(["--seeds", MUTANT_SEEDS]);
     let outcome = progress.run("mutants", LIMIT, &mut command)?;
     outcome.require_success()?;
     let lines = outcome.output.lines();

@@ -41,8 +41,8 @@ pub(crate) struct Args {
     #[arg(long)]
     pub(crate) json: bool,
     /// Activate this seeded bug and stop at the first seed in which its checker finds it. `all` tries every bug in
-    /// turn, `daily` four that change every day. Only simulators that `cargo xtask sim` builds for this option have the
-    /// bugs.
+    /// turn, `sample-N` four that the number selects, and `daily` today's sample. Only simulators that `cargo xtask sim`
+    /// builds for this option have the bugs.
     #[arg(long, value_name = "NAME")]
     pub(crate) mutant: Option<String>,
     /// Take figures in virtual time, with and without read leases, instead of checking runs.

@@ -110,13 +110,14 @@ mod tests {
 
     #[test]
     fn inconclusive_run_is_not_a_violation() {
-        let mut outcome = first();
-        assert_eq!(run_exit(&outcome), Exit::Passed);
+        let passed = first();
+        assert_eq!(run_exit(&passed), Exit::Passed);
+        let mut outcome = passed.clone();
         outcome.verdicts[0].ruling = Ruling::Inconclusive;
         assert_eq!(run_exit(&outcome), Exit::Inconclusive);
         let mut total = sweep_of(outcome);
         assert_eq!(sweep_exit(&total), Exit::Inconclusive);
-        let mut outcome = first();
+        let mut outcome = passed;
         outcome.verdicts[1].ruling = Ruling::Violation;
         assert_eq!(run_exit(&outcome), Exit::Violation);
         total.add(outcome);

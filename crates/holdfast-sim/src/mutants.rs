@@ -9,8 +9,8 @@ use holdfast_sim::Options;
 use serde_json::json;
 use std::time::UNIX_EPOCH;
 
-/// Number of seeded bugs that `daily` selects.
-const A_DAY: usize = 4;
+/// Number of seeded bugs in a sample.
+const SAMPLE: usize = 4;
 
 /// Activates a seeded bug in this process. Returns it, and the options for its runs.
 pub(crate) fn activate(name: &str, args: &Args) -> Result<(&'static Mutant, Options)> {
@@ -29,14 +29,18 @@ pub(crate) fn activate(name: &str, args: &Args) -> Result<(&'static Mutant, Opti
     Ok((mutant, options))
 }
 
-/// Searches for a seeded bug, for `all`, or for the `daily` ones.
+/// Searches for a seeded bug, for `all`, or for those of a sample.
 pub(crate) fn search(name: &str, args: &Args, jobs: u64) -> Result<Exit> {
     let all = MUTANTS.iter().map(|mutant| mutant.name);
-    let day = usize::try_from(UNIX_EPOCH.elapsed()?.as_secs() / 86_400)?;
-    let names: Vec<&str> = match name {
-        "all" => all.collect(),
-        "daily" => all.cycle().skip(day * A_DAY).take(A_DAY).collect(),
-        one => vec![one],
+    let sample = |number: usize| {
+        let first = number % MUTANTS.len() * SAMPLE;
+        all.clone().cycle().skip(first).take(SAMPLE).collect()
+    };
+    let names: Vec<&str> = match (name, name.strip_prefix("sample-")) {
+        ("all", _) => all.clone().collect(),
+        ("daily", _) => sample(usize::try_from(UNIX_EPOCH.elapsed()?.as_secs() / 86_400)?),
+        (_, Some(number)) => sample(number.parse().context("`sample-` needs a number")?),
+        (one, None) => vec![one],
     };
     let mut worst = Exit::Passed;
     for name in names {

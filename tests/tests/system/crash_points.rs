@@ -136,7 +136,8 @@ async fn server() -> (Cluster, Killer) {
     let control = cluster.dir().join("control");
     let killer = Killer::new(&control);
     let test = std::env::current_exe().expect("a path");
-    let library = test.with_file_name("libholdfast_shim.so");
+    let named = std::env::var_os("HOLDFAST_SHIM").map(std::path::PathBuf::from);
+    let library = named.unwrap_or_else(|| test.with_file_name("libholdfast_shim.so"));
     assert!(library.exists(), "{} is missing", library.display());
     cluster.node(1).variables = [("LD_PRELOAD", &library), (layout::CONTROL_ENV, &control)]
         .map(|(name, path)| (name.into(), path.into()))

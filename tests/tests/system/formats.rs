@@ -1,7 +1,7 @@
 //! Data directories with one of everything, one for each format from 2. Every later version must open them.
 //!
 //! Each is from a node that was killed while it served. A new format adds its own, and never changes another:
-//! `HOLDFAST_RECORD_FORMAT=6 cargo xtask ci --only system -- formats`.
+//! `HOLDFAST_RECORD_FORMAT=6 cargo xtask test system formats`.
 
 use crate::database_servers::DatabaseServer;
 use crate::everything::{self, Check};

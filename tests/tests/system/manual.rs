@@ -73,7 +73,7 @@ fn pages() -> BTreeMap<PathBuf, Page> {
 
 /// Does what `cargo xtask up` does, on free ports. Returns what it prints.
 async fn start_cluster(home: &Path) -> (Process, String) {
-    let built = home.join(".cache/holdfast/target/debug");
+    let built = home.join("target/debug");
     fs::create_dir_all(&built).expect("a directory");
     std::os::unix::fs::symlink(binary(), built.join("holdfast")).expect("a link");
     let (output, log) = (home.join("dev.out"), home.join("dev.log"));
@@ -91,17 +91,22 @@ async fn start_cluster(home: &Path) -> (Process, String) {
 }
 
 /// Runs the `sh` blocks of a page in one shell. A `text` block is an excerpt of the output of the
-/// block before it, in which `…` stands for any text.
-async fn follow(name: &str) {
+/// block before it, in which `…` stands for any text. Without curl, its blocks are left out.
+async fn follow(name: &str, with_curl: bool) {
     let home = tempfile::tempdir().expect("a temporary directory");
     let (_cluster, summary) = start_cluster(home.path()).await;
     let mut script = "exec 2>&1; trap 'kill $(jobs -p) || true' EXIT\n".to_owned();
     let lines = summary.split_inclusive('\n');
     script.extend(lines.filter(|line| line.starts_with("  export ")));
     let mut excerpts = Vec::new();
+    let mut is_left_out = false;
     for (language, text) in parse(&Path::new(ROOT).join(name)).blocks {
+        if language == "sh" {
+            is_left_out = !with_curl && text.starts_with("curl ");
+        }
         let is_xtask = |line: &str| XTASK.contains(&line.split('#').next().unwrap_or(line).trim());
         match language.as_str() {
+            _ if is_left_out => {}
             "sh" if text.lines().all(is_xtask) => {}
             "sh" => {
                 script.push_str(&format!("echo NEXT-BLOCK\n{text}"));
@@ -137,8 +142,15 @@ async fn follow(name: &str) {
 
 #[tokio::test]
 async fn tutorials_work_as_written() {
-    follow("README.md").await;
-    follow("docs/getting-started.md").await;
+    follow("README.md", false).await;
+    follow("docs/getting-started.md", false).await;
+}
+
+#[tokio::test]
+async fn tutorial_works_with_its_curl_commands() {
+    if holdfast_tests::are_installed(&["/usr/bin/curl"]) {
+        follow("docs/getting-started.md", true).await;
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ const LAYERS: [&str; 7] = [
     "check",
 ];
 /// Tests and tools, with the crates that each can use. The chaos harness also reads the databases of stopped nodes.
-const TOOLS: [(&str, &str); 11] = [
+const TOOLS: [(&str, &str); 12] = [
     ("base2histogram", ""),
     ("benches", "client proto tests"),
     (
@@ -23,6 +23,7 @@ const TOOLS: [(&str, &str); 11] = [
     ),
     ("databases", "skip"),
     ("doubles", ""),
+    ("features", "audit databases doubles machine sim transport"),
     ("report", "check"),
     ("shim", "shim-layout"),
     ("shim-layout", ""),

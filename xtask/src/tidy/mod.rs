@@ -1,20 +1,21 @@
 //! Checks the repository's own rules in seconds: those that no compiler, linter or `cargo deny` checks.
 
 mod crates;
+mod graph;
 mod imports;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::places::Places;
-use crate::sim;
+use crate::{sim, sources};
 
 /// What the root of the repository can contain.
 const ROOT: &str = "\
-    .cargo .ci .config .gitattributes .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml \
+    .cargo .ci .gitattributes .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml \
     LICENSE README.md SECURITY.md benches chaos clippy.toml cluster-config crates deny.toml docs fuzz packaging proto \
     rustfmt.toml tests xtask";
 /// Most lines of a file, without inline tests.
@@ -53,29 +54,18 @@ const REGISTRY_HOSTS: [&str; 8] = [
 pub(crate) fn run(places: &Places) -> Result<String> {
     // Fails if the patch with the seeded bugs no longer fits.
     sim::add_mutants(places)?;
-    let list = "ls-files -z --cached --others --exclude-standard";
-    let output = Command::new("git")
-        .args(list.split(' '))
-        .current_dir(&places.root)
-        .output()
-        .context("cannot run git")?;
-    ensure!(output.status.success(), "`git {list}` failed");
-    let listed = String::from_utf8(output.stdout)?;
-    let mut files = 0;
-    let mut errors = 0;
-    for path in listed.split_terminator('\0') {
-        // Missing if it was deleted and is still in git's index, and no text if it is an image.
-        let Ok(text) = fs::read_to_string(places.root.join(path)) else {
-            continue;
-        };
-        files += 1;
-        for error in check(path, &text) {
-            errors += 1;
-            eprintln!("  {error}");
+    let mut files = BTreeMap::new();
+    for path in sources::list(&places.root)? {
+        // An image is no text.
+        if let Ok(text) = fs::read_to_string(places.root.join(&path)) {
+            files.insert(path.to_string_lossy().into_owned(), text);
         }
     }
-    ensure!(errors == 0, "{errors} errors");
-    Ok(format!("{files} files"))
+    let mut errors = graph::check(places)?;
+    errors.extend(files.iter().flat_map(|(path, text)| check(path, text)));
+    errors.iter().for_each(|error| eprintln!("  {error}"));
+    ensure!(errors.is_empty(), "{} errors", errors.len());
+    Ok(format!("{} files", files.len()))
 }
 
 /// What is wrong with a file, each with its place.

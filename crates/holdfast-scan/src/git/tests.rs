@@ -9,10 +9,13 @@ const OTHER: &str = "api_key = \"h7Gw2pXc9LkVn4sTzB\"\n";
 struct Repository(TempDir);
 
 impl Repository {
-    fn new() -> Self {
-        let new = Self(tempfile::tempdir().unwrap());
-        new.git(&["init", "--quiet", "--initial-branch=main"]);
-        new
+    /// `None` if git is not installed.
+    fn new() -> Option<Self> {
+        holdfast_skip::are_installed(&["/usr/bin/git"]).then(|| {
+            let new = Self(tempfile::tempdir().unwrap());
+            new.git(&["init", "--quiet", "--initial-branch=main"]);
+            new
+        })
     }
 
     fn git(&self, args: &[&str]) -> String {
@@ -59,7 +62,9 @@ impl Repository {
 
 #[test]
 fn removed_secret_is_found_in_its_first_commit() {
-    let repository = Repository::new();
+    let Some(repository) = Repository::new() else {
+        return;
+    };
     repository.commit("a", "one\n");
     let added = repository.commit("a", &format!("one\n{SECRET}"));
     repository.commit("a", &format!("zero\none\n{SECRET}"));
@@ -69,7 +74,9 @@ fn removed_secret_is_found_in_its_first_commit() {
 
 #[test]
 fn range_contains_only_what_its_commits_add() {
-    let repository = Repository::new();
+    let Some(repository) = Repository::new() else {
+        return;
+    };
     let first = repository.commit("a", SECRET);
     let second = repository.commit("a", &format!("{SECRET}{OTHER}"));
     let range = format!("{first}..HEAD");
@@ -81,7 +88,9 @@ fn range_contains_only_what_its_commits_add() {
 
 #[test]
 fn older_secret_in_copied_file_is_found() {
-    let repository = Repository::new();
+    let Some(repository) = Repository::new() else {
+        return;
+    };
     let first = repository.commit("a", SECRET);
     let text = format!("{SECRET}more\n");
     repository.commit("a", &text);
@@ -95,7 +104,9 @@ fn older_secret_in_copied_file_is_found() {
 
 #[test]
 fn secret_that_only_a_merge_adds_is_found() {
-    let repository = Repository::new();
+    let Some(repository) = Repository::new() else {
+        return;
+    };
     repository.commit("a", "one\n");
     repository.git(&["checkout", "--quiet", "-b", "side"]);
     repository.commit("b", "two\n");
@@ -108,7 +119,9 @@ fn secret_that_only_a_merge_adds_is_found() {
 
 #[test]
 fn staged_secret_is_found_before_the_first_commit() {
-    let repository = Repository::new();
+    let Some(repository) = Repository::new() else {
+        return;
+    };
     repository.write("a", SECRET);
     assert_eq!(repository.staged(), [("a".to_owned(), 1)]);
     repository.git(&["commit", "--quiet", "--message=a"]);
@@ -121,7 +134,9 @@ fn staged_secret_is_found_before_the_first_commit() {
 
 #[test]
 fn programs_of_the_repository_are_not_run() {
-    let repository = Repository::new();
+    let Some(repository) = Repository::new() else {
+        return;
+    };
     let marker = repository.0.path().join("marker");
     let program = format!("touch {}; cat", marker.display());
     repository.commit("a", "one\n");
@@ -158,7 +173,9 @@ fn programs_of_the_repository_are_not_run() {
 
 #[test]
 fn unknown_range_is_an_error() {
-    let repository = Repository::new();
+    let Some(repository) = Repository::new() else {
+        return;
+    };
     repository.commit("a", "one\n");
     for range in ["missing..HEAD", "--output=a"] {
         let scanned = scan_history(

@@ -1,0 +1,237 @@
+//! Builds test binaries and the programs that they start, and lists their tests.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+
+use crate::cargo::{self, Profile};
+use crate::child::Progress;
+use crate::places::Places;
+use crate::rocksdb::Need;
+use crate::workspace::{Package, TargetKind, TestTarget, Workspace};
+
+/// The package that starts servers, and has the system tests.
+const HARNESS: &str = "holdfast-tests";
+/// Its targets. The second counts instructions, also those of RocksDB.
+const SYSTEM: &str = "system";
+const INSTRUCTIONS: &str = "instructions";
+const SHIM: &str = "holdfast-shim";
+/// The examples that system tests run.
+const EXAMPLES: [&str; 3] = ["function", "reload", "secret"];
+
+/// A compiled test binary.
+#[derive(Debug)]
+pub(super) struct TestBinary {
+    /// What selects it in `cargo xtask test NAME`: `engines`, `system`.
+    pub(super) name: String,
+    pub(super) kind: TargetKind,
+    pub(super) path: PathBuf,
+    /// The directory of its package, in which it runs.
+    pub(super) directory: PathBuf,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Test {
+    pub(super) binary: Arc<TestBinary>,
+    pub(super) name: String,
+    /// Marked `#[ignore]`.
+    pub(super) is_ignored: bool,
+}
+
+/// The tests of some binaries, and the variables by which they find programs.
+pub(super) struct BuiltTests {
+    pub(super) tests: Vec<Test>,
+    pub(super) variables: Vec<(&'static str, OsString)>,
+}
+
+/// Some test targets of one package.
+pub(super) struct Selection<'a> {
+    package: &'a Package,
+    targets: Vec<&'a TestTarget>,
+}
+
+impl Test {
+    /// Unique in the workspace: `engines --lib totp::tests::codes_expire`. As arguments of `cargo xtask test`, it
+    /// selects the test.
+    pub(super) fn id(&self) -> String {
+        let flag = match self.binary.kind {
+            TargetKind::Library => " --lib",
+            TargetKind::Program => " --bin",
+            TargetKind::Integration if [SYSTEM, INSTRUCTIONS].contains(&&*self.binary.name) => "",
+            TargetKind::Integration => " --integration",
+        };
+        format!("{}{flag} {}", self.binary.name, self.name)
+    }
+}
+
+/// The name of a target in commands: that of its crate, except for the two of the system tests.
+fn name_of<'a>(package: &'a Package, target: &'a str) -> &'a str {
+    if package.name == HARNESS {
+        target
+    } else {
+        package.short_name()
+    }
+}
+
+/// The targets with this name, and of this kind if one is given.
+pub(super) fn select<'a>(
+    workspace: &'a Workspace,
+    name: &str,
+    kind: Option<TargetKind>,
+) -> Result<Selection<'a>> {
+    let name = name.strip_prefix("holdfast-").unwrap_or(name);
+    for package in &workspace.packages {
+        let mut targets: Vec<&TestTarget> = package.test_targets.iter().collect();
+        targets.retain(|target| name_of(package, &target.name) == name);
+        if !targets.is_empty() {
+            targets.retain(|target| kind.is_none_or(|kind| kind == target.kind));
+            ensure!(
+                !targets.is_empty(),
+                "`{name}` has no tests of that kind; leave out the flag"
+            );
+            return Ok(Selection { package, targets });
+        }
+    }
+    let names: BTreeSet<&str> = (workspace.packages.iter())
+        .flat_map(|it| {
+            it.test_targets
+                .iter()
+                .map(move |target| name_of(it, &target.name))
+        })
+        .collect();
+    let names = Vec::from_iter(names).join(", ");
+    bail!("there is no test target `{name}`; the targets are {names}")
+}
+
+/// Builds every test of the workspace.
+pub(super) fn all(
+    places: &Places,
+    workspace: &Workspace,
+    need: Need,
+    progress: &mut Progress,
+) -> Result<BuiltTests> {
+    // Cargo adds the examples, and the programs of packages that have integration tests.
+    let artifacts = compile(places, Some(need), "test --no-run --workspace", progress)?;
+    list(places, workspace, &artifacts)
+}
+
+/// Builds only these targets and the programs that they start.
+pub(super) fn selected(
+    places: &Places,
+    workspace: &Workspace,
+    selection: &Selection<'_>,
+    progress: &mut Progress,
+) -> Result<BuiltTests> {
+    let Selection { package, targets } = selection;
+    let starts_servers = package.name == HARNESS || package.depends_on(HARNESS);
+    let need = if targets.iter().any(|target| target.name == INSTRUCTIONS) {
+        Some(Need::Optimised)
+    } else {
+        (starts_servers || workspace.tests_link(package, "rocksdb")).then_some(Need::Any)
+    };
+    if starts_servers {
+        let mut args = "build --workspace --bin holdfast".to_owned();
+        if targets.iter().any(|target| target.name == SYSTEM) {
+            args.extend(EXAMPLES.map(|name| format!(" --example {name}")));
+        }
+        compile(places, need, &args, progress)?;
+    }
+    let mut args = format!("test --no-run {}", workspace.select(&package.name));
+    args.extend(targets.iter().map(|target| match target.kind {
+        TargetKind::Library => " --lib".to_owned(),
+        TargetKind::Program => format!(" --bin {}", target.name),
+        TargetKind::Integration => format!(" --test {}", target.name),
+    }));
+    list(places, workspace, &compile(places, need, &args, progress)?)
+}
+
+/// Runs cargo, and returns its messages about the files that it built or found up to date.
+fn compile(
+    places: &Places,
+    need: Option<Need>,
+    args: &str,
+    progress: &mut Progress,
+) -> Result<Vec<Value>> {
+    let mut command = match need {
+        Some(need) => cargo::ready(places, need)?,
+        None => cargo::plain(places),
+    };
+    command.args(args.split(' '));
+    command.args(["--locked", "--message-format=json-render-diagnostics"]);
+    let output = progress.output("test-build", cargo::LIMIT, &mut command)?;
+    progress.print_warnings("test-build");
+    let messages = output
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    Ok(messages
+        .filter(|it| it["reason"] == "compiler-artifact")
+        .collect())
+}
+
+fn list(places: &Places, workspace: &Workspace, artifacts: &[Value]) -> Result<BuiltTests> {
+    let mut built = BuiltTests {
+        tests: Vec::new(),
+        variables: vec![(
+            "HOLDFAST_BIN",
+            places.built("holdfast", Profile::Dev).into(),
+        )],
+    };
+    for artifact in artifacts {
+        let manifest = PathBuf::from(artifact["manifest_path"].as_str().unwrap_or_default());
+        let mut packages = workspace.packages.iter();
+        let Some(package) = packages.find(|it| manifest.parent() == Some(&it.directory)) else {
+            continue;
+        };
+        if artifact["profile"]["test"] == true {
+            let binary = test_binary(package, artifact);
+            let binary =
+                binary.with_context(|| format!("cargo built an unknown test: {artifact}"))?;
+            built.tests.extend(tests_of(&Arc::new(binary))?);
+        } else if let (SHIM, Some(file)) = (&*package.name, artifact["filenames"][0].as_str()) {
+            built.variables.push(("HOLDFAST_SHIM", file.into()));
+        }
+    }
+    built.tests.sort_by_cached_key(Test::id);
+    Ok(built)
+}
+
+fn test_binary(package: &Package, artifact: &Value) -> Option<TestBinary> {
+    Some(TestBinary {
+        name: name_of(package, artifact["target"]["name"].as_str()?).to_owned(),
+        kind: TargetKind::of(&artifact["target"])?,
+        path: artifact["executable"].as_str()?.into(),
+        directory: package.directory.clone(),
+    })
+}
+
+fn tests_of(binary: &Arc<TestBinary>) -> Result<Vec<Test>> {
+    let names = |flag: Option<&str>| -> Result<Vec<String>> {
+        let mut command = Command::new(&binary.path);
+        let output = command
+            .args(["--list", "--format=terse"])
+            .args(flag)
+            .output();
+        let shown = binary.path.display();
+        let output = output.with_context(|| format!("cannot run {shown}"))?;
+        ensure!(
+            output.status.success(),
+            "{shown} cannot list its tests: {}",
+            output.status
+        );
+        let lines = String::from_utf8(output.stdout)?;
+        let names = lines.lines().filter_map(|line| line.strip_suffix(": test"));
+        Ok(names.map(str::to_owned).collect())
+    };
+    let ignored = names(Some("--ignored"))?;
+    let test = |name: String| Test {
+        binary: Arc::clone(binary),
+        is_ignored: ignored.contains(&name),
+        name,
+    };
+    Ok(names(None)?.into_iter().map(test).collect())
+}

@@ -1,0 +1,328 @@
+//! `cargo xtask test`, and the rest of the tests, which `cargo xtask ci` runs.
+
+mod build;
+mod count;
+mod interruption;
+mod parts;
+mod runner;
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::fs::{self, Permissions};
+use std::num::NonZeroUsize;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::{env, process, thread};
+
+use anyhow::{Context, Result, bail, ensure};
+
+use crate::args::Args;
+use crate::cargo::{self, Profile};
+use crate::checkout;
+use crate::child::Progress;
+use crate::install::{install_for_all_tests, install_for_test};
+use crate::places::Places;
+use crate::rocksdb::Need;
+use crate::workspace::{TargetKind, Workspace};
+use build::{BuiltTests, Test};
+pub(crate) use count::Count;
+use interruption::Interruption;
+use runner::{Finished, Runner, Verdict};
+
+/// Programs that a machine on which `up` works may lack. In the first part, they fail on every machine.
+const HIDDEN_PROGRAMS: &str = "curl git go jq micromamba node npm openssl python python3 sudo";
+/// The name of the tests that generate pages of the manual, and their targets.
+const GENERATORS: (&str, [&str; 3]) = ("reference_is_current", ["holdfast", "node", "system"]);
+
+/// Built tests, ready to run.
+pub(crate) struct Suite {
+    places: Places,
+    built: BuiltTests,
+}
+
+/// `cargo xtask test`
+pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
+    let kinds = [
+        ("--lib", TargetKind::Library),
+        ("--bin", TargetKind::Program),
+        ("--integration", TargetKind::Integration),
+    ];
+    let kinds: Vec<_> = kinds
+        .into_iter()
+        .filter(|(flag, _)| args.flag(flag))
+        .collect();
+    let (ignored, list) = (args.flag("--ignored"), args.flag("--list"));
+    let exact = args.flag("--exact");
+    let target = args.first_word();
+    let names = args.rest();
+    if let Some(flag) = names.iter().find(|name| name.starts_with('-')) {
+        bail!("unexpected argument `{flag}`; see `cargo xtask help`");
+    }
+    ensure!(
+        kinds.len() <= 1,
+        "pass only one of `--lib`, `--bin` and `--integration`"
+    );
+    let kind = kinds.first().map(|(_, kind)| *kind);
+    let mut suite = match &target {
+        Some(target) => Suite::build_target(places, target, kind)?,
+        None if kind.is_some() => bail!("name a target, as in `cargo xtask test engines --lib`"),
+        None => Suite::build(places, Need::Any)?,
+    };
+    let mut count = Count::default();
+    if target.is_none() && names.is_empty() && !ignored && !list {
+        let ended = Progress::step(places, "test", |it| suite.run_first_part(&mut count, it));
+        return report(&count, ended);
+    }
+    let matches =
+        |test: &Test, name: &String| test.name == *name || !exact && test.name.contains(name);
+    let mut tests = suite.tests(ignored);
+    if let Some(name) = names
+        .iter()
+        .find(|name| !tests.iter().any(|it| matches(it, name)))
+    {
+        bail!("no test has `{name}` in its name; `--list` shows the names");
+    }
+    tests.retain(|test| names.is_empty() || names.iter().any(|name| matches(test, name)));
+    if list {
+        tests.iter().for_each(|test| println!("{}", test.id()));
+        return Ok(());
+    }
+    ensure!(!tests.is_empty(), "there is no such test");
+    let ended = Progress::step(places, "test", |it| {
+        suite.run_with_programs(tests, &mut count, it)
+    });
+    report(&count, ended)
+}
+
+/// `cargo xtask reference`: runs the tests that generate `docs/reference`, and lets them rewrite it.
+pub(crate) fn update_reference(places: &Places) -> Result<()> {
+    let (name, targets) = GENERATORS;
+    let mut count = Count::default();
+    let ended = targets.into_iter().try_for_each(|target| {
+        let mut suite = Suite::build_target(places, target, None)?;
+        suite
+            .built
+            .variables
+            .push(("HOLDFAST_UPDATE_DOCS", "1".into()));
+        let mut tests = suite.tests(false);
+        tests.retain(|test| test.name.contains(name));
+        Progress::step(places, target, |it| {
+            suite.run_with_programs(tests, &mut count, it)
+        })
+    });
+    report(&count, ended)
+}
+
+fn report(count: &Count, ended: Result<()>) -> Result<()> {
+    println!("{count}");
+    ended
+}
+
+impl Suite {
+    /// Builds every test of the workspace.
+    pub(crate) fn build(places: &Places, need: Need) -> Result<Self> {
+        cargo::ready(places, need)?;
+        Self::build_with(places, |workspace, progress| {
+            let built = build::all(places, workspace, need, progress)?;
+            parts::check_lists(&built.tests).map(|()| built)
+        })
+    }
+
+    fn build_target(places: &Places, name: &str, kind: Option<TargetKind>) -> Result<Self> {
+        Self::build_with(places, |workspace, progress| {
+            let selection = build::select(workspace, name, kind)?;
+            build::selected(places, workspace, &selection, progress)
+        })
+    }
+
+    fn build_with(
+        places: &Places,
+        build: impl FnOnce(&Workspace, &mut Progress) -> Result<BuiltTests>,
+    ) -> Result<Self> {
+        let workspace = Workspace::read(places)?;
+        let mut progress = Progress::start(places, "building tests");
+        let built = build(&workspace, &mut progress)?;
+        progress.end(true, "");
+        let places = places.clone();
+        Ok(Self { places, built })
+    }
+
+    /// The library that injects disk faults.
+    pub(crate) fn shim(&self) -> Result<&OsString> {
+        let mut variables = self.built.variables.iter();
+        let found = variables.find(|(name, _)| *name == "HOLDFAST_SHIM");
+        Ok(&found.context("cargo did not build the shim")?.1)
+    }
+
+    fn tests(&self, ignored: bool) -> Vec<Test> {
+        let tests = self.built.tests.iter();
+        tests
+            .filter(|it| it.is_ignored == ignored)
+            .cloned()
+            .collect()
+    }
+
+    /// The file that says which tests passed in the first part, and the server that they used.
+    fn record(&self) -> (PathBuf, PathBuf) {
+        let server = self.places.built("holdfast", Profile::Dev);
+        (self.places.target.join("passed-tests"), server)
+    }
+
+    /// Runs the tests that need no other program. Returns a note that says what is left.
+    fn run_first_part(&self, count: &mut Count, progress: &mut Progress) -> Result<String> {
+        let mut tests = self.tests(false);
+        let total = tests.len();
+        tests.retain(|test| parts::is_in_first_part(&test.id()));
+        let (file, server) = self.record();
+        checkout::remove(&file)?;
+        let mut variables = self.built.variables.clone();
+        variables.push(("HOLDFAST_SELF_CONTAINED", "1".into()));
+        variables.push((
+            "PATH",
+            hide_programs(&self.places.target.join("hidden-programs"))?,
+        ));
+        let finished = self.run(tests, &variables, progress)?;
+        parts::record(&file, &finished, &server)?;
+        let ran = |it: &&Finished| matches!(it.verdict, Verdict::Passed | Verdict::Failed(_));
+        finished.iter().filter(ran).for_each(|it| count.add(it));
+        ensure!(
+            count.failed.is_empty(),
+            "{} tests failed",
+            count.failed.len()
+        );
+        Ok(format!(
+            "left to `cargo xtask ci`: {} tests with clusters, other programs or root; linters, packages, chaos, seeds",
+            total - count.total()
+        ))
+    }
+
+    /// Runs every test that has not passed in the first part. `count` then covers both parts.
+    pub(crate) fn run_second_part(
+        &mut self,
+        count: &mut Count,
+        progress: &mut Progress,
+    ) -> Result<String> {
+        let (all, (file, server)) = (self.tests(false), self.record());
+        let rest = parts::second_part(&file, &all, &server)?;
+        let (before, now) = (all.len() - rest.len(), rest.len());
+        count.passed += before;
+        self.built
+            .variables
+            .extend(install_for_all_tests(&self.places, progress)?);
+        self.run_with_programs(rest, count, progress)?;
+        let (listed, judged) = (all.len(), count.total());
+        ensure!(
+            judged == listed,
+            "the workspace has {listed} tests, but {judged} have a verdict"
+        );
+        Ok(format!(
+            "{now} tests; with the {before} of `cargo xtask test`, all {listed}"
+        ))
+    }
+
+    /// Runs tests. If one lacks a program, installs that and runs the test again. In CI, it must not lack any in the end.
+    fn run_with_programs(
+        &mut self,
+        mut tests: Vec<Test>,
+        count: &mut Count,
+        progress: &mut Progress,
+    ) -> Result<String> {
+        let (mut tried, mut missing) = (BTreeSet::new(), BTreeSet::new());
+        while !tests.is_empty() {
+            let finished = self.run(std::mem::take(&mut tests), &self.built.variables, progress)?;
+            let mut installed = BTreeSet::new();
+            for it in finished {
+                if let Verdict::Needs(program) = &it.verdict {
+                    if tried.insert(program.clone()) && self.install(program, progress) {
+                        installed.insert(program.clone());
+                    }
+                    if installed.contains(program) {
+                        tests.push(it.test);
+                        continue;
+                    }
+                    missing.insert(program.clone());
+                }
+                count.add(&it);
+            }
+        }
+        ensure!(
+            count.failed.is_empty(),
+            "{} tests failed",
+            count.failed.len()
+        );
+        let is_ci = env::var_os("CI").is_some();
+        ensure!(
+            missing.is_empty() || !is_ci,
+            "tests lack these programs: {missing:?}"
+        );
+        Ok(String::new())
+    }
+
+    fn install(&mut self, program: &str, progress: &mut Progress) -> bool {
+        match install_for_test(&self.places, program, progress) {
+            Ok(variable) => self.built.variables.extend(variable),
+            Err(error) => {
+                eprintln!("  – cannot install {program}: {error:#}");
+                return false;
+            }
+        }
+        true
+    }
+
+    fn run(
+        &self,
+        tests: Vec<Test>,
+        variables: &[(&'static str, OsString)],
+        progress: &mut Progress,
+    ) -> Result<Vec<Finished>> {
+        let scratch = self
+            .places
+            .target
+            .join(format!("test-output-{}", process::id()));
+        fs::create_dir_all(&scratch).context("cannot write to the target directory")?;
+        let interruption = Interruption::catch()?;
+        let runner = Runner {
+            scratch: &scratch,
+            variables,
+            jobs: jobs()?,
+            limit: runner::LIMIT,
+            interrupted: interruption.flag(),
+        };
+        let finished = runner.run(tests, progress);
+        checkout::remove(&scratch)?;
+        let mut finished = finished?;
+        finished.sort_by_key(|it| std::cmp::Reverse(it.took));
+        let line = |it: &Finished| format!("{:.2}\t{}\n", it.took.as_secs_f64(), it.test.id());
+        progress.append_log(
+            "test-seconds",
+            &finished.iter().map(line).collect::<String>(),
+        )?;
+        Ok(finished)
+    }
+}
+
+/// How many tests run at once.
+fn jobs() -> Result<usize> {
+    let jobs: NonZeroUsize = match env::var("RUST_TEST_THREADS") {
+        Ok(text) => text
+            .parse()
+            .context("RUST_TEST_THREADS must be a number above 0")?,
+        Err(_) => thread::available_parallelism()?,
+    };
+    Ok(jobs.get())
+}
+
+/// Fills a directory with programs that fail, and returns a `PATH` that starts with it.
+fn hide_programs(directory: &Path) -> Result<OsString> {
+    let script = "#!/bin/sh\necho \"a test must ask holdfast-skip for ${0##*/} before it uses it\" >&2\nexit 127\n";
+    fs::create_dir_all(directory)?;
+    for name in HIDDEN_PROGRAMS.split(' ') {
+        fs::write(directory.join(name), script)?;
+        fs::set_permissions(directory.join(name), Permissions::from_mode(0o755))?;
+    }
+    let path = env::var_os("PATH").unwrap_or_default();
+    let directories = [directory.to_owned()]
+        .into_iter()
+        .chain(env::split_paths(&path));
+    env::join_paths(directories).context("the path of the checkout must not contain a colon")
+}
