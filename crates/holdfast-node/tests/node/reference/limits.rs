@@ -1,7 +1,7 @@
 //! `limits.md`, from the constants whose names contain `_MAX` or `_MIN`.
 
-use crate::page::{self, cell, table};
-use crate::source::{self, Module, doc, text};
+use super::page::{self, cell, table};
+use super::source::{self, Module, doc, text};
 use quote::ToTokens;
 use std::collections::{BTreeMap, BTreeSet};
 use syn::parse::{ParseStream, Parser};

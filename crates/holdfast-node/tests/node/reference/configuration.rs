@@ -1,8 +1,8 @@
 //! `configuration.md`, from the serde declarations of `Config`. A key is required if the page's
 //! full example no longer parses without it; otherwise the parsed result shows its default.
 
-use crate::page::{self, cell, code_list, code_spans, table};
-use crate::source::{self, doc, text};
+use super::page::{self, cell, code_list, code_spans, table};
+use super::source::{self, doc, text};
 use holdfast_node::{Config, key_of_variable};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;

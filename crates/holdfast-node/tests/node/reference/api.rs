@@ -1,7 +1,7 @@
 //! `api.md`, `api/`, `openapi.json` and `vault-compatibility.md`, from the route declarations.
 
-use crate::node;
-use crate::page::{self, cell, code_list, table};
+use super::node;
+use super::page::{self, cell, code_list, table};
 use holdfast_contract::{
     Body, Class, Field, FieldKind, Guard, Kind, Operation, Place, Route, Support,
 };

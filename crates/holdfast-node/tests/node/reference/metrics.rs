@@ -1,8 +1,8 @@
 //! `metrics.md`, from a scrape. A scrape has no labels for a metric without samples, so the page
 //! lists the labels by hand, and the samples that exist are checked against that list.
 
-use crate::node;
-use crate::page::{self, cell, code_list, code_spans};
+use super::node;
+use super::page::{self, cell, code_list, code_spans};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[tokio::test]
