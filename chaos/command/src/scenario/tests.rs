@@ -219,7 +219,7 @@ fn partition_needs_nodes_on_both_sides() {
 
 #[test]
 fn scenario_in_the_manual_is_valid() {
-    let page = include_str!("../../../../docs/internals/testing.md");
+    let page = include_str!("../../../../docs/internals/chaos.md");
     let toml = page.split("```toml\n").nth(1).unwrap();
     let shown = Scenario::parse(toml.split("```").next().unwrap()).unwrap();
     assert_eq!(shown.faults(), ["flaky", "kill"]);
