@@ -1,6 +1,7 @@
 //! The command line: global flags, exit codes, and support for Vault's single-dash flags.
 
 use crate::cmd::Command;
+use crate::dialect::Dialect;
 use crate::output::{Output, print_stderr};
 use crate::vault;
 use clap::error::ErrorKind;
@@ -98,6 +99,8 @@ pub(crate) struct Global {
     /// Output format. `json` is the same as --json; `raw` is the body of the response to `read`.
     #[arg(long, global = true, ignore_case = true, value_name = "FORMAT")]
     pub(crate) format: Option<Format>,
+    #[arg(skip)]
+    pub(crate) dialect: Dialect,
 }
 
 /// Output formats, as Vault's CLI names them.
@@ -114,7 +117,8 @@ pub(crate) enum Format {
 impl Global {
     /// Takes the flags that were not given from environment variables.
     pub(crate) fn with_environment(mut self, env: &dyn Fn(&str) -> Option<String>) -> Self {
-        let variable = |name: &str| crate::session::variable(env, name);
+        let dialect = self.dialect;
+        let variable = |name: &str| dialect.variable_in(env, name);
         let file = |name: &str| variable(name).map(PathBuf::from);
         if let Some(list) = variable("ADDR").filter(|_| self.addr.is_empty()) {
             self.addr = list.split(',').map(|one| one.trim().to_owned()).collect();
@@ -142,8 +146,8 @@ impl Global {
 
     pub(crate) fn output(&self) -> Output {
         match self.format {
-            Some(format) if !self.json => Output::of(format),
-            _ => Output::new(self.json),
+            Some(format) if !self.json => Output::of(format, self.dialect),
+            _ => Output::new(self.json, self.dialect),
         }
     }
 }
@@ -158,8 +162,8 @@ impl Cli {
         // The format of a service is that of its log.
         let is_chosen = global.format.is_some() || global.json || self.command.is_service();
         // Scripts rely on `holdfast --field` printing the bare value. Vault's CLI would quote it.
-        if !is_chosen && (vault::is_link() || !prints_field) {
-            let name = crate::session::variable(&|name| std::env::var(name).ok(), "FORMAT");
+        if !is_chosen && (global.dialect.is_vault() || !prints_field) {
+            let name = global.dialect.variable("FORMAT");
             global.format = (name.map(|name| Format::from_str(&name, true)).transpose())
                 .map_err(|_| "HOLDFAST_FORMAT or VAULT_FORMAT must be table, json, yaml or raw")?;
         }
@@ -172,9 +176,14 @@ impl Cli {
 
 /// Parses the command line. Prints help, the version or a usage error itself, and then returns the exit code.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> {
-    let command = crate::help::command().args_override_self(vault::is_link());
-    let args = match vault::is_link() {
-        true => vault::args::translated(&command, args.into_iter().collect()),
+    let args: Vec<OsString> = args.into_iter().collect();
+    let dialect = args
+        .first()
+        .map(|name| Dialect::of(name))
+        .unwrap_or_default();
+    let command = crate::help::command().args_override_self(dialect.is_vault());
+    let args = match dialect.is_vault() {
+        true => vault::args::translated(&command, args),
         false => with_double_dashes(args),
     };
     let is_known = args
@@ -185,15 +194,16 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Exi
         std::iter::successors(matches.as_ref().ok(), |level| Some(level.subcommand()?.1));
     let prints_field = levels.any(|level| level.try_contains_id("field").unwrap_or(false));
     let cli = matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches));
-    let cli = cli.map_err(|message| {
+    let mut cli = cli.map_err(|message| {
         // The exit code is the same if printing fails.
         drop(message.print());
         ExitCode::from(match message.kind() {
-            ErrorKind::InvalidSubcommand if vault::is_link() && !is_known => EXIT_UNKNOWN,
+            ErrorKind::InvalidSubcommand if dialect.is_vault() && !is_known => EXIT_UNKNOWN,
             _ if message.use_stderr() => EXIT_LOCAL,
             _ => 0,
         })
     })?;
+    cli.global.dialect = dialect;
     cli.completed(prints_field).map_err(|text| {
         print_stderr(&format!("error: {text}"));
         ExitCode::from(EXIT_LOCAL)

@@ -1,7 +1,7 @@
 //! `--output-curl-string`: a request as a curl command. The command never contains the token.
 
 use crate::cli::Global;
-use crate::vault;
+use crate::dialect::Dialect;
 use holdfast_client::{Preview, unix_socket};
 use url::Url;
 
@@ -34,7 +34,7 @@ pub(crate) fn options(global: &Global) -> Vec<String> {
 }
 
 /// The command line for a shell.
-pub(crate) fn command(options: &[String], request: &Preview) -> String {
+pub(crate) fn command(options: &[String], request: &Preview, dialect: Dialect) -> String {
     let mut words = vec!["curl".to_owned()];
     words.extend_from_slice(options);
     if request.method != "GET" {
@@ -47,7 +47,7 @@ pub(crate) fn command(options: &[String], request: &Preview) -> String {
             Some(header) if is_plain(&header) => format!("\"{header}\""),
             Some(header) => word(&header),
             None if name == "X-Vault-Mfa" => format!("\"{name}: $VAULT_MFA\""),
-            None => format!("\"{name}: $({} print token)\"", vault::program()),
+            None => format!("\"{name}: $({} print token)\"", dialect.program()),
         };
         words.push(format!("-H {header}"));
     }

@@ -87,7 +87,10 @@ pub(crate) async fn missing(session: &Session, failure: Failure, path: &str) -> 
     }
     let path = path.trim_matches('/');
     let text = match session.client.sys().mount_of(path).await {
-        Ok(mount) => format!("{NOTHING_AT}{path}{}", suggestion(&mount, path)),
+        Ok(mount) => format!(
+            "{NOTHING_AT}{path}{}",
+            suggestion(&mount, path, session.dialect())
+        ),
         Err(error) if error.status() == Some(403) => without_mount(path),
         Err(_) => format!("{NOTHING_AT}{path}"),
     };

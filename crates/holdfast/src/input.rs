@@ -1,8 +1,8 @@
 //! Input of commands: `key=value` arguments, files, standard input, hidden prompts. Errors never contain a value.
 
+use crate::dialect::Dialect;
 use crate::failure::{Failure, cannot};
 use crate::output::{print_stderr, printable};
-use crate::vault;
 use holdfast_text::{LineEnds, decode};
 use serde_json::{Map, Value as Json};
 use signal_hook::consts::SIGINT;
@@ -182,8 +182,8 @@ fn not_empty(secret: &str) -> Result<Zeroizing<String>, Failure> {
 
 /// Builds an object from arguments: `key=value`, `key=@file`, `key=-` (hidden prompt or standard input), `@file.json`, or `-` for
 /// JSON on standard input. `\@` begins a value with a literal `@`. Repeated keys become a list.
-pub(crate) fn object(args: &[String]) -> Result<Map<String, Json>, Failure> {
-    Builder::new(Purpose::Data).object(args)
+pub(crate) fn object(args: &[String], dialect: Dialect) -> Result<Map<String, Json>, Failure> {
+    Builder::new(Purpose::Data(dialect)).object(args)
 }
 
 /// Like [`object`], for a login: how a file was saved is not a part of the credential in it.
@@ -193,7 +193,7 @@ pub(crate) fn credentials(args: &[String]) -> Result<Map<String, Json>, Failure>
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
-    Data,
+    Data(Dialect),
     Login,
 }
 
@@ -240,7 +240,7 @@ impl Builder<'_> {
                 let bytes = self.stdin()?;
                 let text = self.text(&bytes, STDIN)?;
                 // Vault stores the final line break.
-                if vault::is_link() && self.purpose == Purpose::Data {
+                if matches!(self.purpose, Purpose::Data(dialect) if dialect.is_vault()) {
                     text.to_string()
                 } else {
                     without_line_break(&text).to_owned()
@@ -322,7 +322,7 @@ mod tests {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         let read = || Ok(Zeroizing::new(stdin.as_bytes().to_vec()));
         let mut builder = Builder {
-            purpose: Purpose::Data,
+            purpose: Purpose::Data(Dialect::Holdfast),
             stdin: Some(&read),
             prompts: false,
         };

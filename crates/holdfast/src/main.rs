@@ -3,6 +3,7 @@
 mod cli;
 mod cmd;
 mod curl;
+mod dialect;
 mod document;
 mod explain;
 mod failure;

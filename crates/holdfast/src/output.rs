@@ -6,6 +6,7 @@
 //! data too, because scripts cut certificates out of it.
 
 use crate::cli::Format;
+use crate::dialect::Dialect;
 use crate::document::to_yaml;
 use crate::failure::Failure;
 use crate::vault;
@@ -20,19 +21,24 @@ const GAP: &str = "    ";
 /// complete.
 const NAME_CHARS_MIN: usize = 40;
 
-/// Output format of a command.
+/// Output format and dialect of a command.
 #[derive(Clone, Copy)]
 pub(crate) struct Output {
     format: Format,
+    dialect: Dialect,
 }
 
 impl Output {
-    pub(crate) const fn new(json: bool) -> Self {
-        Self::of(if json { Format::Json } else { Format::Table })
+    pub(crate) const fn new(json: bool, dialect: Dialect) -> Self {
+        Self::of(if json { Format::Json } else { Format::Table }, dialect)
     }
 
-    pub(crate) const fn of(format: Format) -> Self {
-        Self { format }
+    pub(crate) const fn of(format: Format, dialect: Dialect) -> Self {
+        Self { format, dialect }
+    }
+
+    pub(crate) const fn dialect(self) -> Dialect {
+        self.dialect
     }
 
     /// Whether output is JSON, or the same data as YAML.
@@ -50,7 +56,7 @@ impl Output {
 
     /// Prints indented JSON, or YAML.
     pub(crate) fn json(self, value: &Json) -> Result<(), Failure> {
-        match (self.is_yaml(), vault::is_link()) {
+        match (self.is_yaml(), self.dialect.is_vault()) {
             (true, true) => write_data(&to_yaml(&vault::text::sorted(value)), printable),
             (true, false) => write_data(&to_yaml(value), printable),
             (false, true) => write_data(&(vault::text::json(value) + "\n"), printable_json),
@@ -107,7 +113,7 @@ impl Output {
 
     /// Like [`Self::done`]. As `vault`, prints Vault's confirmation, which appears in every format.
     pub(crate) fn success(self, text: &str, of_vault: &str) -> Result<(), Failure> {
-        if vault::is_link() {
+        if self.dialect.is_vault() {
             return self.line(&format!("Success! {of_vault}"));
         }
         self.done(text)
@@ -123,7 +129,7 @@ impl Output {
 
     /// Prints rows below headings.
     pub(crate) fn table(self, headings: &[&str], rows: &[Vec<String>]) -> Result<(), Failure> {
-        if vault::is_link() {
+        if self.dialect.is_vault() {
             let titles = headings.iter().map(|title| (*title).to_owned()).collect();
             let rows = [&[titles, underlines(headings)], rows].concat();
             return self.document(&vault::text::columns(&rows));

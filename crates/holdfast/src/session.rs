@@ -1,6 +1,7 @@
 //! The client of a command, configured by flags, then environment variables, then the token file.
 
 use crate::cli::{EXIT_REFUSED, Global};
+use crate::dialect::Dialect;
 use crate::explain;
 use crate::failure::Failure;
 use crate::input;
@@ -51,6 +52,7 @@ struct Settings {
 
 /// The state of `--output-curl-string`.
 struct DryRun {
+    dialect: Dialect,
     options: Vec<String>,
     /// The command for the first request.
     command: OnceLock<String>,
@@ -92,6 +94,20 @@ impl Session {
             out,
             settings,
         })
+    }
+
+    pub(crate) const fn dialect(&self) -> Dialect {
+        self.out.dialect()
+    }
+
+    /// Whether the command behaves like that of Vault's CLI.
+    pub(crate) const fn is_vault(&self) -> bool {
+        self.dialect().is_vault()
+    }
+
+    /// Asks for confirmation in a command that Vault has too. Vault's CLI never asks.
+    pub(crate) fn confirm_unless_vault(&self, question: &str, yes: bool) -> Result<(), Failure> {
+        input::confirm(question, yes || self.is_vault())
     }
 
     /// The same user in the root namespace.
@@ -269,7 +285,7 @@ impl Session {
 
     /// Sends a read that must find something.
     pub(crate) async fn read(&self, request: Request) -> Result<Response, Failure> {
-        if !vault::is_link() {
+        if !self.is_vault() {
             return self.call(request).await;
         }
         let missing = vault::no_value(request.path());
@@ -326,24 +342,18 @@ fn waiting(response: Response) -> Failure {
     }
 }
 
-/// A variable that begins with `HOLDFAST_`, or else with `VAULT_`, unless it is empty. As `bao`,
-/// one that begins with `BAO_` comes between them.
-pub(crate) fn variable(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Option<String> {
-    let value = env(&format!("HOLDFAST_{name}"));
-    value
-        .or_else(|| env(&format!("BAO_{name}")).filter(|_| vault::program() == "bao"))
-        .or_else(|| env(&format!("VAULT_{name}")))
-        .filter(|value| !value.is_empty())
-}
-
 /// The value of a variable, if it is set. `expected` describes what `parse` accepts.
 fn parsed_variable<T, E>(
+    dialect: Dialect,
     env: &dyn Fn(&str) -> Option<String>,
     name: &str,
     expected: &str,
     parse: impl Fn(&str) -> Result<T, E>,
 ) -> Result<Option<T>, Failure> {
-    let value = variable(env, name).map(|text| parse(&text)).transpose();
+    let value = dialect
+        .variable_in(env, name)
+        .map(|text| parse(&text))
+        .transpose();
     value.map_err(|_| {
         Failure::local(format!(
             "HOLDFAST_{name} or VAULT_{name} must be {expected}"
@@ -354,7 +364,10 @@ fn parsed_variable<T, E>(
 /// The agent through which a client connects. The agent itself must ignore this variable.
 fn agent_address(global: &Global, env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
     let is_default = global.addr.is_empty() && env("HOLDFAST_ADDR").is_none();
-    let default = variable(env, "AGENT_ADDR").filter(|_| is_default);
+    let default = global
+        .dialect
+        .variable_in(env, "AGENT_ADDR")
+        .filter(|_| is_default);
     global.agent_address.clone().or(default)
 }
 
@@ -374,12 +387,14 @@ impl Settings {
             global.addr = vec![agent];
         }
         let global = global.with_environment(env);
+        let dialect = global.dialect;
         let dry_run = global.output_curl_string.then(|| DryRun {
+            dialect,
             options: curl::options(&global),
             command: OnceLock::new(),
         });
         let (mut addresses, ca_file) = (global.addr, global.ca_cert);
-        let stored = || token_file::read(&PathBuf::from(env("HOME")?));
+        let stored = || token_file::read(&PathBuf::from(env("HOME")?), dialect);
         let token = global.token.map(Token::new).or_else(stored);
         let (mut certificate, mut key) = (global.client_cert, global.client_key);
         let skip_verify = global.skip_verify;
@@ -417,8 +432,8 @@ impl Settings {
             skip_verify,
             server_name: global.tls_server_name,
             headers: input::text_pairs(&global.request_header, "--request-header")?,
-            timeout: parsed_variable(env, "CLIENT_TIMEOUT", "a duration", parse_duration)?,
-            retries: parsed_variable(env, "MAX_RETRIES", "a number", str::parse)?,
+            timeout: parsed_variable(dialect, env, "CLIENT_TIMEOUT", "a duration", parse_duration)?,
+            retries: parsed_variable(dialect, env, "MAX_RETRIES", "a number", str::parse)?,
             dry_run: dry_run.map(Arc::new),
             device: device.filter(|_| uses_device),
             device_directory,
@@ -455,7 +470,7 @@ impl Settings {
         }
         if let Some(dry_run) = self.dry_run.clone() {
             builder = builder.dry_run(move |request| {
-                let command = || curl::command(&dry_run.options, &request);
+                let command = || curl::command(&dry_run.options, &request, dry_run.dialect);
                 dry_run.command.get_or_init(command);
             });
         }

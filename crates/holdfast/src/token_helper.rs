@@ -1,7 +1,8 @@
 //! Vault's token helper: a program, named in `~/.vault`, that stores the token in place of a file.
 
+use crate::dialect::Dialect;
 use crate::failure::{Failure, cannot};
-use crate::{input, vault};
+use crate::input;
 use holdfast_client::Token;
 use holdfast_hcl::Node;
 use std::io::Write as _;
@@ -14,10 +15,10 @@ pub(crate) struct TokenHelper(PathBuf);
 
 impl TokenHelper {
     /// The helper that the configuration of Vault's CLI names, if any.
-    pub(crate) fn configured(home: &Path) -> Result<Option<Self>, Failure> {
-        let chosen = crate::session::variable(&|name| std::env::var(name).ok(), "CONFIG_PATH");
+    pub(crate) fn configured(home: &Path, dialect: Dialect) -> Result<Option<Self>, Failure> {
+        let chosen = dialect.variable("CONFIG_PATH");
         let of_bao =
-            Some(home.join(".bao")).filter(|file| vault::program() == "bao" && file.is_file());
+            Some(home.join(".bao")).filter(|file| dialect == Dialect::Bao && file.is_file());
         let file = chosen.map(PathBuf::from).or(of_bao);
         let file = file.unwrap_or_else(|| home.join(".vault"));
         if !file.is_file() {

@@ -1,6 +1,7 @@
 //! `holdfast agent`: brings secrets to programs on this machine.
 
 use crate::cli::Global;
+use crate::dialect::Dialect;
 use crate::failure::Failure;
 use crate::output::Output;
 use clap::Args;
@@ -56,7 +57,7 @@ impl Agent {
             config.load_templates()?;
             let exposed = config.exposed_credential();
             config.warnings.extend(exposed);
-            let out = Output::new(global.wants_json());
+            let out = Output::new(global.wants_json(), global.dialect);
             if out.is_json() {
                 out.json(&json!({ "warnings": config.warnings }))?;
             } else {
@@ -66,7 +67,7 @@ impl Agent {
             }
             return Ok(ExitCode::SUCCESS);
         }
-        let mut log = self.log(&config.log)?;
+        let mut log = self.log(&config.log, global.dialect)?;
         log.is_json |= global.wants_json();
         log.start()?;
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -81,15 +82,16 @@ impl Agent {
     }
 
     /// Flags override environment variables, which override the configuration.
-    fn log(self, configured: &LogSettings) -> Result<LogSettings, Failure> {
-        let level = variable("LOG_LEVEL")
+    fn log(self, configured: &LogSettings, dialect: Dialect) -> Result<LogSettings, Failure> {
+        let level = dialect
+            .variable("LOG_LEVEL")
             .map(|name| log_level(&name))
             .transpose();
         let level = level.map_err(|why| Failure::local(format!("VAULT_LOG_LEVEL {why}")))?;
-        let format = self.log_format.or_else(|| variable("LOG_FORMAT"));
+        let format = self.log_format.or_else(|| dialect.variable("LOG_FORMAT"));
         let file = self
             .log_file
-            .or_else(|| variable("LOG_FILE").map(PathBuf::from));
+            .or_else(|| dialect.variable("LOG_FILE").map(PathBuf::from));
         Ok(LogSettings {
             level: self.log_level.or(level).or(configured.level),
             is_json: format.map_or(configured.is_json, |name| name.eq_ignore_ascii_case("json")),
@@ -101,21 +103,21 @@ impl Agent {
     }
 }
 
-/// `HOLDFAST_NAME`, or else `VAULT_NAME`.
-fn variable(name: &str) -> Option<String> {
-    crate::session::variable(&|name| std::env::var(name).ok(), name)
-}
-
 /// What flags and environment variables say about the cluster.
 fn connection(global: Global) -> Result<Connection, Failure> {
+    let dialect = global.dialect;
     let mut global = global.with_environment(&|name| std::env::var(name).ok());
     global.addr.retain(|address| !address.is_empty());
     let headers = crate::input::text_pairs(&global.request_header, "--request-header")?;
     let headers = headers.into_iter();
     let headers = headers.filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())));
-    let timeout = variable("CLIENT_TIMEOUT").map(|text| log_duration(&text));
+    let timeout = dialect
+        .variable("CLIENT_TIMEOUT")
+        .map(|text| log_duration(&text));
     let timeout = timeout.transpose();
-    let retries = variable("MAX_RETRIES").map(|text| text.parse::<u32>());
+    let retries = dialect
+        .variable("MAX_RETRIES")
+        .map(|text| text.parse::<u32>());
     let retries = retries.transpose();
     Ok(Connection {
         timeout: timeout.map_err(|why| Failure::local(format!("VAULT_CLIENT_TIMEOUT {why}")))?,

@@ -270,6 +270,7 @@ fn write_public(path: &Path, text: &str) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dialect::Dialect;
     use std::os::unix::fs::PermissionsExt;
 
     fn certs(directory: &Path, nodes: Option<u64>, node: &[&str]) -> Result<(), String> {
@@ -280,7 +281,9 @@ mod tests {
             hosts: vec!["localhost".to_owned()],
             out: directory.to_owned(),
         };
-        certs.run(Output::new(true)).map_err(|failure| failure.text)
+        certs
+            .run(Output::new(true, Dialect::Holdfast))
+            .map_err(|failure| failure.text)
     }
 
     #[test]

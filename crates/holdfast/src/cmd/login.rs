@@ -4,11 +4,12 @@ use super::login_browser;
 use super::paths::print_response;
 use super::status::add_labelled;
 use crate::cli::EXIT_REFUSED;
+use crate::dialect::Dialect;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::print_stderr;
 use crate::response::{data_of, elements};
-use crate::session::{Session, variable};
+use crate::session::Session;
 use crate::{token_file, vault};
 use clap::{Args, ValueEnum};
 use holdfast_client::{Client, Request, Response, Token};
@@ -118,7 +119,7 @@ impl Login {
         }
         // An expired token in the environment or the token file must not get in the way.
         let client = session.client.with_token(Token::new(""));
-        let response = self.log_in(&client).await?;
+        let response = self.log_in(&client, session.dialect()).await?;
         if response.is_wrapped() {
             let field = self.token_only.then_some("wrapping_token");
             return print_response(session, &response, field.or(self.field.as_deref()));
@@ -163,12 +164,12 @@ impl Login {
         self.finish(session, &token, &found, &fields)
     }
 
-    async fn log_in(&self, client: &Client) -> Result<Response, Failure> {
+    async fn log_in(&self, client: &Client, dialect: Dialect) -> Result<Response, Failure> {
         let kind = self.method.to_possible_value();
         let kind = kind.as_ref().map_or("", |kind| kind.get_name());
         let mount = self.path.as_deref().unwrap_or(kind).trim_matches('/');
         let (route, body) = match self.method {
-            Method::Oidc => return login_browser::log_in(client, mount, &self.args).await,
+            Method::Oidc => return login_browser::log_in(client, mount, &self.args, dialect).await,
             Method::Userpass | Method::Ldap => {
                 let Credentials { username, password } = Credentials::parse(&self.args)?;
                 let given = password.as_ref().map(|password| password.as_str());
@@ -176,13 +177,13 @@ impl Login {
                 let body = json!({ "password": password.as_str() });
                 (format!("login/{username}"), body)
             }
-            _ => ("login".to_owned(), self.fields().await?.into()),
+            _ => ("login".to_owned(), self.fields(dialect).await?.into()),
         };
         let request = Request::post(&format!("auth/{mount}/{route}"), body);
         client.call(request).await.map_err(|error| {
             let mut failure = Failure::from(error);
             // Other refusals have a cause, such as a wrong code.
-            if failure.text.contains("permission denied") && !vault::is_link() {
+            if failure.text.contains("permission denied") && !dialect.is_vault() {
                 // In a namespace, the server does not say which of these it is.
                 "permission denied\nThe credentials are wrong, the user is disabled or temporarily locked out after failed logins, or the auth method or namespace does not exist.".clone_into(&mut failure.text);
             }
@@ -191,7 +192,7 @@ impl Login {
     }
 
     /// The fields of a login request, from the arguments and the method's defaults.
-    async fn fields(&self) -> Result<Map<String, Json>, Failure> {
+    async fn fields(&self, dialect: Dialect) -> Result<Map<String, Json>, Failure> {
         let mut fields = input::credentials(&self.args)?;
         let default = match self.method {
             Method::Approle if !fields.contains_key("role_id") => {
@@ -200,7 +201,7 @@ impl Login {
                 ));
             }
             Method::Github if !fields.contains_key("token") => {
-                let given = variable(&|name| std::env::var(name).ok(), "AUTH_GITHUB_TOKEN");
+                let given = dialect.variable("AUTH_GITHUB_TOKEN");
                 let token = input::secret(given.as_deref(), "GitHub token (hidden): ")?;
                 fields.insert("token".to_owned(), token.as_str().into());
                 return Ok(fields);
@@ -232,8 +233,12 @@ impl Login {
         response: &Response,
         fields: &Map<String, Json>,
     ) -> Result<(), Failure> {
-        let stored = (!self.no_store).then(|| store(token)).transpose()?;
-        let overridden = stored.as_ref().and_then(|_| overriding_variable());
+        let stored = (!self.no_store)
+            .then(|| store(token, session.dialect()))
+            .transpose()?;
+        let overridden = stored
+            .as_ref()
+            .and_then(|_| overriding_variable(session.dialect()));
         if vault::is_link() || self.no_print || self.field.is_some() {
             overridden
                 .iter()
@@ -272,10 +277,10 @@ impl Login {
 }
 
 /// Says so if a variable takes precedence over the stored token.
-fn overriding_variable() -> Option<String> {
+fn overriding_variable(dialect: Dialect) -> Option<String> {
     let names = ["HOLDFAST_TOKEN", "BAO_TOKEN", "VAULT_TOKEN"].into_iter();
     let name = names
-        .filter(|name| *name != "BAO_TOKEN" || vault::program() == "bao")
+        .filter(|name| *name != "BAO_TOKEN" || dialect == Dialect::Bao)
         .find(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()))?;
     Some(format!(
         "{name} is set, and commands use it instead. To use the stored token: unset {name}"
@@ -358,12 +363,12 @@ async fn second_factor(client: &Client, response: Response) -> Result<Response, 
     Ok(client.call(Request::post("sys/mfa/validate", body)).await?)
 }
 
-fn store(token: &Token) -> Result<PathBuf, Failure> {
+fn store(token: &Token, dialect: Dialect) -> Result<PathBuf, Failure> {
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
     let home = home.ok_or_else(|| {
         Failure::local("HOME is not set, so the token cannot be stored; use --no-store")
     })?;
-    token_file::write(&PathBuf::from(home), token)
+    token_file::write(&PathBuf::from(home), token, dialect)
 }
 
 /// User name and password from the arguments. No `Debug`: it holds the password.

@@ -3,6 +3,7 @@
 //! The identity provider sends the browser back to a listener on this machine. If the role's callback mode is `device` or
 //! `direct`, this command asks the server until the user has logged in.
 
+use crate::dialect::Dialect;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::print_stderr;
@@ -33,8 +34,9 @@ pub(super) async fn log_in(
     client: &Client,
     mount: &str,
     args: &[String],
+    dialect: Dialect,
 ) -> Result<Response, Failure> {
-    let given = input::object(args)?;
+    let given = input::object(args, dialect)?;
     let text = |name: &str| given.get(name).and_then(Json::as_str);
     let port = match text("port") {
         None => PORT,

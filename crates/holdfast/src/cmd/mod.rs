@@ -49,10 +49,10 @@ mod whoami;
 pub(crate) use kv::suggestion;
 
 use crate::cli::{Cli, EXIT_LOCAL, Global};
+use crate::explain;
 use crate::failure::Failure;
 use crate::output::{Output, print_stderr};
 use crate::session::Session;
-use crate::{explain, vault};
 use clap::Subcommand;
 use holdfast_client::Request;
 use holdfast_connectors::outbound::{Asker, Rules};
@@ -207,14 +207,14 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
     match command {
         Command::Server(c) if c.check => c.check_configuration(out),
         Command::Server(mut c) => {
-            c.ca_cert = global.ca_cert;
+            (c.ca_cert, c.dialect) = (global.ca_cert, global.dialect);
             Ok(server::run(&c, hardening)?)
         }
         Command::Dev(c) => Ok(dev::run(&c)?),
         Command::Agent(c) => c.run(global),
         Command::Completion(c) => local(c.run(out)),
         Command::Man(c) => local(c.run(out)),
-        Command::Version => local(out.line(&vault::version())),
+        Command::Version => local(out.line(&out.dialect().version())),
         Command::Pkcs11Worker => local(pkcs11_worker()),
         Command::Cluster(cluster::Cluster::Certs(c)) => local(c.run(out)),
         Command::Operator(operator::Operator::MigrateData(c)) => local(c.run(out)),
@@ -299,14 +299,18 @@ fn pkcs11_worker() -> Result<(), Failure> {
 
 fn report(failure: &Failure, out: Output) -> ExitCode {
     if out.is_json()
-        && !vault::is_link()
+        && !out.dialect().is_vault()
         && let Some(body) = &failure.body
         && out.json(body).is_err()
     {
         return ExitCode::from(EXIT_LOCAL);
     }
     if !failure.text.is_empty() {
-        let prefix = if vault::is_link() { "" } else { "error: " };
+        let prefix = if out.dialect().is_vault() {
+            ""
+        } else {
+            "error: "
+        };
         print_stderr(&format!("{prefix}{}", failure.text));
     }
     ExitCode::from(failure.code)

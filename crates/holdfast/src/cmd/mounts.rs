@@ -2,6 +2,7 @@
 
 use super::paths::{self};
 use crate::cli::EXIT_REFUSED;
+use crate::dialect::Dialect;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
@@ -154,7 +155,7 @@ impl Mounts {
             Self::Disable { path, yes } => {
                 let path = path.trim_matches('/');
                 let question = format!("Disable {path}/ and delete all its data?");
-                input::confirm(&question, yes || vault::is_link())?;
+                session.confirm_unless_vault(&question, yes)?;
                 let request = Request::delete(&format!("{}/{path}", table.route));
                 session.call(request).await?;
                 session.out.success(
@@ -165,7 +166,11 @@ impl Mounts {
             Self::List { detailed } => list(session, table, detailed).await,
             Self::Tune(Tune { path, settings }) => match settings.into_body()? {
                 body if body.is_empty() && !vault::is_link() => {
-                    paths::show(session, Request::get(&table.tune_route(&path))).await
+                    paths::show(
+                        session,
+                        Request::get(&table.tune_route(&path, session.dialect())),
+                    )
+                    .await
                 }
                 body => table.tune(session, &path, body.into()).await,
             },
@@ -202,10 +207,10 @@ impl Enable {
 }
 
 impl Table {
-    fn tune_route(self, path: &str) -> String {
+    fn tune_route(self, path: &str, dialect: Dialect) -> String {
         let path = path.trim_matches('/');
         // Policies that were written for Vault's CLI allow this route, also for auth methods.
-        if vault::is_link() {
+        if dialect.is_vault() {
             return format!("{}/{}{path}/tune", SECRETS.route, self.prefix);
         }
         format!("{}/{path}/tune", self.route)
@@ -219,7 +224,10 @@ impl Table {
         body: Json,
     ) -> Result<(), Failure> {
         session
-            .call(Request::post(&self.tune_route(path), body))
+            .call(Request::post(
+                &self.tune_route(path, session.dialect()),
+                body,
+            ))
             .await?;
         let path = path.trim_matches('/');
         session.out.success(

@@ -4,7 +4,6 @@ use super::paths;
 use crate::failure::Failure;
 use crate::input;
 use crate::session::Session;
-use crate::vault;
 use clap::Subcommand;
 use holdfast_client::Request;
 use serde_json::json;
@@ -95,7 +94,7 @@ impl Namespace {
                 let name = path.trim_matches('/');
                 let question =
                     format!("Delete the namespace {name} and all its data? This cannot be undone.");
-                input::confirm(&question, yes || vault::is_link())?;
+                session.confirm_unless_vault(&question, yes)?;
                 session.call(Request::delete(&route(&path))).await?;
                 session.out.success(
                     "Deleted the namespace. Its data is being erased.",

@@ -70,7 +70,10 @@ pub(crate) struct PathHelp {
 
 impl Read {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let request = with_query(Request::get(&vault::path(&self.path)), &self.query)?;
+        let request = with_query(
+            Request::get(&session.dialect().path(&self.path)),
+            &self.query,
+        )?;
         if !session.out.is_raw() || self.field.is_some() {
             let response = session.read(request).await?;
             return print_response(session, &response, self.field.as_deref());
@@ -97,7 +100,10 @@ impl Write {
                 "no data: pass key=value, @file.json or -, or use --force to write without data",
             ));
         }
-        let (path, body) = (&vault::path(&self.path), input::object(&self.data)?);
+        let (path, body) = (
+            &session.dialect().path(&self.path),
+            input::object(&self.data, session.dialect())?,
+        );
         let response = session.call(request(path, body.into())).await?;
         if is_empty(&response) {
             return confirm_write(session, &format!("Written: {path}"), path);
@@ -110,7 +116,7 @@ impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         list(
             session,
-            &vault::path(&self.path),
+            &session.dialect().path(&self.path),
             self.recursive,
             self.detailed,
         )
@@ -120,7 +126,7 @@ impl List {
 
 impl Delete {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let path = &vault::path(&self.path);
+        let path = &session.dialect().path(&self.path);
         let response = session
             .call(with_query(Request::delete(path), &self.query)?)
             .await?;

@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use crate::output::print_stderr;
-use crate::session::{Session, variable};
+use crate::session::Session;
 use crate::{token_file, vault};
 use clap::{Args, Subcommand};
 use holdfast_client::{Request, Token};
@@ -27,7 +27,8 @@ impl Logout {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
         let home = PathBuf::from(home.ok_or_else(|| Failure::local("HOME is not set"))?);
-        let text = match token_file::read_login(&home) {
+        let dialect = session.dialect();
+        let text = match token_file::read_login(&home, dialect) {
             None => "No token is stored.",
             Some(token) if self.revoke => {
                 let client = session.client.with_token(token);
@@ -35,17 +36,17 @@ impl Logout {
                 client
                     .call(Request::post("auth/token/revoke-self", json!({})))
                     .await?;
-                token_file::erase(&home)?;
+                token_file::erase(&home, dialect)?;
                 "Logged out. The token is revoked."
             }
             Some(_) => {
-                token_file::erase(&home)?;
+                token_file::erase(&home, dialect)?;
                 "Logged out. The token is deleted here, but stays valid until it expires."
             }
         };
-        if variable(&|name| std::env::var(name).ok(), "TOKEN").is_some() {
+        if dialect.variable("TOKEN").is_some() {
             print_stderr("warning: commands still use the token in the environment");
-        } else if token_file::read(&home).is_some() {
+        } else if token_file::read(&home, dialect).is_some() {
             print_stderr("warning: commands still use the token that `vault login` has stored");
         }
         session.out.done(text)

@@ -14,9 +14,6 @@ use crate::failure::Failure;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-/// The version of Vault that `sys/health` reports.
-const API_VERSION: &str = "2.0.1";
-
 /// The name by which the program was called: `vault`, `bao`, or else `holdfast`.
 pub(crate) fn program() -> &'static str {
     static NAME: LazyLock<&str> = LazyLock::new(|| {
@@ -32,26 +29,6 @@ pub(crate) fn program() -> &'static str {
 /// Whether the program was called as `vault` or `bao`.
 pub(crate) fn is_link() -> bool {
     program() != "holdfast"
-}
-
-/// The output of `version`.
-pub(crate) fn version() -> String {
-    let own = env!("CARGO_PKG_VERSION");
-    match program() {
-        "vault" => format!("Vault v{API_VERSION}+holdfast.{own}"),
-        "bao" => format!("OpenBao v{API_VERSION}+holdfast.{own}"),
-        _ => format!("holdfast {own}"),
-    }
-}
-
-/// An API path from an argument. Vault's CLI removes empty segments and `.` from it.
-pub(crate) fn path(given: &str) -> String {
-    if !is_link() {
-        return given.to_owned();
-    }
-    let segments = given.trim().split('/');
-    let segments = segments.filter(|segment| !matches!(*segment, "" | "."));
-    segments.collect::<Vec<_>>().join("/")
 }
 
 /// Vault's error for a read that finds nothing.

@@ -6,6 +6,7 @@ mod collect;
 use super::monitor::{FORMATS, LEVELS};
 use super::server::shutdown_signal;
 use crate::cli::EXIT_INCOMPLETE;
+use crate::dialect::Dialect;
 use crate::failure::Failure;
 use crate::output::{one_line, print_stderr};
 use crate::session::Session;
@@ -91,7 +92,7 @@ impl DebugArgs {
         let mut missing = Vec::new();
         let collectors = self.collectors(&session, &mut missing).await?;
         let (interrupted, started_ms) = (shutdown_signal()?, now_ms());
-        let archive = Archive::create(self.path(started_ms), self.compress)?;
+        let archive = Archive::create(self.path(started_ms, session.dialect()), self.compress)?;
         let (plan, began) = (self.plan(), Instant::now());
         let addresses: Vec<&str> = collectors.iter().map(Collector::address).collect();
         print_stderr(&format!(
@@ -116,7 +117,7 @@ impl DebugArgs {
             "timestamp": rfc3339(started_ms),
             "duration_seconds": began.elapsed().as_secs(),
             "interrupted": is_interrupted,
-            "client_version": vault::version(),
+            "client_version": session.dialect().version(),
             "server_version": seal["version"],
             "nodes": addresses,
             "files": names,
@@ -145,9 +146,9 @@ impl DebugArgs {
         }
     }
 
-    fn path(&self, started_ms: u64) -> PathBuf {
+    fn path(&self, started_ms: u64, dialect: Dialect) -> PathBuf {
         let time = rfc3339(started_ms - started_ms % 1000).replace(':', "-");
-        let default = || PathBuf::from(format!("{}-debug-{time}", vault::program()));
+        let default = || PathBuf::from(format!("{}-debug-{time}", dialect.program()));
         let mut path = self.output.clone().unwrap_or_else(default).into_os_string();
         let name = path.to_string_lossy().into_owned();
         if self.compress && archive::stem(&name) == name {

@@ -9,6 +9,7 @@ mod files;
 mod nodes;
 mod startup;
 
+use crate::dialect::Dialect;
 use crate::output::Output;
 use anyhow::Context;
 use clap::Args;
@@ -139,7 +140,7 @@ async fn watch(nodes: &mut Nodes, signals: &mut Signals) -> ExitCode {
 
 fn report(text: &str) {
     // A closed pipe is no reason to stop the cluster.
-    drop(Output::new(false).line(text));
+    drop(Output::new(false, Dialect::Holdfast).line(text));
 }
 
 /// Prints addresses, keys and next steps. The keys can be shown: a development cluster protects nothing.

@@ -1,10 +1,10 @@
 //! Location of a secret: its mount, the KV version, and the path inside the mount.
 
 use super::SecretPath;
+use crate::dialect::Dialect;
 use crate::failure::Failure;
 use crate::output::quoted;
 use crate::session::Session;
-use crate::vault;
 use holdfast_access::KV2_ROUTES;
 use holdfast_client::Mount;
 
@@ -27,8 +27,8 @@ impl SecretPath {
             ),
             None => self.path.trim_matches('/').to_owned(),
         };
-        let location = Location::find(session, &vault::path(&full_path)).await?;
-        if self.mount.is_none() && !vault::is_link() {
+        let location = Location::find(session, &session.dialect().path(&full_path)).await?;
+        if self.mount.is_none() && !session.is_vault() {
             location.refuse_api_path()?;
         }
         Ok(location)
@@ -36,8 +36,8 @@ impl SecretPath {
 }
 
 /// The `kv` command for a path that lacks the `data/` of the API, after an error about this path; otherwise nothing.
-pub(crate) fn suggestion(mount: &Mount, path: &str) -> String {
-    let location = Location::new(mount, path).ok();
+pub(crate) fn suggestion(mount: &Mount, path: &str, dialect: Dialect) -> String {
+    let location = Location::new(mount, path, dialect).ok();
     let is_for_kv = |location: &Location| {
         let first = location.path.split('/').next().unwrap_or_default();
         location.is_versioned() && !first.is_empty() && !KV2_ROUTES.contains(&first)
@@ -57,7 +57,7 @@ pub(crate) async fn api_path(session: &Session, path: &str) -> String {
     let mount = session.client.sys().mount_of(path).await;
     let location = mount
         .ok()
-        .and_then(|mount| Location::new(&mount, path).ok());
+        .and_then(|mount| Location::new(&mount, path, session.dialect()).ok());
     match location {
         Some(own) if own.is_versioned() && !own.path.starts_with("data/") => own.route("data"),
         _ => path.to_owned(),
@@ -69,7 +69,7 @@ impl Location {
     pub(crate) async fn find(session: &Session, full_path: &str) -> Result<Self, Failure> {
         let sys = session.client.sys();
         let mount = sys.mount_of(full_path.trim_matches('/')).await?;
-        Self::new(&mount, full_path)
+        Self::new(&mount, full_path, session.dialect())
     }
 
     /// The path of the mount.
@@ -132,10 +132,10 @@ impl Location {
         )))
     }
 
-    fn new(mount: &Mount, full_path: &str) -> Result<Self, Failure> {
+    fn new(mount: &Mount, full_path: &str, dialect: Dialect) -> Result<Self, Failure> {
         let root = mount.path.trim_matches('/');
         // Vault treats every other engine, such as the cubbyhole, as KV version 1.
-        if mount.kind != "kv" && mount.kind != "generic" && !vault::is_link() {
+        if mount.kind != "kv" && mount.kind != "generic" && !dialect.is_vault() {
             return Err(Failure::local(format!(
                 "{root}/ has the type {}, not kv",
                 mount.kind
@@ -199,7 +199,7 @@ mod tests {
     }
 
     fn route(mount: &Mount, path: &str, kind: &str) -> Option<String> {
-        Location::new(mount, path)
+        Location::new(mount, path, Dialect::Holdfast)
             .ok()
             .map(|location| location.route(kind))
     }
@@ -225,7 +225,7 @@ mod tests {
     fn other_engine_types_are_refused() {
         let mut other = mount("cubbyhole/", None);
         other.kind = "cubbyhole".to_owned();
-        let Err(failure) = Location::new(&other, "cubbyhole/a") else {
+        let Err(failure) = Location::new(&other, "cubbyhole/a", Dialect::Holdfast) else {
             panic!("refused")
         };
         assert!(failure.text.contains("not kv"), "{}", failure.text);

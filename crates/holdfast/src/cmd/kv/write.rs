@@ -88,7 +88,7 @@ pub(crate) struct Versions {
 
 impl Put {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let data = input::object(&self.data)?;
+        let data = input::object(&self.data, session.dialect())?;
         let location = self.path.locate(session).await?;
         if self.cas.is_some() {
             location.require_versions()?;
@@ -107,7 +107,7 @@ impl Put {
 
 impl Patch {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let mut data = input::object(&self.data)?;
+        let mut data = input::object(&self.data, session.dialect())?;
         data.extend(self.remove.iter().map(|key| (key.clone(), Json::Null)));
         if data.is_empty() {
             return Err(Failure::local(

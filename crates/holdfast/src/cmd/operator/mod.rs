@@ -17,9 +17,7 @@ mod snapshot;
 pub(crate) mod unseal;
 
 use crate::failure::Failure;
-use crate::input;
 use crate::session::Session;
-use crate::vault;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
 use holdfast_crypto::Share;
@@ -75,8 +73,8 @@ impl Operator {
             Self::Rekey(rekey) => rekey.run(session).await,
             Self::Seal { yes } => {
                 // Scripts that were written for Vault pass no `--yes`.
-                let skip = yes || vault::is_link() || !std::io::stdin().is_terminal();
-                input::confirm(
+                let skip = yes || !std::io::stdin().is_terminal();
+                session.confirm_unless_vault(
                     "Seal the whole cluster? Key holders must then unseal it.",
                     skip,
                 )?;

@@ -110,7 +110,7 @@ impl Fmt {
             }
             changed.push(name);
         }
-        if crate::vault::is_link() && !self.check {
+        if out.dialect().is_vault() && !self.check {
             for file in &self.files {
                 out.success("", &format!("Formatted policy: {}", file.display()))?;
             }

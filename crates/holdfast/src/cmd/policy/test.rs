@@ -46,7 +46,7 @@ impl Test {
         }
         let mut body = json!({ "path": self.path, "operation": self.operation });
         if !self.parameters.is_empty() {
-            body["parameters"] = Json::Object(input::object(&self.parameters)?);
+            body["parameters"] = Json::Object(input::object(&self.parameters, session.dialect())?);
         }
         if let Some(subject) = &self.subject {
             let (kind, value) = subject.split_once('=').unwrap_or(("policies", subject));

@@ -3,7 +3,6 @@
 use super::ServerArgs;
 use crate::input;
 use crate::output::print_stderr;
-use crate::session::variable;
 use anyhow::{Context, bail, ensure};
 use holdfast_client::Client;
 use holdfast_node::{Config, JoinOptions, NodeAddress, NodeDir, SetupError};
@@ -268,7 +267,7 @@ async fn join(
 
 /// Who may have issued the certificate of a member's API, beside the cluster itself (PEM).
 fn api_authorities(args: &ServerArgs) -> anyhow::Result<String> {
-    let variable = variable(&|name| std::env::var(name).ok(), "CACERT").map(PathBuf::from);
+    let variable = args.dialect.variable("CACERT").map(PathBuf::from);
     // The variable can name the file that this node gets when it has joined.
     let file = variable.filter(|file| file.exists());
     let Some(file) = args.ca_cert.as_ref().or(file.as_ref()) else {

@@ -3,6 +3,7 @@
 mod check;
 mod first_start;
 
+use crate::dialect::Dialect;
 use crate::signals;
 use anyhow::Context;
 use clap::Args;
@@ -79,6 +80,8 @@ pub(crate) struct ServerArgs {
     /// The flag that all commands have: who issued the certificate of the API through which this node joins.
     #[arg(skip)]
     pub(super) ca_cert: Option<PathBuf>,
+    #[arg(skip)]
+    pub(super) dialect: Dialect,
     /// Exit when the parent process exits. For development clusters and tests.
     #[arg(long, hide = true)]
     die_with_parent: bool,

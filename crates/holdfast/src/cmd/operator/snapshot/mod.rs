@@ -205,7 +205,7 @@ impl Restore {
             snapshot.header.cluster_name,
             rfc3339(snapshot.header.time_ms)
         );
-        input::confirm(&question, self.yes || vault::is_link())?;
+        session.confirm_unless_vault(&question, self.yes)?;
         let mut progress = Progress::new("sent", Some(length));
         let body = FileBody::new(file, move |sent| {
             progress.show(sent);
