@@ -60,7 +60,7 @@ impl Plugin {
             request = request.query("version", version);
         }
         let response = session.read(request).await?;
-        if !vault::is_link() {
+        if !session.is_vault() {
             return print_response(session, &response, field.as_deref());
         }
         let defaults = json!({

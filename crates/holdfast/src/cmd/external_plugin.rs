@@ -3,7 +3,6 @@
 use crate::failure::Failure;
 use crate::response::data_of;
 use crate::session::Session;
-use crate::vault;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
 use serde_json::json;
@@ -105,7 +104,7 @@ async fn deregister(session: &Session, named: Named) -> Result<(), Failure> {
         let text = format!(
             "Plugin {name:?} (type: {kind:?}, version {version:?}) does not exist in the catalog"
         );
-        if vault::is_link() {
+        if session.is_vault() {
             return session.out.line(&text);
         }
         return Err(Failure::local(text).with_hint("`holdfast plugin list` shows the versions"));
@@ -127,7 +126,7 @@ async fn reload(session: &Session, command: Reload) -> Result<(), Failure> {
     let path = format!("sys/plugins/reload/{kind}/{name}");
     let request = Request::post(&path, json!({ "scope": command.scope }));
     let body = session.call(request).await?.body.unwrap_or_default();
-    if body["warnings"][0].is_string() && !vault::is_link() {
+    if body["warnings"][0].is_string() && !session.is_vault() {
         return Err(Failure::local(format!("{name} is not in the catalog")));
     }
     let of_vault = match (&command.scope, body["data"]["reload_id"].as_str()) {

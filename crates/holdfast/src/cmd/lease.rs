@@ -3,7 +3,6 @@
 use super::paths::{self};
 use crate::failure::Failure;
 use crate::session::Session;
-use crate::vault;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
@@ -66,7 +65,7 @@ impl Lease {
                 }
                 let response = session.call(Request::post(&path, body)).await?;
                 let count = response.data().and_then(|data| data.get("lease_count"));
-                if vault::is_link() {
+                if session.is_vault() {
                     return session.out.line(&revoke.result_of_vault());
                 }
                 session

@@ -10,7 +10,7 @@ use crate::input;
 use crate::output::print_stderr;
 use crate::response::{data_of, elements};
 use crate::session::Session;
-use crate::{token_file, vault};
+use crate::token_file;
 use clap::{Args, ValueEnum};
 use holdfast_client::{Client, Request, Response, Token};
 use serde_json::{Map, Value as Json, json};
@@ -111,7 +111,7 @@ impl Login {
             self.path = Some(self.args.remove(at).split_off("mount=".len()));
         }
         // Vault's CLI stores a token even if the response is to be wrapped.
-        let unwrapped = (vault::is_link() && !self.no_store).then(|| session.without_wrapping());
+        let unwrapped = (session.is_vault() && !self.no_store).then(|| session.without_wrapping());
         let unwrapped = unwrapped.transpose()?;
         let session = unwrapped.as_ref().unwrap_or(session);
         if self.method == Method::Token {
@@ -152,13 +152,13 @@ impl Login {
         let client = session.client.with_token(token.clone());
         let found = client.call(Request::get("auth/token/lookup-self")).await;
         let found = found.map_err(|error| match error.status() {
-            Some(403) if !vault::is_link() => Failure::new(EXIT_REFUSED, NOT_ACCEPTED),
+            Some(403) if !session.is_vault() => Failure::new(EXIT_REFUSED, NOT_ACCEPTED),
             _ => error.into(),
         })?;
         let mut fields = Map::new();
         let data = found.data().cloned().unwrap_or_default();
         add_labelled(&mut fields, &data.into(), &TOKEN_FIELDS);
-        if vault::is_link() || self.field.is_some() {
+        if session.is_vault() || self.field.is_some() {
             return self.finish(session, &token, &as_login(&token, found), &fields);
         }
         self.finish(session, &token, &found, &fields)
@@ -239,7 +239,7 @@ impl Login {
         let overridden = stored
             .as_ref()
             .and_then(|_| overriding_variable(session.dialect()));
-        if vault::is_link() || self.no_print || self.field.is_some() {
+        if session.is_vault() || self.no_print || self.field.is_some() {
             overridden
                 .iter()
                 .for_each(|text| print_stderr(&format!("warning: {text}")));

@@ -34,7 +34,7 @@ pub(crate) struct Monitor {
 impl Monitor {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         // Vault's CLI ignores VAULT_FORMAT here.
-        let is_json = session.out.is_json() && !vault::is_link();
+        let is_json = session.out.is_json() && !session.is_vault();
         let format = if is_json {
             "json"
         } else {
@@ -46,7 +46,7 @@ impl Monitor {
             while let Some(lines) = stream.next_lines().await {
                 session.out.document(lines.trim_end_matches('\n'))?;
             }
-            if vault::is_link() {
+            if session.is_vault() {
                 return Ok(());
             }
             print_stderr(

@@ -165,7 +165,7 @@ impl Mounts {
             }
             Self::List { detailed } => list(session, table, detailed).await,
             Self::Tune(Tune { path, settings }) => match settings.into_body()? {
-                body if body.is_empty() && !vault::is_link() => {
+                body if body.is_empty() && !session.is_vault() => {
                     paths::show(
                         session,
                         Request::get(&table.tune_route(&path, session.dialect())),
@@ -248,7 +248,7 @@ impl Table {
             "moving {} {from} to {to}, with migration ID {id}",
             self.noun
         );
-        if vault::is_link() {
+        if session.is_vault() {
             session.out.line(&format!("Started {what}"))?;
         }
         let started = Instant::now();
@@ -303,7 +303,7 @@ impl Settings {
 
 async fn list(session: &Session, table: Table, detailed: bool) -> Result<(), Failure> {
     let response = session.call(Request::get(table.route)).await?;
-    if vault::is_link() || (detailed && !session.out.is_json()) {
+    if session.is_vault() || (detailed && !session.out.is_json()) {
         return vault::listings::mounts(session.out, &data_of(&response), table == AUTH, detailed);
     }
     if session.out.is_json() {

@@ -84,7 +84,7 @@ impl Read {
         }
         session
             .out
-            .bytes(if vault::is_link() { b"\n" } else { b"" })
+            .bytes(if session.is_vault() { b"\n" } else { b"" })
     }
 }
 
@@ -141,7 +141,7 @@ impl PathHelp {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let request = Request::get(self.path.trim_matches('/')).query("help", "1");
         let body = session.call(request).await?.body.unwrap_or_default();
-        match (session.out.is_json(), vault::is_link()) {
+        match (session.out.is_json(), session.is_vault()) {
             (true, true) => session.out.json(&body["openapi"]),
             (true, false) => session.out.json(&body),
             (false, _) => session.out.line(&plain_text(&body["help"])),
@@ -174,7 +174,7 @@ pub(crate) async fn list(
     } else {
         Request::list(path)
     };
-    if vault::is_link() {
+    if session.is_vault() {
         let response = session.find(request).await?;
         return vault::listings::keys(session.out, path, response.as_ref(), detailed);
     }
@@ -236,7 +236,7 @@ pub(crate) fn print_response(
     response: &Response,
     only: Option<&str>,
 ) -> Result<(), Failure> {
-    if vault::is_link() && response.text.is_none() {
+    if session.is_vault() && response.text.is_none() {
         return vault::secret::print(session.out, response, only);
     }
     let body = response.body.as_ref();

@@ -35,7 +35,7 @@ pub(crate) async fn run(session: &Session) -> Result<ExitCode, Failure> {
     let seal = session.get("sys/seal-status").await;
     let seal = seal.map_err(vault::exits_with(EXIT_LOCAL))?;
     let sealed = seal.get("sealed").and_then(Json::as_bool).unwrap_or(true);
-    if vault::is_link() {
+    if session.is_vault() {
         vault::seal::status(session, &seal).await?;
     } else if session.out.is_json() {
         session.out.json(&seal)?;

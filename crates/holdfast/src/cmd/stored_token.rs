@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use crate::output::print_stderr;
 use crate::session::Session;
-use crate::{token_file, vault};
+use crate::token_file;
 use clap::{Args, Subcommand};
 use holdfast_client::{Request, Token};
 use serde_json::json;
@@ -56,7 +56,9 @@ impl Logout {
 impl Print {
     pub(crate) fn run(self, session: &Session) -> Result<(), Failure> {
         match session.client.token_in_use().map(Token::expose) {
-            None if !vault::is_link() => Err(Failure::local("there is no token: `holdfast login`")),
+            None if !session.is_vault() => {
+                Err(Failure::local("there is no token: `holdfast login`"))
+            }
             token => session.out.document(token.unwrap_or_default()),
         }
     }

@@ -6,7 +6,6 @@ use crate::input;
 use crate::output::plain_text;
 use crate::response::{data_of, elements, without_nulls};
 use crate::session::Session;
-use crate::vault;
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json, json};
@@ -195,7 +194,7 @@ impl Create {
         let path = match (self.orphan, &self.role) {
             (_, Some(role)) => format!("auth/token/create/{role}"),
             // Policies that were written for Vault's CLI allow only the other route.
-            (true, None) if !vault::is_link() => "auth/token/create-orphan".to_owned(),
+            (true, None) if !session.is_vault() => "auth/token/create-orphan".to_owned(),
             (_, None) => "auth/token/create".to_owned(),
         };
         let request = Request::post(&path, Json::Object(body));
@@ -249,7 +248,7 @@ impl Capabilities {
         body.insert("path".to_owned(), path.into());
         let response = session.call(Request::post(&route, body.into())).await?;
         let capabilities = &data_of(&response)["capabilities"];
-        match (session.out.is_json(), vault::is_link()) {
+        match (session.out.is_json(), session.is_vault()) {
             (true, true) => session.out.json(capabilities),
             (true, false) => session.out.body(response.body.as_ref()),
             (false, _) => {

@@ -30,7 +30,7 @@ pub(crate) struct Unwrap {
 
 impl Unwrap {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        if self.token.is_none() && vault::is_link() {
+        if self.token.is_none() && session.is_vault() {
             // In Vault, the caller's own token is then the wrapping token.
             let response = session.call(Request::post(PATH, json!({}))).await?;
             return self.print(session, &response);
@@ -54,7 +54,7 @@ impl Unwrap {
 
     fn print(&self, session: &Session, response: &Response) -> Result<(), Failure> {
         let field = self.field.as_deref();
-        if !vault::is_link() {
+        if !session.is_vault() {
             return print_token(session, response, field);
         }
         if field.is_none() && !response.keys().is_empty() {

@@ -146,7 +146,7 @@ impl Enable {
 
 async fn list(session: &Session, detailed: bool) -> Result<(), Failure> {
     let response = session.call(Request::get(ROUTE)).await?;
-    if vault::is_link() {
+    if session.is_vault() {
         return vault::listings::audit_devices(session.out, &data_of(&response), detailed);
     }
     if session.out.is_json() {

@@ -10,7 +10,6 @@ use crate::dialect::Dialect;
 use crate::failure::Failure;
 use crate::output::{one_line, print_stderr};
 use crate::session::Session;
-use crate::vault;
 use archive::Archive;
 use clap::{ArgAction, Args, ValueEnum};
 use collect::{Collector, Plan, Target};
@@ -239,14 +238,14 @@ fn report(
             "warning: not collected: {what} of {node}: {why}"
         )));
     }
-    if session.out.is_json() && !vault::is_link() {
+    if session.out.is_json() && !session.is_vault() {
         session.out.json(index)?;
     } else {
         let of_vault = format!("Bundle written to: {path}");
         session.out.success(&format!("Wrote {path}"), &of_vault)?;
     }
     // Vault's CLI exits with 0 whatever is missing.
-    let is_complete = missing.is_empty() || vault::is_link();
+    let is_complete = missing.is_empty() || session.is_vault();
     Ok(ExitCode::from(if is_complete {
         0
     } else {

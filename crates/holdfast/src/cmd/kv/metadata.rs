@@ -7,7 +7,7 @@ use crate::input;
 use crate::output::plain_text;
 use crate::response::without_nulls;
 use crate::session::Session;
-use crate::vault::{self, secret};
+use crate::vault::secret;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json, json};
@@ -109,7 +109,7 @@ async fn get(session: &Session, path: &SecretPath) -> Result<(), Failure> {
     }
     let mut fields = response.data().cloned().unwrap_or_default();
     let versions = fields.shift_remove("versions").unwrap_or_default();
-    if vault::is_link() {
+    if session.is_vault() {
         secret::print_path(session.out, "Metadata Path", &location.route("metadata"))?;
         secret::print_section(session.out, "Metadata", &fields.into())?;
         let mut versions: Vec<_> = versions.as_object().into_iter().flatten().collect();

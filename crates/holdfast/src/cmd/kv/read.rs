@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::output::quoted;
 use crate::response::data_of;
 use crate::session::Session;
-use crate::vault::{self, secret};
+use crate::vault::secret;
 use clap::Args;
 use holdfast_client::{Request, Response};
 use serde_json::Value as Json;
@@ -58,7 +58,7 @@ impl Get {
         if response.is_wrapped() {
             return paths::print_response(session, &response, self.field.as_deref());
         }
-        if vault::is_link() {
+        if session.is_vault() {
             return self.print_as_vault(session, &location, &response);
         }
         let data = data_of(&response);

@@ -48,7 +48,7 @@ impl Rollback {
         let response = session
             .call(Request::post(&location.route("data"), body))
             .await?;
-        if vault::is_link() {
+        if session.is_vault() {
             return print_response(session, &response, None);
         }
         written(session, &location, &response, None)

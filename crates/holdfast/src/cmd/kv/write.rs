@@ -122,7 +122,7 @@ impl Patch {
         let response = match self.method {
             Some(Method::Rw) => self.read_and_write(session, &location, data).await?,
             // Vault's CLI falls back, because many policies are older than the `patch` capability.
-            None if vault::is_link() => match session.client.call(request).await {
+            None if session.is_vault() => match session.client.call(request).await {
                 Err(error) if error.status() == Some(403) => {
                     self.read_and_write(session, &location, data).await?
                 }
@@ -175,7 +175,7 @@ pub(super) fn written(
 ) -> Result<(), Failure> {
     let path = location.route("data");
     let is_short = field.is_some() || response.is_wrapped() || session.out.is_json();
-    match vault::is_link() {
+    match session.is_vault() {
         true if is_empty(response) => return confirm_write(session, "", &path),
         true if is_short => return print_response(session, response, field),
         true => {

@@ -80,7 +80,7 @@ impl GenerateRoot {
             let body = without_nulls(&json!({ "otp": self.otp, "pgp_key": key, "ttl": self.ttl }));
             return send(session, Request::post(ATTEMPT, body.into())).await;
         }
-        if self.cancel && self.share.is_none() && vault::is_link() {
+        if self.cancel && self.share.is_none() && session.is_vault() {
             session.call(Request::delete(ATTEMPT)).await?;
             return session
                 .out
@@ -141,7 +141,7 @@ pub(crate) async fn contribute(
 
 async fn send(session: &Session, request: Request) -> Result<(), Failure> {
     let answer = session.call(request).await?.body.unwrap_or_default();
-    if session.out.is_json() || vault::is_link() {
+    if session.out.is_json() || session.is_vault() {
         return show_progress(session, &answer);
     }
     show(session, &answer)
@@ -176,7 +176,7 @@ fn show(session: &Session, answer: &Json) -> Result<(), Failure> {
 }
 
 fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> {
-    if vault::is_link() {
+    if session.is_vault() {
         return vault::seal::root_generation(session.out, status);
     }
     if session.out.is_json() {

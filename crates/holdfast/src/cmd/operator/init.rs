@@ -39,7 +39,7 @@ pub(crate) struct Init {
 async fn show_status(session: &Session) -> Result<(), Failure> {
     let body = session.get("sys/init").await;
     let body = body.map_err(vault::exits_with(EXIT_LOCAL))?;
-    if vault::is_link() {
+    if session.is_vault() {
         return show_status_as_vault(session, body["initialized"] == true);
     }
     if session.out.is_json() {
@@ -72,7 +72,7 @@ impl Init {
         }
         // With auto-unseal, scripts for Vault expect the shares under the name of recovery keys.
         let is_recovery =
-            vault::is_link() && session.get("sys/seal-status").await?["recovery_seal"] == true;
+            session.is_vault() && session.get("sys/seal-status").await?["recovery_seal"] == true;
         let (mut body, holders) = self.shamir.with(self.recovery, is_recovery).request()?;
         let [shares, threshold] = ["secret_shares", "secret_threshold"].map(|n| body[n].clone());
         if is_recovery {
@@ -98,7 +98,7 @@ impl Init {
             }
         };
         match file {
-            None if vault::is_link() => vault::seal::initialized(session.out, &keys, &threshold),
+            None if session.is_vault() => vault::seal::initialized(session.out, &keys, &threshold),
             None if session.out.is_json() => session.out.json(&keys),
             None => {
                 print(session, &keys, &threshold, &holders)?;

@@ -104,7 +104,7 @@ async fn replace(session: &Session, node: u64, names: TlsNames) -> Result<(), Fa
 
 pub(super) async fn list(session: &Session) -> Result<(), Failure> {
     let response = session.call(Request::get("sys/ha-status")).await?;
-    if vault::is_link() {
+    if session.is_vault() {
         return vault::listings::members(session.out, &response.body.unwrap_or_default()["nodes"]);
     }
     if session.out.is_json() {

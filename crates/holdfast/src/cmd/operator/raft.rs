@@ -5,8 +5,8 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::response::{data_of, elements, without_nulls};
 use crate::session::Session;
+use crate::vault::listings;
 use crate::vault::text::{cell, in_order, row, sorted};
-use crate::vault::{self, listings};
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json, json};
@@ -95,7 +95,7 @@ pub(crate) struct SetConfig {
 impl Raft {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
-            Self::ListPeers if vault::is_link() => {
+            Self::ListPeers if session.is_vault() => {
                 let request = Request::get("sys/storage/raft/configuration");
                 listings::peers(session.out, &session.call(request).await?)
             }
@@ -105,7 +105,7 @@ impl Raft {
                 session
                     .call(Request::post("sys/storage/raft/remove-peer", body))
                     .await?;
-                match vault::is_link() {
+                match session.is_vault() {
                     true => session.out.line("Peer removed successfully!"),
                     false => session.out.done(&format!("Node {node} is removed.")),
                 }
@@ -125,7 +125,7 @@ impl Autopilot {
             Self::SetConfig(settings) => return settings.run(session).await,
         };
         let response = session.call(Request::get(path)).await?;
-        if session.out.is_json() && !vault::is_link() {
+        if session.out.is_json() && !session.is_vault() {
             return session.out.body(response.body.as_ref());
         }
         print(session.out, &data_of(&response))
@@ -145,7 +145,7 @@ impl SetConfig {
         session
             .call(Request::post(CONFIGURATION, body.into()))
             .await?;
-        if vault::is_link() {
+        if session.is_vault() {
             return Ok(());
         }
         session.out.done("Changed the settings of autopilot.")

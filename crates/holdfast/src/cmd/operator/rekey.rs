@@ -56,7 +56,7 @@ impl Rekey {
             body["backup"] = self.backup.into();
             return send(session, Request::post(INIT, body)).await;
         }
-        if self.cancel && self.share.is_none() && vault::is_link() {
+        if self.cancel && self.share.is_none() && session.is_vault() {
             let body = json!({ "nonce": self.nonce.unwrap_or_default() });
             session.call(Request::delete(INIT).with_body(body)).await?;
             return session
@@ -102,7 +102,7 @@ pub(crate) async fn contribute(
 
 async fn send(session: &Session, request: Request) -> Result<(), Failure> {
     let answer = session.call(request).await?.body.unwrap_or_default();
-    if vault::is_link() {
+    if session.is_vault() {
         return vault::seal::rekey(session.out, &answer);
     }
     if answer["complete"] != true {
@@ -149,7 +149,7 @@ fn show_shares(session: &Session, answer: &Json) -> Result<(), Failure> {
 }
 
 async fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> {
-    if vault::is_link() {
+    if session.is_vault() {
         return vault::seal::rekey(session.out, status);
     }
     let has = |name: &str| status.get(name).is_some_and(|value| !value.is_null());
@@ -174,7 +174,7 @@ async fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> 
 }
 
 fn show_verification(session: &Session, status: &Json) -> Result<(), Failure> {
-    if vault::is_link() {
+    if session.is_vault() {
         return vault::seal::rekey(session.out, status);
     }
     if session.out.is_json() {

@@ -36,7 +36,7 @@ impl Rotate {
                 "Rotated the root key. Key shares stay valid. Nodes that are offline for more than an hour must be unsealed with shares.",
             );
         }
-        if vault::is_link() {
+        if session.is_vault() {
             session.call(Request::post("sys/rotate", json!({}))).await?;
             session.out.done("Success! Rotated key\n")?;
             return show_key(session).await;
@@ -51,7 +51,7 @@ impl Rotate {
 
 pub(super) async fn show_key(session: &Session) -> Result<(), Failure> {
     let response = session.call(Request::get("sys/key-status")).await?;
-    if vault::is_link() {
+    if session.is_vault() {
         return vault::seal::key_status(session.out, &data_of(&response));
     }
     print_response(session, &response, None)

@@ -24,7 +24,7 @@ pub(crate) struct Unseal {
 
 impl Unseal {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        if vault::is_link() && self.reset && self.share.is_none() {
+        if session.is_vault() && self.reset && self.share.is_none() {
             // Without a share, this discards only the shares that came from this address.
             let request = Request::post("sys/unseal", json!({ "reset": true }));
             let status = session.call(request).await?.body.unwrap_or_default();
@@ -39,7 +39,7 @@ impl Unseal {
 pub(crate) async fn submit(session: &Session, share: &str, reset: bool) -> Result<(), Failure> {
     let body = json!({ "key": share, "reset": reset });
     let response = session.call(Request::post("sys/unseal", body)).await?;
-    if vault::is_link() {
+    if session.is_vault() {
         return vault::seal::status(session, &response.body.unwrap_or_default()).await;
     }
     if session.out.is_json() {

@@ -102,7 +102,7 @@ impl Policy {
 
 async fn list(session: &Session) -> Result<(), Failure> {
     let response = session.call(Request::list("sys/policies/acl")).await?;
-    match (vault::is_link(), session.out.is_json()) {
+    match (session.is_vault(), session.out.is_json()) {
         (true, true) => session.out.json(&response.keys().into()),
         (true, false) => session.out.line(&response.keys().join("\n")),
         (false, _) => print_keys(session, &response),
@@ -111,7 +111,7 @@ async fn list(session: &Session) -> Result<(), Failure> {
 
 async fn read(session: &Session, name: &str) -> Result<(), Failure> {
     let request = Request::get(&route(name));
-    let response = match vault::is_link() {
+    let response = match session.is_vault() {
         true => session.find(request).await?,
         false => Some(session.call(request).await?),
     };
@@ -119,7 +119,7 @@ async fn read(session: &Session, name: &str) -> Result<(), Failure> {
     let response = response.ok_or_else(missing)?;
     let data = data_of(&response);
     let text = data["policy"].as_str().unwrap_or_default();
-    match (vault::is_link(), session.out.is_json()) {
+    match (session.is_vault(), session.out.is_json()) {
         (true, true) => session.out.json(&json!({ "policy": text })),
         (true, false) => session.out.document(text.trim()),
         (false, true) => session.out.body(response.body.as_ref()),

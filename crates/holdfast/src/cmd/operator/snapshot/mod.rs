@@ -8,7 +8,6 @@ use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::output::{plain_text, print_stderr};
 use crate::session::Session;
-use crate::vault;
 use clap::{Args, Subcommand};
 use holdfast_barrier::snapshot::{Snapshot, SnapshotEnd, SnapshotError, SnapshotHeader};
 use holdfast_client::{FileBody, Request};
@@ -148,7 +147,7 @@ impl OneFile {
             return Err(Failure::local("this command saves only to a file").with_hint(hint));
         }
         // Vault's CLI replaces the file. That happens here once the new snapshot is verified.
-        if self.file.exists() && !(vault::is_link() && self.file.is_file()) {
+        if self.file.exists() && !(session.is_vault() && self.file.is_file()) {
             let text = format!(
                 "{} already exists; choose another name",
                 self.file.display()
@@ -160,7 +159,7 @@ impl OneFile {
         let unfinished = PathBuf::from(unfinished);
         let saved = self.receive(session, &unfinished).await;
         match saved {
-            Ok(_) if vault::is_link() => Ok(()),
+            Ok(_) if session.is_vault() => Ok(()),
             Ok(shown) => show(session, &shown),
             Err(failure) => {
                 // It may not exist.
