@@ -94,7 +94,7 @@ pub(crate) async fn missing(session: &Session, failure: Failure, path: &str) -> 
         Err(error) if error.status() == Some(403) => without_mount(path),
         Err(_) => format!("{NOTHING_AT}{path}"),
     };
-    Failure { text, ..failure }
+    failure.map_text(|_| text.clone())
 }
 
 /// The command that enables what a path belongs to.

@@ -1,6 +1,7 @@
 //! Errors of commands: what went wrong, what to do next, and the exit code.
 
 use crate::cli::{EXIT_LOCAL, EXIT_REFUSED};
+use crate::dialect::Dialect;
 use crate::vault;
 use holdfast_client::{BuildError, CallError, ServerRefusal};
 use serde_json::Value as Json;
@@ -15,6 +16,15 @@ pub(crate) struct Failure {
     pub(crate) text: String,
     /// The server's response, for `--json`.
     pub(crate) body: Option<Json>,
+    /// Replaces `code` and `text` in Vault's dialect. `?` converts errors without knowing the dialect, so a failure has both
+    /// forms until [`Self::in_dialect`] selects one.
+    of_vault: Option<Box<VaultFailure>>,
+}
+
+/// How Vault's CLI reports a failure.
+struct VaultFailure {
+    code: u8,
+    text: String,
 }
 
 impl Failure {
@@ -28,6 +38,7 @@ impl Failure {
             code,
             text: text.into(),
             body: None,
+            of_vault: None,
         }
     }
 
@@ -36,9 +47,44 @@ impl Failure {
         Self::local(format!("{attempted}: {}", chain(error)))
     }
 
-    pub(crate) fn with_hint(mut self, hint: &str) -> Self {
-        if !hint.is_empty() {
-            let _infallible = write!(self.text, "\n{hint}");
+    pub(crate) fn with_hint(self, hint: &str) -> Self {
+        if hint.is_empty() {
+            return self;
+        }
+        self.map_text(|text| format!("{text}\n{hint}"))
+    }
+
+    /// Changes the message in every dialect.
+    pub(crate) fn map_text(mut self, change: impl Fn(&str) -> String) -> Self {
+        self.text = change(&self.text);
+        if let Some(of_vault) = &mut self.of_vault {
+            of_vault.text = change(&of_vault.text);
+        }
+        self
+    }
+
+    /// Sets the exit code in every dialect.
+    pub(crate) fn with_code(mut self, code: u8) -> Self {
+        self.code = code;
+        self.with_vault_code(code)
+    }
+
+    /// Sets the exit code only in Vault's dialect.
+    pub(crate) fn with_vault_code(mut self, code: u8) -> Self {
+        let of_vault = self.of_vault.take();
+        let text = of_vault.map_or_else(|| self.text.clone(), |of_vault| of_vault.text);
+        self.of_vault = Some(Box::new(VaultFailure { code, text }));
+        self
+    }
+
+    pub(crate) fn with_body(self, body: Option<Json>) -> Self {
+        Self { body, ..self }
+    }
+
+    /// Selects the code and the message of a dialect. Call this before printing either.
+    pub(crate) fn in_dialect(mut self, dialect: Dialect) -> Self {
+        if let Some(of_vault) = self.of_vault.take().filter(|_| dialect.is_vault()) {
+            (self.code, self.text) = (of_vault.code, of_vault.text);
         }
         self
     }
@@ -88,7 +134,7 @@ impl From<CallError> for Failure {
             CallError::NoAnswer { .. } => Self::local(chain(&error)).with_hint(REPEATED),
             other => Self::local(chain(&other)),
         };
-        vault::exits_with(EXIT_REFUSED)(failure)
+        failure.with_vault_code(EXIT_REFUSED)
     }
 }
 
@@ -108,10 +154,7 @@ pub(crate) fn is_outcome_unknown(text: &str) -> bool {
 
 fn refused(refusal: ServerRefusal) -> Failure {
     // It can repeat names that others chose. Its further lines must not pass for hints.
-    let text = match vault::is_link() {
-        true => vault::text::refusal(&refusal),
-        false => refusal.to_string().replace('\n', "\n  "),
-    };
+    let text = refusal.to_string().replace('\n', "\n  ");
     let hint = match refusal.status {
         503 if is_outcome_unknown(&text) => REPEATED,
         // `explain` asks the cluster for the cause.
@@ -133,10 +176,15 @@ fn refused(refusal: ServerRefusal) -> Failure {
         405 => "This path does not support the operation.",
         _ => "",
     };
+    let of_vault = VaultFailure {
+        code: EXIT_REFUSED,
+        text: vault::text::refusal(&refusal),
+    };
     Failure {
         code: EXIT_REFUSED,
         text,
         body: refusal.body,
+        of_vault: Some(Box::new(of_vault)),
     }
     .with_hint(hint)
 }
@@ -226,6 +274,20 @@ mod tests {
         ] {
             assert!(!Failure::from(refusal(status, error)).text.contains('\n'));
         }
+    }
+
+    #[test]
+    fn each_dialect_has_its_own_code_and_message() {
+        let failure = |dialect| {
+            let failure = Failure::from(refusal(400, "bad")).with_vault_code(EXIT_LOCAL);
+            failure.with_hint("hint").in_dialect(dialect)
+        };
+        let own = failure(Dialect::Holdfast);
+        assert_eq!(own.code, EXIT_REFUSED);
+        assert!(own.text.ends_with("400: bad\nhint"), "{}", own.text);
+        let of_vault = failure(Dialect::Bao);
+        assert_eq!(of_vault.code, EXIT_LOCAL);
+        assert!(of_vault.text.ends_with("Code: 400. Errors:\n\n* bad\nhint"));
     }
 
     #[test]

@@ -105,6 +105,11 @@ impl Session {
         self.dialect().is_vault()
     }
 
+    /// An error as this command's dialect reports it.
+    pub(crate) fn failure(&self, error: impl Into<Failure>) -> Failure {
+        error.into().in_dialect(self.dialect())
+    }
+
     /// Asks for confirmation in a command that Vault has too. Vault's CLI never asks.
     pub(crate) fn confirm_unless_vault(&self, question: &str, yes: bool) -> Result<(), Failure> {
         input::confirm(question, yes || self.is_vault())
@@ -194,7 +199,10 @@ impl Session {
             ..self.settings.clone()
         };
         let client = settings.client(&settings.addresses)?;
-        Ok(device.log_in(&client).await?)
+        device
+            .log_in(&client)
+            .await
+            .map_err(|error| self.failure(error))
     }
 
     /// Whether the cluster accepts the token of this command; `None` if it does not say.
@@ -258,7 +266,7 @@ impl Session {
         let path = request.path().to_owned();
         match self.client.call(request).await {
             Ok(response) => self.received(&path, response),
-            Err(error) => Err(explain::missing(self, error.into(), &path).await),
+            Err(error) => Err(explain::missing(self, self.failure(error), &path).await),
         }
     }
 
@@ -278,7 +286,7 @@ impl Session {
                 }
             }
             Ok(response) if response.status == 204 => return Ok(None),
-            answer => answer?,
+            answer => answer.map_err(|error| self.failure(error))?,
         };
         self.received(&path, response).map(Some)
     }
@@ -335,11 +343,7 @@ fn waiting(response: Response) -> Failure {
         info("accessor"),
         info("token")
     );
-    Failure {
-        code: EXIT_REFUSED,
-        text,
-        body: Some(body),
-    }
+    Failure::new(EXIT_REFUSED, text).with_body(Some(body))
 }
 
 /// The value of a variable, if it is set. `expected` describes what `parse` accepts.

@@ -197,7 +197,7 @@ impl Command {
 /// Runs a command and returns its exit code.
 pub(crate) fn run(cli: Cli, hardening: &Hardening) -> ExitCode {
     let out = cli.global.output();
-    dispatch(cli.command, cli.global, hardening).unwrap_or_else(|failure| report(&failure, out))
+    dispatch(cli.command, cli.global, hardening).unwrap_or_else(|failure| report(failure, out))
 }
 
 #[expect(clippy::too_many_lines, reason = "one line for each command")]
@@ -297,7 +297,8 @@ fn pkcs11_worker() -> Result<(), Failure> {
         .map_err(|error| Failure::caused_by("cannot answer the server", &error))
 }
 
-fn report(failure: &Failure, out: Output) -> ExitCode {
+fn report(failure: Failure, out: Output) -> ExitCode {
+    let failure = failure.in_dialect(out.dialect());
     if out.is_json()
         && !out.dialect().is_vault()
         && let Some(body) = &failure.body
@@ -340,5 +341,5 @@ fn run_in<T: Termination>(
     if let Some(command) = session.curl_command() {
         return session.out.document(command).map(Termination::report);
     }
-    done.map_err(|failure| runtime.block_on(explain::refusal(&session, failure)))
+    done.map_err(|failure| runtime.block_on(explain::refusal(&session, session.failure(failure))))
 }

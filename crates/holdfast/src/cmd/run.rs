@@ -111,19 +111,16 @@ impl From<Error> for Failure {
         let text = error.to_string();
         match error {
             Error::Call { source, .. } => {
-                let mut failure = Self::from(source);
-                failure.text = format!("{text}: {}", failure.text);
-                failure
+                Self::from(source).map_text(|why| format!("{text}: {why}"))
             }
             Error::Client(error) => Self::from(error),
-            Error::Start { source, .. } => Self {
-                code: if source.kind() == std::io::ErrorKind::NotFound {
-                    EXIT_NOT_FOUND
-                } else {
-                    EXIT_NOT_EXECUTABLE
-                },
-                ..Self::local(format!("{text}: {source}"))
-            },
+            Error::Start { source, .. } => {
+                let code = match source.kind() {
+                    std::io::ErrorKind::NotFound => EXIT_NOT_FOUND,
+                    _ => EXIT_NOT_EXECUTABLE,
+                };
+                Self::new(code, format!("{text}: {source}"))
+            }
             Error::Io { source, .. } => Self::local(format!("{text}: {source}")),
             Error::Invalid(text) => Self::local(text),
         }

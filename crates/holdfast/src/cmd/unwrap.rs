@@ -44,10 +44,10 @@ impl Unwrap {
                 let alone = client.call(Request::post(PATH, json!({}))).await;
                 alone.map_err(|error| match error.status() {
                     Some(400) if !is_spent(&error) => denied.into(),
-                    _ => explain(error),
+                    _ => explain(session, error),
                 })
             }
-            answer => answer.map_err(explain),
+            answer => answer.map_err(|error| explain(session, error)),
         };
         self.print(session, &response?)
     }
@@ -72,16 +72,12 @@ fn is_spent(error: &CallError) -> bool {
     refusal.status == 403 || refusal.errors.iter().any(is_invalid)
 }
 
-fn explain(error: CallError) -> Failure {
+fn explain(session: &Session, error: CallError) -> Failure {
     let is_spent = is_spent(&error);
     let failure = Failure::from(error);
     // Scripts for Vault match the text of the server.
-    if is_spent && !vault::is_link() {
-        return Failure {
-            code: EXIT_REFUSED,
-            text: INVALID.to_owned(),
-            ..failure
-        };
+    if is_spent && !session.is_vault() {
+        return Failure::new(EXIT_REFUSED, INVALID).with_body(failure.body);
     }
     failure
 }

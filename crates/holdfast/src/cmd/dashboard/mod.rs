@@ -151,7 +151,8 @@ async fn follow(
                 kept.push_back(now);
             }
             Err(failure) => {
-                board.alarms = vec![format!("No node is reachable: {}", failure.first_line())];
+                let why = session.failure(failure).first_line();
+                board.alarms = vec![format!("No node is reachable: {why}")];
                 board.nodes.clear();
                 (board.leader, board.serving) = (None, 0);
             }

@@ -5,6 +5,7 @@
 
 use super::now_ms;
 use crate::cmd::monitor::{LogStream, RECONNECT_PAUSE};
+use crate::dialect::Dialect;
 use crate::failure::Failure;
 use clap::ValueEnum;
 use futures::future::join_all;
@@ -52,6 +53,7 @@ pub(super) struct Plan {
 pub(super) struct Collector {
     address: String,
     client: Client,
+    dialect: Dialect,
     /// The samples for each JSON file.
     samples: RefCell<BTreeMap<&'static str, Vec<Json>>>,
     /// The other files.
@@ -61,10 +63,11 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    pub(super) fn new(address: String, client: Client) -> Self {
+    pub(super) fn new(address: String, client: Client, dialect: Dialect) -> Self {
         Self {
             address,
             client,
+            dialect,
             samples: RefCell::default(),
             texts: RefCell::default(),
             missing: RefCell::default(),
@@ -197,7 +200,7 @@ impl Collector {
     ) -> Option<T> {
         let why = match timeout(ANSWER_TIME, Box::pin(call)).await {
             Ok(Ok(answer)) => return Some(answer),
-            Ok(Err(error)) => Failure::from(error).first_line(),
+            Ok(Err(error)) => Failure::from(error).in_dialect(self.dialect).first_line(),
             Err(_) => "no response in time".to_owned(),
         };
         self.miss(path, why);

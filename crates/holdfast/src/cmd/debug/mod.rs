@@ -175,7 +175,7 @@ impl DebugArgs {
                 Err(failure) => missing.push(json!({
                     "node": "other members",
                     "path": "sys/cluster/nodes",
-                    "error": failure.first_line(),
+                    "error": session.failure(failure).first_line(),
                     "count": 1,
                 })),
             }
@@ -184,7 +184,7 @@ impl DebugArgs {
         clients.dedup_by(|one, other| one.0 == other.0);
         let collectors = clients.into_iter();
         Ok(collectors
-            .map(|(address, client)| Collector::new(address, client))
+            .map(|(address, client)| Collector::new(address, client, session.dialect()))
             .collect())
     }
 }

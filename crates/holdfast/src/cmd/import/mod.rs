@@ -194,14 +194,13 @@ impl Source<'_> {
             Self::Vault(reader) => reader.read(path).await,
             Self::Aws(secrets) => {
                 let value = secrets.value(path).await;
-                let value = value.map_err(|why| Failure {
+                let value = value.map_err(|why| {
                     // Other secrets can still be copied if AWS refuses this one.
-                    code: if matches!(why, Error::Refused { .. } | Error::Unexpected(_)) {
-                        EXIT_REFUSED
-                    } else {
-                        EXIT_LOCAL
-                    },
-                    ..Failure::caused_by("cannot read it", &why)
+                    let code = match why {
+                        Error::Refused { .. } | Error::Unexpected(_) => EXIT_REFUSED,
+                        _ => EXIT_LOCAL,
+                    };
+                    Failure::caused_by("cannot read it", &why).with_code(code)
                 })?;
                 let binary =
                     || Secret::from_base64(value["SecretBinary"].as_str().unwrap_or_default());
@@ -436,7 +435,7 @@ impl Target {
         let mut copies = futures::stream::iter(copies).buffer_unordered(AT_ONCE);
         let mut reported = Instant::now();
         while let Some((path, copied)) = copies.next().await {
-            summary.add(path, copied)?;
+            summary.add(path, copied.map_err(|why: Failure| session.failure(why)))?;
             if reported.elapsed() >= PROGRESS {
                 reported = Instant::now();
                 print_stderr(&format!("{} of {total} secrets", summary.count()));

@@ -77,8 +77,9 @@ impl Summary {
             0 => "",
             _ => "Run the command again to continue: what was copied is skipped.",
         };
-        let text = printable(&format!("{path}: {}", failure.text));
-        Err(Failure { text, ..failure }.with_hint(hint))
+        Err(failure
+            .map_text(|text| printable(&format!("{path}: {text}")))
+            .with_hint(hint))
     }
 
     pub(super) const fn count(&self) -> usize {

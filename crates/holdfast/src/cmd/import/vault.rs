@@ -123,11 +123,9 @@ impl Vault {
 }
 
 fn at_source(error: impl Into<Failure>) -> Failure {
-    let failure = error.into();
-    Failure {
-        text: printable(&format!("at the source: {}", failure.text)),
-        ..failure
-    }
+    error
+        .into()
+        .map_text(|text| printable(&format!("at the source: {text}")))
 }
 
 impl Reader {

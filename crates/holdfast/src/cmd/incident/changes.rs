@@ -121,6 +121,6 @@ impl Changes<'_> {
     async fn send(&self, route: &str, body: Json) -> Result<(), String> {
         let done = self.session.client.call(Request::post(route, body)).await;
         done.map(drop)
-            .map_err(|error| Failure::from(error).first_line())
+            .map_err(|error| self.session.failure(error).first_line())
     }
 }

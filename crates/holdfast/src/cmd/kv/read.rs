@@ -129,10 +129,7 @@ impl Get {
 /// Names the path as people write it if nothing is there.
 fn name_missing(failure: Failure, text: &str) -> Failure {
     if failure.text.starts_with(explain::NOTHING_AT) {
-        return Failure {
-            text: text.to_owned(),
-            ..failure
-        };
+        return failure.map_text(|_| text.to_owned());
     }
     failure
 }
@@ -174,11 +171,7 @@ mod tests {
         let body = |metadata: Json| {
             Some(serde_json::json!({ "data": { "data": null, "metadata": metadata } }))
         };
-        let failure = |body| Failure {
-            code: 2,
-            text: "the server answered 404".to_owned(),
-            body,
-        };
+        let failure = |body| Failure::new(2, "the server answered 404").with_body(body);
         let location = Location::versioned("secret").at("app/db");
         let deleted = explain_deleted(
             failure(body(

@@ -168,10 +168,8 @@ impl Job<'_> {
             sent = self.add_remaining(from, to, &mut outcomes).await;
         }
         self.print(&outcomes)?;
-        sent.map_err(|failure| Failure {
-            body: None,
-            ..failure.with_hint(if dry_run { "" } else { AGAIN })
-        })?;
+        let hint = if dry_run { "" } else { AGAIN };
+        sent.map_err(|failure| failure.with_hint(hint).with_body(None))?;
         match count(&outcomes, REFUSED) {
             0 => Ok(()),
             refused => {

@@ -65,7 +65,7 @@ async fn list(session: &Session) -> Result<(), Failure> {
                 rows.extend(seals.into_iter().flatten().map(|seal| row(address, seal)));
             }
             Err(error) => {
-                let failure = Failure::from(error);
+                let failure = session.failure(error);
                 if nodes.len() > 1 {
                     print_stderr(&format!("{address}: {}", failure.text));
                 }

@@ -31,7 +31,7 @@ pub(super) async fn until_all_serve(session: &Session) -> Result<(), Failure> {
             }
             // Only this node is sealed or has no leader, or it is the one that restarts.
             Err(error) if matches!(error.status(), None | Some(503)) => {
-                Some(Failure::from(error).first_line())
+                Some(session.failure(error).first_line())
             }
             Err(error) => return Err(error.into()),
         };

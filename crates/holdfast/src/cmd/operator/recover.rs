@@ -90,7 +90,7 @@ pub(crate) async fn find_plan(session: &Session, reports: bool) -> Result<(Clien
         match client.call(Request::get("sys/recover")).await {
             Ok(response) => return Ok((client, response.body.unwrap_or_default())),
             Err(error) => {
-                let failure = Failure::from(error);
+                let failure = session.failure(error);
                 if reports {
                     print_stderr(&format!("{address}: {}", failure.text));
                 }

@@ -84,10 +84,7 @@ pub(super) fn now_ms() -> u64 {
 
 /// For commands that exit with 2 to report a result: all errors exit with 1.
 pub(crate) fn as_error(failure: Failure) -> Failure {
-    Failure {
-        code: EXIT_LOCAL,
-        ..failure
-    }
+    failure.with_code(EXIT_LOCAL)
 }
 
 impl Fmt {

@@ -14,7 +14,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(15);
 const SCHEDULES: &str = "sys/storage/raft/snapshot-auto";
 
 pub(super) async fn collect(session: &Session) -> Result<Facts, Failure> {
-    let client = &session.client;
+    let get = |path: &str| read(session, &session.client, Request::get(path));
     // If this fails, there is no cluster to check.
     let seal = session.get("sys/seal-status").await?;
     if seal["sealed"] == true {
@@ -28,11 +28,11 @@ pub(super) async fn collect(session: &Session) -> Result<Facts, Failure> {
         let text = format!("nothing can be checked while the cluster is {what}");
         return Err(Failure::local(text).with_hint(next));
     }
-    let members = read(client, Request::get("sys/ha-status")).await;
+    let members = get("sys/ha-status").await;
     let members = members.map(|found| list(&found, "nodes"));
     let asked = members.as_deref().unwrap_or_default().iter();
     let asked = asked.map(|member| ask(session, member));
-    let token = read(client, Request::get("auth/token/lookup-self")).await;
+    let token = get("auth/token/lookup-self").await;
     let token = token.unwrap_or_default();
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     Ok(Facts {
@@ -40,15 +40,15 @@ pub(super) async fn collect(session: &Session) -> Result<Facts, Failure> {
         seal,
         nodes: join_all(asked).await,
         members,
-        audit: read(client, Request::get("sys/audit")).await,
+        audit: get("sys/audit").await,
         own_accessor: token["accessor"].as_str().unwrap_or_default().to_owned(),
         // On a path that no policy names, only tokens for everything have rights.
-        access: read(client, Request::get("sys/access/holdfast-operator-check")).await,
-        schedules: schedules(client).await,
-        leases: read(client, Request::get("sys/leases/count")).await,
-        jobs: parked_jobs(client).await,
+        access: get("sys/access/holdfast-operator-check").await,
+        schedules: schedules(session).await,
+        leases: get("sys/leases/count").await,
+        jobs: parked_jobs(session).await,
         // Earlier versions do not have the route.
-        migration: (read(client, Request::get("sys/migration")).await).unwrap_or_default(),
+        migration: get("sys/migration").await.unwrap_or_default(),
     })
 }
 
@@ -65,12 +65,12 @@ async fn ask(session: &Session, member: &Json) -> Node {
         .query("sealedcode", "200")
         .query("haunhealthycode", "200")
         .query("uninitcode", "200");
-    let health = read(&client, health).await;
+    let health = read(session, &client, health).await;
     if let Err(why) = &health {
         return Node::silent(id, why);
     }
-    let own = read(&client, Request::get("sys/ha-status")).await;
-    let seals = read(&client, Request::get("sys/auto-unseal")).await;
+    let own = read(session, &client, Request::get("sys/ha-status")).await;
+    let seals = read(session, &client, Request::get("sys/auto-unseal")).await;
     Node {
         id,
         own: own.map(|found| found["answered_by"].clone()),
@@ -84,30 +84,30 @@ fn list(found: &Json, name: &str) -> Vec<Json> {
 }
 
 /// The data of a response, or the response itself if it has none.
-async fn read(client: &Client, request: Request) -> Part<Json> {
+async fn read(session: &Session, client: &Client, request: Request) -> Part<Json> {
     let answer = tokio::time::timeout(ANSWER_TIME, client.call(request)).await;
     let answer = answer.map_err(|_| "no answer in time".to_owned())?;
-    let answer = answer.map_err(|error| Failure::from(error).first_line())?;
+    let answer = answer.map_err(|error| session.failure(error).first_line())?;
     let data = answer.data().cloned().map(Json::Object);
     Ok(data.or(answer.body).unwrap_or_default())
 }
 
-async fn parked_jobs(client: &Client) -> Part<Vec<Json>> {
+async fn parked_jobs(session: &Session) -> Part<Vec<Json>> {
     // Earlier versions do not have the route.
-    let found = optional(client.call(Request::get("sys/jobs")).await);
-    let found = found.map_err(|error| Failure::from(error).first_line())?;
+    let found = optional(session.client.call(Request::get("sys/jobs")).await);
+    let found = found.map_err(|error| session.failure(error).first_line())?;
     Ok(found.map_or_else(Vec::new, |found| list(&data_of(&found), "parked")))
 }
 
 /// The scheduled snapshots, each with settings and results.
-async fn schedules(client: &Client) -> Part<Vec<Json>> {
-    let names = client.list(&format!("{SCHEDULES}/config")).await;
-    let names = names.map_err(|error| Failure::from(error).first_line())?;
+async fn schedules(session: &Session) -> Part<Vec<Json>> {
+    let get = |path: &str| read(session, &session.client, Request::get(path));
+    let names = session.client.list(&format!("{SCHEDULES}/config")).await;
+    let names = names.map_err(|error| session.failure(error).first_line())?;
     let mut schedules = Vec::new();
     for name in names {
-        let mut schedule =
-            read(client, Request::get(&format!("{SCHEDULES}/config/{name}"))).await?;
-        let status = read(client, Request::get(&format!("{SCHEDULES}/status/{name}"))).await?;
+        let mut schedule = get(&format!("{SCHEDULES}/config/{name}")).await?;
+        let status = get(&format!("{SCHEDULES}/status/{name}")).await?;
         schedule["name"] = name.into();
         schedule["status"] = status;
         schedules.push(schedule);
