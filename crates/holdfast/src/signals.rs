@@ -1,5 +1,5 @@
-//! Signals that must not end a service. logrotate and certificate hooks send SIGHUP, and operators
-//! of Vault send SIGUSR1 and SIGUSR2. SIGPIPE needs nothing: Rust ignores it.
+//! The signals of a service. Only SIGTERM and SIGINT end it: logrotate and certificate hooks send SIGHUP,
+//! and operators of Vault send SIGUSR1 and SIGUSR2. SIGPIPE needs nothing: Rust ignores it.
 
 use rustix::process::Signal;
 use std::sync::Arc;
@@ -34,4 +34,16 @@ pub(crate) fn log_ignored(handled: Option<Signal>) -> std::io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Resolves at the first SIGTERM or SIGINT.
+pub(crate) fn shutdown() -> anyhow::Result<impl Future<Output = ()> + Send> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
 }

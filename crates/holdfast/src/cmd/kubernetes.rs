@@ -1,13 +1,13 @@
 //! `holdfast kubernetes`: the components that run inside a Kubernetes cluster. The chart in `cluster-config/helm` starts them.
 
-use super::server::shutdown_signal;
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::signals;
 use clap::{Args, Subcommand};
 use holdfast_kubernetes::controller::{self, Options};
 use holdfast_kubernetes::webhook::{self, Certificate, Defaults};
 use holdfast_kubernetes::{ApiServer, SERVICE_ACCOUNT, csi};
-use holdfast_node::LogSection;
+use std::io::{IsTerminal, stderr};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -103,9 +103,9 @@ impl Account {
 
 impl Kubernetes {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        holdfast_node::start_logging(&LogSection::default());
-        let stop = shutdown_signal()?;
-        crate::signals::log_ignored(None)
+        start_logging();
+        let stop = signals::shutdown()?;
+        signals::log_ignored(None)
             .map_err(|error| Failure::caused_by("cannot listen for signals", &error))?;
         let connection = session.connection();
         match self {
@@ -147,6 +147,18 @@ impl Kubernetes {
             }
         }
     }
+}
+
+/// Logs in the format of a node.
+fn start_logging() {
+    // Libraries log only errors and warnings, because their other messages may contain secrets.
+    let _already_set = tracing_subscriber::fmt()
+        .with_env_filter("warn,rustls=error,h2=error,hyper=error,holdfast=info")
+        // It would report a closed standard error to standard error, and panic.
+        .log_internal_errors(false)
+        .with_writer(stderr)
+        .with_ansi(stderr().is_terminal())
+        .try_init();
 }
 
 /// Distinguishes this process from other replicas.

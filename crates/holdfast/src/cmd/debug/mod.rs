@@ -4,12 +4,12 @@ mod archive;
 mod collect;
 
 use super::monitor::{FORMATS, LEVELS};
-use super::server::shutdown_signal;
 use crate::cli::EXIT_INCOMPLETE;
 use crate::dialect::Dialect;
 use crate::failure::Failure;
 use crate::output::{one_line, print_stderr};
 use crate::session::Session;
+use crate::signals;
 use archive::Archive;
 use clap::{ArgAction, Args, ValueEnum};
 use collect::{Collector, Plan, Target};
@@ -90,7 +90,7 @@ impl DebugArgs {
         let seal = session.get("sys/seal-status").await?;
         let mut missing = Vec::new();
         let collectors = self.collectors(&session, &mut missing).await?;
-        let (interrupted, started_ms) = (shutdown_signal()?, now_ms());
+        let (interrupted, started_ms) = (signals::shutdown()?, now_ms());
         let archive = Archive::create(self.path(started_ms, session.dialect()), self.compress)?;
         let (plan, began) = (self.plan(), Instant::now());
         let addresses: Vec<&str> = collectors.iter().map(Collector::address).collect();

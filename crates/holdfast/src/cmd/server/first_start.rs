@@ -1,8 +1,8 @@
 //! The first start of a node without prepared files: creates a cluster or joins one.
 
 use super::ServerArgs;
-use crate::input;
 use crate::output::print_stderr;
+use crate::{input, signals};
 use anyhow::{Context, bail, ensure};
 use holdfast_client::Client;
 use holdfast_node::{Config, JoinOptions, NodeAddress, NodeDir, SetupError};
@@ -36,7 +36,7 @@ pub(super) async fn prepare(args: &ServerArgs) -> anyhow::Result<Option<Config>>
     match known {
         Some(config) => existing(&dir, config, Some(own), args).map(Some),
         None => tokio::select! {
-            () = super::shutdown_signal()? => Ok(None),
+            () = signals::shutdown()? => Ok(None),
             config = first_start_of_service(&dir, file, own, args) => config.map(Some),
         },
     }

@@ -133,7 +133,7 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
     ));
     loop {
         let ended = runtime.block_on(async {
-            let shutdown = shutdown_signal()?;
+            let shutdown = signals::shutdown()?;
             anyhow::Ok(holdfast_node::run(config, shutdown, Arc::clone(&reload)).await?)
         })?;
         match ended {
@@ -147,7 +147,7 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
         }
         let again = runtime.block_on(async {
             tokio::select! {
-                () = shutdown_signal()? => Ok(None),
+                () = signals::shutdown()? => Ok(None),
                 again = first_start::start_over(args) => again.map(Some),
             }
         })?;
@@ -171,18 +171,6 @@ async fn reload_on_hangup(
         reload.notify_one();
         holdfast_node::reload_config(&file, &running.borrow());
     }
-}
-
-/// Resolves at the first SIGTERM or SIGINT.
-pub(super) fn shutdown_signal() -> anyhow::Result<impl Future<Output = ()> + Send> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    })
 }
 
 /// Logs which memory protections are active, and warns about missing ones.
