@@ -6,7 +6,6 @@ pub(crate) mod generate_root;
 mod init;
 mod members;
 mod members_wait;
-mod migrate_data;
 mod raft;
 pub(crate) mod recover;
 pub(crate) mod rekey;
@@ -44,7 +43,7 @@ pub(crate) enum Operator {
     StepDown(StepDown),
     Recover(recover::Recover),
     Resume(resume::Resume),
-    MigrateData(migrate_data::MigrateData),
+    MigrateData(crate::migrate_data::MigrateData),
     /// Save, verify, schedule and restore encrypted Raft snapshots.
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
