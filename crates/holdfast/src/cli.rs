@@ -3,9 +3,10 @@
 use crate::cmd::Command;
 use crate::dialect::Dialect;
 use crate::output::{Output, print_stderr};
+use crate::server_commands::ServerCommands;
 use crate::vault;
 use clap::error::ErrorKind;
-use clap::{Args, FromArgMatches, Parser, ValueEnum};
+use clap::{ArgMatches, Args, FromArgMatches, Parser, ValueEnum};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -35,6 +36,9 @@ pub(crate) struct Cli {
     pub(crate) global: Global,
     #[command(subcommand)]
     pub(crate) command: Command,
+    /// For [`ServerCommands`], whose flags `command` lacks.
+    #[arg(skip)]
+    pub(crate) matches: ArgMatches,
 }
 
 /// Flags of every command.
@@ -175,13 +179,16 @@ impl Cli {
 }
 
 /// Parses the command line. Prints help, the version or a usage error itself, and then returns the exit code.
-pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> {
+pub(crate) fn parse(
+    args: impl IntoIterator<Item = OsString>,
+    server: ServerCommands,
+) -> Result<Cli, ExitCode> {
     let args: Vec<OsString> = args.into_iter().collect();
     let dialect = args
         .first()
         .map(|name| Dialect::of(name))
         .unwrap_or_default();
-    let command = crate::help::command().args_override_self(dialect.is_vault());
+    let command = crate::help::command(server).args_override_self(dialect.is_vault());
     let args = match dialect.is_vault() {
         true => vault::args::translated(&command, args),
         false => with_double_dashes(args),
@@ -193,7 +200,10 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Exi
     let mut levels =
         std::iter::successors(matches.as_ref().ok(), |level| Some(level.subcommand()?.1));
     let prints_field = levels.any(|level| level.try_contains_id("field").unwrap_or(false));
-    let cli = matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches));
+    let cli = matches.and_then(|matches| {
+        let cli = Cli::from_arg_matches(&matches)?;
+        Ok(Cli { matches, ..cli })
+    });
     let mut cli = cli.map_err(|message| {
         // The exit code is the same if printing fails.
         drop(message.print());
@@ -231,10 +241,11 @@ fn with_double_dashes(args: impl IntoIterator<Item = OsString>) -> Vec<OsString>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server_commands::UNAVAILABLE;
 
     #[test]
     fn clap_definition_is_valid() {
-        crate::help::command().debug_assert();
+        crate::help::command(UNAVAILABLE).debug_assert();
     }
 
     #[test]
@@ -280,7 +291,8 @@ mod tests {
             "holdfast version",
             "holdfast kv metadata put -max-versions=3 -custom-metadata=a=b secret/foo",
         ] {
-            assert!(parse(line.split(' ').map(OsString::from)).is_ok(), "{line}");
+            let args = line.split(' ').map(OsString::from);
+            assert!(parse(args, UNAVAILABLE).is_ok(), "{line}");
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod cli;
 mod cmd;
+mod commands;
 mod curl;
 mod dev;
 mod dialect;
@@ -17,6 +18,7 @@ mod output;
 mod recipient;
 mod response;
 mod server;
+mod server_commands;
 mod session;
 mod signals;
 mod token_file;
@@ -30,6 +32,7 @@ use std::process::ExitCode;
 static ALLOCATOR: holdfast_memory::ZeroizingAllocator = holdfast_memory::ZeroizingAllocator;
 
 fn main() -> ExitCode {
+    let server = commands::SERVER_COMMANDS;
     // A node has no moment in which SIGHUP ends it, and parsing takes milliseconds.
     if std::env::args_os()
         .nth(1)
@@ -37,7 +40,7 @@ fn main() -> ExitCode {
     {
         signals::survive();
     }
-    let cli = match cli::parse(std::env::args_os()) {
+    let cli = match cli::parse(std::env::args_os(), server) {
         Ok(cli) => cli,
         Err(code) => return code,
     };
@@ -52,5 +55,5 @@ fn main() -> ExitCode {
     holdfast_connectors::aws::enable_identity();
     holdfast_connectors::azure::enable_identity();
     holdfast_connectors::google::enable_identity();
-    cmd::run(cli, &hardening)
+    cmd::run(cli, server, &hardening)
 }

@@ -3,6 +3,7 @@
 use crate::failure::{Failure, cannot};
 use crate::help;
 use crate::output::Output;
+use crate::server_commands::ServerCommands;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Command};
 use clap_complete::Shell;
@@ -26,9 +27,9 @@ pub(crate) struct Man {
 }
 
 impl Completion {
-    pub(super) fn run(self, out: Output) -> Result<(), Failure> {
+    pub(super) fn run(self, server: ServerCommands, out: Output) -> Result<(), Failure> {
         // clap_complete would also offer the hidden commands.
-        let all = help::command();
+        let all = help::command(server);
         let mut visible = Command::new("holdfast")
             .version(env!("CARGO_PKG_VERSION"))
             .args(all.get_arguments())
@@ -41,8 +42,8 @@ impl Completion {
 }
 
 impl Man {
-    pub(super) fn run(self, out: Output) -> Result<(), Failure> {
-        let mut root = help::command().disable_help_subcommand(true);
+    pub(super) fn run(self, server: ServerCommands, out: Output) -> Result<(), Failure> {
+        let mut root = help::command(server).disable_help_subcommand(true);
         root.build();
         let Some(dir) = self.dir else {
             return out.document(page(&root)?.trim_end());

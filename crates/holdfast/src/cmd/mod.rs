@@ -47,14 +47,15 @@ mod whoami;
 pub(crate) use kv::suggestion;
 
 use crate::cli::{Cli, EXIT_LOCAL, Global};
+use crate::explain;
 use crate::failure::Failure;
 use crate::output::{Output, print_stderr};
+use crate::server_commands::ServerCommands;
 use crate::session::Session;
-use crate::{dev, explain, server};
 use clap::Subcommand;
 use holdfast_client::Request;
 use holdfast_connectors::outbound::{Asker, Rules};
-use holdfast_memory::{DeathSignal, Hardening};
+use holdfast_memory::Hardening;
 use std::process::{ExitCode, Termination};
 
 /// The scope of a command that calls clouds. It follows `HTTPS_PROXY`, as their own commands do.
@@ -71,8 +72,8 @@ fn behind_proxy() -> Asker {
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    Server(server::ServerArgs),
-    Dev(dev::DevArgs),
+    Server,
+    Dev,
     /// Show a node's seal status and leader. Exits with 2 if it is sealed.
     Status,
     Dashboard(dashboard::Dashboard),
@@ -175,11 +176,7 @@ impl Command {
     pub(crate) const fn is_service(&self) -> bool {
         matches!(
             self,
-            Self::Server(_)
-                | Self::Dev(_)
-                | Self::Agent(_)
-                | Self::Kubernetes(_)
-                | Self::Pkcs11Worker
+            Self::Server | Self::Dev | Self::Agent(_) | Self::Kubernetes(_) | Self::Pkcs11Worker
         )
     }
 
@@ -193,29 +190,26 @@ impl Command {
 }
 
 /// Runs a command and returns its exit code.
-pub(crate) fn run(cli: Cli, hardening: &Hardening) -> ExitCode {
+pub(crate) fn run(cli: Cli, server: ServerCommands, hardening: &Hardening) -> ExitCode {
     let out = cli.global.output();
-    dispatch(cli.command, cli.global, hardening).unwrap_or_else(|failure| report(failure, out))
+    dispatch(cli, server, hardening).unwrap_or_else(|failure| report(failure, out))
 }
 
 #[expect(clippy::too_many_lines, reason = "one line for each command")]
-fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<ExitCode, Failure> {
+fn dispatch(cli: Cli, server: ServerCommands, hardening: &Hardening) -> Result<ExitCode, Failure> {
+    let global = cli.global;
     let out = global.output();
     let local = |done: Result<(), Failure>| done.map(Termination::report);
-    match command {
-        Command::Server(c) if c.check => c.check_configuration(out),
-        Command::Server(mut c) => {
-            (c.ca_cert, c.dialect) = (global.ca_cert, global.dialect);
-            Ok(server::run(&c, hardening)?)
-        }
-        Command::Dev(c) => Ok(dev::run(&c)?),
+    match cli.command {
+        Command::Server
+        | Command::Dev
+        | Command::Operator(operator::Operator::MigrateData)
+        | Command::Pkcs11Worker => server.dispatch(&cli.matches, global, hardening),
         Command::Agent(c) => c.run(global),
-        Command::Completion(c) => local(c.run(out)),
-        Command::Man(c) => local(c.run(out)),
+        Command::Completion(c) => local(c.run(server, out)),
+        Command::Man(c) => local(c.run(server, out)),
         Command::Version => local(out.line(&out.dialect().version())),
-        Command::Pkcs11Worker => local(pkcs11_worker()),
         Command::Cluster(cluster::Cluster::Certs(c)) => local(c.run(out)),
-        Command::Operator(operator::Operator::MigrateData(c)) => local(c.run(out)),
         Command::Scan(c) if c.is_offline() => c.run_offline(out),
         Command::Redact(c) if c.is_offline() => local(c.run_offline()),
         Command::Ceremony(c) => match c.run_offline(out)? {
@@ -286,13 +280,6 @@ fn dispatch(command: Command, global: Global, hardening: &Hardening) -> Result<E
         Command::Watch(c) => client(global, async |s| c.run(s).await),
         Command::Whoami(c) => client(global, async |s| c.run(s).await),
     }
-}
-
-fn pkcs11_worker() -> Result<(), Failure> {
-    // It ends with the server, even if the library hangs.
-    holdfast_memory::parent_death_signal(DeathSignal::Kill)
-        .and_then(|()| holdfast_connectors::seal::answer_parent())
-        .map_err(|error| Failure::caused_by("cannot answer the server", &error))
 }
 
 fn report(failure: Failure, out: Output) -> ExitCode {

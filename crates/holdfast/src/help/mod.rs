@@ -6,6 +6,7 @@ mod reference;
 mod tests;
 
 use crate::cli::Cli;
+use crate::server_commands::ServerCommands;
 use clap::{Command, CommandFactory};
 
 /// The visible commands by task, separated by spaces.
@@ -43,8 +44,10 @@ const OVERVIEW: &str = include_str!("overview.txt");
 const EXAMPLES: &str = include_str!("examples.txt");
 
 /// The definition of the whole command line.
-pub(crate) fn command() -> Command {
-    let root = Cli::command().mut_subcommands(|command| with_examples(command, ""));
+pub(crate) fn command(server: ServerCommands) -> Command {
+    let root = server
+        .declare_in(Cli::command())
+        .mut_subcommands(|command| with_examples(command, ""));
     let styles = root.get_styles();
     let (header, literal) = (styles.get_header(), styles.get_literal());
     // clap has only one heading for all subcommands, so the template lists them.

@@ -1,6 +1,7 @@
 //! Generates `docs/reference/cli.md` from the clap definitions.
 
 use super::{OVERVIEW, command, groups, summary};
+use crate::commands::SERVER_COMMANDS;
 use clap::{Arg, Command};
 
 const INTRODUCTION: &str = "# CLI reference
@@ -117,7 +118,7 @@ fn overview() -> String {
 
 #[test]
 fn cli_reference_is_current() {
-    let mut root = command().disable_help_subcommand(true);
+    let mut root = command(SERVER_COMMANDS).disable_help_subcommand(true);
     root.build();
     let mut page = format!("{INTRODUCTION}\n## Global options\n");
     page += &(arguments(&root, Arg::is_global_set) + &overview());

@@ -1,10 +1,16 @@
 //! Tests that the groups and examples match the commands.
 
 use super::*;
+use crate::commands::SERVER_COMMANDS;
+
+#[test]
+fn clap_definition_is_valid() {
+    command(SERVER_COMMANDS).debug_assert();
+}
 
 #[test]
 fn each_visible_command_is_in_exactly_one_group() {
-    let root = command();
+    let root = command(SERVER_COMMANDS);
     let visible = root.get_subcommands().filter(|one| !one.is_hide_set());
     let mut visible: Vec<_> = visible.map(Command::get_name).collect();
     let mut grouped: Vec<_> = GROUPS.iter().flat_map(|group| group.1.split(' ')).collect();
@@ -15,7 +21,7 @@ fn each_visible_command_is_in_exactly_one_group() {
 
 #[test]
 fn examples_belong_to_a_command_and_parse() {
-    let root = command();
+    let root = command(SERVER_COMMANDS);
     for line in EXAMPLES.replace("\\\n", "").lines() {
         if let Some(path) = line.strip_prefix('[') {
             let mut names = path.trim_end_matches(']').split(' ');

@@ -137,10 +137,12 @@ fn written(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server_commands::UNAVAILABLE;
 
     #[test]
     fn go_flags_become_long_flags() {
-        let root = crate::help::command();
+        let root = crate::help::command(UNAVAILABLE)
+            .mut_subcommand("dev", |dev| dev.arg(Arg::new("id").long("root-token")));
         for (given, expected) in [
             (
                 "kv get -format json -ns=a -field= b",

@@ -43,7 +43,7 @@ pub(crate) enum Operator {
     StepDown(StepDown),
     Recover(recover::Recover),
     Resume(resume::Resume),
-    MigrateData(crate::migrate_data::MigrateData),
+    MigrateData,
     /// Save, verify, schedule and restore encrypted Raft snapshots.
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
@@ -84,7 +84,7 @@ impl Operator {
             Self::AutoUnseal(command) => command.run(session).await,
             Self::Recover(recover) => recover.run(session).await,
             Self::Resume(resume) => resume.run(session).await,
-            Self::MigrateData(_) => unreachable!("it needs no server and runs without a session"),
+            Self::MigrateData => unreachable!("it runs without a session"),
             Self::Members(members) => members.run(session).await,
             Self::Check(check) => check.run(session).await,
             Self::Snapshot(command) => command.run(session).await,
