@@ -1,12 +1,12 @@
 //! Declares and runs the commands that need the server.
 
-use crate::cli::Global;
 use crate::dev::{self, DevArgs};
-use crate::failure::Failure;
 use crate::migrate_data::MigrateData;
 use crate::server::{self, ServerArgs};
-use crate::server_commands::ServerCommands;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use holdfast_cli::cli::Global;
+use holdfast_cli::failure::Failure;
+use holdfast_cli::server_commands::ServerCommands;
 use holdfast_memory::{DeathSignal, Hardening};
 use std::process::{ExitCode, Termination};
 

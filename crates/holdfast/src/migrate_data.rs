@@ -1,9 +1,9 @@
 //! `holdfast operator migrate-data`.
 
-use crate::failure::Failure;
-use crate::input;
-use crate::output::{Output, print_stderr, printable};
 use clap::Args;
+use holdfast_cli::failure::Failure;
+use holdfast_cli::input;
+use holdfast_cli::output::{Output, print_stderr, printable};
 use holdfast_format0::{MigrateError, Migration, Phase};
 use serde_json::json;
 use std::io::IsTerminal as _;

@@ -1,8 +1,9 @@
 //! Which crate can depend on which. `deny.toml` lists who can use the crates of others.
 
 /// All layers, from top to bottom, without `holdfast-`. A crate can depend only on those after it. Add new crates here.
-const LAYERS: [&str; 7] = [
-    "libfuzzer fuzz sim holdfast migrate node format0 api request engines auth identity access lease audit contract",
+const LAYERS: [&str; 8] = [
+    "libfuzzer fuzz sim holdfast node format0 api request engines auth identity",
+    "cli migrate access lease audit contract",
     // Only these can decrypt.
     "barrier crypto",
     // Replication handles only ciphertext.
@@ -13,6 +14,8 @@ const LAYERS: [&str; 7] = [
     "cloud hcl proto readiness sanitize scan template text workload",
     "check",
 ];
+/// The client must not link RocksDB or openraft, although these crates are below it.
+const NOT_FOR_CLI: [&str; 2] = ["consensus", "store"];
 /// Tests and tools, with the crates that each can use. The chaos harness also reads the databases of stopped nodes.
 const TOOLS: [(&str, &str); 12] = [
     ("base2histogram", ""),
@@ -42,7 +45,10 @@ pub(super) fn check(manifest: &str) -> Vec<String> {
         Some((_, allowed)) => allowed.split(' ').collect(),
         None => {
             let layers = LAYERS.iter().flat_map(|layer| layer.split(' '));
-            layers.skip_while(|layer| *layer != name).collect()
+            let below = layers.skip_while(|layer| *layer != name);
+            below
+                .filter(|layer| name != "cli" || !NOT_FOR_CLI.contains(layer))
+                .collect()
         }
     };
     if allowed.is_empty() {
@@ -105,6 +111,19 @@ mod tests {
             "holdfast-types",
             "dev-dependencies",
             "holdfast-machine"
+        ));
+    }
+
+    #[test]
+    fn cli_cannot_link_the_server() {
+        for name in ["node", "format0", "request", "consensus", "store"] {
+            let name = format!("holdfast-{name}");
+            assert!(!is_allowed("holdfast-cli", "dependencies", &name), "{name}");
+        }
+        assert!(is_allowed(
+            "holdfast-cli",
+            "dependencies",
+            "holdfast-migrate"
         ));
     }
 

@@ -3,8 +3,8 @@
 //! The first run creates them. Later runs reuse them, because the cluster stores the addresses of its members.
 
 use super::DevArgs;
-use crate::new_file::replace;
 use anyhow::{Context, bail, ensure};
+use holdfast_cli::new_file::replace;
 use holdfast_transport::{ClusterAuthority, write_secret_file};
 use holdfast_types::NodeId;
 use holdfast_types::limits::NODES_MAX;

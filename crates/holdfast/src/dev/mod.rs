@@ -9,11 +9,11 @@ mod files;
 mod nodes;
 mod startup;
 
-use crate::dialect::Dialect;
-use crate::output::Output;
 use anyhow::Context;
 use clap::Args;
 use files::Files;
+use holdfast_cli::dialect::Dialect;
+use holdfast_cli::output::Output;
 use nodes::Nodes;
 use std::io::{IsTerminal, stderr, stdin, stdout};
 use std::net::SocketAddr;

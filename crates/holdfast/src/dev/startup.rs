@@ -5,8 +5,8 @@
 
 use super::files::{Files, NodeState, State};
 use super::nodes::Nodes;
-use crate::output::print_stderr;
 use anyhow::{Context, bail};
+use holdfast_cli::output::print_stderr;
 use holdfast_client::{CallError, Client, Token};
 use serde_json::json;
 use std::ops::RangeInclusive;

@@ -1,8 +1,8 @@
 //! Generates `docs/reference/cli.md` from the clap definitions.
 
-use super::{OVERVIEW, command, groups, summary};
 use crate::commands::SERVER_COMMANDS;
 use clap::{Arg, Command};
+use holdfast_cli::help::{OVERVIEW, command, groups, summary};
 
 const INTRODUCTION: &str = "# CLI reference
 

@@ -1,7 +1,8 @@
 //! Tests that the groups and examples match the commands.
 
-use super::*;
 use crate::commands::SERVER_COMMANDS;
+use clap::Command;
+use holdfast_cli::help::{EXAMPLES, GROUPS, command};
 
 #[test]
 fn clap_definition_is_valid() {

@@ -1,9 +1,9 @@
 //! `holdfast server --check`: validates a node's configuration without starting it.
 
 use super::ServerArgs;
-use crate::cli::EXIT_LOCAL;
-use crate::failure::Failure;
-use crate::output::{Output, one_line, print_stderr};
+use holdfast_cli::cli::EXIT_LOCAL;
+use holdfast_cli::failure::Failure;
+use holdfast_cli::output::{Output, one_line, print_stderr};
 use holdfast_node::{Preflight, variables_in_use};
 use serde_json::json;
 use std::process::ExitCode;

@@ -1,9 +1,9 @@
 //! The first start of a node without prepared files: creates a cluster or joins one.
 
 use super::ServerArgs;
-use crate::output::print_stderr;
-use crate::{input, signals};
 use anyhow::{Context, bail, ensure};
+use holdfast_cli::output::print_stderr;
+use holdfast_cli::{input, signals};
 use holdfast_client::Client;
 use holdfast_node::{Config, JoinOptions, NodeAddress, NodeDir, SetupError};
 use std::io::ErrorKind;

@@ -3,10 +3,10 @@
 mod check;
 mod first_start;
 
-use crate::dialect::Dialect;
-use crate::signals;
 use anyhow::Context;
 use clap::Args;
+use holdfast_cli::dialect::Dialect;
+use holdfast_cli::signals;
 use holdfast_memory::{DeathSignal, Hardening, Protection};
 use holdfast_node::{Config, Ended, NodeDir};
 use std::path::PathBuf;

@@ -8,7 +8,7 @@ const API_VERSION: &str = "2.0.1";
 
 /// The name by which the program was called decides its dialect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub enum Dialect {
     #[default]
     Holdfast,
     Vault,
@@ -60,7 +60,7 @@ impl Dialect {
 
     /// A variable that begins with `HOLDFAST_`, or else with `VAULT_`, unless it is empty. As `bao`,
     /// one that begins with `BAO_` comes between them.
-    pub(crate) fn variable(self, name: &str) -> Option<String> {
+    pub fn variable(self, name: &str) -> Option<String> {
         self.variable_in(&|name| std::env::var(name).ok(), name)
     }
 

@@ -10,10 +10,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 /// An error of a command. No `Debug`: the server's body may hold secrets.
-pub(crate) struct Failure {
+pub struct Failure {
     pub(crate) code: u8,
     /// Message for the user. Empty if nothing should be printed.
-    pub(crate) text: String,
+    pub text: String,
     /// The server's response, for `--json`.
     pub(crate) body: Option<Json>,
     /// Replaces `code` and `text` in Vault's dialect. `?` converts errors without knowing the dialect, so a failure has both
@@ -29,7 +29,7 @@ struct VaultFailure {
 
 impl Failure {
     /// An error that did not come from the server.
-    pub(crate) fn local(text: impl Into<String>) -> Self {
+    pub fn local(text: impl Into<String>) -> Self {
         Self::new(EXIT_LOCAL, text)
     }
 
@@ -43,7 +43,7 @@ impl Failure {
     }
 
     /// A local error with its causes; `attempted` says what failed.
-    pub(crate) fn caused_by(attempted: &str, error: &dyn Error) -> Self {
+    pub fn caused_by(attempted: &str, error: &dyn Error) -> Self {
         Self::local(format!("{attempted}: {}", chain(error)))
     }
 

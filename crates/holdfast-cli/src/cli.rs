@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Exit code for local errors: usage, files, connection.
-pub(crate) const EXIT_LOCAL: u8 = 1;
+pub const EXIT_LOCAL: u8 = 1;
 /// Exit code when the server refused the request. `status` exits with it if the node is sealed.
 pub(crate) const EXIT_REFUSED: u8 = 2;
 /// Exit code of `operator check` if something serious is missing, of `scan` if there are secrets, and of `sync` if copies need
@@ -44,7 +44,7 @@ pub(crate) struct Cli {
 /// Flags of every command.
 #[derive(Args)]
 #[command(next_help_heading = "Global options")]
-pub(crate) struct Global {
+pub struct Global {
     /// Node URL, such as https://10.0.0.1:8200, or unix:///PATH for the socket of an agent.
     /// Several comma-separated addresses are tried in turn.
     #[arg(
@@ -69,7 +69,7 @@ pub(crate) struct Global {
     pub(crate) mfa: Vec<String>,
     /// CA certificate (PEM) with which to verify the server.
     #[arg(long, alias = "ca_cert", global = true, value_name = "FILE")]
-    pub(crate) ca_cert: Option<PathBuf>,
+    pub ca_cert: Option<PathBuf>,
     /// Directory of CA certificates (PEM), in place of --ca-cert.
     #[arg(long, global = true, value_name = "DIR")]
     ca_path: Option<PathBuf>,
@@ -104,7 +104,7 @@ pub(crate) struct Global {
     #[arg(long, global = true, ignore_case = true, value_name = "FORMAT")]
     pub(crate) format: Option<Format>,
     #[arg(skip)]
-    pub(crate) dialect: Dialect,
+    pub dialect: Dialect,
 }
 
 /// Output formats, as Vault's CLI names them.
@@ -148,7 +148,7 @@ impl Global {
         self.json || self.format == Some(Format::Json)
     }
 
-    pub(crate) fn output(&self) -> Output {
+    pub fn output(&self) -> Output {
         match self.format {
             Some(format) if !self.json => Output::of(format, self.dialect),
             _ => Output::new(self.json, self.dialect),

@@ -24,7 +24,7 @@ fn unreadable(name: &str, error: &dyn Error) -> Failure {
 }
 
 /// Reads all of standard input. Its lines end with LF.
-pub(crate) fn stdin_text() -> Result<Zeroizing<String>, Failure> {
+pub fn stdin_text() -> Result<Zeroizing<String>, Failure> {
     decoded(&stdin_bytes()?, STDIN, LineEnds::Lf)
 }
 
@@ -94,7 +94,7 @@ fn exact(bytes: &[u8], name: &str) -> Result<(Zeroizing<String>, Option<&'static
 }
 
 /// A token or key share from an argument, standard input (`-`) or a hidden prompt, without surrounding white space.
-pub(crate) fn secret(given: Option<&str>, prompt: &str) -> Result<Zeroizing<String>, Failure> {
+pub fn secret(given: Option<&str>, prompt: &str) -> Result<Zeroizing<String>, Failure> {
     let secret = match given {
         // A terminal would show what is typed.
         Some("-") if std::io::stdin().is_terminal() => prompted(match prompt {

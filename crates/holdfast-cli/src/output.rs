@@ -11,7 +11,7 @@ use crate::document::to_yaml;
 use crate::failure::Failure;
 use crate::vault;
 use holdfast_sanitize::printable_json;
-pub(crate) use holdfast_sanitize::{one_line, printable};
+pub use holdfast_sanitize::{one_line, printable};
 use serde_json::{Map, Value as Json};
 use std::io::{ErrorKind, IsTerminal, Write};
 
@@ -23,13 +23,13 @@ const NAME_CHARS_MIN: usize = 40;
 
 /// Output format and dialect of a command.
 #[derive(Clone, Copy)]
-pub(crate) struct Output {
+pub struct Output {
     format: Format,
     dialect: Dialect,
 }
 
 impl Output {
-    pub(crate) const fn new(json: bool, dialect: Dialect) -> Self {
+    pub const fn new(json: bool, dialect: Dialect) -> Self {
         Self::of(if json { Format::Json } else { Format::Table }, dialect)
     }
 
@@ -42,7 +42,7 @@ impl Output {
     }
 
     /// Whether output is JSON, or the same data as YAML.
-    pub(crate) const fn is_json(self) -> bool {
+    pub const fn is_json(self) -> bool {
         matches!(self.format, Format::Json | Format::Yaml)
     }
 
@@ -55,7 +55,7 @@ impl Output {
     }
 
     /// Prints indented JSON, or YAML.
-    pub(crate) fn json(self, value: &Json) -> Result<(), Failure> {
+    pub fn json(self, value: &Json) -> Result<(), Failure> {
         match (self.is_yaml(), self.dialect.is_vault()) {
             (true, true) => write_data(&to_yaml(&vault::text::sorted(value)), printable),
             (true, false) => write_data(&to_yaml(value), printable),
@@ -83,7 +83,7 @@ impl Output {
     }
 
     /// Prints text for people. It can have several lines: pass names in it through [`one_line`].
-    pub(crate) fn line(self, text: &str) -> Result<(), Failure> {
+    pub fn line(self, text: &str) -> Result<(), Failure> {
         write_out(&format!("{}\n", printable(text)))
     }
 
@@ -155,7 +155,7 @@ impl Output {
 }
 
 /// Prints a warning or an error to standard error.
-pub(crate) fn print_stderr(text: &str) {
+pub fn print_stderr(text: &str) {
     // If standard error is closed, the message cannot be reported anywhere else.
     drop(writeln!(std::io::stderr(), "{}", printable(text)));
 }

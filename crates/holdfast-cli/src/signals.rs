@@ -22,7 +22,7 @@ pub(crate) fn survive() {
 }
 
 /// Logs these signals as ignored, except for `handled`. Must be called on a runtime.
-pub(crate) fn log_ignored(handled: Option<Signal>) -> std::io::Result<()> {
+pub fn log_ignored(handled: Option<Signal>) -> std::io::Result<()> {
     for (number, name) in SURVIVED {
         if Some(number) != handled {
             let mut received = signal(SignalKind::from_raw(number.as_raw()))?;
@@ -37,7 +37,7 @@ pub(crate) fn log_ignored(handled: Option<Signal>) -> std::io::Result<()> {
 }
 
 /// Resolves at the first SIGTERM or SIGINT.
-pub(crate) fn shutdown() -> anyhow::Result<impl Future<Output = ()> + Send> {
+pub fn shutdown() -> anyhow::Result<impl Future<Output = ()> + Send> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     Ok(async move {

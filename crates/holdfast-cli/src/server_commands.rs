@@ -15,11 +15,11 @@ const NAMES: [&str; 4] = ["server", "dev", "migrate-data", "pkcs11-worker"];
 
 /// A program's implementation of the commands that need the server.
 #[derive(Clone, Copy)]
-pub(crate) struct ServerCommands {
+pub struct ServerCommands {
     /// Adds the description and the flags to one of them.
-    pub(crate) declare: fn(Command) -> Command,
+    pub declare: fn(Command) -> Command,
     /// Runs the one with this name.
-    pub(crate) run: fn(&str, &ArgMatches, Global, &Hardening) -> Result<ExitCode, Failure>,
+    pub run: fn(&str, &ArgMatches, Global, &Hardening) -> Result<ExitCode, Failure>,
 }
 
 /// For a program without the server: hides these commands, and rejects them whatever their arguments are.
