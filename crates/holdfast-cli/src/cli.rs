@@ -188,7 +188,7 @@ pub(crate) fn parse(
         .first()
         .map(|name| Dialect::of(name))
         .unwrap_or_default();
-    let command = crate::help::command(server).args_override_self(dialect.is_vault());
+    let command = crate::help::command(server, dialect).args_override_self(dialect.is_vault());
     let args = match dialect.is_vault() {
         true => vault::args::translated(&command, args),
         false => with_double_dashes(args),
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn clap_definition_is_valid() {
-        crate::help::command(UNAVAILABLE).debug_assert();
+        crate::help::command(UNAVAILABLE, Dialect::HoldfastCli).debug_assert();
     }
 
     #[test]

@@ -11,6 +11,8 @@ const API_VERSION: &str = "2.0.1";
 pub enum Dialect {
     #[default]
     Holdfast,
+    /// Holdfast's dialect under the name of the client-only binary.
+    HoldfastCli,
     Vault,
     /// Vault's dialect, with OpenBao's variables and configuration file.
     Bao,
@@ -19,7 +21,7 @@ pub enum Dialect {
 impl Dialect {
     /// `called` is the first word of the command line.
     pub(crate) fn of(called: &OsStr) -> Self {
-        [Self::Vault, Self::Bao]
+        [Self::HoldfastCli, Self::Vault, Self::Bao]
             .into_iter()
             .find(|dialect| Path::new(called).ends_with(dialect.program()))
             .unwrap_or_default()
@@ -28,8 +30,18 @@ impl Dialect {
     pub(crate) const fn program(self) -> &'static str {
         match self {
             Self::Holdfast => "holdfast",
+            Self::HoldfastCli => "holdfast-cli",
             Self::Vault => "vault",
             Self::Bao => "bao",
+        }
+    }
+
+    /// The name in the help, the man pages and the completions, which a link does not change.
+    pub(crate) const fn own_name(self) -> &'static str {
+        if self.is_vault() {
+            "holdfast"
+        } else {
+            self.program()
         }
     }
 
@@ -44,7 +56,7 @@ impl Dialect {
         match self {
             Self::Vault => format!("Vault v{API_VERSION}+holdfast.{own}"),
             Self::Bao => format!("OpenBao v{API_VERSION}+holdfast.{own}"),
-            Self::Holdfast => format!("{} {own}", self.program()),
+            Self::Holdfast | Self::HoldfastCli => format!("{} {own}", self.program()),
         }
     }
 

@@ -5,9 +5,7 @@
 
 use crate::cli::Global;
 use crate::failure::Failure;
-#[cfg(test)]
-use clap::Arg;
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command};
 use holdfast_memory::Hardening;
 use std::process::ExitCode;
 
@@ -23,8 +21,7 @@ pub struct ServerCommands {
 }
 
 /// For a program without the server: hides these commands, and rejects them whatever their arguments are.
-#[cfg(test)]
-pub(crate) const UNAVAILABLE: ServerCommands = ServerCommands {
+pub const UNAVAILABLE: ServerCommands = ServerCommands {
     declare: |command| {
         let any = Arg::new("arguments")
             .num_args(0..)
@@ -37,7 +34,6 @@ pub(crate) const UNAVAILABLE: ServerCommands = ServerCommands {
     },
     run: |_, _, _, _| Err(Failure::local(NEEDS_SERVER)),
 };
-#[cfg(test)]
 const NEEDS_SERVER: &str =
     "holdfast-cli does not contain the server: run this command with the `holdfast` binary";
 

@@ -29,21 +29,22 @@ pub(crate) struct Man {
 impl Completion {
     pub(super) fn run(self, server: ServerCommands, out: Output) -> Result<(), Failure> {
         // clap_complete would also offer the hidden commands.
-        let all = help::command(server);
-        let mut visible = Command::new("holdfast")
+        let all = help::command(server, out.dialect());
+        let name = out.dialect().own_name();
+        let mut visible = Command::new(name)
             .version(env!("CARGO_PKG_VERSION"))
             .args(all.get_arguments())
             .subcommands(all.get_subcommands().filter(|one| !one.is_hide_set()));
         // It panics if a write fails, as it does on a closed pipe.
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut visible, "holdfast", &mut script);
+        clap_complete::generate(self.shell, &mut visible, name, &mut script);
         out.document(String::from_utf8_lossy(&script).trim_end())
     }
 }
 
 impl Man {
     pub(super) fn run(self, server: ServerCommands, out: Output) -> Result<(), Failure> {
-        let mut root = help::command(server).disable_help_subcommand(true);
+        let mut root = help::command(server, out.dialect()).disable_help_subcommand(true);
         root.build();
         let Some(dir) = self.dir else {
             return out.document(page(&root)?.trim_end());

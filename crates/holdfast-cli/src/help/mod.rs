@@ -1,6 +1,7 @@
 //! Completes the clap definitions for `--help`, man pages and the reference: groups and examples.
 
 use crate::cli::Cli;
+use crate::dialect::Dialect;
 use crate::server_commands::ServerCommands;
 use clap::{Command, CommandFactory};
 
@@ -33,15 +34,19 @@ pub const GROUPS: [(&str, &str); 8] = [
         "server cluster operator ceremony dashboard monitor debug version-history",
     ),
 ];
+/// The description of a program without the server.
+const ABOUT_CLIENT: &str =
+    "Client of the Holdfast secrets manager. Examples and messages call it `holdfast`";
 /// Environment variables and exit codes.
 pub const OVERVIEW: &str = include_str!("overview.txt");
 /// Paragraphs that start with the name of a command in brackets.
 pub const EXAMPLES: &str = include_str!("examples.txt");
 
 /// The definition of the whole command line.
-pub fn command(server: ServerCommands) -> Command {
+pub fn command(server: ServerCommands, dialect: Dialect) -> Command {
+    let name = dialect.own_name();
     let root = server
-        .declare_in(Cli::command())
+        .declare_in(Cli::command().name(name))
         .mut_subcommands(|command| with_examples(command, ""));
     let styles = root.get_styles();
     let (header, literal) = (styles.get_header(), styles.get_literal());
@@ -54,13 +59,22 @@ pub fn command(server: ServerCommands) -> Command {
             template += &format!("  {literal}{name:17}{literal:#}{summary}\n");
         }
     }
-    template += "\nRun `holdfast help COMMAND` for details and examples.\n";
+    template += &format!("\nRun `{name} help COMMAND` for details and examples.\n");
     template += &format!("\n{header}Global options:{header:#}\n{{options}}{{after-help}}");
-    root.help_template(template).after_long_help(OVERVIEW)
+    let root = root.help_template(template);
+    if root
+        .find_subcommand("server")
+        .is_some_and(Command::is_hide_set)
+    {
+        let lines = OVERVIEW.split_inclusive('\n');
+        let overview: String = lines.filter(|line| !line.contains("(`server`)")).collect();
+        return root.about(ABOUT_CLIENT).after_long_help(overview);
+    }
+    root.after_long_help(OVERVIEW)
 }
 
 pub fn groups(root: &Command) -> [(&'static str, Vec<&Command>); GROUPS.len()] {
-    let find = |name| root.find_subcommand(name);
+    let find = |name| root.find_subcommand(name).filter(|one| !one.is_hide_set());
     GROUPS.map(|(title, names)| (title, names.split(' ').filter_map(find).collect()))
 }
 

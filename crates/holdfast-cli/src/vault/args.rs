@@ -137,11 +137,12 @@ fn written(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dialect::Dialect;
     use crate::server_commands::UNAVAILABLE;
 
     #[test]
     fn go_flags_become_long_flags() {
-        let root = crate::help::command(UNAVAILABLE)
+        let root = crate::help::command(UNAVAILABLE, Dialect::Vault)
             .mut_subcommand("dev", |dev| dev.arg(Arg::new("id").long("root-token")));
         for (given, expected) in [
             (

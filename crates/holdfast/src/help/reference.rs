@@ -2,6 +2,7 @@
 
 use crate::commands::SERVER_COMMANDS;
 use clap::{Arg, Command};
+use holdfast_cli::dialect::Dialect;
 use holdfast_cli::help::{OVERVIEW, command, groups, summary};
 
 const INTRODUCTION: &str = "# CLI reference
@@ -118,7 +119,7 @@ fn overview() -> String {
 
 #[test]
 fn cli_reference_is_current() {
-    let mut root = command(SERVER_COMMANDS).disable_help_subcommand(true);
+    let mut root = command(SERVER_COMMANDS, Dialect::Holdfast).disable_help_subcommand(true);
     root.build();
     let mut page = format!("{INTRODUCTION}\n## Global options\n");
     page += &(arguments(&root, Arg::is_global_set) + &overview());

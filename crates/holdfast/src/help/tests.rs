@@ -2,16 +2,17 @@
 
 use crate::commands::SERVER_COMMANDS;
 use clap::Command;
+use holdfast_cli::dialect::Dialect;
 use holdfast_cli::help::{EXAMPLES, GROUPS, command};
 
 #[test]
 fn clap_definition_is_valid() {
-    command(SERVER_COMMANDS).debug_assert();
+    command(SERVER_COMMANDS, Dialect::Holdfast).debug_assert();
 }
 
 #[test]
 fn each_visible_command_is_in_exactly_one_group() {
-    let root = command(SERVER_COMMANDS);
+    let root = command(SERVER_COMMANDS, Dialect::Holdfast);
     let visible = root.get_subcommands().filter(|one| !one.is_hide_set());
     let mut visible: Vec<_> = visible.map(Command::get_name).collect();
     let mut grouped: Vec<_> = GROUPS.iter().flat_map(|group| group.1.split(' ')).collect();
@@ -22,7 +23,7 @@ fn each_visible_command_is_in_exactly_one_group() {
 
 #[test]
 fn examples_belong_to_a_command_and_parse() {
-    let root = command(SERVER_COMMANDS);
+    let root = command(SERVER_COMMANDS, Dialect::Holdfast);
     for line in EXAMPLES.replace("\\\n", "").lines() {
         if let Some(path) = line.strip_prefix('[') {
             let mut names = path.trim_end_matches(']').split(' ');
