@@ -57,7 +57,7 @@ mod tests {
     use super::*;
     use std::sync::Arc;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn reach_waits_for_the_index() {
         let applied = Arc::new(AppliedIndex::new(3));
         assert_eq!(applied.reach(3, Duration::ZERO).await, Ok(3));

@@ -38,11 +38,6 @@ impl Patience {
         }
     }
 
-    #[cfg(test)]
-    pub(crate) fn peak(&self) -> Duration {
-        self.0.lock().map_or(Duration::ZERO, |(peak, _)| peak)
-    }
-
     pub(crate) fn at(&self, now: Instant) -> Duration {
         decayed(*self.0.lock(), now)
     }

@@ -16,7 +16,7 @@ fn others(cluster: &Cluster, but: &[u64]) -> Vec<u64> {
     ids.filter(|id| !but.contains(id)).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn concurrent_proposals_share_a_message_and_have_their_own_outcomes() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -48,7 +48,7 @@ async fn concurrent_proposals_share_a_message_and_have_their_own_outcomes() {
 }
 
 /// Without batches, each request takes more than one call, whatever the machine.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn many_clients_need_few_calls_and_syncs() {
     const CLIENTS: u64 = 96;
     const ROUNDS: u64 = 10;
@@ -86,7 +86,7 @@ async fn many_clients_need_few_calls_and_syncs() {
     cluster.down().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn batch_with_a_malformed_command_is_refused_as_a_whole() {
     let cluster = Cluster::memory(1).up().await;
     let inner = &cluster.node(1).inner;
@@ -105,7 +105,7 @@ async fn batch_with_a_malformed_command_is_refused_as_a_whole() {
     cluster.down().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn follower_of_three_confirms_its_own_read() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -139,7 +139,7 @@ async fn answer(cluster: &Cluster, leader: u64, follower: u64) -> Option<u64> {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn replaced_leader_is_not_confirmed_by_a_follower_of_the_new_one() {
     let cluster = Cluster::memory(3).up().await;
     let old = cluster.leader().await;
@@ -153,7 +153,7 @@ async fn replaced_leader_is_not_confirmed_by_a_follower_of_the_new_one() {
     cluster.down().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn replaced_leader_of_five_is_not_confirmed_by_one_follower() {
     let cluster = Cluster::memory(5).up().await;
     let old = cluster.leader().await;

@@ -8,7 +8,7 @@ use holdfast_machine::{Replica as _, Role, SystemKey, Unavailable};
 use holdfast_types::NodeId;
 use std::sync::Arc;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn single_node_leads_after_start() {
     let mut cluster = Cluster::memory(1);
     let options = cluster.options(1).await;
@@ -25,7 +25,7 @@ async fn single_node_leads_after_start() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn three_nodes_form_a_cluster() {
     let cluster = Cluster::memory(3).up().await;
     for id in cluster.ids() {
@@ -60,7 +60,7 @@ async fn three_nodes_form_a_cluster() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn cluster_is_not_created_while_a_member_is_missing() {
     let mut cluster = Cluster::memory(3);
     cluster.start(1).await;
@@ -83,7 +83,7 @@ async fn cluster_is_not_created_while_a_member_is_missing() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn writes_survive_a_restart_of_all_nodes() {
     let mut cluster = Cluster::memory(3).up().await;
     for i in 0..20 {
@@ -105,7 +105,7 @@ async fn writes_survive_a_restart_of_all_nodes() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn wiped_node_is_quarantined() {
     let mut cluster = Cluster::memory(3).up().await;
     let leader = cluster.leader().await;
@@ -134,7 +134,7 @@ async fn wiped_node_is_quarantined() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn wiped_nodes_wait_for_replaying_node() {
     let mut cluster = Cluster::memory(3).stable().up().await;
     eventually("every node has every record", async || {
@@ -183,7 +183,7 @@ async fn wiped_nodes_wait_for_replaying_node() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn messages_from_another_cluster_are_refused() {
     let mut cluster = Cluster::memory(2).with_options(|options| {
         if options.node == NodeId(2) {
@@ -210,7 +210,7 @@ async fn messages_from_another_cluster_are_refused() {
     cluster.down().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_members_are_refused() {
     let mut cluster = Cluster::memory(2);
     let mut options = cluster.options(1).await;

@@ -1,12 +1,16 @@
 //! A cluster for tests. Its nodes can be started, stopped, disconnected and wiped.
 
+use super::simulated::{self, SimulatedHost};
+use crate::host::hosted;
 use crate::member::{Member, MemberInfo};
 use crate::members::{MemberChange, MembersError};
 use crate::start::{Consensus, Options};
 use crate::timing::{Preset, Timing};
+use futures::future::join_all;
 use holdfast_machine::{
     Command, Outcome, ProposeError, Put, Replica as _, Role, Space, Transaction, Unavailable, Write,
 };
+use holdfast_store::memory::{Image, MemoryDisk};
 use holdfast_transport::{
     ClusterAuthority, Identity, MemoryNetwork, QuicTransport, Settings, Transport,
 };
@@ -15,12 +19,15 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
+use tokio::time::Instant;
 
 pub(super) const CLUSTER: &str = "test";
 /// Longest wait for anything that is expected to happen.
 pub(super) const SOON: Duration = Duration::from_secs(15);
+/// Time between two looks at a condition. A loop that never waits would stop paused time.
+pub(super) const POLL: Duration = Duration::from_millis(5);
 /// Intervals of a [stable](Cluster::stable) cluster.
 pub(super) const STABLE_TIMING: Timing = Timing {
     heartbeat: Duration::from_millis(50),
@@ -34,25 +41,41 @@ pub(super) enum Net {
     Quic(Box<ClusterAuthority>),
 }
 
+/// What the nodes run on, with their disks by node id.
+enum Platform {
+    Simulated(Arc<SimulatedHost>, BTreeMap<u64, MemoryDisk>),
+    /// RocksDB in temporary directories, and the system's threads and clocks.
+    Real(BTreeMap<u64, TempDir>),
+}
+
 type SetOptions = Box<dyn Fn(&mut Options) + Send + Sync>;
 
 pub(super) struct Cluster {
     pub(super) net: Net,
     pub(super) members: Vec<Member>,
-    dirs: BTreeMap<u64, TempDir>,
+    platform: Platform,
     pub(super) nodes: BTreeMap<u64, Consensus>,
     set_options: SetOptions,
 }
 
 impl Cluster {
-    /// Nodes 1 to `size` in memory, none started.
+    /// Nodes 1 to `size` with simulated disks and a network in memory, none started. The test must pause time.
     pub(super) fn memory(size: u64) -> Self {
+        let host = Arc::new(SimulatedHost::new());
+        Self {
+            platform: Platform::Simulated(host, BTreeMap::new()),
+            ..Self::rocksdb(size)
+        }
+    }
+
+    /// Nodes 1 to `size` with RocksDB and a network in memory, none started. They need real time.
+    pub(super) fn rocksdb(size: u64) -> Self {
         Self::new(Net::Memory(MemoryNetwork::default()), size, |id| {
             SocketAddr::from(([127, 0, 0, 1], u16::try_from(9000 + id).unwrap()))
         })
     }
 
-    /// Nodes 1 to `size` over QUIC on loopback, none started.
+    /// Nodes 1 to `size` with RocksDB and QUIC on loopback, none started. They need real time.
     pub(super) fn quic(size: u64) -> Self {
         let authority = ClusterAuthority::generate(CLUSTER).unwrap();
         // Ports that are free now.
@@ -79,7 +102,7 @@ impl Cluster {
         Self {
             net,
             members: (1..=size).map(member).collect(),
-            dirs: BTreeMap::new(),
+            platform: Platform::Real(BTreeMap::new()),
             nodes: BTreeMap::new(),
             set_options: Box::new(|_| {}),
         }
@@ -93,7 +116,7 @@ impl Cluster {
         self
     }
 
-    /// With long election timeouts, so that a short stall of the machine costs no election.
+    /// With long election timeouts, so that the leader stays while a test delays or drops its messages.
     pub(super) fn stable(self) -> Self {
         self.with_options(|options| options.timing = STABLE_TIMING)
     }
@@ -132,18 +155,21 @@ impl Cluster {
 
     /// Opens the node's directory. Waits until an earlier process of the node has released it.
     pub(super) async fn open(&mut self, id: u64) -> holdfast_store::Stores {
-        let dir = self
-            .dirs
-            .entry(id)
-            .or_insert_with(|| tempfile::tempdir().unwrap())
-            .path()
-            .to_owned();
         let start = Instant::now();
         loop {
-            match holdfast_store::open(&dir, &holdfast_store::Options::default()) {
+            let opened = match &mut self.platform {
+                Platform::Simulated(_, disks) => {
+                    simulated::open(disks.entry(id).or_insert_with(simulated::disk))
+                }
+                Platform::Real(dirs) => {
+                    let dir = dirs.entry(id).or_insert_with(|| TempDir::new().unwrap());
+                    holdfast_store::open(dir.path(), &holdfast_store::Options::default())
+                }
+            };
+            match opened {
                 Ok(stores) => return stores,
                 Err(holdfast_store::OpenError::InUse) if start.elapsed() < SOON => {
-                    tokio::time::sleep(Duration::from_millis(10)).await;
+                    tokio::time::sleep(POLL).await;
                 }
                 Err(error) => panic!("node {id} does not open: {error}"),
             }
@@ -180,6 +206,10 @@ impl Cluster {
             Options::new(NodeId(id), CLUSTER, self.members.clone(), stores, transport);
         options.timing = Preset::Lan.timing();
         options.needs_tick = Arc::new(|| false);
+        if let Platform::Simulated(host, _) = &self.platform {
+            options.host = host.clone();
+            options.clock = host.clone();
+        }
         (self.set_options)(&mut options);
         options
     }
@@ -193,7 +223,7 @@ impl Cluster {
     /// Shuts a node down.
     pub(super) async fn stop(&mut self, id: u64) {
         let node = self.nodes.remove(&id).expect("the node runs");
-        node.shutdown().await;
+        hosted(Arc::clone(&node.inner.host), node.shutdown()).await;
     }
 
     /// Disconnects a node first, so that the others do not notice its shutdown.
@@ -206,7 +236,10 @@ impl Cluster {
 
     /// Empties a stopped node's data directory.
     pub(super) fn wipe(&mut self, id: u64) {
-        self.dirs.remove(&id);
+        match &mut self.platform {
+            Platform::Simulated(_, disks) => drop(disks.remove(&id)),
+            Platform::Real(dirs) => drop(dirs.remove(&id)),
+        }
     }
 
     /// The leader on which all running nodes agree, once it can write.
@@ -233,18 +266,26 @@ impl Cluster {
     }
 
     pub(super) fn dir(&self, id: u64) -> &Path {
-        self.dirs[&id].path()
+        match &self.platform {
+            Platform::Real(dirs) => dirs[&id].path(),
+            Platform::Simulated(..) => panic!("this cluster has simulated disks"),
+        }
     }
 
-    /// A copy of a node's data directory.
-    pub(super) fn image(&self, id: u64) -> TempDir {
-        let image = tempfile::tempdir().unwrap();
-        copy(self.dirs[&id].path(), image.path());
-        image
+    pub(super) fn disk(&self, id: u64) -> &MemoryDisk {
+        match &self.platform {
+            Platform::Simulated(_, disks) => &disks[&id],
+            Platform::Real(_) => panic!("this cluster has real disks"),
+        }
+    }
+
+    /// What a node's disk would contain after a power loss.
+    pub(super) fn image(&self, id: u64) -> Image {
+        self.disk(id).image()
     }
 
     /// The same, after the log has written the committed id, which otherwise waits for the next batch.
-    pub(super) async fn image_with_commits(&self, id: u64) -> TempDir {
+    pub(super) async fn image_with_commits(&self, id: u64) -> Image {
         let (done, written) = tokio::sync::oneshot::channel();
         let answer = Box::new(move |result| drop(done.send(result)));
         self.node(id).inner.log.erase_journal(answer).unwrap();
@@ -253,14 +294,8 @@ impl Cluster {
     }
 
     /// Restores a stopped node's data directory from an image.
-    pub(super) fn restore(&mut self, id: u64, image: &TempDir) {
-        let dir = tempfile::tempdir().unwrap();
-        copy(image.path(), dir.path());
-        let mode = std::fs::metadata(self.dirs[&id].path())
-            .unwrap()
-            .permissions();
-        std::fs::set_permissions(dir.path(), mode).unwrap();
-        self.dirs.insert(id, dir);
+    pub(super) fn restore(&self, id: u64, image: &Image) {
+        self.disk(id).restore(image);
     }
 
     /// Transfers leadership to a node; again if another node became the leader meanwhile.
@@ -273,7 +308,10 @@ impl Cluster {
                 "node {id} did not become the leader"
             );
             // If this fails, the next leader is asked.
-            drop(self.node(leader).step_down(Some(NodeId(id)), SOON).await);
+            let transfer = self.node(leader).step_down(Some(NodeId(id)), SOON);
+            if transfer.await.is_err() {
+                tokio::time::sleep(POLL).await;
+            }
             leader = self.leader().await;
         }
     }
@@ -286,10 +324,18 @@ impl Cluster {
                 Ok(Outcome::Applied { .. }) => return,
                 // The node had not applied the last write when it read the row.
                 Ok(Outcome::Conflict { .. }) => {}
-                Err(ProposeError::NotProposed(_)) if start.elapsed() < SOON => {}
+                Err(ProposeError::NotProposed(_)) if start.elapsed() < SOON => {
+                    tokio::time::sleep(POLL).await;
+                }
                 failed => panic!("write failed: {failed:?}"),
             }
         }
+    }
+
+    /// Makes the log longer by `count` entries. They share rounds of replication, which saves most of the CPU time.
+    pub(super) async fn put_many(&self, via: u64, count: u64) {
+        let put = async |number| self.put(via, &format!("k{number}"), number).await;
+        join_all((0..count).map(put)).await;
     }
 
     /// Tries once to replace the value of `name` that this node has now.
@@ -322,7 +368,7 @@ impl Cluster {
             match self.node(at).read_index(SOON).await {
                 Ok(_) => return Ok(self.local(at, name)),
                 Err(Unavailable::NoLeader) if start.elapsed() < SOON => {
-                    tokio::time::sleep(Duration::from_millis(5)).await;
+                    tokio::time::sleep(POLL).await;
                 }
                 Err(why) => return Err(why),
             }
@@ -347,28 +393,13 @@ impl Cluster {
                 MembersError::Unavailable(_) if start.elapsed() < SOON => {}
                 error => panic!("{change:?}: {error}"),
             }
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            tokio::time::sleep(POLL).await;
         }
     }
 
     pub(super) async fn down(mut self) {
         for id in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.stop(id).await;
-        }
-    }
-}
-
-fn copy(from: &Path, to: &Path) {
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            std::fs::create_dir(&target).unwrap();
-            copy(&entry.path(), &target);
-            let mode = entry.metadata().unwrap().permissions();
-            std::fs::set_permissions(&target, mode).unwrap();
-        } else {
-            std::fs::copy(entry.path(), &target).unwrap();
         }
     }
 }
@@ -400,6 +431,6 @@ pub(super) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
     let start = Instant::now();
     while !holds().await {
         assert!(start.elapsed() < SOON, "timed out waiting for: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        tokio::time::sleep(POLL).await;
     }
 }

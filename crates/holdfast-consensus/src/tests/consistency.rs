@@ -50,9 +50,10 @@ async fn count(cluster: Arc<Cluster>, via: u64, tally: Arc<Tally>) {
     }
 }
 
+/// On real threads and RocksDB, to expose races that a single thread cannot have.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn counter_stays_correct_under_faults() {
-    let cluster = Arc::new(Cluster::memory(3).up().await);
+    let cluster = Arc::new(Cluster::rocksdb(3).up().await);
     let tally = Arc::new(Tally::default());
     let counters: Vec<_> = [1, 2, 3, 1, 2, 3]
         .map(|via| tokio::spawn(count(Arc::clone(&cluster), via, Arc::clone(&tally))))

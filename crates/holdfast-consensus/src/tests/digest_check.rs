@@ -2,40 +2,25 @@
 
 use super::cluster::{Cluster, SOON, eventually, key};
 use crate::digest_check;
-use crate::start::Consensus;
 use holdfast_machine::{DigestChecks, Replica as _, Role, Row};
-use holdfast_store::memory::MemoryDisk;
-use holdfast_types::StoreId;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A cluster with one row, whose node 1 has a simulated disk.
-async fn with_simulated_disk(size: u64) -> (Cluster, MemoryDisk) {
-    let mut cluster = Cluster::memory(size);
-    let disk = MemoryDisk::new(StoreId([7; 16]));
-    let stores = disk.open(&holdfast_store::Options::default(), |task| {
-        drop(tokio::spawn(task))
-    });
-    let mut options = cluster.options(1).await;
-    options.stores = stores.unwrap();
-    cluster
-        .nodes
-        .insert(1, Consensus::start(options).await.unwrap());
-    for id in 2..=size {
-        cluster.start(id).await;
-    }
+/// A cluster with one row, which node 1 has applied.
+async fn with_one_row(size: u64) -> Cluster {
+    let cluster = Cluster::memory(size).up().await;
     cluster.put(cluster.leader().await, "a", 1).await;
     cluster.node(1).read_index(SOON).await.unwrap();
-    (cluster, disk)
+    cluster
 }
 
 /// Changes the row on the disk of node 1, and runs a check there.
-async fn forge_and_check(cluster: &Cluster, disk: &MemoryDisk) {
+async fn forge_and_check(cluster: &Cluster) {
     let forged = Row {
         written_at: 1,
         value: b"forged".to_vec(),
     };
-    disk.forge_row(&key("a"), Some(&forged.encode()));
+    cluster.disk(1).forge_row(&key("a"), Some(&forged.encode()));
     cluster.put(1, "b", 2).await;
     let node = cluster.node(1);
     let checked = eventually("a mismatch", async || node.digest_checks().mismatched == 1);
@@ -45,7 +30,7 @@ async fn forge_and_check(cluster: &Cluster, disk: &MemoryDisk) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn healthy_nodes_pass_the_check_during_writes() {
     let cluster = Cluster::memory(3)
         .with_options(|options| options.digest_check_after = Duration::from_millis(500))
@@ -63,10 +48,10 @@ async fn healthy_nodes_pass_the_check_during_writes() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn node_with_a_modified_row_is_quarantined() {
-    let (cluster, disk) = with_simulated_disk(3).await;
-    forge_and_check(&cluster, &disk).await;
+    let cluster = with_one_row(3).await;
+    forge_and_check(&cluster).await;
     let status = cluster.node(1).status();
     assert_eq!(status.role, Role::Quarantined);
     assert!(status.trouble.unwrap().contains("do not match its digest"));
@@ -75,10 +60,10 @@ async fn node_with_a_modified_row_is_quarantined() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_voter_with_a_modified_row_warns_and_serves() {
-    let (cluster, disk) = with_simulated_disk(1).await;
-    forge_and_check(&cluster, &disk).await;
+    let cluster = with_one_row(1).await;
+    forge_and_check(&cluster).await;
     let trouble = cluster.node(1).status().trouble.unwrap();
     assert!(trouble.contains("do not match its digest"), "{trouble}");
     assert_eq!(cluster.get(1, "b").await, Ok(Some(2)));

@@ -33,7 +33,7 @@ fn set(free: &Free, id: u64, bytes: u64) {
     free[usize::try_from(id - 1).unwrap()].store(bytes, Ordering::SeqCst);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn full_disks_are_reported_until_there_is_room() {
     let (cluster, free) = with_disks(Cluster::memory(3));
     let cluster = cluster.up().await;
@@ -67,7 +67,7 @@ async fn full_disks_are_reported_until_there_is_room() {
 }
 
 /// It would fail if it stored entries until the disk is full, and could then not start again.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leader_with_exhausted_disk_hands_over() {
     let (cluster, free) = with_disks(Cluster::memory(3));
     let cluster = cluster.up().await;
@@ -89,11 +89,12 @@ async fn leader_with_exhausted_disk_hands_over() {
     cluster.down().await;
 }
 
+/// Only RocksDB reports the size of the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_with_large_entries_is_purged() {
     /// More than RocksDB keeps in memory, and far fewer than the entries after which Raft makes a snapshot.
     const ENTRIES: usize = 24;
-    let cluster = Cluster::memory(1).with_options(|options| options.log_bytes_max = 4 << 20);
+    let cluster = Cluster::rocksdb(1).with_options(|options| options.log_bytes_max = 4 << 20);
     let cluster = cluster.up().await;
     let mut replaces = 0;
     for _ in 0..ENTRIES {

@@ -1,6 +1,6 @@
 //! Leaders that crash, are disconnected, or hand over.
 
-use super::cluster::{Cluster, SOON, STABLE_TIMING, eventually};
+use super::cluster::{Cluster, POLL, SOON, STABLE_TIMING, eventually};
 use crate::inner::metrics;
 use crate::leader_rank;
 use holdfast_machine::{Outcome, ProposeError, Replica as _, Role};
@@ -8,9 +8,10 @@ use holdfast_transport::{Channel, Verdict};
 use holdfast_types::NodeId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn acknowledged_writes_survive_a_leader_crash() {
     let mut cluster = Cluster::memory(3).up().await;
     let leader = cluster.leader().await;
@@ -36,7 +37,7 @@ async fn acknowledged_writes_survive_a_leader_crash() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn disconnected_leader_refuses_linearizable_reads() {
     let cluster = Cluster::memory(3).up().await;
     let old = cluster.leader().await;
@@ -72,7 +73,7 @@ async fn disconnected_leader_refuses_linearizable_reads() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn step_down_transfers_leadership_to_the_named_node() {
     let cluster = Arc::new(Cluster::memory(3).stable().up().await);
     let leader = cluster.leader().await;
@@ -125,7 +126,7 @@ async fn step_down_transfers_leadership_to_the_named_node() {
         .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leader_that_receives_nothing_is_replaced() {
     let cluster = Arc::new(Cluster::memory(3).up().await);
     let old = cluster.leader().await;
@@ -135,7 +136,9 @@ async fn leader_that_receives_nothing_is_replaced() {
     let writer = {
         let (cluster, stop) = (Arc::clone(&cluster), Arc::clone(&stop));
         tokio::spawn(async move {
+            let mut pace = tokio::time::interval(POLL);
             while !stop.load(Ordering::Relaxed) {
+                pace.tick().await;
                 let _ = cluster
                     .try_put(old, "k", 1, Duration::from_millis(200))
                     .await;
@@ -148,12 +151,7 @@ async fn leader_that_receives_nothing_is_replaced() {
     let start = Instant::now();
     let leader = cluster.leader_among(&others).await;
     let outage = start.elapsed();
-    let patience = cluster
-        .nodes
-        .values()
-        .map(|node| node.inner.patience.peak());
-    let allowed = Duration::from_secs(3) + patience.max().unwrap() * 3;
-    assert!(outage < allowed, "took {outage:?}");
+    assert!(outage < Duration::from_secs(3), "took {outage:?}");
     cluster.put(leader, "a", 1).await;
     stop.store(true, Ordering::Relaxed);
     writer.await.unwrap();
@@ -182,7 +180,7 @@ async fn follower_returns_during_a_pause(during_transfer: bool) {
         let began = raft.trigger().transfer_leader(follower).await;
         began.expect("it runs");
     }
-    let is_paused = async || !inner.link.gate.is_open(tokio::time::Instant::now());
+    let is_paused = async || !inner.link.gate.is_open(Instant::now());
     eventually("the leader pauses", is_paused).await;
     cluster.start(follower).await;
     eventually("the entry is committed", async || !has_entry()).await;
@@ -193,7 +191,7 @@ async fn follower_returns_during_a_pause(during_transfer: bool) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn paused_leader_sends_again_when_a_quorum_answers() {
     tokio::join!(
         follower_returns_during_a_pause(false),
@@ -201,7 +199,7 @@ async fn paused_leader_sends_again_when_a_quorum_answers() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn five_nodes_tolerate_two_failures() {
     let mut cluster = Cluster::memory(5).up().await;
     let leader = cluster.leader().await;
@@ -227,7 +225,7 @@ async fn five_nodes_tolerate_two_failures() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn repeated_proposal_is_applied_once() {
     let cluster = Cluster::memory(3).up().await;
     let leader = cluster.leader().await;
@@ -258,7 +256,7 @@ async fn repeated_proposal_is_applied_once() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn sealed_leader_hands_over_to_an_unsealed_voter_once() {
     let cluster = Cluster::memory(3).stable().up().await;
     let sealed = cluster.leader().await;
@@ -287,7 +285,7 @@ async fn sealed_leader_hands_over_to_an_unsealed_voter_once() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn sealed_leader_keeps_leadership_if_the_unsealed_voter_lags() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -299,9 +297,7 @@ async fn sealed_leader_keeps_leadership_if_the_unsealed_voter_lags() {
         let log = passage.channel == Some(Channel::Log) && passage.to == NodeId(lagging);
         if log { Verdict::Lose } else { Verdict::Deliver }
     });
-    for i in 0..1_100 {
-        cluster.put(leader, "k", i).await;
-    }
+    cluster.put_many(leader, 1_100).await;
     cluster.node(lagging).set_unsealed(true);
     eventually("the leader knows that the node is unsealed", async || {
         inner.peers.get(lagging).is_some_and(|view| view.unsealed)
@@ -316,7 +312,7 @@ async fn sealed_leader_keeps_leadership_if_the_unsealed_voter_lags() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn best_ranked_voter_that_answers_stands_first() {
     let mut cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -342,11 +338,11 @@ async fn best_ranked_voter_that_answers_stands_first() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn voters_on_a_starved_machine_keep_a_leader_that_is_late() {
     let cluster = Cluster::memory(3).up().await;
     for node in cluster.nodes.values() {
-        let now = tokio::time::Instant::now();
+        let now = Instant::now();
         node.inner.patience.observe(Duration::from_secs(1), now);
     }
     let leader = cluster.leader().await;
@@ -368,7 +364,7 @@ async fn voters_on_a_starved_machine_keep_a_leader_that_is_late() {
 }
 
 /// Each answer takes two heartbeat intervals.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn late_answers_to_heartbeats_confirm_the_leader() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;

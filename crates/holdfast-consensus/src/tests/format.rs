@@ -58,7 +58,7 @@ async fn refusal(cluster: &mut Cluster, id: u64) -> String {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn format_rises_after_the_last_node_was_upgraded() {
     let (installed, cluster) = Installed::cluster(3, OLD);
     let mut cluster = cluster.up().await;
@@ -88,7 +88,7 @@ async fn format_rises_after_the_last_node_was_upgraded() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn old_version_cannot_join_a_cluster_with_a_newer_format() {
     let (installed, cluster) = Installed::cluster(4, NEW);
     let (mut cluster, last) = cluster.up_without_last().await;
@@ -116,7 +116,7 @@ async fn old_version_cannot_join_a_cluster_with_a_newer_format() {
 }
 
 /// The leader never raises the format too early, but an older version may be installed again at the same moment.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn old_version_stops_before_it_applies_a_newer_format() {
     let (_, cluster) = Installed::cluster(1, OLD);
     let cluster = cluster.up().await;

@@ -11,25 +11,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-/// The system clock with an offset.
-#[derive(Default)]
-struct OffsetClock(AtomicI64);
+/// Another clock with an offset in milliseconds.
+struct OffsetClock(Arc<dyn WallClock>, Arc<AtomicI64>);
 
 impl WallClock for OffsetClock {
     fn now_ms(&self) -> u64 {
-        crate::clock::SystemClock
-            .now_ms()
-            .saturating_add_signed(self.0.load(Ordering::Relaxed))
+        let offset_ms = self.1.load(Ordering::Relaxed);
+        self.0.now_ms().saturating_add_signed(offset_ms)
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leader_with_a_wrong_clock_hands_over() {
-    let clocks: Arc<Vec<Arc<OffsetClock>>> = Arc::new((0..3).map(|_| Arc::default()).collect());
-    let of = Arc::clone(&clocks);
+    let offsets: [Arc<AtomicI64>; 3] = Default::default();
+    let of = offsets.clone();
     let cluster = Cluster::memory(3)
         .with_options(move |options| {
-            options.clock = of[usize::try_from(options.node.0).unwrap() - 1].clone();
+            let offset = Arc::clone(&of[usize::try_from(options.node.0).unwrap() - 1]);
+            options.clock = Arc::new(OffsetClock(Arc::clone(&options.clock), offset));
         })
         .up()
         .await;
@@ -37,9 +36,7 @@ async fn leader_with_a_wrong_clock_hands_over() {
     cluster.put(leader, "a", 1).await;
     let before = cluster.node(leader).view().unwrap().position().time_ms;
     let hour = 3_600_000;
-    clocks[usize::try_from(leader).unwrap() - 1]
-        .0
-        .store(hour, Ordering::Relaxed);
+    offsets[usize::try_from(leader).unwrap() - 1].store(hour, Ordering::Relaxed);
     eventually("another node leads", async || {
         let status = cluster.node(leader).status();
         status.leader.is_some_and(|id| id.0 != leader)
@@ -58,12 +55,13 @@ async fn leader_with_a_wrong_clock_hands_over() {
 }
 
 /// Two of three nodes answer, and their clocks differ. That does not show which one is wrong.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn two_differing_clocks_of_three_are_disputed() {
     const HOUR_MS: i64 = 3_600_000;
     let mut cluster = Cluster::memory(3).with_options(|options| {
         let wrong = i64::from(options.node.0 == 1) * HOUR_MS;
-        options.clock = Arc::new(OffsetClock(AtomicI64::new(wrong)));
+        let offset = Arc::new(AtomicI64::new(wrong));
+        options.clock = Arc::new(OffsetClock(Arc::clone(&options.clock), offset));
     });
     cluster.start(1).await;
     cluster.start(2).await;
@@ -107,7 +105,7 @@ fn altered((index, bytes): (u64, bytes::Bytes)) -> ApplyEntry {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn node_with_a_different_state_is_quarantined() {
     let mut cluster = Cluster::memory(3)
         .with_options(|options| options.checkpoint_every = Duration::from_millis(200))
@@ -145,7 +143,7 @@ async fn node_with_a_different_state_is_quarantined() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn long_round_trip_is_reported_if_it_lasts() {
     let cluster = Cluster::memory(3).up().await;
     let far = NodeId(3);
@@ -178,7 +176,7 @@ async fn long_round_trip_is_reported_if_it_lasts() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn clock_advances_while_something_can_expire() {
     let cluster = Cluster::memory(3)
         .with_options(|options| options.needs_tick = Arc::new(|| true))
@@ -198,7 +196,7 @@ async fn clock_advances_while_something_can_expire() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn storage_fault_stops_the_node() {
     let mut cluster = Cluster::memory(3).up().await;
     let leader = cluster.leader().await;
@@ -219,7 +217,7 @@ async fn storage_fault_stops_the_node() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn node_with_a_quarantined_directory_does_not_serve() {
     let mut cluster = Cluster::memory(1);
     let mut options = cluster.options(1).await;

@@ -8,7 +8,8 @@ use holdfast_machine::{READ_LEASES_FORMAT, ReadSet, Replica as _, SystemKey};
 use holdfast_transport::{Channel, Verdict};
 use holdfast_types::NodeId;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// A lease lasts much longer than a write, so a write that does not wait for it leaves the holder with a stale value.
 const TIMING: Timing = Timing {
@@ -48,7 +49,7 @@ async fn reads_locally(cluster: &Cluster, at: u64, value: u64) {
     eventually("a local read", reads).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leases_go_to_the_leader_and_the_chosen_members() {
     let cluster = Cluster::memory(4).with_options(|options| {
         options.timing = TIMING;
@@ -71,7 +72,7 @@ async fn leases_go_to_the_leader_and_the_chosen_members() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leader_with_a_lease_answers_the_read_index_without_a_quorum() {
     let cluster = leased(3).await;
     let leader = cluster.leader().await;
@@ -81,7 +82,7 @@ async fn leader_with_a_lease_answers_the_read_index_without_a_quorum() {
 }
 
 /// Its requests for leases still arrive.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn holder_without_new_entries_loses_its_lease_before_they_are_applied() {
     let cluster = leased(3).await;
     let leader = cluster.leader().await;
@@ -103,7 +104,7 @@ async fn holder_without_new_entries_loses_its_lease_before_they_are_applied() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn pending_entry_stops_only_the_reads_of_its_rows() {
     let cluster = leased(3).await;
     let leader = cluster.leader().await;
@@ -120,7 +121,7 @@ async fn pending_entry_stops_only_the_reads_of_its_rows() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_voter_waits_for_holders_also_after_a_restart() {
     let mut cluster = leased(1).await;
     cluster.memory_net().isolate(NodeId(2));
@@ -136,7 +137,7 @@ async fn only_voter_waits_for_holders_also_after_a_restart() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn restarted_voters_keep_their_promise() {
     let mut cluster = leased(3).await;
     for id in cluster.ids() {
@@ -152,7 +153,7 @@ async fn restarted_voters_keep_their_promise() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leases_of_a_replaced_leader_end_before_the_next_write() {
     let cluster = leased(3).await;
     let old = cluster.leader().await;
@@ -171,7 +172,7 @@ async fn leases_of_a_replaced_leader_end_before_the_next_write() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn no_lease_outlives_a_transfer() {
     let cluster = leased(3).await;
     let target = 1 + cluster.leader().await % 3;
@@ -187,7 +188,7 @@ async fn no_lease_outlives_a_transfer() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn no_lease_outlives_the_removal_of_its_holder_or_the_leader() {
     let cluster = leased(3).await;
     let old = cluster.leader().await;
@@ -202,7 +203,7 @@ async fn no_lease_outlives_the_removal_of_its_holder_or_the_leader() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leases_wait_for_a_format_that_all_members_support() {
     let cluster = Cluster::memory(3).with_options(|options| {
         options.timing = TIMING;

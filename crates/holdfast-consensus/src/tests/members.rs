@@ -101,7 +101,7 @@ fn unknown_peer_has_few_rights(lost: &Inner) {
 }
 
 /// Its certificate could be stolen. The configuration still lists it, and so does the state after a crash.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn restarted_node_refuses_a_removed_one() {
     let mut cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -151,7 +151,7 @@ async fn restarted_node_refuses_a_removed_one() {
 }
 
 /// The new node learns of a leader that has no quorum and cannot answer it. Then that leader stops for good.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn new_node_joins_although_a_configured_one_is_down() {
     let mut cluster = Cluster::memory(4);
     let fourth = cluster.members.pop().unwrap();
@@ -190,7 +190,7 @@ async fn new_node_joins_although_a_configured_one_is_down() {
 }
 
 /// A former leader wrote only the joint configuration.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leader_finishes_an_interrupted_membership_change() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -220,7 +220,7 @@ async fn leader_finishes_an_interrupted_membership_change() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn demotion_that_would_lose_the_quorum_is_refused() {
     let mut cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -249,7 +249,7 @@ async fn demotion_that_would_lose_the_quorum_is_refused() {
 
 /// A removed leader must commit its own removal. So the followers must keep it as a peer until then, not only until
 /// they have the entry.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn removed_leader_commits_its_own_removal() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -267,7 +267,7 @@ async fn removed_leader_commits_its_own_removal() {
 }
 
 /// A new leader has no acknowledgements yet. A membership change waits for them.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn membership_change_waits_for_acknowledgements() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -296,7 +296,7 @@ async fn membership_change_waits_for_acknowledgements() {
 }
 
 /// Another change is written between the check and the write of this one.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn membership_change_fails_after_a_concurrent_one() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -316,7 +316,7 @@ async fn membership_change_fails_after_a_concurrent_one() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn refusal_of_a_membership_change_is_forwarded() {
     let cluster = Cluster::memory(3).stable().up().await;
     let follower = 1 + cluster.leader().await % 3;

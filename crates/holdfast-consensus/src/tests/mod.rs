@@ -1,5 +1,7 @@
-//! Tests with whole clusters in one process: real stores in temporary directories, and a network in memory or QUIC on
-//! loopback.
+//! Tests with whole clusters in one process.
+//!
+//! Most run on one thread with paused time, simulated disks and a network in memory. Those whose subject is RocksDB's
+//! files, QUIC or races between threads use the real ones, and real time.
 
 mod batches;
 mod bootstrap;
@@ -20,6 +22,7 @@ mod records;
 mod recovery;
 mod regions;
 mod restored_disk;
+mod simulated;
 mod slow_link;
 mod snapshots;
 mod storage_fault;

@@ -6,9 +6,10 @@ use holdfast_transport::{Channel, Verdict};
 use holdfast_types::NodeId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn entries_and_commits_do_not_wait_for_earlier_answers() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -29,7 +30,7 @@ async fn entries_and_commits_do_not_wait_for_earlier_answers() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn request_that_overtakes_another_is_not_taken_for_lost_entries() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -53,7 +54,7 @@ async fn request_that_overtakes_another_is_not_taken_for_lost_entries() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn new_leader_does_not_send_old_entries_again() {
     const WRITES: u64 = 400;
     let cluster = Cluster::memory(3).stable().up().await;
@@ -71,9 +72,8 @@ async fn new_leader_does_not_send_old_entries_again() {
         let has_it = async || (1..=3).all(|id| cluster.local(id, "a") == Some(value));
         eventually("all nodes have the value", has_it).await;
     };
-    for value in 1..=WRITES {
-        cluster.put(old, "a", value).await;
-    }
+    cluster.put_many(old, WRITES).await;
+    cluster.put(old, "a", WRITES).await;
     is_everywhere(WRITES).await;
     let whole_log = bytes.swap(0, Ordering::Relaxed);
     cluster.lead(new).await;

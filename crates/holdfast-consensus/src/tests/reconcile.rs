@@ -1,5 +1,6 @@
 //! Starting with a state that is ahead of the log.
 
+use super::simulated;
 use crate::applied::AppliedIndex;
 use crate::log_adapter::LogAdapter;
 use crate::raft_types::{Entry, LeaderId, LogId};
@@ -20,8 +21,8 @@ const fn id(term: u64, node_id: u64, index: u64) -> LogId {
 }
 
 /// Stores with these logged and applied entries.
-async fn stores(dir: &std::path::Path, logged: &[LogId], applied: &[LogId]) -> Stores {
-    let stores = holdfast_store::open(dir, &holdfast_store::Options::default()).unwrap();
+async fn stores(logged: &[LogId], applied: &[LogId]) -> Stores {
+    let stores = simulated::open(&simulated::disk()).unwrap();
     let entries =
         |ids: &[LogId]| -> Vec<Entry> { ids.iter().copied().map(Entry::new_blank).collect() };
     let (mut log, mut state) = adapters(&stores);
@@ -54,15 +55,14 @@ fn common() -> Vec<LogId> {
     vec![id(0, 0, 0), id(1, 1, 1), id(3, 2, 2)]
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn log_end_that_contradicts_the_state_is_removed() {
     // The contradicting end has one entry, or more than were applied.
     for stale in [1, 3] {
-        let dir = tempfile::tempdir().unwrap();
         let old = (3..3 + stale).map(|index| id(3, 2, index));
         let logged: Vec<_> = common().into_iter().chain(old).collect();
         let applied: Vec<_> = common().into_iter().chain([id(4, 1, 3)]).collect();
-        let stores = stores(dir.path(), &logged, &applied).await;
+        let stores = stores(&logged, &applied).await;
         let refused = initial_state(&stores).await.unwrap_err();
         assert!(refused.contains("inverted log order"), "{refused}");
         reconcile(&stores.log, &stores.state).unwrap();
@@ -70,7 +70,7 @@ async fn log_end_that_contradicts_the_state_is_removed() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn consistent_log_is_unchanged() {
     let longer: Vec<_> = common().into_iter().chain([id(3, 2, 3)]).collect();
     let cases = [
@@ -79,8 +79,7 @@ async fn consistent_log_is_unchanged() {
         (longer.clone(), longer, id(3, 2, 3)),
     ];
     for (logged, applied, last) in cases {
-        let dir = tempfile::tempdir().unwrap();
-        let stores = stores(dir.path(), &logged, &applied).await;
+        let stores = stores(&logged, &applied).await;
         let before = stores.log.bounds();
         reconcile(&stores.log, &stores.state).unwrap();
         assert_eq!(stores.log.bounds(), before);
@@ -88,12 +87,11 @@ async fn consistent_log_is_unchanged() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn later_entry_cannot_replace_applied_one() {
-    let dir = tempfile::tempdir().unwrap();
     let logged: Vec<_> = common().into_iter().chain([id(5, 1, 3)]).collect();
     let applied: Vec<_> = common().into_iter().chain([id(4, 1, 3)]).collect();
-    let stores = stores(dir.path(), &logged, &applied).await;
+    let stores = stores(&logged, &applied).await;
     let refused = reconcile(&stores.log, &stores.state).unwrap_err();
     assert!(
         refused.contains("T4-N1.3") && refused.contains("T5-N1.3"),

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The node is removed before the leader would have written its record by itself.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn removed_node_keeps_its_id_used() {
     let (mut cluster, fourth) = Cluster::memory(4).stable().up_without_last().await;
     cluster.start(4).await;
@@ -63,7 +63,7 @@ async fn removed_node_keeps_its_id_used() {
 
 /// A member that never answered gets a placeholder record, but its removal fails. When the node starts, it must be able
 /// to take part.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn node_with_a_placeholder_record_can_join() {
     let (mut cluster, fourth) = Cluster::memory(4).stable().up_without_last().await;
     let leader = cluster.leader_among(&[1, 2, 3]).await;
@@ -94,7 +94,7 @@ async fn node_with_a_placeholder_record_can_join() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn record_of_a_newer_version_is_not_replaced() {
     let quiet = |options: &mut Options| {
         options.timing = STABLE_TIMING;
@@ -137,7 +137,7 @@ async fn record_of_a_newer_version_is_not_replaced() {
 }
 
 /// The record is changed while the node takes part.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn node_with_another_store_in_its_record_is_quarantined() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -162,7 +162,7 @@ async fn node_with_another_store_in_its_record_is_quarantined() {
 }
 
 /// A disk of a former cluster of the same name is started. The peers believe their own records.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn disk_of_a_former_cluster_does_no_harm() {
     let mut cluster = Cluster::memory(3).up().await;
     all_recorded(&cluster).await;
@@ -227,7 +227,7 @@ async fn all_recorded(cluster: &Cluster) {
 }
 
 /// Otherwise a node that voted and lost its disk could not be told from a new one.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn promotion_writes_the_node_record_first() {
     let (mut cluster, fourth) = Cluster::memory(4).stable().up_without_last().await;
     cluster.start(4).await;

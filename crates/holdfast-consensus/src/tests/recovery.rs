@@ -25,7 +25,7 @@ async fn plan(cluster: &Cluster, among: &[u64]) -> (u64, String) {
     found.unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn survivors_form_a_new_cluster_and_shut_out_the_others() {
     let mut cluster = Cluster::memory(5).up().await;
     for i in 0..20 {
@@ -83,7 +83,7 @@ async fn survivors_form_a_new_cluster_and_shut_out_the_others() {
     cluster.down().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn restart_completes_an_interrupted_recovery() {
     let mut cluster = Cluster::memory(3).up().await;
     cluster.put(3, "a", 1).await;
@@ -106,7 +106,7 @@ async fn restart_completes_an_interrupted_recovery() {
 }
 
 /// The only node that is left has no vote.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn member_without_vote_can_recover_the_cluster() {
     let cluster = Cluster::memory(4).with_options(|options| {
         options.learners.insert(holdfast_types::NodeId(4));
@@ -126,7 +126,7 @@ async fn member_without_vote_can_recover_the_cluster() {
 }
 
 /// The first leader of the new cluster gets a higher term than any node that is left.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn member_with_a_forged_term_counts_as_lost() {
     let mut cluster = Cluster::memory(3).up().await;
     let store_id = cluster.node(1).inner.link.store_id;

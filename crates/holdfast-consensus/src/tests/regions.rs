@@ -6,7 +6,7 @@ use holdfast_machine::{Replica as _, Role};
 use holdfast_types::NodeId;
 use std::time::Duration;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leadership_returns_to_the_home_region() {
     let cluster = Cluster::memory(3).with_options(|options| {
         options.home_region = Some(HomeRegion {
@@ -27,7 +27,7 @@ async fn leadership_returns_to_the_home_region() {
 }
 
 /// The member without a vote has the lowest id, so another one must create the cluster.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn member_without_vote_serves_reads_and_writes() {
     let cluster = Cluster::memory(4).with_options(|options| {
         options.learners.insert(NodeId(1));

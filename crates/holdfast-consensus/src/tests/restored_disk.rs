@@ -12,7 +12,7 @@ use openraft::raft::VoteRequest;
 use pb::request::Body as Ask;
 use pb::response::Body as Answer;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn follower_with_restored_disk_is_quarantined() {
     let mut cluster = Cluster::memory(3).up().await;
     let leader = cluster.leader().await;
@@ -83,7 +83,7 @@ async fn is_quarantined(cluster: &Cluster, id: u64) {
 }
 
 /// It was the leader itself, so no leader knows its acknowledgements. But its peers have its durability reports.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn former_leader_with_restored_disk_is_quarantined() {
     let mut cluster = Cluster::memory(3).up().await;
     let (victim, ..) = restore_former_leader(&mut cluster).await;
@@ -96,7 +96,7 @@ async fn former_leader_with_restored_disk_is_quarantined() {
 }
 
 /// A quarantined node keeps reporting the batch that it lost, so restarted peers learn of it again.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn quarantine_survives_a_rolling_restart() {
     let mut cluster = Cluster::memory(3).up().await;
     let (victim, store, reported) = restore_former_leader(&mut cluster).await;
@@ -163,7 +163,7 @@ fn report_of_lost_batch(store: StoreId, reported: u64) -> pb::Told {
 }
 
 /// The node may get the request before its first ping is answered. The request itself carries the report.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn vote_request_quarantines_a_voter_that_lost_data() {
     let cluster = Cluster::memory(3).up().await;
     let ((follower, candidate), store, reported) = follower_with_report(&cluster).await;
@@ -192,7 +192,7 @@ async fn vote_request_quarantines_a_voter_that_lost_data() {
 }
 
 /// An unknown peer gets no vote, and no node is quarantined because of what it reports.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn report_of_unknown_peer_quarantines_no_node() {
     let cluster = Cluster::memory(3).up().await;
     let ((follower, leader), store, reported) = follower_with_report(&cluster).await;
@@ -233,7 +233,7 @@ async fn quarantined_node_reports_to_its_last_members() {
 }
 
 /// It may request votes before its first ping is answered.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn candidate_that_lost_data_gets_no_vote() {
     let cluster = Cluster::memory(3).up().await;
     let ((candidate, receiver), ..) = follower_with_report(&cluster).await;

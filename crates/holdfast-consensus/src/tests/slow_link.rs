@@ -15,7 +15,7 @@ const APPEND_MAX: usize = 68 * 1024;
 
 /// The missing entries are more than the link carries within one deadline. In one request, they would be sent again and
 /// again. A single large entry cannot be split and gets a longer deadline.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn follower_behind_a_slow_link_catches_up() {
     let cluster = Cluster::memory(3).up().await;
     let leader = cluster.leader().await;

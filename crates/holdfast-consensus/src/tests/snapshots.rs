@@ -2,7 +2,6 @@
 
 use super::cluster::{CLUSTER, Cluster, SOON, eventually};
 use crate::acknowledged::Acknowledged;
-use crate::clock::SystemClock;
 use crate::durability_reports::DurabilityReports;
 use crate::link::{KnownStores, Link, LinkError};
 use crate::members::{MemberChange, MembersError};
@@ -131,7 +130,7 @@ async fn cluster_over_quic_survives_a_leader_crash() {
 
 /// A node without a leader accepts connections from unknown peers. One that was never admitted must not replace its
 /// state.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn snapshot_from_unknown_peer_is_refused() {
     const STRANGER: u64 = 9;
     let mut cluster = Cluster::memory(3).up().await;
@@ -156,7 +155,7 @@ async fn snapshot_from_unknown_peer_is_refused() {
         cluster: CLUSTER.to_owned(),
         store_id: StoreId([9; 16]),
         transport,
-        clock: Arc::new(SystemClock),
+        clock: Arc::clone(&inner.clock),
         known: KnownStores::default(),
         acknowledged: Acknowledged::default(),
         durability: DurabilityReports::starting_at(1, 0),

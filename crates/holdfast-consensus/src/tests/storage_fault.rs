@@ -1,22 +1,12 @@
 //! A storage fault in a write that no caller waits for.
 
 use super::cluster::{Cluster, SOON, eventually};
-use crate::start::Consensus;
-use holdfast_store::memory::MemoryDisk;
-use holdfast_types::StoreId;
 
 /// No caller waits for the write of the committed index. If it fails, the node can neither vote nor write any more and
 /// must stop.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn fault_in_a_background_write_stops_the_node() {
-    let mut cluster = Cluster::memory(1);
-    let disk = MemoryDisk::new(StoreId([7; 16]));
-    let options = holdfast_store::Options::default();
-    let stores = disk.open(&options, |task| drop(tokio::spawn(task)));
-    let mut options = cluster.options(1).await;
-    options.stores = stores.unwrap();
-    let node = Consensus::start(options).await.unwrap();
-    cluster.nodes.insert(1, node);
+    let cluster = Cluster::memory(1).up().await;
     cluster.put(1, "a", 1).await;
     eventually(
         "node 1 has its record, so nothing is left to write",
@@ -25,7 +15,7 @@ async fn fault_in_a_background_write_stops_the_node() {
         },
     )
     .await;
-    disk.fail_write(0);
+    cluster.disk(1).fail_write(0);
     let log = &cluster.node(1).inner.log;
     let committed = log.committed();
     log.save_committed(committed).expect("the write is queued");

@@ -147,7 +147,9 @@ impl StoreBuilder<TypeConfig, Log, State, TempDir> for Builder {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// The suite sleeps for a second after each purge and has no timeouts. Readers of the log see a purge at once, so paused
+/// time can skip those sleeps although RocksDB is written by another thread.
+#[tokio::test(start_paused = true)]
 async fn openraft_suite() {
     Suite::test_all(Builder).await.expect("the suite passes");
 }

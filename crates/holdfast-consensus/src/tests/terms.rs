@@ -17,7 +17,7 @@ use openraft::{RaftNetworkFactory as _, RaftNetworkV2 as _};
 use pb::request::Body as Ask;
 use std::sync::Arc;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn request_with_a_forged_term_is_refused() {
     let cluster = Cluster::memory(3).stable().up().await;
     let leader = cluster.leader().await;
@@ -54,7 +54,7 @@ async fn request_with_a_forged_term_is_refused() {
 }
 
 /// Raft stores a higher term also if an answer contains it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn answer_with_a_forged_term_is_refused() {
     let vote = |term, node_id| Vote {
         leader_id: LeaderId { term, node_id },
