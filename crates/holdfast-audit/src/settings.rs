@@ -1,7 +1,7 @@
 //! The audit devices of the cluster. All nodes have the same ones.
 
 use crate::stream::Standard;
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -20,10 +20,6 @@ const SPOOL_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 /// An option that only the server sets: `file_path` is a stream, not the name of a file. A device
 /// of an earlier release lacks it and keeps its file, even if that is called `stdout` or `discard`.
 pub(crate) const IS_STREAM: &str = "is_stream";
-/// The cluster's format from which all nodes know that option.
-const STREAMS_FORMAT: u32 = 3;
-/// The cluster's format from which all nodes accept absolute paths, `mode` and [`INERT`].
-const PATHS_FORMAT: u32 = 4;
 /// Maximum length in bytes of the absolute `file_path` of an audit device.
 const FILE_PATH_BYTES_MAX: usize = 1024;
 
@@ -129,7 +125,7 @@ impl Entry {
         let Some(target) = Target::stream(self.file_path()) else {
             return Ok(());
         };
-        if txn.format()? < STREAMS_FORMAT {
+        if !txn.supports(FormatGate::AUDIT_STREAMS)? {
             return Err(TxnError::NeedsUpgrade("file_path").into());
         }
         if target == Target::Discard {
@@ -174,7 +170,7 @@ impl Entry {
         let is_new = self.absolute_path().is_some()
             || !matches!(self.option("mode"), None | Some("" | "0600" | "600"))
             || INERT.iter().any(|name| self.option(name).is_some());
-        if is_new && txn.format()? < PATHS_FORMAT {
+        if is_new && !txn.supports(FormatGate::AUDIT_FILE_OPTIONS)? {
             return Err(TxnError::NeedsUpgrade("options").into());
         }
         Ok(())

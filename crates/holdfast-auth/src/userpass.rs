@@ -7,7 +7,7 @@ use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, update_settings};
 use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, bcrypt_fault};
 use crate::requests::{display_name, names_below};
 use crate::written::Written;
-use holdfast_barrier::{Appended, Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Object, Refusal,
     Reply, Route, TOKEN_POLICIES, TokenSettings, join,
@@ -85,11 +85,11 @@ impl Stored for User {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::ALIAS_METADATA,
             members: &["alias_metadata"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::WRITTEN_FORMS,
             members: &["written"],
         },
     ];

@@ -3,15 +3,13 @@
 //!
 //! Only responses use it. Every decision uses the normalized settings.
 
+use holdfast_barrier::FormatGate;
 use holdfast_contract::{
     Context, FieldKind, Fields, Object, Refusal, TokenSettings, Value, value_of,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
-
-/// The cluster format from which records store the written form.
-pub(crate) const FORMAT: u32 = 4;
 
 /// The token fields with their deprecated names. Responses use the first of these.
 const DEPRECATED: [(&str, &[&str]); 6] = [
@@ -82,7 +80,7 @@ impl Written {
 
     /// Forgets everything during an upgrade, so that the write still succeeds.
     pub(crate) fn fit_format(&mut self, ctx: &Context<'_>) -> Result<(), Refusal> {
-        if !self.0.is_empty() && ctx.txn.format()? < FORMAT {
+        if !self.0.is_empty() && !ctx.txn.supports(FormatGate::WRITTEN_FORMS)? {
             self.0.clear();
         }
         Ok(())

@@ -56,6 +56,7 @@ pub use ceremony::{Ceremony, CeremonyError, CeremonyKind, Contribution, NewShare
 pub use changes::{ChangedRecord, Changes, CommittedChanges, RecordChange};
 pub use environment::{Environment, SystemEnvironment};
 pub use holdfast_crypto::{Share, TermInfo};
+pub use holdfast_machine::FormatGate;
 pub use init::{InitError, InitOptions, Initialized, check_share_counts};
 pub use name::{Child, Name};
 pub use pages::Depth;

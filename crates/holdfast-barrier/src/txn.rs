@@ -13,7 +13,8 @@ use crate::stored::{self, Stored};
 use crate::tally::Tally;
 use holdfast_crypto::RecordContext;
 use holdfast_machine::{
-    Delete, Key, Outcome, Put, Replica, Row, StorageFault, SystemKey, Transaction, View, Write,
+    Delete, FormatGate, Key, Outcome, Put, Replica, Row, StorageFault, SystemKey, Transaction,
+    View, Write,
 };
 use holdfast_memory::SecretKey;
 use holdfast_types::limits::{
@@ -210,12 +211,12 @@ impl Txn {
         self.view.position().index
     }
 
-    /// The cluster's format. It never goes back, so it is not part of the read set.
+    /// Whether the cluster's format has this capability. The format never goes back, so it is not part of the read set.
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn format(&self) -> Result<u32, TxnError> {
-        Ok(self.view.format()?)
+    pub fn supports(&self, gate: FormatGate) -> Result<bool, TxnError> {
+        Ok(gate.is_open_at(self.view.format()?))
     }
 
     /// The machine's clock, milliseconds since the Unix epoch. A read that calls this is local under a lease only while no
@@ -375,7 +376,7 @@ impl Txn {
     pub fn store<T: Stored>(&mut self, name: &Name, value: &T) -> Result<(), TxnError> {
         let (bytes, needs) = stored::encode(value);
         if let Some(needs) = needs
-            && self.format()? < needs.format
+            && !self.supports(needs.format)?
         {
             return Err(TxnError::NeedsUpgrade(needs.field));
         }

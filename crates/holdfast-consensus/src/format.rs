@@ -4,7 +4,7 @@
 use crate::inner::{Inner, Phase};
 use crate::raft_types::{CommandBytes, Payload};
 use crate::records;
-use holdfast_machine::{SystemKey, View as _, cluster_format};
+use holdfast_machine::{FormatGate, SystemKey, View as _, cluster_format};
 use std::time::Duration;
 
 /// Maximum age of a member's response that counts when the cluster upgrades its data format.
@@ -38,7 +38,8 @@ pub(crate) fn check_joining(inner: &Inner, reported: u32) {
 
 /// Gives a new cluster the newest format that all its members support.
 pub(crate) fn of_new_cluster(inner: &Inner) -> Option<Payload> {
-    let format = supported_by_all(inner).filter(|format| *format > 1)?;
+    let format =
+        supported_by_all(inner).filter(|format| FormatGate::FORMAT_ROW.is_open_at(*format))?;
     let value = format.to_be_bytes().to_vec();
     let command = records::row_command(0, SystemKey::Format, 0, value);
     Some(Payload::Normal(CommandBytes(command.to_bytes().into())))

@@ -10,7 +10,7 @@ use crate::lease::Lease;
 use crate::login::{Issuer, Login, TokenSettings};
 use crate::refusal::Refusal;
 use crate::route::{Operation, Route};
-use holdfast_barrier::{Name, Txn, TxnError};
+use holdfast_barrier::{FormatGate, Name, Txn, TxnError};
 use std::time::Duration;
 
 /// The class of a kind.
@@ -39,8 +39,8 @@ pub struct Kind {
     pub routes: &'static [&'static [Route]],
     /// Whether its mounts hold data of clients. Full disks refuse to store more of it.
     pub holds_client_data: bool,
-    /// The cluster format from which it can be mounted. Nodes of earlier releases do not know it.
-    pub format: u32,
+    /// The gate that must be open before it can be mounted, if nodes of earlier releases do not know it.
+    pub format: Option<FormatGate>,
     /// Functions for its leases, if it issues any.
     pub leases: Option<&'static LeaseHandlers>,
     /// For auth methods: decides whether a token that the method issued may be renewed.
@@ -81,7 +81,7 @@ impl Kind {
             summary,
             routes,
             holds_client_data: matches!(class, Class::Secret),
-            format: 0,
+            format: None,
             leases: None,
             renew_login: None,
             resume_login: None,
@@ -103,10 +103,10 @@ impl Kind {
         self
     }
 
-    /// Sets the cluster format from which it can be mounted.
+    /// Sets the gate that must be open before it can be mounted.
     #[must_use]
-    pub const fn since_format(mut self, format: u32) -> Self {
-        self.format = format;
+    pub const fn since_format(mut self, gate: FormatGate) -> Self {
+        self.format = Some(gate);
         self
     }
 

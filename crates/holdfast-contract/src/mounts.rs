@@ -13,7 +13,7 @@ use crate::kind::{Class as KindClass, Kind, Kinds};
 use crate::login::LockoutSettings;
 use crate::namespaces;
 use crate::refusal::Refusal;
-use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_types::limits::{PATH_SEGMENTS_MAX, TXN_ASSERTS_MAX};
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
 use serde::de::DeserializeOwned;
@@ -98,11 +98,11 @@ impl Stored for MountEntry {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::MOUNT_TYPE_ALIASES,
             members: &["type_alias", "inert"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::KV_UPGRADE_TIME,
             members: &["upgraded_ms"],
         },
     ];

@@ -9,7 +9,7 @@
 use crate::support::fields::{flag, inert, number, public};
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::new_key;
-use holdfast_barrier::{Appended, Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_contract::{
     BoxFuture, Call, Context, Field, FieldKind, Fields, Guard, InertFields, KeyModules, Lookup,
     LookupError, Method, Refusal, Reply, Route, Work, mounts,
@@ -121,7 +121,7 @@ pub(crate) struct ManagedKey {
 impl Stored for ManagedKey {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::MANAGED_KEY_INERT_FIELDS,
         members: &["inert"],
     }];
 }
@@ -494,7 +494,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let mut inert = old.map(|old| old.inert.clone()).unwrap_or_default();
     // Earlier formats ignored these fields, and the request must still succeed there.
-    if ctx.txn.format()? >= 4 {
+    if ctx.txn.supports(FormatGate::MANAGED_KEY_INERT_FIELDS)? {
         inert.update(&INERT, fields);
     }
     let key = ManagedKey {

@@ -10,7 +10,7 @@ use crate::records::{
     show_aliases, write, write_by_id, write_by_name,
 };
 use crate::store::{Group, Store, name_taken};
-use holdfast_barrier::TxnError;
+use holdfast_barrier::{FormatGate, TxnError};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, join,
 };
@@ -163,7 +163,7 @@ impl Managed for Group {
         if let Some(children) = call.fields.texts("member_group_ids") {
             group.member_groups = unique(children);
         }
-        if store.txn.format()? >= 4 {
+        if store.txn.supports(FormatGate::WRITTEN_FORMS)? {
             group.sent_empty = sent_empty(call);
         }
         let mut again = false;

@@ -2,7 +2,7 @@
 
 use crate::store::{Record, Store, Subject, new_id};
 use holdfast_access::PolicyName;
-use holdfast_barrier::Txn;
+use holdfast_barrier::{FormatGate, Txn};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, mounts,
     normal_name,
@@ -149,7 +149,7 @@ fn policies(txn: &Txn, call: &Call) -> Result<Option<Vec<String>>, Refusal> {
         return Ok(None);
     };
     let written: Vec<&str> = match call.fields.written("policies") {
-        _ if txn.format()? < 4 => Vec::new(),
+        _ if !txn.supports(FormatGate::IDENTITY_POLICY_CASE)? => Vec::new(),
         Some(Json::String(joined)) => joined.split(',').collect(),
         Some(Json::Array(list)) => list.iter().filter_map(Json::as_str).collect(),
         _ => Vec::new(),

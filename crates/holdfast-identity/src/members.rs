@@ -9,7 +9,7 @@ use crate::store::{Entity, Group, Id, Membership, Store};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_barrier::{Name, TxnError};
+use holdfast_barrier::{FormatGate, Name, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_types::limits::LIST_KEYS_MAX;
 
@@ -68,7 +68,7 @@ impl Changes {
         }
         let mut draft = None;
         if is_new && wanted.len() > CHANGED_AT_ONCE {
-            if store.txn.format()? < 4 {
+            if !store.txn.supports(FormatGate::LARGE_GROUPS)? {
                 return Err(TxnError::NeedsUpgrade(FIELD).into());
             }
             let request = format!("{}\n{}", name.unwrap_or_default(), wanted.join(","));

@@ -14,7 +14,7 @@
 //! entities: it would change whenever a new user logs in.
 
 use crate::mfa;
-use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Context, InertFields, MountEntry, Refusal, mounts, normal_name};
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId, hyphenated};
 use serde::{Deserialize, Serialize};
@@ -121,7 +121,7 @@ impl Stored for Id {
 impl Stored for Entity {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
+        format: FormatGate::INERT_FIELDS,
         members: &["inert", "inert_of_aliases"],
     }];
 }
@@ -129,7 +129,7 @@ impl Stored for Entity {
 impl Stored for Group {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::WRITTEN_FORMS,
         members: &["sent_empty"],
     }];
 }

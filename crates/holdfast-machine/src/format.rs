@@ -1,8 +1,9 @@
 //! The format of the replicated state: a number with which different versions of the software run together.
 //!
 //! A version that changes something that the one before it would misread (a new command, another way to apply one, a new
-//! version of a stored record) counts up [`Formats::SUPPORTED`]. It uses the change only when [`cluster_format`] has reached
-//! the new number. The leader raises that when all members support it. So no node meets an entry that it cannot apply.
+//! version of a stored record) counts up [`Formats::SUPPORTED`] and names the change in `format_gate.rs`. It uses the change
+//! only when [`cluster_format`] has reached the new number. The leader raises that when all members support it. So no node
+//! meets an entry that it cannot apply.
 
 use crate::command::{Command, Transaction, Write};
 use crate::replica::{StorageFault, View};
@@ -11,15 +12,8 @@ use std::fmt;
 
 /// The format of a cluster without the row [`SystemKey::Format`].
 const FIRST: u32 = 1;
-/// Rows that are written from then on are hashed faster; see `digest.rs`.
-pub(crate) const FASTER_DIGEST: u32 = 2;
-/// From then on there is a ring of outcomes and a revision; see `dedupe` and `revision.rs`.
-pub(crate) const RING_AND_REVISION: u32 = 5;
-/// Formats from 3 on also differ in the fields that records may contain; see `Stored::APPENDED` in
-/// `holdfast-barrier`.
+/// The highest number in the table of [`FormatGate`](crate::FormatGate).
 const NEWEST: u32 = 8;
-/// From then on every member keeps the voters' promise that read leases rely on.
-pub const READ_LEASES_FORMAT: u32 = 8;
 
 /// The formats that a version of the software supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -30,7 +30,7 @@ pub use command::{Command, Delete, Found, Key, Malformed, Outcome, Put, Transact
 pub use dedupe::{OutcomeIndex, outcome_of};
 pub use digest::{Digest, recompute};
 pub use disk::{DiskRoom, DiskSpace, VoterDisk, full_disks};
-pub use format::{Formats, READ_LEASES_FORMAT, UnsupportedFormat, cluster_format};
+pub use format::{Formats, UnsupportedFormat, cluster_format};
 pub use format_gate::FormatGate;
 pub use machine::Machine;
 pub use read_lease::{ReadLeaseStatus, ReadSet};

@@ -12,7 +12,7 @@ use crate::batch::{Batch, Table};
 use crate::command::{Command, Malformed, Outcome, Transaction, Write};
 use crate::dedupe::{OutcomeIndex, Outcomes, Remembered};
 use crate::digest::Digest;
-use crate::format::{FASTER_DIGEST, RING_AND_REVISION};
+use crate::format_gate::FormatGate;
 use crate::replica::StorageFault;
 use crate::revision::{REVISION, is_revised};
 use crate::row::{Row, SystemKey, earlier_seal, encode_row, split_row};
@@ -156,10 +156,10 @@ impl Machine {
         index: u64,
         format: u32,
     ) -> Result<(), StorageFault> {
-        if format >= FASTER_DIGEST && self.scalars.digest.fast_after() == 0 {
+        if FormatGate::FASTER_DIGEST.is_open_at(format) && self.scalars.digest.fast_after() == 0 {
             self.scalars.digest.set_fast_after(index);
         }
-        if format >= RING_AND_REVISION {
+        if FormatGate::RING_AND_REVISION.is_open_at(format) {
             self.begin_revisions(table, batch, index)?;
         }
         Ok(())

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SILENT_MS: u64 = 10_000;
 /// Maximum lag of a node in log entries before `operator check` reports it.
 const LAG_MAX: u64 = 10_000;
-/// The first data format with read leases.
+/// The first data format with read leases. This crate works without the server, so it cannot use `FormatGate`.
 const READ_LEASES_FORMAT: u64 = 8;
 const DAY_S: i64 = 24 * 60 * 60;
 /// Offsets of clocks, in milliseconds. A node that is off by more than the second one cannot lead.

@@ -2,7 +2,7 @@
 //!
 //! A password is chosen uniformly from all passwords that meet the rules: candidates that break a rule are discarded.
 
-use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_hcl::{self as syntax, Member, Node, SyntaxError};
 use holdfast_types::{Class, NamespaceId};
@@ -79,7 +79,7 @@ pub(crate) struct StoredPasswordPolicy {
 impl Stored for StoredPasswordPolicy {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::WRITTEN_FORMS,
         members: &["names_platform"],
     }];
 }

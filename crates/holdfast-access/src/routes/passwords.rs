@@ -2,6 +2,7 @@
 
 use super::policies::text;
 use crate::policy::password::{self, StoredPasswordPolicy};
+use holdfast_barrier::FormatGate;
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use serde_json::json;
 
@@ -40,7 +41,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     }
     let new = StoredPasswordPolicy {
         text,
-        names_platform: source == "platform" && ctx.txn.format()? >= 4,
+        names_platform: source == "platform" && ctx.txn.supports(FormatGate::WRITTEN_FORMS)?,
     };
     password::store(ctx.txn, ctx.namespace, name(call)?, &new)?;
     Ok(reply)

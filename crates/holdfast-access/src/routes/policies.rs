@@ -7,7 +7,7 @@ use crate::policy::{
 use crate::token::WRAPPING_POLICY;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::{Name, Txn, TxnError};
+use holdfast_barrier::{FormatGate, Name, Txn, TxnError};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, mounts,
 };
@@ -324,7 +324,7 @@ fn check_format(txn: &Txn, name: &PolicyName, text: &str, parsed: &Policy) -> Re
     } else {
         return Ok(());
     };
-    if txn.format()? < 4 {
+    if !txn.supports(FormatGate::POLICY_NAMES_AND_SIZES)? {
         return Err(TxnError::NeedsUpgrade(field));
     }
     Ok(())

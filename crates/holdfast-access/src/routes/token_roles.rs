@@ -3,7 +3,7 @@
 use super::token_create;
 use crate::policy::PolicyName;
 use crate::token::TokenRecord;
-use holdfast_barrier::{Appended, Name, Stored, Txn};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, TOKEN_FIELDS,
     TOKEN_POLICIES, TokenSettings, TokenType, join, mounts, pattern, shown_networks,
@@ -140,7 +140,7 @@ const ADDED_IN_3: [u8; 2] = [0; 2];
 impl Stored for Role {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::TOKEN_ROLE_DEFAULT_BATCH,
         members: &["default_batch", "written"],
     }];
 
@@ -354,7 +354,8 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
         suffix.clone_into(&mut role.path_suffix);
     }
-    update_settings(&mut role, fields, ctx.txn.format()? >= 4)?;
+    let may_append = ctx.txn.supports(FormatGate::TOKEN_ROLE_DEFAULT_BATCH)?;
+    update_settings(&mut role, fields, may_append)?;
     let name = roles(ctx).with(name);
     ctx.txn.store(&name, &role)?;
     Ok(Reply::none())

@@ -4,7 +4,7 @@ use super::{import, secret_id};
 use crate::fields::CustomMetadata;
 use crate::requests::{names_below, role_stored};
 use crate::written::{Written, deprecated_name};
-use holdfast_barrier::{Appended, Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_contract::{
     Call, Context, Fields, Object, Operation, Refusal, Reply, TokenSettings, TokenType,
     check_networks,
@@ -41,15 +41,15 @@ impl Stored for Role {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::ALIAS_METADATA,
             members: &["alias_metadata"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::WRITTEN_FORMS,
             members: &["written"],
         },
         Appended {
-            format: 7,
+            format: FormatGate::VAULT_MIGRATION,
             members: &["imported_hmac_key"],
         },
     ];

@@ -5,7 +5,7 @@ use super::role::{self, Role};
 use crate::requests::names_below;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::{Appended, Name, Stored, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored, TxnError};
 use holdfast_contract::{
     Call, Context, Refusal, Reply, check_networks, contains_networks, value_of,
 };
@@ -41,7 +41,7 @@ pub(super) struct SecretId {
 impl Stored for SecretId {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 7,
+        format: FormatGate::VAULT_MIGRATION,
         members: &["imported_ms"],
     }];
 }

@@ -6,8 +6,7 @@ use super::unused::NO_CALLS;
 use crate::fields::{inert_text, text};
 use crate::requests::names_below;
 use crate::short;
-use crate::written::FORMAT;
-use holdfast_barrier::{Name, Stored, TxnError};
+use holdfast_barrier::{FormatGate, Name, Stored, TxnError};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route,
 };
@@ -75,7 +74,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    if ctx.txn.format()? < FORMAT {
+    if !ctx.txn.supports(FormatGate::AWS_AUTH_CLIENT)? {
         return Err(TxnError::NeedsUpgrade("config/sts").into());
     }
     short("account_id", call.param("account_id"))?;

@@ -4,8 +4,8 @@ use super::unused;
 use crate::fields::{enforced, flag, inert_text, list, text};
 use crate::requests::texts;
 use crate::short;
-use crate::written::{FORMAT, Written};
-use holdfast_barrier::{Appended, Stored};
+use crate::written::Written;
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::aws::{Account, Key, region};
 use holdfast_connectors::http::is_protected;
 use holdfast_contract::{
@@ -139,11 +139,11 @@ impl Stored for Config {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::INERT_FIELDS,
             members: &["inert_of_client", "inert_of_identity"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::AWS_AUTH_CLIENT,
             members: &[
                 "no_client",
                 "use_sts_region_from_client",
@@ -153,7 +153,7 @@ impl Stored for Config {
             ],
         },
         Appended {
-            format: 7,
+            format: FormatGate::VAULT_MIGRATION,
             members: &["omits_user_paths"],
         },
     ];
@@ -190,7 +190,7 @@ impl Config {
     pub(super) fn store(mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
         // These writes also succeeded before the upgrade, which stored none of these members.
         self.written.fit_format(ctx)?;
-        if ctx.txn.format()? < FORMAT {
+        if !ctx.txn.supports(FormatGate::AWS_AUTH_CLIENT)? {
             self.no_client = false;
             self.secret_key.clear();
         }
@@ -310,7 +310,8 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         matches!(url.scheme(), "https" | "http") && url.query().is_none() && !has_path
     });
     // Nodes of the previous release rely on this check instead of their own at logins.
-    let is_too_early = !is_protected(&endpoint) && ctx.txn.format()? < FORMAT;
+    let is_too_early =
+        !is_protected(&endpoint) && !ctx.txn.supports(FormatGate::AWS_AUTH_CLIENT)?;
     if !is_valid || is_too_early {
         let field = if config.sts_endpoint.is_empty() {
             "sts_region"

@@ -7,7 +7,7 @@ use crate::fields::{
 use crate::requests::{list_roles, role_stored, texts};
 use crate::short;
 use crate::written::Written;
-use holdfast_barrier::{Appended, Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route, TokenSettings,
     join,
@@ -16,9 +16,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The cluster format from which roles store unique IDs.
-const UNIQUE_IDS: u32 = 3;
 
 const OWN: [Field; 3 + unused::ROLE.len()] = join(
     [
@@ -74,11 +71,11 @@ impl Stored for Role {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: UNIQUE_IDS,
+            format: FormatGate::AWS_AUTH_UNIQUE_IDS,
             members: &["alias_metadata", "resolve_aws_unique_ids", "unique_ids"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::WRITTEN_FORMS,
             members: &["written"],
         },
     ];
@@ -184,7 +181,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             ctx.txn.fill_random(&mut random);
             Role {
                 id: holdfast_types::hyphenated(random),
-                resolve_aws_unique_ids: ctx.txn.format()? >= UNIQUE_IDS,
+                resolve_aws_unique_ids: ctx.txn.supports(FormatGate::AWS_AUTH_UNIQUE_IDS)?,
                 ..Role::default()
             }
         }

@@ -13,6 +13,7 @@ use crate::fields::{public, text};
 use crate::requests::display_name;
 use crate::short;
 use config::Config;
+use holdfast_barrier::FormatGate;
 use holdfast_connectors::http::Error;
 use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, LookupError,
@@ -28,7 +29,7 @@ pub(crate) static AZURE: Kind = Kind::new(
     "Log in with a managed identity or service principal of Azure.",
     &[config::ROUTES, rotation::ROUTES, role::ROUTES, ROUTES],
 )
-.since_format(6)
+.since_format(FormatGate::AZURE_AUTH)
 .imports(&[&[crate::import::record(crate::import::put)]])
 .renew_login(renew)
 .without_lockout();

@@ -12,7 +12,7 @@ use crate::fields::{LOGIN_FIELDS, flag, login_fields_with, public, text};
 use crate::requests::{display_name, list_roles, names_below, role_stored};
 use crate::{ROLES_MAX, short};
 use certificate::Certificate;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, InertFields, Issuer, Kind, Login,
     Method, Refusal, Reply, Route, TokenSettings, join,
@@ -155,7 +155,7 @@ struct Config {
 impl Stored for Config {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
+        format: FormatGate::CERT_AUTH_OPTIONS,
         members: &["no_alias_metadata", "inert"],
     }];
 }
@@ -300,8 +300,8 @@ fn config(ctx: &mut Context<'_>) -> Result<Config, Refusal> {
     // A mount that has roles but no configuration is from an earlier release, whose aliases always
     // got metadata. Its templated policies may rely on that.
     let roles = ctx.root().with("role");
-    let is_new =
-        ctx.txn.format()? >= crate::written::FORMAT && ctx.txn.some_below(&roles, 1)?.is_empty();
+    let is_new = ctx.txn.supports(FormatGate::CERT_AUTH_METADATA_OPT_IN)?
+        && ctx.txn.some_below(&roles, 1)?.is_empty();
     Ok(Config {
         no_alias_metadata: is_new,
         ..Config::default()

@@ -5,7 +5,7 @@ use super::ocsp;
 use crate::fields::{CustomMetadata, list, text, update_settings};
 use crate::requests::texts;
 use crate::written::Written;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_contract::{Context, Field, Fields, Object, Refusal, TokenSettings, join, pattern};
 use holdfast_keys::{PemKind, pem_blocks};
 use serde::{Deserialize, Serialize};
@@ -122,11 +122,11 @@ impl Stored for Role {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::CERT_AUTH_OPTIONS,
             members: &["allowed_organizations", "alias_metadata"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::WRITTEN_FORMS,
             members: &["written"],
         },
     ];

@@ -15,6 +15,7 @@ use crate::requests::{display_name, log_refused};
 use crate::short;
 use claims::Proof;
 use config::Config;
+use holdfast_barrier::FormatGate;
 use holdfast_connectors::google::Account;
 use holdfast_connectors::jwt::TOKEN_BYTES_MAX;
 use holdfast_contract::{
@@ -32,7 +33,7 @@ pub(crate) static GCP: Kind = Kind::new(
     "Log in as a Google Cloud service account or Compute Engine instance.",
     &[config::ROUTES, rotation::ROUTES, ROUTES, role::ROUTES],
 )
-.since_format(6)
+.since_format(FormatGate::GCP_AUTH)
 .imports(&[&[crate::import::record(import::put)]])
 .renew_login(renew)
 .without_lockout();

@@ -13,6 +13,7 @@ mod mapping;
 
 use crate::requests::display_name;
 use config::Config;
+use holdfast_barrier::FormatGate;
 use holdfast_connectors::github_users::{Api, Member, Membership};
 use holdfast_contract::{
     BoxFuture, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Lookup,
@@ -29,7 +30,7 @@ pub(crate) static GITHUB: Kind = Kind::new(
     "Log in with a GitHub personal access token.",
     &[config::ROUTES, mapping::ROUTES, ROUTES],
 )
-.since_format(4)
+.since_format(FormatGate::GITHUB_AUTH)
 .imports(&[&[crate::import::record(config::put)]])
 .renew_login(renew)
 .without_lockout();

@@ -6,7 +6,7 @@ use crate::fields::{flag, list, public, text};
 use crate::import::{self, Description};
 use crate::requests::{pem_list, texts};
 use crate::written::Written;
-use holdfast_barrier::{Appended, Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_connectors::documents::Document;
 use holdfast_connectors::jwt::{ALGORITHMS, Keys, check_public_keys};
 use holdfast_connectors::oidc::Provider;
@@ -125,11 +125,11 @@ impl Stored for Config {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 4,
+            format: FormatGate::JWT_PROVIDERS,
             members: &["jwks_pairs", "provider", "written"],
         },
         Appended {
-            format: 6,
+            format: FormatGate::JWT_GOOGLE_WORKSPACE,
             members: &["gsuite_service_account"],
         },
     ];

@@ -6,7 +6,7 @@ use crate::fields::{
 use crate::requests::{list_roles, role_stored, texts};
 use crate::short;
 use crate::written::Written;
-use holdfast_barrier::{Appended, Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, TokenSettings,
@@ -17,9 +17,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// The cluster format from which roles store the JSON types of `bound_claims`.
-const TYPED_CLAIMS: u32 = 3;
 
 /// Maximum leeway of a JWT role in seconds (ten years).
 const LEEWAY_S_MAX: i64 = 3650 * 86_400;
@@ -190,7 +187,7 @@ impl Stored for Role {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::JWT_TYPED_CLAIMS,
             members: &[
                 "typed_claims",
                 "bound_claims_as_text",
@@ -199,7 +196,7 @@ impl Stored for Role {
             ],
         },
         Appended {
-            format: 4,
+            format: FormatGate::WRITTEN_FORMS,
             members: &["written"],
         },
     ];
@@ -243,8 +240,8 @@ impl Role {
             .unwrap_or_else(|| self.bound_claims.iter().map(as_text).collect())
     }
 
-    /// `format` is the cluster's. Before the upgrade is complete, all nodes compare claims as text.
-    fn update_bound_claims(&mut self, fields: &Fields, format: u32) -> Result<(), Refusal> {
+    /// Before the upgrade is complete, all nodes compare claims as text.
+    fn update_bound_claims(&mut self, txn: &Txn, fields: &Fields) -> Result<(), Refusal> {
         let as_text = fields.boolean("bound_claims_as_text");
         self.bound_claims_as_text = as_text.unwrap_or(self.bound_claims_as_text);
         let written = match fields.json("bound_claims") {
@@ -254,7 +251,7 @@ impl Role {
         };
         self.bound_claims = bounds(&written)?;
         self.typed_claims.clear();
-        if format >= TYPED_CLAIMS && !self.bound_claims.is_empty() {
+        if txn.supports(FormatGate::JWT_TYPED_CLAIMS)? && !self.bound_claims.is_empty() {
             self.typed_claims = written.to_string();
         }
         Ok(())
@@ -430,7 +427,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         },
         |role| (*role).clone(),
     );
-    role.update_bound_claims(&call.fields, ctx.txn.format()?)?;
+    role.update_bound_claims(ctx.txn, &call.fields)?;
     role.update(call)?;
     role.written.keep_empty(&call.fields, NULLABLE);
     role.written.update(ctx, &call.fields, &role.settings)?;

@@ -12,7 +12,7 @@ use crate::requests::{display_name, list_roles, log_refused, pem_list, role_stor
 use crate::short;
 use crate::written::Written;
 use annotations::Annotations;
-use holdfast_barrier::{Appended, Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_connectors::http::{Error, is_ca_pem};
 use holdfast_connectors::jwt::{self, Claims, Keys};
 use holdfast_connectors::kubernetes::{Cluster, DOCUMENT_LIMITS, Selector, ServiceAccount};
@@ -161,7 +161,7 @@ impl Config {
 impl Stored for Config {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
+        format: FormatGate::ALIAS_METADATA,
         members: &["use_annotations_as_alias_metadata"],
     }];
 }
@@ -184,11 +184,11 @@ impl Stored for Role {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::ALIAS_METADATA,
             members: &["alias_metadata"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::WRITTEN_FORMS,
             members: &["written"],
         },
     ];

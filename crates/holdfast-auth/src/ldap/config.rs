@@ -5,8 +5,8 @@ use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, ROTATION_FIELDS, enforced, flag, inert_text, public, show_inert,
     text, update_settings,
 };
-use crate::written::{FORMAT, Written};
-use holdfast_barrier::{Appended, Stored};
+use crate::written::Written;
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
 use holdfast_contract::{
     Context, Field, FieldKind, Fields, InertFields, Object, Refusal, TokenSettings, join,
@@ -217,7 +217,7 @@ impl Stored for Config {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::LDAP_AUTH_OPTIONS,
             members: &[
                 "enable_samaccountname_login",
                 "allow_missing_user_entry",
@@ -226,7 +226,7 @@ impl Stored for Config {
             ],
         },
         Appended {
-            format: 4,
+            format: FormatGate::LDAP_AUTH_ROOT_ROTATION,
             members: &[
                 "case_sensitive",
                 "use_pre111_group_cn_behavior",
@@ -236,7 +236,7 @@ impl Stored for Config {
             ],
         },
         Appended {
-            format: 7,
+            format: FormatGate::VAULT_MIGRATION,
             members: &["has_vault_names"],
         },
     ];
@@ -371,7 +371,7 @@ impl Config {
         }
         if let Some(url) = fields.text(ROTATION_URL.name)
             && (fields.has("bindpass") || !before.1)
-            && ctx.txn.format()? >= FORMAT
+            && ctx.txn.supports(FormatGate::LDAP_AUTH_ROOT_ROTATION)?
         {
             url.clone_into(&mut self.confirmed_rotation_url);
         }

@@ -5,7 +5,7 @@
 
 use super::config::Config;
 use holdfast_access::passwords;
-use holdfast_barrier::TxnError;
+use holdfast_barrier::{FormatGate, TxnError};
 use holdfast_connectors::ldap::{Connection, Error, Passwords};
 use holdfast_contract::{BoxFuture, Call, Context, Lookup, LookupError, Refusal, Reply, Work};
 
@@ -49,7 +49,7 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
             "auth is not using authenticated search, no root to rotate; set binddn and bindpass";
         Refusal::Invalid(text.to_owned())
     })?;
-    if ctx.txn.format()? < crate::written::FORMAT {
+    if !ctx.txn.supports(FormatGate::LDAP_AUTH_ROOT_ROTATION)? {
         return Err(TxnError::NeedsUpgrade("config/rotate-root").into());
     }
     let (target, kind) = known.for_rotation()?;

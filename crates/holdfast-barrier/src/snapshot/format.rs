@@ -17,15 +17,13 @@
 
 use super::carried;
 use crate::open::OpenKeys;
-use holdfast_machine::{StorageFault, VALUE_BYTES_MAX};
+use holdfast_machine::{FormatGate, StorageFault, VALUE_BYTES_MAX};
 use holdfast_types::ClusterId;
 use holdfast_types::limits::{KEY_BYTES_MAX, TXN_BYTES_MAX, TXN_WRITES_MAX};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 pub(super) const MAGIC: &[u8] = b"holdfast snapshot\n";
-/// The first cluster format whose snapshots state it.
-const STATED_FROM: u32 = 3;
 
 pub(super) const HEADER: u8 = 1;
 pub(super) const ROWS: u8 = 2;
@@ -82,7 +80,8 @@ impl SnapshotHeader {
     }
 
     pub(super) const fn layout(&self) -> u8 {
-        if self.format < STATED_FROM { 1 } else { 2 }
+        let states_format = FormatGate::SNAPSHOT_STATES_FORMAT.is_open_at(self.format);
+        if states_format { 2 } else { 1 }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

@@ -6,6 +6,7 @@
 
 mod members;
 
+use holdfast_machine::FormatGate;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
@@ -38,15 +39,15 @@ pub trait Stored: Serialize + DeserializeOwned + Send + Sync + 'static {
 /// these as one zero byte, and a member's type must have such a value.
 #[derive(Clone, Copy, Debug)]
 pub struct Appended {
-    /// The cluster's format from which they can be set.
-    pub format: u32,
+    /// They can be set once the cluster's format has this capability.
+    pub format: FormatGate,
     /// Their names, in the order of the struct.
     pub members: &'static [&'static str],
 }
 
 /// The format that a value needs, and a member that is the reason.
 pub(crate) struct Needs {
-    pub(crate) format: u32,
+    pub(crate) format: FormatGate,
     pub(crate) field: &'static str,
 }
 
@@ -96,11 +97,11 @@ mod tests {
         const VERSION: u8 = 3;
         const APPENDED: &'static [Appended] = &[
             Appended {
-                format: 3,
+                format: FormatGate::INERT_FIELDS,
                 members: &["local", "window"],
             },
             Appended {
-                format: 5,
+                format: FormatGate::RING_AND_REVISION,
                 members: &["hosts"],
             },
         ];
@@ -114,7 +115,7 @@ mod tests {
         change(&mut role);
         let (bytes, needs) = encode(&role);
         assert_eq!(decode(&bytes), Some(role));
-        let needs = needs.map(|needs| (needs.format, needs.field));
+        let needs = needs.map(|needs| (needs.format.format(), needs.field));
         (bytes.to_vec(), needs)
     }
 

@@ -12,7 +12,7 @@ use crate::inner::Inner;
 use crate::inspect::{EntryPayload, read_entry};
 use crate::raft_types::LeaderId;
 use crate::records;
-use holdfast_machine::{Command, READ_LEASES_FORMAT, StorageFault, SystemKey, View as _, Write};
+use holdfast_machine::{Command, FormatGate, StorageFault, SystemKey, View as _, Write};
 use holdfast_types::limits::APPEND_BYTES_MAX;
 use std::time::Duration;
 
@@ -69,7 +69,8 @@ pub(super) fn stored(inner: &Inner) -> Result<(u64, Duration), StorageFault> {
 /// Makes the stored promise as long as the one that this leader asks for. It relies only on voters that have this row.
 pub(crate) async fn store(inner: &Inner) {
     let leases = &inner.link.leases;
-    if !leases.is_on() || format::of_cluster(inner) < Some(READ_LEASES_FORMAT) {
+    let has_leases = |format| FormatGate::READ_LEASES.is_open_at(format);
+    if !leases.is_on() || !format::of_cluster(inner).is_some_and(has_leases) {
         return;
     }
     let Ok((replaces, length)) = stored(inner) else {

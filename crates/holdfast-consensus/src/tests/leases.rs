@@ -4,7 +4,7 @@ use super::cluster::{Cluster, SOON, eventually, key};
 use crate::lease::{self, ReadLeases};
 use crate::members::MemberChange;
 use crate::timing::Timing;
-use holdfast_machine::{READ_LEASES_FORMAT, ReadSet, Replica as _, SystemKey};
+use holdfast_machine::{FormatGate, ReadSet, Replica as _, SystemKey};
 use holdfast_transport::{Channel, Verdict};
 use holdfast_types::NodeId;
 use std::collections::BTreeSet;
@@ -209,7 +209,7 @@ async fn leases_wait_for_a_format_that_all_members_support() {
         options.timing = TIMING;
         options.read_leases = Some(ReadLeases::default());
         if options.node == NodeId(3) {
-            options.formats.newest = READ_LEASES_FORMAT - 1;
+            options.formats.newest = FormatGate::READ_LEASES.format() - 1;
         }
     });
     let cluster = cluster.up().await;

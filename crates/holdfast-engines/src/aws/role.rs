@@ -4,7 +4,7 @@ use crate::support::fields::{ROLE, duration, list, map, text, with_nulls};
 use crate::support::named::Named;
 use crate::support::storage::Collection;
 use crate::support::{incomplete, input};
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_contract::{Call, Context, Field, Fields, Refusal, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -100,11 +100,11 @@ impl Stored for Role {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::AWS_FEDERATION_ON_STS,
             members: &["federates_on_sts"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::AWS_MFA_SERIAL,
             members: &["mfa_serial"],
         },
     ];
@@ -186,7 +186,10 @@ impl Named for Role {
         role.check()?;
         incomplete::allow(ctx, role.check_complete())?;
         // Nodes before format 4 would not limit the credentials by the groups.
-        if role.kind != Type::User && !role.groups.is_empty() && ctx.txn.format()? < 4 {
+        if role.kind != Type::User
+            && !role.groups.is_empty()
+            && !ctx.txn.supports(FormatGate::AWS_GROUPS_FOR_STS)?
+        {
             let text = "cannot be used with this credential_type until all nodes are upgraded";
             return Err(Refusal::field("iam_groups", text));
         }

@@ -7,7 +7,7 @@ use crate::support::fields::{
 };
 use crate::support::storage::Singleton;
 use crate::support::{cloud, incomplete, input};
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::aws::{Account, Key, Task};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
 use holdfast_types::{NamespaceId, format_go_duration};
@@ -88,15 +88,15 @@ impl Stored for Root {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::INERT_FIELDS,
             members: &["inert"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::AWS_STS_FALLBACKS,
             members: &["sts_fallback_endpoints", "sts_fallback_regions"],
         },
         Appended {
-            format: 6,
+            format: FormatGate::CLOUD_IDENTITY,
             members: &["uses_identity"],
         },
     ];
@@ -229,7 +229,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         // Vault's clients send -1 for the default.
         let number = u32::try_from(number).ok();
         // Nodes before format 4 do not cap the stored number.
-        let cap = if ctx.txn.format()? >= 4 {
+        let cap = if ctx.txn.supports(FormatGate::AWS_UNCAPPED_RETRIES)? {
             u32::MAX
         } else {
             RETRIES_MAX

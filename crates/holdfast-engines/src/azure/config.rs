@@ -8,7 +8,7 @@ use crate::support::fields::{
 };
 use crate::support::storage::Singleton;
 use crate::support::{incomplete, input};
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
 use holdfast_types::NamespaceId;
@@ -92,11 +92,11 @@ impl Stored for Config {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::INERT_FIELDS,
             members: &["inert"],
         },
         Appended {
-            format: 6,
+            format: FormatGate::CLOUD_IDENTITY,
             members: &["uses_identity"],
         },
     ];

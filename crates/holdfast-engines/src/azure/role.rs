@@ -6,7 +6,7 @@ use crate::support::fields::{ROLE, duration, flag, list, public, refused, text};
 use crate::support::input;
 use crate::support::named::Named;
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::azure::{Api, Tenant};
 use holdfast_connectors::http::Error;
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply, Work};
@@ -85,11 +85,11 @@ impl Stored for Role {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::AZURE_ROLE_OPTIONS,
             members: &["explicit_max_ttl_s", "sign_in_audience"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::AZURE_APPLICATION_OPTIONS,
             members: &["tags"],
         },
     ];
@@ -160,7 +160,7 @@ impl Role {
         }
         input::text(fields, "sign_in_audience", &mut self.sign_in_audience)?;
         // Nodes before format 4 create applications only with the first audience.
-        let known = if ctx.txn.format()? >= 4 {
+        let known = if ctx.txn.supports(FormatGate::AZURE_APPLICATION_OPTIONS)? {
             &AUDIENCES[..]
         } else {
             &AUDIENCES[..1]

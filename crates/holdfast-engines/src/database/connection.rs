@@ -4,6 +4,7 @@ use super::settings::Connection;
 use super::{ROTATE, database_plugins, plugin_catalog, root_rotation, upstream};
 use crate::support::storage::Collection;
 use crate::support::{incomplete, password};
+use holdfast_barrier::FormatGate;
 use holdfast_connectors::database::Server;
 use holdfast_contract::{Call, Context, Fields, Refusal, Reply, ignored_warning};
 use holdfast_lease::{jobs, leases};
@@ -137,7 +138,7 @@ pub(super) fn update(
 ) -> Result<Reply, Refusal> {
     let version = plugin_version(ctx, fields, connection)?;
     connection.update(fields)?;
-    if !connection.is_external() && ctx.txn.format()? >= 4 {
+    if !connection.is_external() && ctx.txn.supports(FormatGate::DATABASE_PARAMETERS)? {
         connection.remember(fields);
     }
     let mut reply = Reply::none();
@@ -153,7 +154,8 @@ pub(super) fn update(
         .boolean("verify_connection")
         .unwrap_or(!connection.unverified);
     // It is only read back, which is no reason to refuse a write during an upgrade.
-    connection.unverified = !verifies && ctx.txn.format()? >= 3;
+    connection.unverified =
+        !verifies && ctx.txn.supports(FormatGate::DATABASE_CONNECTION_OPTIONS)?;
     if verifies {
         let verified = upstream::check(ctx, connection, "").map_err(|why| match why {
             Refusal::Upstream(why) => Refusal::Invalid(format!(

@@ -4,7 +4,7 @@
 //! catalog's before each task, so a change applies to all nodes with the transaction.
 
 use super::database_plugins;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{FormatGate, Name, Stored};
 use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Work};
 use holdfast_types::{Class, NamespaceId, uuid_v4};
 use semver::Version;
@@ -12,8 +12,6 @@ use serde::{Deserialize, Serialize};
 
 pub use holdfast_connectors::database::plugin::Program;
 
-/// The first data format with external plugins.
-const FORMAT: u32 = 6;
 /// Maximum number of registered database plugins.
 const PLUGINS_MAX: usize = 64;
 /// Maximum number of registered versions of a database plugin.
@@ -196,7 +194,7 @@ pub fn register(ctx: &mut Context<'_>, mut program: Program) -> Result<(), Refus
     program.sha256.make_ascii_lowercase();
     let wrong = || Refusal::field("version", "is not a valid semantic version, such as v1.2.3");
     program.version = normal_version(&program.version).ok_or_else(wrong)?;
-    if ctx.txn.format()? < FORMAT {
+    if !ctx.txn.supports(FormatGate::DATABASE_PLUGINS)? {
         let text = "external plugins need a newer version of Holdfast on all nodes; finish the upgrade first";
         return Err(Refusal::Invalid(text.to_owned()));
     }

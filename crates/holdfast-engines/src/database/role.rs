@@ -6,7 +6,7 @@ use crate::support::fields::{ROLE, duration, statements, text};
 use crate::support::named::Named;
 use crate::support::storage::Collection;
 use crate::support::{incomplete, input, object, template};
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::database::plugin::NewAccount;
 use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{
@@ -65,7 +65,7 @@ pub(super) struct Role {
 impl Stored for Role {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
+        format: FormatGate::DATABASE_PASSWORD_POLICIES,
         members: &["password_policy"],
     }];
 }

@@ -4,7 +4,7 @@ use super::fields::INERT_DETAILS;
 use super::plugin_settings::{self, PluginSettings};
 use crate::rotation::Schedule;
 use crate::support::input;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::database::plugin::{Database, Program};
 use holdfast_connectors::database::{Server, System};
 use holdfast_contract::{Fields, InertFields, Object, Refusal};
@@ -98,7 +98,7 @@ impl Stored for Connection {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::DATABASE_CONNECTION_OPTIONS,
             members: &[
                 "reassign_owned_to",
                 "persistence_mode",
@@ -109,7 +109,7 @@ impl Stored for Connection {
             ],
         },
         Appended {
-            format: 4,
+            format: FormatGate::DATABASE_PARAMETERS,
             members: &[
                 "tls_server_name",
                 "skip_import_rotation",
@@ -118,7 +118,7 @@ impl Stored for Connection {
             ],
         },
         Appended {
-            format: 6,
+            format: FormatGate::DATABASE_PLUGINS,
             members: &["plugin_settings"],
         },
     ];

@@ -6,7 +6,7 @@ use crate::rotation::{self, Credential, Rotating, Rotation};
 use crate::support::fields::{ROLE, flag, joined, public, refused, text};
 use crate::support::input;
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply};
 use serde::{Deserialize, Serialize};
@@ -60,11 +60,11 @@ impl Stored for StaticRole {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::DATABASE_PASSWORD_POLICIES,
             members: &["password_policy"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::DATABASE_SKIP_IMPORT_ROTATION,
             members: &["skipped_import"],
         },
     ];

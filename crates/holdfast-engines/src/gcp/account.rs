@@ -9,7 +9,7 @@ use crate::support::cloud::ask;
 use crate::support::fields::{duration, public, text};
 use crate::support::input;
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::google::ALL_APIS;
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply};
 use serde::{Deserialize, Serialize};
@@ -77,7 +77,7 @@ pub(super) struct Account {
 impl Stored for Account {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::GCP_BINDINGS,
         members: &["bindings", "granted", "is_new"],
     }];
 }

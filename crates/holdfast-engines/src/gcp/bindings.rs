@@ -2,7 +2,7 @@
 
 use data_encoding::BASE64;
 use holdfast_access::labelled_lists;
-use holdfast_barrier::TxnError;
+use holdfast_barrier::{FormatGate, TxnError};
 use holdfast_connectors::google::Resource;
 use holdfast_contract::{Context, Refusal};
 use std::collections::BTreeMap;
@@ -30,7 +30,9 @@ pub(super) fn parse(ctx: &Context<'_>, text: &str) -> Result<Bindings, Refusal> 
                 projects/P/datasets/D or //run.googleapis.com/projects/P/locations/L/services/S";
             return Err(invalid(text));
         }
-        if needs_format_6(&resource) && ctx.txn.format()? < 6 {
+        if is_unknown_to_older_nodes(&resource)
+            && !ctx.txn.supports(FormatGate::GCP_MORE_RESOURCES)?
+        {
             return Err(TxnError::NeedsUpgrade("bindings").into());
         }
         let is_role =
@@ -49,7 +51,7 @@ pub(super) fn parse(ctx: &Context<'_>, text: &str) -> Result<Bindings, Refusal> 
 }
 
 /// Whether nodes of earlier versions do not understand a resource's name, so that they would not withdraw its roles.
-fn needs_format_6(resource: &str) -> bool {
+fn is_unknown_to_older_nodes(resource: &str) -> bool {
     match resource.strip_prefix("//") {
         Some(full) => [
             "bigquery.",

@@ -8,7 +8,7 @@ use crate::support::fields::{
 };
 use crate::support::storage::Singleton;
 use crate::support::{incomplete, input, new_key};
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::google::{Key, KeyFile, ServiceAccount};
 use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Object, Refusal, Reply};
 use holdfast_keys::{KeyType, PrivateKey};
@@ -62,11 +62,11 @@ impl Stored for Config {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::INERT_FIELDS,
             members: &["inert"],
         },
         Appended {
-            format: 6,
+            format: FormatGate::CLOUD_IDENTITY,
             members: &["uses_identity"],
         },
     ];

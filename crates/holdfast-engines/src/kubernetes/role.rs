@@ -5,7 +5,7 @@ use crate::support::fields::{ROLE, duration, flag, list, map, public, shown, tex
 use crate::support::input::{self, updated};
 use crate::support::named::{self, Named};
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::kubernetes::{DOCUMENT_LIMITS, Selector, document};
 use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply, Route};
 use serde::{Deserialize, Serialize};
@@ -93,7 +93,7 @@ pub(super) struct Role {
 impl Stored for Role {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::WRITTEN_FORMS,
         members: &["written_selector", "written_rules"],
     }];
 }
@@ -261,7 +261,7 @@ impl Named for Role {
             "must contain rules with apiGroups, resources and verbs",
             [&mut role.generated_role_rules, &mut role.written_rules],
         )?;
-        if ctx.txn.format()? < 4 {
+        if !ctx.txn.supports(FormatGate::WRITTEN_FORMS)? {
             (role.written_selector, role.written_rules) = Default::default();
         }
         role.tidy();

@@ -1,14 +1,13 @@
 //! Who created and deleted the versions of a secret, and who changed it last.
 
 use data_encoding::BASE64;
+use holdfast_barrier::FormatGate;
 use holdfast_contract::{Context, Refusal};
 use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use sha2::{Digest as _, Sha256};
 
-/// The cluster's format from which records can name authors.
-const FORMAT: u32 = 4;
 /// Maximum number of changes of author, and of deletions, that the metadata of a KV v2 secret
 /// remembers. Older versions show no author.
 pub(super) const AUTHORS_MAX: usize = 256;
@@ -50,7 +49,7 @@ impl Author {
         let Some(caller) = ctx.caller else {
             return Ok(None);
         };
-        if ctx.txn.format()? < FORMAT {
+        if !ctx.txn.supports(FormatGate::KV_AUTHORS)? {
             return Ok(None);
         }
         let client = if caller.entity_id.is_empty() {

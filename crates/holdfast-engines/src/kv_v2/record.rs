@@ -1,7 +1,7 @@
 //! The metadata record of a secret, and the management of its versions.
 
 use super::authors::{Author, Authors};
-use holdfast_barrier::{Appended, Stored, Txn};
+use holdfast_barrier::{Appended, FormatGate, Stored, Txn};
 use serde::{Deserialize, Serialize};
 
 /// Number of versions to keep if neither the mount nor the secret has a setting.
@@ -47,7 +47,7 @@ pub(super) struct SecretRecord {
 impl Stored for SecretRecord {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::KV_AUTHORS,
         members: &["authors"],
     }];
 

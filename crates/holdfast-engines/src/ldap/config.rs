@@ -7,7 +7,7 @@ use crate::support::fields::{
 };
 use crate::support::storage::Singleton;
 use crate::support::{input, password};
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, InertFields, NewLease, Object, Refusal, Reply,
@@ -167,11 +167,11 @@ impl Stored for Config {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::LDAP_ENGINE_OPTIONS,
             members: &["ttl_s", "max_ttl_s", "skip_import_rotation", "inert"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::LDAP_PASSWORD_LENGTH,
             members: &["length"],
         },
     ];

@@ -7,7 +7,7 @@ use crate::rotation::{Credential, Rotating, Rotation};
 use crate::support::fields::{ROLE, flag, joined, text};
 use crate::support::input;
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_contract::{Call, Context, Field, Object, Refusal};
 use serde::{Deserialize, Serialize};
 
@@ -44,11 +44,11 @@ impl Stored for StaticRole {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::LDAP_ENGINE_OPTIONS,
             members: &["skipped_import"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::LDAP_LAST_PASSWORD,
             members: &["last_password", "replaced"],
         },
     ];
@@ -73,7 +73,7 @@ impl Rotating for StaticRole {
     /// directory does not answer.
     fn begin(&mut self, ctx: &mut Context<'_>, _: &str) -> Result<(), Refusal> {
         // With two accounts, the previous password belongs to the other one.
-        if self.alternate_username.is_empty() && ctx.txn.format()? >= 4 {
+        if self.alternate_username.is_empty() && ctx.txn.supports(FormatGate::LDAP_LAST_PASSWORD)? {
             self.replaced.clone_from(&self.rotation.current.secret);
         }
         self.find(ctx)

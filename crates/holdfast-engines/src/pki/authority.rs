@@ -9,7 +9,7 @@ use super::signing::SigningKey;
 use super::x509::{Signed, der, encoded, not_after_s, own_key_id};
 use crate::support::storage::Singleton;
 use der::{Decode, Encode};
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_contract::{Context, Refusal};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -55,7 +55,7 @@ pub(super) struct Authority {
 impl Stored for Authority {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::PKI_NAME_CONSTRAINT_CHECKS,
         members: &["unconstrained"],
     }];
 }

@@ -7,7 +7,7 @@ use crate::support::fields::{flag, list, number, refused, shown, shown_with, tex
 use crate::support::input::updated;
 use crate::support::storage::Singleton;
 use der::asn1::{Ia5String, ObjectIdentifier};
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route,
 };
@@ -128,7 +128,7 @@ pub(super) struct Config {
 impl Stored for Config {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
+        format: FormatGate::PKI_CRL_ENTRY_LIMIT,
         members: &["max_crl_entries"],
     }];
 }
@@ -197,9 +197,10 @@ impl Default for CrlConfig {
 }
 
 impl CrlConfig {
-    fn check(&self, format: u32) -> Result<(), Refusal> {
+    fn check(&self, ctx: &Context<'_>) -> Result<(), Refusal> {
         // Nodes before format 4 would rebuild delta lists without a pause.
-        let delta_s = if format < 4 { 60 } else { 0 };
+        let may_be_short = ctx.txn.supports(FormatGate::PKI_SHORT_DELTA_INTERVAL)?;
+        let delta_s = if may_be_short { 0 } else { 60 };
         let durations = [
             ("expiry", &self.expiry, 10),
             ("ocsp_expiry", &self.ocsp_expiry, 0),
@@ -279,7 +280,7 @@ fn write_cluster(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             return Err(Refusal::field(name, "must be a URL"));
         }
         // Nodes before format 4 would put two slashes into certificates and ACME's URLs.
-        if ctx.txn.format()? < 4 {
+        if !ctx.txn.supports(FormatGate::PKI_TRAILING_SLASHES)? {
             address.truncate(address.trim_end_matches('/').len());
         }
     }
@@ -294,7 +295,7 @@ fn read_crl(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = (*load(ctx)?).clone();
     config.crl = updated(&config.crl, &call.fields)?;
-    config.crl.check(ctx.txn.format()?)?;
+    config.crl.check(ctx)?;
     match call.fields.integer("max_crl_entries") {
         // Terraform sends 0 if it is not set.
         None | Some(0) => {}

@@ -6,6 +6,7 @@ use super::x509::extension;
 use crate::support::fields::{flag, list};
 use crate::support::input::texts;
 use der::asn1::{Ia5String, OctetString};
+use holdfast_barrier::FormatGate;
 use holdfast_contract::{Context, Field, Fields, Refusal};
 use ipnet::IpNet;
 use url::Url;
@@ -181,7 +182,7 @@ pub(super) fn check(ctx: &Context<'_>, ca: &Ca, extensions: &[Extension]) -> Res
     // Before format 4, an operator could not switch the check off.
     if chain.iter().all(|issuer| constraints_of(issuer).is_none())
         || ca.authority.unconstrained.contains(&ca.issuer.id)
-        || ctx.txn.format()? < 4
+        || !ctx.txn.supports(FormatGate::PKI_NAME_CONSTRAINT_CHECKS)?
     {
         return Ok(());
     }

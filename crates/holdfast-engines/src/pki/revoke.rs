@@ -10,6 +10,7 @@ use super::{keys, request_ms};
 use crate::support::fields::{secret, text};
 use crate::support::listing::{AFTER, LIMIT, page};
 use der::Decode;
+use holdfast_barrier::FormatGate;
 use holdfast_contract::{
     Call, Context, Field, Lease, LeaseHandlers, Method, Refusal, Reply, Route,
 };
@@ -101,7 +102,8 @@ fn signer_of(
     }
     let stored = CERTIFICATES.load(ctx, &serial_of(certificate))?;
     // Nodes before format 4 would leave the certificate out of their CRLs.
-    let is_own = stored.is_some_and(|stored| stored.der == der) && ctx.txn.format()? >= 4;
+    let is_own = stored.is_some_and(|stored| stored.der == der)
+        && ctx.txn.supports(FormatGate::PKI_DELETED_ISSUERS)?;
     Ok(is_own.then(|| crl::DELETED_ISSUER.to_owned()))
 }
 

@@ -7,7 +7,7 @@ use crate::support::fields::{ROLE, duration, flag, inert, list, number, public, 
 use crate::support::input::{self, updated};
 use crate::support::named::{self, Named};
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, Stored, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Stored, TxnError};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Operation, Refusal, Reply, Route,
     Value, check_networks,
@@ -225,11 +225,11 @@ impl Stored for Role {
     const VERSION: u8 = 3;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::PKI_SERIAL_NUMBER_SOURCE,
             members: &["serial_number_source"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::PKI_SUBJECT_ORDER,
             members: &["subject_order"],
         },
     ];
@@ -368,7 +368,7 @@ impl Role {
         Ok(())
     }
 
-    fn check(&mut self, format: u32) -> Result<(), Refusal> {
+    fn check(&mut self, ctx: &Context<'_>) -> Result<(), Refusal> {
         match self.serial_number_source.as_str() {
             "json" => self.serial_number_source.clear(),
             "" | JSON_CSR => {}
@@ -381,7 +381,8 @@ impl Role {
         }
         // Terraform sends 2048 for Ed25519 too and expects it back. Nodes before format 4 would
         // require that size of a CSR's key.
-        let keeps_bits = self.key_type == "any" || self.key_type == "ed25519" && format >= 4;
+        let keeps_bits = self.key_type == "any"
+            || self.key_type == "ed25519" && ctx.txn.supports(FormatGate::PKI_ED25519_KEY_BITS)?;
         if !keeps_bits {
             self.key_bits = kind_of(key_type(&self.key_type, self.key_bits)?).1;
         }
@@ -405,7 +406,7 @@ impl Role {
         extended_usages(&self.ext_key_usage)?;
         oids("ext_key_usage_oids", &self.ext_key_usage_oids)?;
         policies::policies_extension(&self.policy_identifiers)?;
-        if format < 4
+        if !ctx.txn.supports(FormatGate::PKI_POLICY_QUALIFIERS)?
             && self
                 .policy_identifiers
                 .iter()
@@ -464,25 +465,24 @@ fn with_policy_entries(fields: &Fields) -> Result<Fields, Refusal> {
 
 fn replace(ctx: &mut Context<'_>, call: &Call, base: &Role) -> Result<Reply, Refusal> {
     input::check_length("name", call.param("name"), NAME_BYTES_MAX)?;
-    let format = ctx.txn.format()?;
     let mut role = updated(base, &with_policy_entries(&call.fields)?)?;
     let takes_default = match call.fields.text("serial_number_source") {
         None => call.operation != Operation::Patch,
         Some(source) => source.is_empty(),
     };
     // During a rolling upgrade, roles can still be written, with the behaviour that all nodes have.
-    if takes_default && format >= 3 {
+    if takes_default && ctx.txn.supports(FormatGate::PKI_SERIAL_NUMBER_SOURCE)? {
         JSON_CSR.clone_into(&mut role.serial_number_source);
     }
     // Terraform replaces a role at each change, and ACLs elsewhere contain its subjects as text.
     role.subject_order = match Role::ALL.load(ctx, call.param("name"))? {
         Some(existing) => existing.subject_order.clone(),
-        None if format >= 4 => VAULT.to_owned(),
+        None if ctx.txn.supports(FormatGate::PKI_SUBJECT_ORDER)? => VAULT.to_owned(),
         None => String::new(),
     };
     role.choose_subject_order(&call.fields)?;
     role.fill_defaults(ctx, &call.fields)?;
-    role.check(format)?;
+    role.check(ctx)?;
     let others = call.fields.texts("allowed_other_sans").unwrap_or_default();
     if !others
         .iter()

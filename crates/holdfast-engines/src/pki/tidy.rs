@@ -10,7 +10,7 @@ use super::{acme, authority};
 use crate::support::fields::{duration, flag, inert, joined, shown_with, to_object};
 use crate::support::input::updated;
 use crate::support::storage::Singleton;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, InertFields, Method, Refusal, Reply, Route,
 };
@@ -163,7 +163,7 @@ struct AutoTidy {
 impl Stored for AutoTidy {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
+        format: FormatGate::INERT_FIELDS,
         members: &["inert"],
     }];
 }
@@ -215,7 +215,7 @@ struct Progress {
 impl Stored for Progress {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::PKI_TIDY_DETAILS,
         members: &["inert", "accounts", "deleted_accounts"],
     }];
 }
@@ -299,7 +299,7 @@ impl Progress {
 
     /// Before format 4, the details that only `tidy-status` shows are not kept.
     fn store(&mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
-        if ctx.txn.format()? < 4 {
+        if !ctx.txn.supports(FormatGate::PKI_TIDY_DETAILS)? {
             (self.inert, self.accounts, self.deleted_accounts) = Default::default();
         }
         PROGRESS.store(ctx, self)

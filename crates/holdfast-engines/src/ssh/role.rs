@@ -8,7 +8,7 @@ use crate::support::input::{self, updated};
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::named::{self, Named};
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, check_networks,
 };
@@ -177,7 +177,7 @@ pub(super) struct Role {
 impl Stored for Role {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::WRITTEN_FORMS,
         members: &["written"],
     }];
 }
@@ -352,7 +352,7 @@ impl Named for Role {
         let port = call.fields.integer("port").filter(|port| *port != 0);
         role.port = port.unwrap_or(22).cast_unsigned();
         role.key_type.make_ascii_lowercase();
-        if ctx.txn.format()? >= 4 {
+        if ctx.txn.supports(FormatGate::WRITTEN_FORMS)? {
             role.written = written(&call.fields)?;
         }
         role.key_lengths = key_lengths(&call.fields)?;

@@ -1,5 +1,6 @@
 //! What the engines for clouds share.
 
+use holdfast_barrier::FormatGate;
 use holdfast_connectors::http::Error;
 use holdfast_contract::{
     BoxFuture, Context, Lease, LeaseState, Lookup, LookupError, Refusal, Work,
@@ -73,5 +74,5 @@ pub(crate) fn check_no_leases(ctx: &mut Context<'_>) -> Result<(), Refusal> {
 /// Whether settings that are now written without credentials stand for the node's identity. Those
 /// of earlier formats issued nothing, and an upgrade must not change that.
 pub(crate) fn offers_identity(ctx: &Context<'_>) -> Result<bool, Refusal> {
-    Ok(ctx.namespace == NamespaceId::ROOT && ctx.txn.format()? >= 6)
+    Ok(ctx.namespace == NamespaceId::ROOT && ctx.txn.supports(FormatGate::CLOUD_IDENTITY)?)
 }

@@ -2,6 +2,7 @@
 //! Terraform and scripts write them in any order. They are checked again when they are used.
 
 use crate::support::template::{self, Facts};
+use holdfast_barrier::FormatGate;
 use holdfast_contract::{Context, Refusal};
 
 /// Minimum number of random characters in the name of a dynamic LDAP, RabbitMQ or AWS account.
@@ -14,9 +15,10 @@ pub(crate) fn allow(
     checked: Result<(), Refusal>,
 ) -> Result<Option<String>, Refusal> {
     match checked {
-        Err(Refusal::Invalid(why)) if ctx.txn.format()? >= 4 => Ok(Some(format!(
-            "the settings are stored, but may not work: {why}"
-        ))),
+        Err(Refusal::Invalid(why)) if ctx.txn.supports(FormatGate::INCOMPLETE_SETTINGS)? => {
+            let warning = format!("the settings are stored, but may not work: {why}");
+            Ok(Some(warning))
+        }
         checked => checked.map(|()| None),
     }
 }

@@ -9,7 +9,7 @@ use super::kinds::{
 use super::{NAME, copy, names, root, source};
 use crate::support::fields::{flag, in_path};
 use crate::support::input;
-use holdfast_barrier::{Name, Stored, TxnError};
+use holdfast_barrier::{FormatGate, Name, Stored, TxnError};
 use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, Value, mounts,
@@ -26,8 +26,8 @@ const DESTINATIONS_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 128;
 /// Maximum size of a setting of a sync destination in bytes.
 const TEXT_BYTES_MAX: usize = 32 * 1024;
-/// Settings that nodes of earlier formats do not know.
-const SINCE_FORMAT_6: [&str; 6] = [
+/// Settings that need [`FormatGate::SYNC_DESTINATION_OPTIONS`].
+const NEWER_SETTINGS: [&str; 6] = [
     "allow_unmasked",
     "disable_previous_versions",
     "global_kms_key",
@@ -304,9 +304,11 @@ fn check_format(ctx: &Context<'_>, kind: &Kind, destination: &Destination) -> Re
     let is_set = |name: &str| settings.get(name).is_some_and(|text| !text.is_empty());
     let uses_identity =
         matches!(kind.name, "aws-sm" | "azure-kv" | "gcp-sm") && !is_set(kind.credential);
-    let newer = SINCE_FORMAT_6.into_iter().find(|&name| is_set(name));
+    let newer = NEWER_SETTINGS.into_iter().find(|&name| is_set(name));
     match newer.or(uses_identity.then_some(kind.credential)) {
-        Some(name) if ctx.txn.format()? < 6 => Err(TxnError::NeedsUpgrade(name).into()),
+        Some(name) if !ctx.txn.supports(FormatGate::SYNC_DESTINATION_OPTIONS)? => {
+            Err(TxnError::NeedsUpgrade(name).into())
+        }
         _ => Ok(()),
     }
 }

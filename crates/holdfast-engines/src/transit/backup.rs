@@ -7,6 +7,7 @@ use super::key::{
 use super::manage::{self, SHOWN_MAX};
 use super::{decimal, rotation};
 use data_encoding::BASE64;
+use holdfast_barrier::FormatGate;
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use holdfast_keys::der::{read_integers, write_integers};
 use holdfast_keys::{KeyType, PrivateKey, PublicKey};
@@ -261,7 +262,9 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
             key.convergent_2_until = number;
         }
         let mut version = read_version(key.algorithm, stored)?;
-        if !version.certificate_chain.is_empty() && ctx.txn.format()? < 4 {
+        if !version.certificate_chain.is_empty()
+            && !ctx.txn.supports(FormatGate::TRANSIT_CERTIFICATE_CHAINS)?
+        {
             version.certificate_chain.clear();
             reply.warnings = vec![
                 "Certificate chains were not restored; they need an upgrade of all nodes."

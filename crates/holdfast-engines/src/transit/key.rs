@@ -4,7 +4,7 @@
 use super::cipher::Cipher;
 use crate::support::storage::Collection;
 use hkdf::Hkdf;
-use holdfast_barrier::{Appended, Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_contract::{Context, Refusal};
 use holdfast_keys::{Hash, KeyType, MlDsaKey, MlDsaType, PrivateKey, PublicKey};
 use serde::{Deserialize, Serialize};
@@ -143,7 +143,7 @@ pub(super) struct Key {
 impl Stored for Key {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 7,
+        format: FormatGate::VAULT_MIGRATION,
         members: &["counter_kdf", "convergent_2_until"],
     }];
 }
@@ -322,7 +322,7 @@ pub(super) struct Version {
 impl Stored for Version {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::TRANSIT_CERTIFICATE_CHAINS,
         members: &["certificate_chain"],
     }];
 }

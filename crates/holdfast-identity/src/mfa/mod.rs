@@ -27,7 +27,7 @@ pub use logins::{PendingLogin, Resumed, resume as resume_login};
 pub(crate) use methods::ROUTES as METHOD_ROUTES;
 
 use enforcements::Enforcement;
-use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{
     Client, Context, Identity, Lockout, Login, MfaFactor, MfaRequirement, Refusal, mounts,
 };
@@ -55,7 +55,7 @@ struct Settings {
 impl Stored for Settings {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
+        format: FormatGate::MFA_ATTEMPT_LIMIT,
         members: &["max_validation_attempts"],
     }];
 }

@@ -1,6 +1,6 @@
 //! `sys/config/cors`: the origins whose web pages may call the API. The listener enforces it.
 
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -9,8 +9,6 @@ use std::sync::Arc;
 
 /// Maximum size in bytes of the allowed CORS origins, and of the allowed CORS headers.
 const LIST_BYTES_MAX: usize = 128 * 1024;
-/// The cluster's format from which all nodes enforce the settings.
-const FORMAT: u32 = 4;
 /// The headers that Vault always allows.
 const STANDARD_HEADERS: [&str; 10] = [
     "Content-Type",
@@ -134,7 +132,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "to allow all origins the '*' must be the only value";
         return Err(Refusal::field("allowed_origins", text));
     }
-    if ctx.txn.format()? < FORMAT {
+    if !ctx.txn.supports(FormatGate::CORS)? {
         return Err(TxnError::NeedsUpgrade("allowed_origins").into());
     }
     ctx.txn.store(&name(), &Cors { origins, headers })?;

@@ -346,7 +346,9 @@ pub(super) fn new_entry(
 /// Writes what a new mount needs besides its entry.
 pub(super) fn start(ctx: &mut Context<'_>, entry: &MountEntry, kind: &Kind) -> Result<(), Refusal> {
     jobs::add(ctx.txn, ctx.namespace, entry.id, kind)?;
-    if kind.format > 0 && ctx.txn.format()? < kind.format {
+    if let Some(gate) = kind.format
+        && !ctx.txn.supports(gate)?
+    {
         return Err(holdfast_barrier::TxnError::NeedsUpgrade(kind.name).into());
     }
     if entry.is_auth() {

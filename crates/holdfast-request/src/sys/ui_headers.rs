@@ -1,6 +1,6 @@
 //! `sys/config/ui/headers`: custom response headers of the web UI. The listener sends them.
 
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -10,8 +10,6 @@ use std::sync::Arc;
 
 /// Maximum size in bytes of all custom headers of the web UI, with a name for each value.
 const HEADERS_BYTES_MAX: usize = 32 * 1024;
-/// The cluster's format from which all nodes send the headers.
-const FORMAT: u32 = 4;
 /// Browsers enforce each policy that they get, so a second one can only restrict a page further.
 const CONTENT_POLICY: &str = "content-security-policy";
 /// Headers with which the web UI protects its pages. A second value could cancel the first.
@@ -168,7 +166,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = format!("makes the custom headers larger than {HEADERS_BYTES_MAX} bytes");
         return Err(Refusal::field("values", &text));
     }
-    if ctx.txn.format()? < FORMAT {
+    if !ctx.txn.supports(FormatGate::UI_HEADERS)? {
         return Err(TxnError::NeedsUpgrade("values").into());
     }
     ctx.txn.store(&name(), &headers)?;

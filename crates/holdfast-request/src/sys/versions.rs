@@ -2,7 +2,7 @@
 
 use crate::base::Base;
 use crate::cluster::status::api_version;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{FormatGate, Name, Stored};
 use holdfast_contract::{Call, Context, Guard, Method, Object, Refusal, Reply, Route};
 use holdfast_types::{Class, NamespaceId, rfc3339};
 use serde::{Deserialize, Serialize};
@@ -10,8 +10,6 @@ use serde_json::json;
 
 /// Maximum number of versions in `sys/version-history`. Older ones are forgotten.
 const VERSIONS_MAX: usize = 1_000;
-/// The cluster's format from which the history is stored.
-const FORMAT: u32 = 4;
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -61,7 +59,9 @@ pub(crate) async fn record(base: &Base) -> Result<(), Refusal> {
     let version = &base.info.version;
     let step = base.commit_step(|txn| {
         let known = txn.load::<VersionHistory>(&name())?.unwrap_or_default();
-        if txn.format()? < FORMAT || known.0.iter().any(|(known, _)| known == version) {
+        if !txn.supports(FormatGate::VERSION_HISTORY)?
+            || known.0.iter().any(|(known, _)| known == version)
+        {
             return Ok(false);
         }
         let mut history = VersionHistory::clone(&known);

@@ -14,7 +14,7 @@ use crate::token::keys::{
 use crate::token::record::{AccessorRecord, Expiry, State, TokenRecord};
 use crate::token::text::ACCESSOR_LEN;
 use crate::token::{revoke, revoke_later, revoke_orphan, validate};
-use holdfast_barrier::{Stored, Txn, TxnError};
+use holdfast_barrier::{FormatGate, Stored, Txn, TxnError};
 use holdfast_contract::{
     Context, Issuer, Refusal, check_networks, described, mounts, namespaces, normal_name,
 };
@@ -27,8 +27,6 @@ use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// The first data format with imports.
-const FORMAT: u32 = 7;
 /// How long a [`History`] is kept in milliseconds: longer than any migration takes.
 const HISTORY_MS: u64 = 366 * DAY_MS;
 /// Maximum number of children that an imported token can have without losing them when Vault revokes it alone.
@@ -126,7 +124,7 @@ pub(crate) fn remember(
 ) -> Result<(), TxnError> {
     let revoked = with_anchor || record.state != State::Live;
     let is_needed = is_imported(&record.accessor) && (revoked || record.num_uses > 0);
-    if !is_needed || txn.format()? < FORMAT {
+    if !is_needed || !txn.supports(FormatGate::VAULT_MIGRATION)? {
         return Ok(());
     }
     let history = History {

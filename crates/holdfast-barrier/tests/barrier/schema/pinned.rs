@@ -1,6 +1,6 @@
 //! Compares the layouts in the source with the pinned ones.
 
-use super::source::{Layout, Source};
+use super::source::{GATES, Layout, Source};
 use holdfast_machine::Formats;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -116,11 +116,14 @@ const ROLE: &str = "
     struct Role { ttl: u64, max_ttl: u64, terms: Option<Lifetime>, /* new */ }
     impl Stored for Role { const VERSION: u8 = 1; }";
 const TERMS: &str = "enum Terms { Fixed([u8; LEN]), Periodic } const LEN: usize = 4;";
+const TABLE: &str =
+    "impl FormatGate { const OLD: Self = Self::since(3); const NEW: Self = Self::since(4); }";
 
 /// The faults after these replacements in the sources above.
 fn faults_after(format: u32, changes: &[(&str, &str)]) -> String {
     let schema = |format, changes: &[(&str, &str)]| {
         let mut source = Source::default();
+        source.add(GATES.map(str::to_owned).into(), TABLE);
         for (name, text) in [("holdfast_own", ROLE), ("holdfast_other", TERMS)] {
             let change = |text: String, (old, new): &(&str, &str)| text.replace(old, new);
             let text = changes.iter().fold(text.to_owned(), change);
@@ -148,11 +151,12 @@ fn change_that_misreads_old_records_is_a_fault() {
 #[test]
 fn appended_member_needs_a_declaration_a_version_and_a_new_format() {
     let member = ("/* new */", "local: bool");
-    let list = r#"= 1; const APPENDED: A = &[Appended { format: 4, members: &["local"] }];"#;
+    let list =
+        r#"= 1; const APPENDED: A = &[Appended { format: FormatGate::NEW, members: &["local"] }];"#;
     let (declared, version) = (("= 1;", list), ("= 1;", "= 2;"));
     assert_eq!(faults_after(4, &[member, declared, version]), "");
     assert!(faults_after(4, &[member, version]).contains("APPENDED"));
     assert!(faults_after(4, &[member, declared]).contains("VERSION"));
-    let same_format = [member, declared, version, ("format: 4", "format: 3")];
+    let same_format = [member, declared, version, ("::NEW", "::OLD")];
     assert!(faults_after(3, &same_format).contains("frozen"));
 }

@@ -12,6 +12,8 @@ const KNOWN: &str = "bool u8 u16 u32 u64 usize i32 i64 f64 String Option Vec Vec
     IpAddr SocketAddr ClusterId NamespaceId MountId NodeId TxnId TxnHash";
 /// Types that are encoded as their argument.
 const WRAPPERS: [&str; 3] = ["Arc", "Box", "Zeroizing"];
+/// The module with the table of format gates.
+pub(crate) const GATES: [&str; 2] = ["holdfast_machine", "format_gate"];
 
 /// A stored type.
 #[derive(Debug, Default, PartialEq)]
@@ -102,7 +104,7 @@ impl Source {
                     layout.version = text(&own.expr).parse().expect("a number");
                 }
                 ImplItem::Const(own) if own.ident == "APPENDED" => {
-                    self.mark_appended(module, &text(&own.expr), &mut layout.members);
+                    self.mark_appended(&text(&own.expr), &mut layout.members);
                 }
                 _ => {}
             }
@@ -111,9 +113,9 @@ impl Source {
     }
 
     /// Adds the format to each member that `Stored::APPENDED` lists.
-    fn mark_appended(&self, module: &[String], declaration: &str, members: &mut [String]) {
+    fn mark_appended(&self, declaration: &str, members: &mut [String]) {
         for version in declaration.split("format:").skip(1) {
-            let format = self.number(module, version.split(',').next().unwrap());
+            let format = self.format_of(version.split(',').next().unwrap());
             for name in version.split('"').skip(1).step_by(2) {
                 let mut members = members.iter_mut();
                 let member = members.find(|member| member.starts_with(&format!("{name}: ")));
@@ -122,6 +124,25 @@ impl Source {
                 member.insert_str(0, &format!("[format {format}] "));
             }
         }
+    }
+
+    /// The number that the table of format gates has for `FormatGate::NAME`.
+    fn format_of(&self, gate: &str) -> u32 {
+        let name = gate.rsplit("::").next().unwrap();
+        let table = self.0[&GATES.map(str::to_owned)[..]].iter();
+        let mut constants = table.flat_map(|item| match item {
+            Item::Impl(block) => &block.items[..],
+            _ => &[],
+        });
+        let format = constants.find_map(|constant| match constant {
+            ImplItem::Const(own) if own.ident == name => {
+                let value = text(&own.expr);
+                let number = value.strip_prefix("Self::since(")?.strip_suffix(')')?;
+                number.parse().ok()
+            }
+            _ => None,
+        });
+        format.unwrap_or_else(|| panic!("APPENDED names {gate}, which is no format gate"))
     }
 
     /// A number, or the value of the constant with this name.

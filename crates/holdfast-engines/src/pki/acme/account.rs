@@ -8,7 +8,7 @@ use crate::pki::x509::encoded;
 use crate::support::listing::page;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use der::Decode;
-use holdfast_barrier::{Appended, Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use holdfast_keys::PublicKey;
 use holdfast_types::rfc3339_sortable;
@@ -44,7 +44,7 @@ pub(super) struct Account {
 impl Stored for Account {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 4,
+        format: FormatGate::ACME_ACCOUNT_DETAILS,
         members: &["directory", "created_ms", "revoked_ms"],
     }];
 }
@@ -200,7 +200,8 @@ pub(super) fn create(
         let text = "an external account is required";
         return Err(Problem::new(403, "externalAccountRequired", text).into());
     }
-    let (path, created_ms) = if ctx.txn.format().map_err(Refusal::from)? >= 4 {
+    let has_details = ctx.txn.supports(FormatGate::ACME_ACCOUNT_DETAILS);
+    let (path, created_ms) = if has_details.map_err(Refusal::from)? {
         (directory.path.clone(), ctx.stamp_ms())
     } else {
         (String::new(), 0)

@@ -4,7 +4,7 @@ use crate::pki::list_or_null;
 use crate::support::fields::{duration, flag, list, text, to_object};
 use crate::support::input::updated;
 use crate::support::storage::Singleton;
-use holdfast_barrier::{Appended, Stored};
+use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_contract::{Call, Context, Field, Refusal, Reply, check_networks, contains_networks};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
@@ -74,7 +74,7 @@ pub(super) struct Config {
 impl Stored for Config {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
+        format: FormatGate::ACME_LIMITS,
         members: &[
             "max_ttl",
             "challenge_permitted_ip_ranges",

@@ -5,6 +5,7 @@ use super::order::Order;
 use super::records;
 use crate::support::fields::{in_path, text};
 use crate::support::listing::{self, AFTER, LIMIT};
+use holdfast_barrier::FormatGate;
 use holdfast_contract::{Call, Context, Method, Refusal, Reply, Route};
 use holdfast_types::rfc3339;
 use serde_json::json;
@@ -98,7 +99,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     account.active = active;
     if active {
         account.revoked_ms = 0;
-    } else if account.revoked_ms == 0 && ctx.txn.format()? >= 4 {
+    } else if account.revoked_ms == 0 && ctx.txn.supports(FormatGate::ACME_ACCOUNT_DETAILS)? {
         account.revoked_ms = ctx.stamp_ms();
     }
     account::store(ctx, &account)?;

@@ -4,7 +4,7 @@
 
 use super::plans::Plans;
 use crate::cluster::status::member;
-use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_machine::{MemberChange, MemberStatus, ReplicaStatus};
 use holdfast_types::{Class, NamespaceId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,7 @@ impl Default for Settings {
 impl Stored for Settings {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 3,
+        format: FormatGate::INERT_FIELDS,
         members: &["disable_upgrade_migration"],
     }];
 }

@@ -7,7 +7,7 @@
 use super::authority;
 use super::names::check_tls_names;
 use super::plans::{self, Plan};
-use holdfast_barrier::{Appended, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use holdfast_machine::NewMember;
 use holdfast_transport::Invitation;
@@ -72,7 +72,7 @@ impl Guest {
 impl Stored for Invitations {
     const VERSION: u8 = 2;
     const APPENDED: &'static [Appended] = &[Appended {
-        format: 6,
+        format: FormatGate::INVITATION_TLS_NAMES,
         members: &["tls_names"],
     }];
 }

@@ -1,6 +1,6 @@
 //! Scheduled snapshots: their settings and results.
 
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_connectors::aws::{Key, s3::Bucket};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::rfc3339;
@@ -440,7 +440,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     // A leader of an earlier version has no cloud identity, so its snapshots would fail.
     let needs_identity = (schedule.bucket.as_ref()).is_some_and(|bucket| bucket.key_id.is_empty());
-    if needs_identity && ctx.txn.format()? < 6 {
+    if needs_identity && !ctx.txn.supports(FormatGate::CLOUD_IDENTITY)? {
         return Err(TxnError::NeedsUpgrade("aws_access_key_id").into());
     }
     if let Some(bucket) = schedule.bucket() {

@@ -11,14 +11,12 @@ mod ledger;
 mod target;
 
 use crate::base::migration::{self, Migration};
-use holdfast_barrier::{Name, TxnError};
+use holdfast_barrier::{FormatGate, Name, TxnError};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::{Class, NamespaceId, rfc3339};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-/// The data format from which imports are possible.
-const FORMAT: u32 = 7;
 /// Number of records of the ledger that one transaction deletes.
 const DELETED_AT_ONCE: usize = 2_000;
 /// Maximum length in bytes of the cluster ID of a migration's source.
@@ -93,7 +91,7 @@ impl Run {
     /// Checks that the snapshot may follow those that were imported before.
     fn of(ctx: &mut Context<'_>, call: &Call) -> Result<Self, Refusal> {
         ctx.require_root_namespace()?;
-        if ctx.txn.format()? < FORMAT {
+        if !ctx.txn.supports(FormatGate::VAULT_MIGRATION)? {
             return Err(TxnError::NeedsUpgrade("migration").into());
         }
         let source = call.fields.text("source").unwrap_or_default();

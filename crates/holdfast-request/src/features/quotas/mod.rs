@@ -23,7 +23,7 @@ use crate::base::Base;
 use crate::base::request::{Request, authenticate};
 use crate::features::quotas::rate_limit::{Counters, Rate};
 use holdfast_access::acl_of_caller;
-use holdfast_barrier::{Appended, Barrier, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, Barrier, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{MountEntry, Namespace, Refusal, namespaces, normal_name};
 use holdfast_lease::limits::{self, Scope};
 use holdfast_types::{Class, MountId, NamespaceId};
@@ -76,11 +76,11 @@ impl Stored for Quotas {
     const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
-            format: 3,
+            format: FormatGate::QUOTA_GROUPING,
             members: &["group_by", "absolute_exempt"],
         },
         Appended {
-            format: 4,
+            format: FormatGate::WRITTEN_FORMS,
             members: &["exempt_written"],
         },
     ];

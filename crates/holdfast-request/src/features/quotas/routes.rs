@@ -3,7 +3,7 @@
 
 use crate::features::quotas::{self, Grouping, LeaseQuota, Quotas, RateQuota};
 use holdfast_access::tokens;
-use holdfast_barrier::{Txn, TxnError};
+use holdfast_barrier::{FormatGate, Txn, TxnError};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, MountEntry, Namespace, Refusal, Reply, Route, mounts,
     namespaces, normal_name,
@@ -30,8 +30,6 @@ const VAULT_EXEMPT: [&str; 7] = [
     "sys/seal-status",
     "sys/unseal",
 ];
-/// The cluster's format from which all nodes know [`Quotas::exempt_written`].
-const EXEMPT_WRITTEN_FORMAT: u32 = 4;
 
 const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
     Field::new(name, kind, help).public()
@@ -308,7 +306,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let path = |path: &String| path.trim_start_matches('/').to_owned();
         *exempt = paths.iter().map(path).collect();
     }
-    quotas.exempt_written = ctx.txn.format()? >= EXEMPT_WRITTEN_FORMAT;
+    quotas.exempt_written = ctx.txn.supports(FormatGate::WRITTEN_FORMS)?;
     let flag = |name: &str| call.fields.boolean(name) == Some(true);
     quotas.headers = flag("enable_rate_limit_response_headers");
     quotas.audit = flag("enable_rate_limit_audit_logging");
