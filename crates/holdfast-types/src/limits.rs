@@ -1,5 +1,5 @@
 //! Limits that several crates share, with compile-time checks that they fit together.
-//! `docs/reference/limits.md` lists all limits.
+//! `docs/reference/limits.md` lists those that a user can meet.
 
 /// Maximum length of a request path after `/v1/` in bytes.
 pub const PATH_BYTES_MAX: usize = 4096;

@@ -10,15 +10,7 @@ pub(crate) struct Module {
     /// The crate without `holdfast-`, then the modules.
     pub(crate) path: Vec<String>,
     pub(crate) file: PathBuf,
-    pub(crate) doc: String,
     pub(crate) items: Vec<Item>,
-}
-
-impl Module {
-    /// Whether it is the root of a crate or of a folder.
-    pub(crate) fn is_root(&self) -> bool {
-        self.path.len() == 1 || self.file.ends_with("mod.rs")
-    }
 }
 
 /// Adds a crate, and the crates of this repository that it links.
@@ -36,9 +28,10 @@ pub(crate) fn linked(name: &str, found: &mut BTreeSet<String>) {
 /// The modules of a crate. Parents come before their children.
 pub(crate) fn modules(name: &str) -> Vec<Module> {
     let short = name.strip_prefix("holdfast-").unwrap_or("cli");
-    let root = if short == "cli" { "main.rs" } else { "lib.rs" };
-    let file = Path::new("..").join(name).join("src").join(root);
-    load(file, vec![short.to_owned()])
+    let src = Path::new("..").join(name).join("src");
+    let mut roots = ["lib.rs", "main.rs"].into_iter().map(|root| src.join(root));
+    let root = roots.find(|file| file.exists()).unwrap();
+    load(root, vec![short.to_owned()])
 }
 
 fn load(file: PathBuf, path: Vec<String>) -> Vec<Module> {
@@ -64,14 +57,13 @@ fn load(file: PathBuf, path: Vec<String>) -> Vec<Module> {
     let module = Module {
         path,
         file,
-        doc: doc(&parsed.attrs),
         items: parsed.items,
     };
     found.insert(0, module);
     found
 }
 
-pub(crate) fn is_for_tests(attrs: &[Attribute]) -> bool {
+fn is_for_tests(attrs: &[Attribute]) -> bool {
     let mut conditions = attrs.iter().filter(|attr| attr.path().is_ident("cfg"));
     conditions.any(|attr| text(attr).contains("test") && !text(attr).contains("not"))
 }
