@@ -31,5 +31,5 @@ pub use node_dir::{NodeDir, SetupError};
 pub use preflight::Preflight;
 pub use reload::reload_config;
 pub use start::{Ended, StartError, run};
-pub use telemetry::{start_logging, start_telemetry};
+pub use telemetry::start_telemetry;
 pub use volume::remove_group_access;

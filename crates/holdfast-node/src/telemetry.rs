@@ -55,13 +55,6 @@ impl Levels {
     }
 }
 
-/// Starts only logging, for programs that are not a node. Does nothing if a subscriber is already set.
-pub fn start_logging(section: &LogSection) {
-    let _already_set = tracing_subscriber::registry()
-        .with(lines(section))
-        .try_init();
-}
-
 /// Changes the configured level of the running log, and resets all loggers to it.
 pub(crate) fn set_log_level(level: Level) {
     change(|levels| *levels = Levels::all(severity(level)));
