@@ -10,7 +10,7 @@ use crate::places::Places;
 use crate::workspace::Workspace;
 
 /// Packages for clients, and what they must not link, not even indirectly.
-const CLIENTS: [&str; 1] = ["holdfast-client"];
+const CLIENTS: [&str; 2] = ["holdfast-cli", "holdfast-client"];
 const SERVER_ONLY: [&str; 3] = ["librocksdb-sys", "openraft", "rocksdb"];
 
 pub(super) fn check(places: &Places) -> Result<Vec<String>> {

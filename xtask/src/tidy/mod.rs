@@ -3,6 +3,7 @@
 mod crates;
 mod graph;
 mod imports;
+mod test_targets;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -62,6 +63,7 @@ pub(crate) fn run(places: &Places) -> Result<String> {
         }
     }
     let mut errors = graph::check(places)?;
+    errors.extend(test_targets::check(&files));
     errors.extend(files.iter().flat_map(|(path, text)| check(path, text)));
     errors.iter().for_each(|error| eprintln!("  {error}"));
     ensure!(errors.is_empty(), "{} errors", errors.len());
