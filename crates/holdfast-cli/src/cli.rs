@@ -27,7 +27,7 @@ const EXIT_UNKNOWN: u8 = 127;
 #[derive(Parser)]
 #[command(
     name = "holdfast",
-    version,
+    version = crate::version::DESCRIPTION.as_str(),
     arg_required_else_help = true,
     max_term_width = 110
 )]

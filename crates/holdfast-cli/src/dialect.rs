@@ -1,5 +1,6 @@
 //! Whose flags, output and exit codes the program has: its own, or those of Vault's CLI.
 
+use crate::version::DESCRIPTION;
 use std::ffi::OsStr;
 use std::path::Path;
 
@@ -56,7 +57,7 @@ impl Dialect {
         match self {
             Self::Vault => format!("Vault v{API_VERSION}+holdfast.{own}"),
             Self::Bao => format!("OpenBao v{API_VERSION}+holdfast.{own}"),
-            Self::Holdfast | Self::HoldfastCli => format!("{} {own}", self.program()),
+            Self::Holdfast | Self::HoldfastCli => format!("{} {}", self.program(), *DESCRIPTION),
         }
     }
 

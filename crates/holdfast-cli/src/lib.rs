@@ -20,6 +20,7 @@ pub mod signals;
 mod token_file;
 mod token_helper;
 mod vault;
+pub mod version;
 
 use server_commands::ServerCommands;
 use std::process::ExitCode;

@@ -66,6 +66,7 @@ pub(crate) struct Inner {
     pub(crate) copied_keys: CopiedKeys,
     pub(crate) last_transfer: LastTransfer,
     pub(crate) version: String,
+    pub(crate) commit: String,
     /// The formats of the state that this version supports.
     pub(crate) formats: Formats,
     pub(crate) host: Arc<dyn Host>,

@@ -24,6 +24,7 @@ pub(crate) struct PeerView {
     pub(crate) store_id: StoreId,
     pub(crate) info: MemberInfo,
     pub(crate) version: String,
+    pub(crate) commit: String,
     /// The newest format of the state that its software supports.
     pub(crate) newest_format: u32,
     /// Its software accepts several proposals in one message.
@@ -100,6 +101,7 @@ impl Peers {
             store_id: *store_id,
             info: info.unwrap_or_default(),
             version: pong.software_version.clone(),
+            commit: pong.software_commit.clone(),
             newest_format: pong.newest_format,
             accepts_batches: pong.accepts_batches,
             pristine: pong.phase() == pb::ping_response::Phase::Pristine,

@@ -297,6 +297,7 @@ fn pong(
         wall_ms: inner.clock.now_ms(),
         applied: inner.applied.now(),
         software_version: inner.version.clone(),
+        software_commit: inner.commit.clone(),
         unsealed: inner.unsealed.load(Ordering::Relaxed),
         you_lost_entries: inner.link.acknowledged.has_lost(from),
         you_are_unknown: !inner.is_known(from),

@@ -91,6 +91,8 @@ pub struct Options {
     pub log_bytes_max: u64,
     /// Version of the software, for the node record.
     pub version: String,
+    /// The commit of the software, which is only shown; empty if it is not known.
+    pub commit: String,
     /// The formats of the state that this version supports; default [`Formats::SUPPORTED`].
     pub formats: Formats,
     /// Where its tasks run; default [`SystemHost`].
@@ -130,6 +132,7 @@ impl Options {
             disk_space: Arc::new(move || state.disk_space()),
             log_bytes_max: LOG_BYTES_MAX,
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: String::new(),
             formats: Formats::SUPPORTED,
             host: Arc::new(SystemHost),
             traces: TraceLinks::default(),
@@ -342,6 +345,7 @@ fn assemble(options: Options) -> (Arc<Inner>, Queues) {
         copied_keys: CopiedKeys::default(),
         last_transfer: LastTransfer::default(),
         version: options.version,
+        commit: options.commit,
         formats: options.formats,
         host: options.host,
         traces: options.traces,

@@ -160,6 +160,17 @@ fn measured(inner: &Inner, id: u64) -> MemberStatus {
         } else {
             view.map(|view| view.version.clone()).unwrap_or_default()
         },
+        commit: if is_self {
+            inner.commit.clone()
+        } else {
+            view.map(|view| view.commit.clone()).unwrap_or_default()
+        },
+        newest_format: if is_self {
+            Some(inner.formats.newest)
+        } else {
+            view.map(|view| view.newest_format)
+                .filter(|format| *format > 0)
+        },
         last_index: if is_self {
             inner.log.bounds().last
         } else {

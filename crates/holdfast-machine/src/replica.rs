@@ -179,6 +179,10 @@ pub struct MemberStatus {
     pub quarantined: bool,
     /// Version of its software; empty if it has not answered.
     pub version: String,
+    /// The commit of its software; empty if it is not known.
+    pub commit: String,
+    /// The newest format that its software supports, if it has reported one.
+    pub newest_format: Option<u32>,
     /// Last index in its log, by its last answer.
     pub last_index: Option<u64>,
     /// Milliseconds since its last message, if any (0 for this node).

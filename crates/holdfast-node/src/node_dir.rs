@@ -440,6 +440,7 @@ fn configuration(node: &NewNode) -> Config {
         },
         joining: None,
         ignored_variables: Vec::new(),
+        commit: "",
         file: None,
         telemetry: TelemetrySection::default(),
         outbound: Default::default(),

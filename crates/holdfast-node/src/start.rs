@@ -435,6 +435,7 @@ async fn start_consensus(
     });
     options.traces = links(&config);
     env!("CARGO_PKG_VERSION").clone_into(&mut options.version);
+    config.commit.clone_into(&mut options.commit);
     let consensus = Consensus::start(options).await?;
     Ok((consensus, transport, identity))
 }
@@ -568,6 +569,7 @@ mod tests {
             audit: AuditSection::default(),
             joining: None,
             ignored_variables: Vec::new(),
+            commit: "",
             file: None,
             snapshots: SnapshotSection::default(),
             telemetry: TelemetrySection::default(),

@@ -105,3 +105,31 @@ async fn operator_waits_until_a_restarted_node_serves() {
         "{list}"
     );
 }
+
+#[tokio::test]
+async fn members_show_the_commit_and_the_format_of_each_node() {
+    let cluster = Cluster::ready(3).await;
+    let run = |args: &[&str]| {
+        let mut command = Command::new(binary());
+        command
+            .args(args)
+            .env("HOLDFAST_ADDR", &cluster.nodes[0].api);
+        let output = command
+            .env("HOLDFAST_TOKEN", &cluster.keys.root_token)
+            .output();
+        String::from_utf8(output.expect("holdfast starts").stdout).expect("text")
+    };
+    let (version, table) = (run(&["--version"]), run(&["operator", "members", "--wait"]));
+    let after = |label: &str| version.split_once(label)?.1.split([',', ')']).next();
+    let (commit, format) = (after("(commit "), after("data format ").expect(&version));
+    let status = cluster.root(1).get("sys/ha-status").await.body;
+    let nodes = status["nodes"].as_array().expect("nodes");
+    assert_eq!(nodes.len(), 3);
+    for node in nodes {
+        assert_eq!(node["commit"].as_str(), commit, "{node}");
+        assert_eq!(node["newest_data_format"].to_string(), format, "{node}");
+    }
+    let shown: Vec<&str> = commit.into_iter().chain([format]).collect();
+    let has_both = |row: &&str| row.split_whitespace().collect::<Vec<_>>().ends_with(&shown);
+    assert_eq!(table.lines().filter(has_both).count(), 3, "{table}");
+}

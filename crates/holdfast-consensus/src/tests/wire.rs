@@ -197,6 +197,7 @@ fn pong() -> pb::PingResponse {
         disk_total: 0,
         accepts_batches: false,
         holds_read_lease: false,
+        software_commit: String::new(),
     }
 }
 

@@ -359,6 +359,8 @@ impl Replica for MemoryReplica {
             sealed: None,
             quarantined: false,
             version: String::new(),
+            commit: String::new(),
+            newest_format: None,
             last_index: Some(committed),
             last_contact_ms: Some(0),
             matched: Some(committed),

@@ -51,6 +51,9 @@ pub struct Config {
     /// The file that this configuration was loaded from.
     #[serde(skip)]
     pub file: Option<PathBuf>,
+    /// The commit of the program that runs the node; empty if it is not known.
+    #[serde(skip)]
+    pub commit: &'static str,
     /// Where snapshots are stored.
     #[serde(default)]
     pub snapshots: SnapshotSection,

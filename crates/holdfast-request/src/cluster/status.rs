@@ -162,6 +162,8 @@ fn shown_member(status: &ReplicaStatus, member: &MemberStatus) -> Json {
         "echo_duration_ms": member.rtt_us.unwrap_or(0) / 1000,
         "clock_skew_ms": member.clock_skew_ms.unwrap_or(0),
         "version": api_version(&member.version),
+        "commit": Some(&member.commit).filter(|commit| !commit.is_empty()),
+        "newest_data_format": member.newest_format,
         "upgrade_version": "",
         "redundancy_zone": member.zone,
     })

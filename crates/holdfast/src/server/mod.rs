@@ -132,6 +132,7 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
         Arc::clone(&reload),
     ));
     loop {
+        config.commit = holdfast_cli::version::COMMIT;
         let ended = runtime.block_on(async {
             let shutdown = signals::shutdown()?;
             anyhow::Ok(holdfast_node::run(config, shutdown, Arc::clone(&reload)).await?)

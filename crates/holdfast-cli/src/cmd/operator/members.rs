@@ -123,6 +123,8 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
         "Free disk",
         "Last index",
         "Last contact",
+        "Commit",
+        "Format",
     ];
     let has_leases =
         own["read_leases"] == true || nodes.iter().any(|node| node["read_lease"] == true);
@@ -206,5 +208,7 @@ fn member_row(member: &Map<String, Json>) -> Vec<String> {
         text("last_contact_ms")
             .map(|ms| format!("{ms} ms ago"))
             .unwrap_or_default(),
+        text("commit").unwrap_or_default(),
+        text("newest_data_format").unwrap_or_default(),
     ]
 }

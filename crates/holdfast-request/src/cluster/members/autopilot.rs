@@ -206,6 +206,8 @@ mod tests {
             sealed: Some(false),
             quarantined: false,
             version: String::new(),
+            commit: String::new(),
+            newest_format: None,
             last_index: Some(5_000),
             last_contact_ms: Some(0),
             matched: None,

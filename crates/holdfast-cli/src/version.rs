@@ -1,0 +1,29 @@
+//! What identifies this build.
+
+use holdfast_machine::Formats;
+use std::sync::LazyLock;
+
+/// The start of the hash of the commit that was checked out or archived. Empty if it is not known.
+pub const COMMIT: &str = env!("HOLDFAST_COMMIT");
+
+/// What `--version` prints after the program's name: `0.2.0 (commit 1a2b3c4d, data format 8)`.
+pub(crate) static DESCRIPTION: LazyLock<String> = LazyLock::new(|| describe(COMMIT));
+
+fn describe(commit: &str) -> String {
+    let (version, format) = (env!("CARGO_PKG_VERSION"), Formats::SUPPORTED.newest);
+    match commit {
+        "" => format!("{version} (data format {format})"),
+        _ => format!("{version} (commit {commit}, data format {format})"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_commit_is_left_out() {
+        assert!(describe("1a2b3c4d").contains(" (commit 1a2b3c4d, data format "));
+        assert!(describe("").starts_with(concat!(env!("CARGO_PKG_VERSION"), " (data format ")));
+    }
+}
