@@ -2,58 +2,69 @@
 //! and runs.
 //!
 //! The counts must not depend on how busy the machine is. So Valgrind counts only within the functions that serve a
-//! request, and writes one profile per request. Profiles with log entries of the node's own, such as clock ticks, are
-//! left out.
+//! request. The leader's clock ticks pass through some of them too; their cost is measured on the idle node, and
+//! subtracted.
 
 use holdfast_tests::{Cluster, Http, Response, are_installed, until};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const VALGRIND: &str = "/usr/bin/valgrind";
 /// Requests of each kind that are measured, after as many that are not.
-const REQUESTS: usize = 50;
-/// Fewest profiles of each kind that must be left.
-const SAMPLES_MIN: u64 = 5;
+const REQUESTS: u64 = 50;
+/// Clock ticks that are measured on the idle node.
+const TICKS: u64 = 10;
+/// Valgrind translates code when it first runs, which on a busy machine takes longer than a request may.
+const SLOW: Duration = Duration::from_secs(180);
 /// The expected counts, one per line.
 const EXPECTED: &str = include_str!("../../benches/instructions.txt");
 /// A count that is higher by more than this is an error. Processors differ by up to 4 %.
 const PERCENT_MAX: u64 = 5;
 
-/// Called once per request; a new profile begins with it.
-const BEGIN: &str = "holdfast_api::http_front::HttpFront::serve";
 const HTTP: &str = "holdfast_api::http_front::HttpFront::serve::{{closure}}";
 /// Runs within `HTTP`.
 const REQUEST: &str = "holdfast_request::core::Core>::handle_traced::{{closure}}";
 const APPLY: &str = "holdfast_store::state::store::StateStore::apply";
 const LOG: &str = "holdfast_store::log::committer::Committer::write";
-/// Called once per log entry.
-const ENTRY: &str = "holdfast_machine::machine::Machine::apply";
+/// Valgrind also counts its calls from background work, but not the instructions of those. So they measure allocations.
+const ALLOCATE: &str = "__rust_alloc";
+const ALLOCATE_INSTRUCTIONS: u64 = 8;
+/// Its calls from the leader's periodic work are the ticks.
+const PROPOSE: &str = "propose_here";
+const PERIODIC_WORK: &str = "holdfast_consensus::duties::";
 
 #[tokio::test]
 async fn requests_need_no_more_instructions_than_recorded() {
     if !are_installed(&[VALGRIND]) {
         return;
     }
-    let (mut cluster, profiles) = start().await;
+    let (mut cluster, directory) = start().await;
     let (root, process) = (cluster.root(1), cluster.nodes[0].pid());
-    let mut counts = BTreeMap::new();
     control(process, &["-i", "on"]);
-    for (kind, method, entries) in [("write", "POST", 1), ("read", "GET", 0)] {
-        // Valgrind translates code when it first runs, which on a busy machine takes longer than a request may.
-        until("the first request", Duration::from_secs(180), || async {
+    let mut measured = Vec::new();
+    for (kind, method) in [("write", "POST"), ("read", "GET")] {
+        until("the first request", SLOW, || async {
             let response = request(&root, method, "first").await;
             (response.status == 200).then_some(()).ok_or(response.text)
         })
         .await;
-        // One after the other, so that equal versions do equal work. The last one ends the profile before it.
-        for number in 0..=2 * REQUESTS {
-            let name = (number % 10).to_string();
-            request(&root, method, &name).await.expect(200);
-        }
-        let found = averages(&newest(&profiles), entries);
+        send(&root, method).await;
+        control(process, &["-z"]);
+        send(&root, method).await;
+        measured.push((kind, dump(process, &directory)));
+    }
+    // Each dump has what happened since the previous one.
+    let (mut idle, deadline) = (String::new(), Instant::now() + SLOW);
+    while Profile::parse(&idle).ticks < TICKS {
+        assert!(Instant::now() < deadline, "no ticks; correct `PROPOSE`");
+        idle += &dump(process, &directory);
+    }
+    let (idle, mut counts) = (Profile::parse(&idle), BTreeMap::new());
+    for (kind, text) in measured {
+        let found = per_request(&Profile::parse(&text), &idle);
         counts.extend(found.map(|(part, count)| (format!("{kind} {part}"), count)));
     }
     control(process, &["-i", "off"]);
@@ -92,13 +103,13 @@ async fn start() -> (Cluster, PathBuf) {
         // Valgrind runs one thread at a time. By default, a busy one can keep the others waiting for seconds.
         "--fair-sched=yes".to_owned(),
         format!("--callgrind-out-file={}/calls", profiles.display()),
-        format!("--dump-before={BEGIN}"),
     ];
-    launcher.extend([HTTP, APPLY, LOG].map(|function| format!("--toggle-collect={function}")));
+    let counted = [HTTP, APPLY, LOG, PROPOSE];
+    launcher.extend(counted.map(|function| format!("--toggle-collect=*{function}")));
     cluster.node(1).launcher = launcher;
     cluster.node(1).start();
     let http = cluster.http(1);
-    until("the server to start", Duration::from_secs(180), || async {
+    until("the server to start", SLOW, || async {
         http.try_send("GET", "sys/seal-status", None).await
     })
     .await;
@@ -108,6 +119,14 @@ async fn start() -> (Cluster, PathBuf) {
     let mounted = cluster.root(1).post("sys/mounts/secret", mount).await;
     mounted.expect(204);
     (cluster, profiles)
+}
+
+/// Sends requests one after the other, so that equal versions do equal work.
+async fn send(root: &Http, method: &str) {
+    for number in 0..REQUESTS {
+        let name = (number % 10).to_string();
+        request(root, method, &name).await.expect(200);
+    }
 }
 
 async fn request(root: &Http, method: &str, name: &str) -> Response {
@@ -131,29 +150,27 @@ fn control(process: u32, arguments: &[&str]) {
     );
 }
 
-/// The profiles of the last requests, in order.
-fn newest(directory: &Path) -> Vec<Profile> {
-    let file = |number: usize| directory.join(format!("calls.{number}"));
-    let count = (1..).take_while(|&number| file(number).exists()).count();
-    assert!(count > REQUESTS, "`{BEGIN}` began only {count} profiles");
-    let read = |number| Profile::parse(&std::fs::read_to_string(file(number)).expect("a profile"));
-    (count - REQUESTS + 1..=count).map(read).collect()
+/// Makes Valgrind write its counts and reset them. Returns the file's text.
+fn dump(process: u32, directory: &Path) -> String {
+    control(process, &["-d"]);
+    let files = (1..).map(|number| directory.join(format!("calls.{number}")));
+    let newest = files.take_while(|file| file.exists()).last();
+    std::fs::read_to_string(newest.expect("a profile")).expect("text")
 }
 
-/// Instructions of each part for one request; allocations and syncs for ten. A request makes `entries` log entries.
-fn averages(profiles: &[Profile], entries: u64) -> [(&'static str, u64); 6] {
-    // An entry may be written during one request and applied during the next.
-    let is_undisturbed = |near: &&[Profile]| near.iter().all(|it| it.of(ENTRY).calls == entries);
-    let samples = || profiles.windows(3).filter(is_undisturbed).map(|it| &it[1]);
-    let count = samples().count() as u64;
-    assert!(
-        count >= SAMPLES_MIN,
-        "only {count} requests and their neighbors made {entries} log entries"
-    );
-    let instructions = |name| samples().map(|it| it.of(name).instructions).sum::<u64>() / count;
-    let calls = |name| samples().map(|it| it.of(name).calls).sum::<u64>() * 10 / count;
+/// Instructions of each part for one request; allocations and syncs for ten.
+fn per_request(busy: &Profile, idle: &Profile) -> [(&'static str, u64); 6] {
+    let without_ticks = |count: &dyn Fn(&Profile) -> u64| {
+        count(busy).saturating_sub(count(idle) * busy.ticks / idle.ticks)
+    };
+    let instructions = |name| without_ticks(&|it| it.of(name).instructions) / REQUESTS;
+    let allocator = without_ticks(&|it| it.allocator_instructions);
+    let calls = |name| without_ticks(&|it| it.of(name).calls) * 10 / REQUESTS;
     [
-        ("allocations", calls("__rust_alloc")),
+        (
+            "allocations",
+            allocator * 10 / ALLOCATE_INSTRUCTIONS / REQUESTS,
+        ),
         ("apply", instructions(APPLY)),
         ("http", instructions(HTTP) - instructions(REQUEST)),
         ("log", instructions(LOG)),
@@ -170,29 +187,45 @@ struct Cost {
 }
 
 /// The cost of each function in a file of callgrind.
-struct Profile(BTreeMap<String, Cost>);
+#[derive(Default)]
+struct Profile {
+    costs: BTreeMap<String, Cost>,
+    ticks: u64,
+    /// Those of `ALLOCATE` itself.
+    allocator_instructions: u64,
+}
 
 impl Profile {
     /// A call has three lines: `cfn=NAME`, `calls=COUNT POSITION` and `POSITION INSTRUCTIONS`.
     fn parse(text: &str) -> Self {
         let number = |word: Option<&str>| word.map_or(0, |it| it.parse::<u64>().expect("a number"));
-        let (mut costs, mut called) = (BTreeMap::<String, Cost>::new(), "");
+        let (mut profile, mut caller, mut called) = (Self::default(), "", "");
         let mut lines = text.lines();
         while let Some(line) = lines.next() {
-            if let Some(name) = line.strip_prefix("cfn=") {
-                called = name;
-            } else if let Some(calls) = line.strip_prefix("calls=") {
-                let cost = costs.entry(called.to_owned()).or_default();
-                cost.calls += number(calls.split(' ').next());
-                cost.instructions += number(lines.next().expect("a cost").split(' ').nth(1));
+            match line.split_once('=') {
+                Some(("fn", name)) => caller = name,
+                Some(("cfn", name)) => called = name,
+                Some(("calls", calls)) => {
+                    let calls = number(calls.split(' ').next());
+                    let cost = profile.costs.entry(called.to_owned()).or_default();
+                    cost.calls += calls;
+                    cost.instructions += number(lines.next().expect("a cost").split(' ').nth(1));
+                    if caller.starts_with(PERIODIC_WORK) && called.ends_with(PROPOSE) {
+                        profile.ticks += calls;
+                    }
+                }
+                None if caller.ends_with(ALLOCATE) && !line.contains(':') => {
+                    profile.allocator_instructions += number(line.split(' ').nth(1));
+                }
+                _ => {}
             }
         }
-        Self(costs)
+        profile
     }
 
     /// The sum for the functions whose names end like this.
     fn of(&self, name: &str) -> Cost {
-        let functions = self.0.iter().filter(|(it, _)| it.ends_with(name));
+        let functions = self.costs.iter().filter(|(it, _)| it.ends_with(name));
         functions.fold(Cost::default(), |sum, (_, cost)| Cost {
             calls: sum.calls + cost.calls,
             instructions: sum.instructions + cost.instructions,
