@@ -1,7 +1,7 @@
 //! Compiles RocksDB once per toolchain and keeps the archive in the cache; later builds only link it.
 //!
 //! Most of the compile time is headers that all sources share, so the sources are compiled in groups: each group is one
-//! file that includes the others. That takes a third of the time.
+//! file that includes the others.
 //!
 //! Invariants: an archive in the cache is complete, because it is moved there by one rename; the name of its directory
 //! contains everything that affects it; of two concurrent commands, one builds and the other waits.
@@ -25,9 +25,11 @@ const ARCHIVE: &str = "librocksdb.a";
 const SOURCE_LIST: &str = "rocksdb_lib_sources.txt";
 /// The build script compiles this file from its own copy.
 const GENERATED_SOURCE: &str = "util/build_version.cc";
-/// The number of files that are compiled instead of RocksDB's 300. Fixed, because sources that define the same local
-/// names must be in different groups, which another number could break.
+/// The number of files that are compiled instead of RocksDB's 300. It decides what can be inlined, so it is the same on
+/// every machine.
 const GROUPS: usize = 16;
+/// Without optimization, nearly all the time goes into what each group repeats. A group takes 2 GB of memory.
+const UNOPTIMIZED_GROUPS: usize = 2;
 /// Six minutes on two idle cores; a loaded laptop may take several times that.
 const LIMIT: Duration = Duration::from_hours(2);
 /// Prints target, kind and version of the C++ compiler: `x86_64-linux-gnu-gcc-12.2.0`.
@@ -43,7 +45,7 @@ const IGNORED_VARIABLES: [&str; 3] = ["CXXFLAGS", "RUSTFLAGS", "CARGO_ENCODED_RU
 pub(crate) enum Need {
     /// That of releases, benchmarks and CI.
     Optimised,
-    /// The optimised one if the cache has it. Otherwise one without optimisation, which compiles in half the time.
+    /// The optimised one if the cache has it. Otherwise one without optimisation, which compiles much sooner.
     Any,
 }
 
@@ -99,13 +101,13 @@ fn build(places: &Places, features: &str, need: Need, work: &Path, archive: &Pat
     ensure!(copy.status()?.success(), "cannot copy {SYS_CRATE}");
     fs::copy(places.root.join("Cargo.lock"), source.join("Cargo.lock"))
         .context("cannot copy Cargo.lock")?;
-    group_sources(&source)?;
 
-    let (level, minutes) = match need {
+    let (level, groups, time) = match need {
         // RocksDB's own level; the third would take longer and gain nothing measurable.
-        Need::Optimised => ("2", 6),
-        Need::Any => ("0", 3),
+        Need::Optimised => ("2", GROUPS, "6 minutes"),
+        Need::Any => ("0", UNOPTIMIZED_GROUPS, "a minute"),
     };
+    group_sources(&source, groups)?;
     let target = work.join("target");
     let mut command = cargo::foreign(places);
     if need == Need::Any && env::var_os("CXX").is_none() && has_clang() {
@@ -125,7 +127,7 @@ fn build(places: &Places, features: &str, need: Need, work: &Path, archive: &Pat
         .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", level)
         // Debug information would make the archive ten times larger.
         .env("CARGO_PROFILE_RELEASE_DEBUG", "false");
-    let title = format!("compiling RocksDB, once (about {minutes} minutes on 2 cores)");
+    let title = format!("compiling RocksDB, once (about {time} on 2 cores)");
     Progress::start(places, title).finish("rocksdb", LIMIT, &mut command)?;
 
     let scripts = fs::read_dir(target.join("release/build"))?.flatten();
@@ -156,8 +158,8 @@ fn crate_source(places: &Places) -> Result<PathBuf> {
 
 /// Replaces the crate's source list by group files that include the listed sources.
 ///
-/// Sources are dealt out in turn: neighbours in the list define the same local names and cannot share a file.
-fn group_sources(source: &Path) -> Result<()> {
+/// Sources are dealt out in turn, so that the groups take about the same time.
+fn group_sources(source: &Path, groups: usize) -> Result<()> {
     let list = source.join(SOURCE_LIST);
     let sources = fs::read_to_string(&list).context("cannot read RocksDB's source list")?;
     let sources = sources.lines().map(str::trim);
@@ -165,10 +167,10 @@ fn group_sources(source: &Path) -> Result<()> {
         .filter(|name| !name.is_empty() && *name != GENERATED_SOURCE)
         .collect();
     let mut names = String::new();
-    for group in 0..GROUPS {
+    for group in 0..groups {
         let name = format!("group_{group:02}.cc");
         let mut includes = String::new();
-        for file in sources.iter().skip(group).step_by(GROUPS) {
+        for file in sources.iter().skip(group).step_by(groups) {
             writeln!(includes, "#include \"{file}\"")?;
         }
         fs::write(source.join("rocksdb").join(&name), includes)
@@ -203,7 +205,7 @@ mod tests {
         let names: Vec<String> = (0..40).map(|index| format!("db/{index}.cc")).collect();
         let list = format!("{}\n{GENERATED_SOURCE}\n", names.join("\n"));
         fs::write(folder.path().join(SOURCE_LIST), list).unwrap();
-        group_sources(folder.path()).unwrap();
+        group_sources(folder.path(), GROUPS).unwrap();
         let groups = fs::read_to_string(folder.path().join(SOURCE_LIST)).unwrap();
         assert_eq!(groups.lines().count(), GROUPS);
         let included: String = groups
