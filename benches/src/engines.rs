@@ -2,7 +2,7 @@
 
 use crate::access::{Request, Rows, phase, post};
 use crate::report::progress;
-use holdfast_tests::{Cluster, Http, Process, free_tcp_port, until};
+use holdfast_tests::{Cluster, Http, Process, free_port, until};
 use serde_json::{Value, json};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -87,7 +87,7 @@ struct Redis {
 impl Redis {
     /// `None` if Redis is not installed.
     async fn start() -> Option<Self> {
-        let port = free_tcp_port();
+        let port = free_port();
         let process = Command::new("redis-server")
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
             .args(["--save", "", "--appendonly", "no", "--requirepass", "bench"])

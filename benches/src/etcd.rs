@@ -1,7 +1,7 @@
 //! A three-node etcd cluster as a [`Store`], over gRPC, with TLS for clients and peers.
 
 use crate::store::Store;
-use holdfast_tests::{Process, free_tcp_port, until};
+use holdfast_tests::{Process, free_port, until};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -144,7 +144,7 @@ pub(crate) fn certificates(dir: &Path) -> anyhow::Result<String> {
 }
 
 fn start(program: &Path, dir: &Path) -> anyhow::Result<(Vec<Process>, Vec<u16>)> {
-    let ports: Vec<(u16, u16)> = (0..3).map(|_| (free_tcp_port(), free_tcp_port())).collect();
+    let ports: Vec<(u16, u16)> = (0..3).map(|_| (free_port(), free_port())).collect();
     let initial: Vec<String> = ports
         .iter()
         .enumerate()

@@ -3,7 +3,7 @@
 use crate::etcd::certificates;
 use crate::kv::Kv;
 use anyhow::{Context as _, ensure};
-use holdfast_tests::{Http, Process, free_tcp_port, try_until};
+use holdfast_tests::{Http, Process, free_port, try_until};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -124,7 +124,7 @@ impl Single {
 
 /// Returns the process and the address of its API.
 fn start_node(program: &Path, dir: &Path, number: usize) -> anyhow::Result<(Process, String)> {
-    let [api, cluster] = [(); 2].map(|()| format!("127.0.0.1:{}", free_tcp_port()));
+    let [api, cluster] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
     let (name, address) = (format!("n{number}"), format!("https://{api}"));
     std::fs::create_dir(dir.join(&name))?;
     let listener = json!({

@@ -1,10 +1,10 @@
 //! A headless Chromium, driven through the WebDriver protocol: JSON over HTTP.
 
-use crate::node::free_tcp_port;
 use crate::process::Process;
 use crate::wait::until;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_ports::free_port;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -31,7 +31,7 @@ impl Browser {
     /// # Panics
     /// If it does not start.
     pub async fn start() -> Self {
-        let port = free_tcp_port();
+        let port = free_port();
         let profile = tempfile::tempdir().expect("a temporary directory");
         let driver = Command::new(CHROMEDRIVER)
             .arg(format!("--port={port}"))

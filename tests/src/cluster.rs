@@ -3,14 +3,14 @@
 //! Methods that return a `Result` are for programs; the others are for tests and panic with the logs of the nodes.
 
 use crate::http::Http;
-use crate::node::{Node, binary, free_udp_addresses};
+use crate::node::{Node, binary};
 use crate::wait::{eventually, try_until, until};
 use anyhow::{Context, bail, ensure};
+use holdfast_ports::free_address;
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::fs;
-use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -91,17 +91,12 @@ impl Cluster {
             "cannot create certificates: {errors}"
         );
         let scheme = if settings.tls { "https" } else { "http" };
-        // All sockets stay open until the last port is chosen.
-        let sockets: io::Result<Vec<TcpListener>> = (0..count)
-            .map(|_| TcpListener::bind("127.0.0.1:0"))
-            .collect();
-        let sockets = sockets?;
         let mut nodes = Vec::new();
-        for (id, socket) in (1..).zip(&sockets) {
+        for id in 1..=count {
             let disk = dir.join(format!("disk{id}"));
             nodes.push(Node {
                 id,
-                api: format!("{scheme}://{}", socket.local_addr()?),
+                api: format!("{scheme}://{}", free_address()),
                 config: dir.join(format!("node{id}.toml")),
                 data: disk.join("data"),
                 disk,
@@ -248,14 +243,13 @@ impl Cluster {
             listen: address,
             advertised: address,
         };
-        let addresses = free_udp_addresses(count).expect("free ports");
         let settings = Settings {
             binary: binary(),
             tls,
             log_level,
             timing: "lan",
             home_region: String::new(),
-            members: addresses.into_iter().map(member).collect(),
+            members: (0..count).map(|_| member(free_address())).collect(),
         };
         let cluster = Self::create(dir.path(), &settings);
         Self {

@@ -1,9 +1,9 @@
 //! A real Kubernetes API server with its database, without nodes. Nothing runs in this cluster, but its API is complete.
 
 use crate::client_program;
-use crate::node::free_tcp_port;
 use crate::process::Process;
 use crate::wait::until;
+use holdfast_ports::free_port;
 use rcgen::{KeyPair, generate_simple_self_signed};
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
@@ -50,7 +50,7 @@ impl Kubernetes {
         let _first_wins = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let ca = reqwest::Certificate::from_pem(ca_pem.as_bytes()).expect("a certificate");
         let http = reqwest::Client::builder().tls_certs_only([ca]).no_proxy();
-        let port = free_tcp_port();
+        let port = free_port();
         let cluster = Self {
             _processes: start_processes(&programs, dir.path(), port),
             http: http.build().expect("an HTTP client"),
@@ -217,8 +217,7 @@ impl Kubernetes {
 }
 
 fn start_processes(programs: &Path, dir: &Path, port: u16) -> Vec<Process> {
-    let [store, peer] =
-        [free_tcp_port(), free_tcp_port()].map(|port| format!("http://127.0.0.1:{port}"));
+    let [store, peer] = [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
     let start = |name: &str, log: &str, args: &[String]| {
         let log = File::create(dir.join(log)).expect("a log file");
         let mut command = Command::new(programs.join(name));

@@ -4,8 +4,6 @@ use crate::process::Process;
 use anyhow::{Context, ensure};
 use std::ffi::OsString;
 use std::fs::OpenOptions;
-use std::io;
-use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
@@ -31,27 +29,6 @@ pub fn binary() -> PathBuf {
         "build the server first: cargo build -p holdfast"
     );
     built
-}
-
-/// Returns a TCP port that was free when checked.
-///
-/// # Panics
-/// If no port is free.
-#[must_use]
-pub fn free_tcp_port() -> u16 {
-    let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    socket.local_addr().expect("an address").port()
-}
-
-/// Returns UDP addresses that were free when checked, all different.
-///
-/// # Errors
-/// If not enough ports are free.
-pub fn free_udp_addresses(count: usize) -> io::Result<Vec<SocketAddr>> {
-    // All sockets stay open until the last address is known.
-    let sockets: io::Result<Vec<UdpSocket>> =
-        (0..count).map(|_| UdpSocket::bind("127.0.0.1:0")).collect();
-    sockets?.iter().map(UdpSocket::local_addr).collect()
 }
 
 /// A node: its files and its process, if running.

@@ -83,8 +83,8 @@ fn parsed(message: &[u8]) -> Json {
 #[tokio::test]
 async fn records_of_an_outage_are_sent_afterwards() {
     let dir = tempfile::tempdir().unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
+    let address = holdfast_ports::free_address();
+    let listener = TcpListener::bind(address).await.unwrap();
     let options = [("address", &*address.to_string())];
     let devices = device(dir.path(), "socket", &options);
     record(&devices, 1).await;
@@ -201,9 +201,7 @@ async fn rsyslog_stores_records_unchanged() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = port.local_addr().unwrap();
-    drop(port);
+    let address = holdfast_ports::free_address();
     let (config, output) = (dir.path().join("conf"), dir.path().join("output"));
     let text = format!(
         "module(load=\"imtcp\")\ninput(type=\"imtcp\" port=\"{}\" address=\"127.0.0.1\")\n\

@@ -59,9 +59,8 @@ fn answer(status: &str, headers: &str, body: &str) -> String {
     )
 }
 
-async fn closed_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
+fn closed_address() -> String {
+    format!("http://{}", holdfast_ports::free_address())
 }
 
 fn client(addresses: &[&str]) -> Client {
@@ -81,7 +80,7 @@ async fn unreachable_address_is_skipped() {
         r#"{"data":{"keys":["a","b/"]}}"#,
     )])
     .await;
-    let client = client(&[&closed_address().await, &up.address]);
+    let client = client(&[&closed_address(), &up.address]);
     assert_eq!(client.list("secret/x y").await.unwrap(), ["a", "b/"]);
     let asked = up.asked.lock().unwrap();
     assert!(
@@ -98,7 +97,7 @@ async fn unreachable_address_is_skipped() {
 
 #[tokio::test]
 async fn error_names_all_unreachable_addresses() {
-    let (one, two) = (closed_address().await, closed_address().await);
+    let (one, two) = (closed_address(), closed_address());
     let Err(error) = client(&[&one, &two]).read("a").await else {
         panic!("no server listens")
     };
@@ -164,7 +163,7 @@ async fn unreachable_nodes_do_not_hide_an_answer() {
     let busy = answer("503 Service Unavailable", "retry-after: 0\r\n", refused);
     let left = scripted(vec![busy]).await;
     let cut = scripted(vec![String::new()]).await;
-    let (one, two) = (closed_address().await, closed_address().await);
+    let (one, two) = (closed_address(), closed_address());
     let refused = client(&[&one, &left.address, &two]).read("a").await;
     assert!(matches!(refused, Err(CallError::Refused(refusal)) if refusal.status == 503));
 

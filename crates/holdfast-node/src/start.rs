@@ -526,7 +526,7 @@ mod tests {
             write_secret_file(&path, text.as_bytes()).unwrap();
             path
         };
-        let probe = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let peer = holdfast_ports::free_address();
         Config {
             node: NodeSection {
                 id: 1,
@@ -543,7 +543,7 @@ mod tests {
                 unseal_from_peers: false,
                 members: vec![crate::config::Member {
                     id: 1,
-                    peer_addr: probe.local_addr().unwrap().to_string(),
+                    peer_addr: peer.to_string(),
                     api_addr: "http://127.0.0.1:8200".to_owned(),
                     region: String::new(),
                     zone: String::new(),

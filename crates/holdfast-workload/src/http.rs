@@ -199,7 +199,7 @@ mod tests {
 
     #[tokio::test]
     async fn closed_port_means_not_sent() {
-        let port = holdfast_tests::free_tcp_port();
+        let port = holdfast_tests::free_port();
         assert!(matches!(
             request(&format!("http://127.0.0.1:{port}")).await,
             Exchange::NotSent

@@ -1,6 +1,7 @@
 //! OpenLDAP's server, with a few people and groups.
 
-use crate::server::{certificates, free_port};
+use crate::server::certificates;
+use holdfast_ports::free_port;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

@@ -9,5 +9,6 @@ mod home_made;
 mod server;
 
 pub use directory::Directory;
+pub use holdfast_ports::free_port;
 pub use home_made::HomeMade;
-pub use server::{DatabaseServer, certificates, free_port, is_installed, is_root};
+pub use server::{DatabaseServer, certificates, is_installed, is_root};

@@ -1,9 +1,10 @@
 //! A database server in a temporary directory, and its command-line client.
 
 use crate::HomeMade;
+use holdfast_ports::free_port;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use std::fs::{File, Permissions};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -39,11 +40,6 @@ fn postgres_programs() -> Option<PathBuf> {
 /// Whether a program is there. Tests without it are skipped, but not in CI.
 pub fn is_installed(program: &Path) -> bool {
     holdfast_skip::are_installed(&[program])
-}
-
-pub fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().port()
 }
 
 /// A command that does not run as root.

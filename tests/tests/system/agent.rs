@@ -1,6 +1,6 @@
 //! Tests of `holdfast agent` and `holdfast run` with a real cluster and real processes.
 
-use holdfast_tests::{Cluster, Http, Process, binary, eventually, free_tcp_port, until};
+use holdfast_tests::{Cluster, Http, Process, binary, eventually, free_port, until};
 use serde_json::json;
 use std::fs::read_to_string;
 use std::os::unix::fs::PermissionsExt as _;
@@ -85,7 +85,7 @@ async fn agent_writes_templates_and_serves_clients() {
     let root = cluster.root(1);
     put(&root, "first").await;
     create_role(&root, cluster.dir()).await;
-    let port = free_tcp_port();
+    let port = free_port();
     let config = r#"
         template {
           contents = "{{ with secret \"secret/app\" }}{{ .Data.data.user }}:{{ .Data.data.password }}{{ end }}"

@@ -1,7 +1,7 @@
 //! Tests of automatic seals: nodes that unseal themselves with the help of other systems.
 
 use holdfast_tests::{
-    Cluster, Http, Process, are_installed, binary, client_program, eventually, free_tcp_port, until,
+    Cluster, Http, Process, are_installed, binary, client_program, eventually, free_port, until,
 };
 use serde_json::{Value, json};
 use std::io::Write;
@@ -246,10 +246,8 @@ pub(crate) fn hardware_module(dir: &Path) -> String {
 pub(crate) async fn trusted_platform_module(dir: &Path) -> (Process, String) {
     let home = dir.join("tpm");
     std::fs::create_dir(&home).expect("a directory");
-    let is_free = |port: u16| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
     // Clients expect the second port after the first.
-    let port = std::iter::repeat_with(free_tcp_port).find(|port| is_free(port + 1));
-    let port = port.expect("two free ports");
+    let port = free_port();
     let state = format!("dir={}", home.display());
     let server = format!("type=tcp,port={port}");
     let control = format!("type=tcp,port={}", port + 1);
@@ -276,7 +274,7 @@ pub(crate) async fn trusted_platform_module(dir: &Path) -> (Process, String) {
 
 /// Starts a double of AWS and creates a key. Returns the section of the configuration.
 async fn cloud(moto: &Path) -> (Process, String) {
-    let port = free_tcp_port();
+    let port = free_port();
     let address = format!("http://127.0.0.1:{port}");
     let args = ["-H", "127.0.0.1", "-p", &port.to_string()];
     let started = start(moto, &args);

@@ -1,6 +1,6 @@
 //! `holdfast import`: secrets of other systems are copied and compared.
 
-use holdfast_tests::{Cluster, Process, binary, client_program, free_tcp_port, until};
+use holdfast_tests::{Cluster, Process, binary, client_program, free_port, until};
 use rcgen::{KeyPair, PKCS_RSA_SHA256};
 use serde_json::{Value as Json, json};
 use std::io::Write as _;
@@ -239,7 +239,7 @@ impl Moto {
     /// `None` if it is not installed.
     pub(crate) fn start() -> Option<Self> {
         let program = client_program("HOLDFAST_MOTO")?;
-        let port = free_tcp_port().to_string();
+        let port = free_port().to_string();
         let mut moto = Command::new(program);
         moto.args(["-H", "127.0.0.1", "-p", &port])
             .stdout(Stdio::null())

@@ -6,7 +6,7 @@ use crate::members::{Machine, initialize};
 use holdfast_proto::secrets_store::csi_driver_provider_client::CsiDriverProviderClient;
 use holdfast_proto::secrets_store::{MountRequest, MountResponse, VersionRequest};
 use holdfast_tests::{
-    Cluster, Http, Kubernetes, binary, eventually, free_tcp_port, must_succeed, until,
+    Cluster, Http, Kubernetes, binary, eventually, free_port, must_succeed, until,
 };
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt as _;
@@ -235,7 +235,7 @@ async fn csi_provider_delivers_files(fixture: &Fixture) {
 
 async fn start_webhook(fixture: &Fixture) -> Child {
     let kubernetes = &fixture.kubernetes;
-    let port = free_tcp_port();
+    let port = free_port();
     // The API server finds the webhook through its Service, which leads to this machine.
     let service = "/api/v1/namespaces/holdfast/services/holdfast-webhook";
     let here = json!({ "spec": { "type": "ExternalName", "externalName": "localhost", "clusterIP": null, "clusterIPs": null } });

@@ -2,7 +2,7 @@
 
 use holdfast_client::{Client, Event, Token};
 use holdfast_proto::v1::GetRequest;
-use holdfast_tests::{Cluster, Process, are_installed, eventually, free_tcp_port, until};
+use holdfast_tests::{Cluster, Process, are_installed, eventually, free_port, until};
 use prost::Message as _;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ struct Balancer {
 impl Balancer {
     /// Runs an example, in which only addresses, paths and the user are changed.
     fn start(cluster: &Cluster, example: &str) -> Self {
-        let (dir, port) = (cluster.dir(), free_tcp_port());
+        let (dir, port) = (cluster.dir(), free_port());
         let bundle = ["certs/node-1.pem", "certs/node-1.key"].map(|name| read(&dir.join(name)));
         fs::write(dir.join("holdfast.pem"), bundle.join("\n")).expect("a file");
         fs::copy(dir.join("certs/ca.pem"), dir.join("holdfast-ca.pem")).expect("a file");

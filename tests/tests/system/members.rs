@@ -4,12 +4,11 @@
     reason = "helpers of tests fail the test that calls them"
 )]
 
-use holdfast_tests::{Http, Process, binary, eventually, free_tcp_port, until};
+use holdfast_tests::{Http, Process, binary, eventually, free_port, until};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::{OpenOptions, Permissions};
-use std::net::UdpSocket;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -25,12 +24,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) fn new(parent: &TempDir, name: &str) -> Self {
-        let port = loop {
-            let port = free_tcp_port();
-            if port < u16::MAX && UdpSocket::bind(("127.0.0.1", port + 1)).is_ok() {
-                break port;
-            }
-        };
+        let port = free_port();
         Self {
             dir: parent.path().join(name),
             address: format!("127.0.0.1:{port}"),

@@ -4,7 +4,7 @@
     reason = "helpers of tests fail the test that calls them"
 )]
 
-use holdfast_tests::{Cluster, Process, are_installed, eventually, free_tcp_port, until};
+use holdfast_tests::{Cluster, Process, are_installed, eventually, free_port, until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -118,7 +118,7 @@ impl Prometheus {
             std::fs::write(dir.join(name), content).unwrap();
         }
         run(PROMTOOL, &["check", "config", "prometheus.yml"], &dir);
-        let port = free_tcp_port();
+        let port = free_port();
         let log = std::fs::File::create(dir.join("log")).unwrap();
         let process = Command::new(PROMETHEUS)
             .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])

@@ -3,7 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_tests::{Cluster, Http, binary, client_program, eventually, free_tcp_port};
+use holdfast_tests::{Cluster, Http, binary, client_program, eventually, free_port};
 use reqwest::Url;
 use reqwest::header::{COOKIE, LOCATION, SET_COOKIE};
 use serde_json::{Value as Json, json};
@@ -88,7 +88,7 @@ async fn browser_login_works_with_a_real_provider() {
     };
     let cluster = Cluster::ready(3).await;
     let follower = cluster.followers().await[0];
-    let (issuer_port, port) = (free_tcp_port(), free_tcp_port());
+    let (issuer_port, port) = (free_port(), free_port());
     let callback = format!("http://localhost:{port}/oidc/callback");
     let _provider = provider(&modules, issuer_port, &callback).await;
     let root = cluster.root(follower);

@@ -1,8 +1,6 @@
 //! Keys of the transit engine sign for cosign, OpenSSH and Git.
 
-use holdfast_tests::{
-    Cluster, Process, are_installed, binary, client_program, free_tcp_port, until,
-};
+use holdfast_tests::{Cluster, Process, are_installed, binary, client_program, free_port, until};
 use serde_json::json;
 use std::net::TcpStream;
 use std::path::Path;
@@ -102,7 +100,7 @@ async fn cosign_signs_with_transit_keys() {
 /// Starts an SSH server that accepts the keys in `authorized_keys` and the certificates of `ca.pub`. Returns the command
 /// that logs in.
 async fn sshd(cluster: &Cluster) -> (Process, String) {
-    let (home, port) = (cluster.dir().display(), free_tcp_port());
+    let (home, port) = (cluster.dir().display(), free_port());
     let user = done(cluster, "id -un; ssh-keygen -q -t ed25519 -N '' -f host");
     let user = user.trim();
     if user == "root" {

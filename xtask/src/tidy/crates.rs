@@ -17,21 +17,22 @@ const LAYERS: [&str; 8] = [
 /// The client must not link RocksDB or openraft, although these crates are below it.
 const NOT_FOR_CLI: [&str; 2] = ["consensus", "store"];
 /// Tests and tools, with the crates that each can use. The chaos harness also reads the databases of stopped nodes.
-const TOOLS: [(&str, &str); 12] = [
+const TOOLS: [(&str, &str); 13] = [
     ("base2histogram", ""),
     ("benches", "client proto tests"),
     (
         "chaos",
         "check client consensus machine report shim-layout store tests types workload",
     ),
-    ("databases", "skip"),
+    ("databases", "ports skip"),
     ("doubles", ""),
     ("features", "audit databases doubles machine sim transport"),
+    ("ports", ""),
     ("report", "check"),
     ("shim", "shim-layout"),
     ("shim-layout", ""),
     ("skip", ""),
-    ("tests", "client proto skip"),
+    ("tests", "client ports proto skip"),
     ("xtask", ""),
 ];
 

@@ -10,7 +10,7 @@ use crate::faults::relay::Relay;
 use crate::faults::shim::Shim;
 use crate::scenario::{Disk, Scenario};
 use anyhow::{Context, ensure};
-use holdfast_tests::free_udp_addresses;
+use holdfast_tests::free_address;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
@@ -45,8 +45,8 @@ impl Testbed {
         binary: &Path,
     ) -> anyhow::Result<Self> {
         let shape = &scenario.cluster;
-        let listens = free_udp_addresses(usize::try_from(shape.nodes)?)?;
-        let listens: Vec<(u64, SocketAddr)> = (1..).zip(listens).collect();
+        let listens: Vec<(u64, SocketAddr)> =
+            (1..=shape.nodes).map(|id| (id, free_address())).collect();
         let distance = |from, to| shape.distance(from, to);
         let relay = Relay::start(&listens, seed, distance, &dir.join(PACKETS))?;
         let peers = listens

@@ -2,7 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "an error fails the test")]
 
 use holdfast_tests::{
-    Cluster, Member, Settings, are_installed, binary, eventually, free_udp_addresses, until,
+    Cluster, Member, Settings, are_installed, binary, eventually, free_address, until,
 };
 use serde_json::{Value as Json, json};
 use std::fs;
@@ -225,7 +225,7 @@ async fn loss_of_a_lease_holders_region_is_rehearsed() {
         listen: address,
         advertised: address,
     };
-    let addresses = free_udp_addresses(3).unwrap().into_iter();
+    let addresses = [(); 3].map(|()| free_address()).into_iter();
     let settings = Settings {
         binary: binary(),
         tls: false,

@@ -78,12 +78,7 @@ impl Cluster {
     /// Nodes 1 to `size` with RocksDB and QUIC on loopback, none started. They need real time.
     pub(super) fn quic(size: u64) -> Self {
         let authority = ClusterAuthority::generate(CLUSTER).unwrap();
-        // Ports that are free now.
-        let sockets: Vec<_> = (0..size)
-            .map(|_| std::net::UdpSocket::bind("127.0.0.1:0").unwrap())
-            .collect();
-        let addresses: Vec<_> = sockets.iter().map(|s| s.local_addr().unwrap()).collect();
-        drop(sockets);
+        let addresses: Vec<_> = (0..size).map(|_| holdfast_ports::free_address()).collect();
         Self::new(Net::Quic(Box::new(authority)), size, |id| {
             addresses[usize::try_from(id).unwrap() - 1]
         })

@@ -2,7 +2,7 @@
 
 use super::source::Move;
 use crate::vault::server::program;
-use holdfast_tests::{Http, Process, binary, eventually, free_tcp_port};
+use holdfast_tests::{Http, Process, binary, eventually, free_port};
 use serde_json::{Value as Json, json};
 use std::fs;
 use std::process::{Command, Stdio};
@@ -234,11 +234,7 @@ async fn transit_seal_opens_the_snapshot_and_its_configuration_is_translated() {
         json!([["sys/mounts/transit", { "type": "transit" }], ["transit/keys/unseal", {}]]),
     )
     .await;
-    let (home, port, peers) = (
-        moving.home.path().join("sealed"),
-        free_tcp_port(),
-        free_tcp_port(),
-    );
+    let (home, port, peers) = (moving.home.path().join("sealed"), free_port(), free_port());
     fs::create_dir(&home).unwrap();
     let address = format!("http://127.0.0.1:{port}");
     let config = json!({

@@ -1,7 +1,7 @@
 //! A real Vault with Raft storage, and the cluster that it moves to.
 
 use crate::vault::server::{is_isolated, program};
-use holdfast_tests::{Cluster, Http, Process, binary, client_program, eventually, free_tcp_port};
+use holdfast_tests::{Cluster, Http, Process, binary, client_program, eventually, free_port};
 use serde_json::{Value as Json, json};
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -43,7 +43,7 @@ impl Move {
             return None;
         }
         let home = TempDir::new().expect("a directory");
-        let (port, peers) = (free_tcp_port(), free_tcp_port());
+        let (port, peers) = (free_port(), free_port());
         let address = format!("http://127.0.0.1:{port}");
         let config = json!({
             "disable_mlock": true,

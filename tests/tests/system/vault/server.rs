@@ -1,6 +1,6 @@
 //! What tests with Vault and Terraform run in: Vault's server, a network of their own, and a key.
 
-use holdfast_tests::{Http, Process, eventually, free_tcp_port, unsupported};
+use holdfast_tests::{Http, Process, eventually, free_port, unsupported};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, KeyUsagePurpose};
 use std::collections::BTreeMap;
 use std::env;
@@ -21,7 +21,7 @@ pub(super) struct Vault {
 impl Vault {
     pub(super) async fn start(programs: &Path) -> Self {
         let home = TempDir::new().expect("a directory");
-        let listen = format!("127.0.0.1:{}", free_tcp_port());
+        let listen = format!("127.0.0.1:{}", free_port());
         let mut command = program(&programs.join("vault"), home.path());
         command
             .args(["server", "-dev", "-dev-no-store-token", "-log-level=error"])

@@ -8,7 +8,7 @@ use crate::fixture::{
 use holdfast_contract::Refusal;
 use serde_json::{Value as Json, json};
 use std::fs::{File, Permissions};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -84,9 +84,7 @@ impl Drop for Sshd {
 impl Sshd {
     /// Starts the server with the files `host`, `host-cert.pub` and `ca.pub`.
     fn start(files: &Path) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        drop(listener);
+        let port = holdfast_databases::free_port();
         if is_root() {
             // Compiled into sshd, which otherwise refuses to start.
             std::fs::create_dir_all("/run/sshd").unwrap();

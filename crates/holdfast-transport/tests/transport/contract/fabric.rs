@@ -84,7 +84,7 @@ impl Fabric for Quic {
         let mut nodes = self.nodes.lock().unwrap();
         nodes
             .entry(id)
-            .or_insert_with(|| (unused_address(), None))
+            .or_insert_with(|| (holdfast_ports::free_address(), None))
             .0
     }
 
@@ -122,12 +122,4 @@ fn bind(
             Err(_) => std::thread::yield_now(),
         }
     }
-}
-
-/// An address on which nothing listens.
-fn unused_address() -> SocketAddr {
-    std::net::UdpSocket::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
 }
