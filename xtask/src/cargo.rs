@@ -23,6 +23,8 @@ use crate::rocksdb::{self, Need};
 pub(crate) const LIMIT: Duration = Duration::from_hours(1);
 /// The same for a release build, which takes 35 minutes on two cores.
 const RELEASE_LIMIT: Duration = Duration::from_hours(3);
+/// Lets rustc's allocator use transparent huge pages, which saves 6 % of a large crate's time in a virtual machine.
+const MALLOC_CONF: &str = "thp:always,metadata_thp:always";
 
 /// A profile of the workspace's manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +71,9 @@ pub(crate) fn foreign(places: &Places) -> Command {
             command.env_remove(&name);
         }
     }
+    if env::var_os("MALLOC_CONF").is_none() {
+        command.env("MALLOC_CONF", MALLOC_CONF);
+    }
     command
         .current_dir(&places.root)
         .env("CARGO_TERM_COLOR", "never")
@@ -103,8 +108,9 @@ fn read_metadata(places: &Places, flag: Option<&str>) -> Result<Value> {
     let output = plain(places)
         .args(["metadata", "--locked", "--format-version", "1"])
         .args(flag)
-        // It can download crates. Without a terminal, its progress would be hundreds of lines.
+        // It can download crates. With a width, cargo draws its progress bar into a log file too.
         .env("CARGO_TERM_PROGRESS_WHEN", "auto")
+        .env_remove("CARGO_TERM_PROGRESS_WIDTH")
         .stderr(Stdio::inherit())
         .output()
         .context("cannot run cargo metadata")?;
