@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// Maximum number of versions per imported secret, which is the most that a KV mount keeps.
+/// Maximum number of versions per imported secret.
 pub(super) const VERSIONS_MAX: usize = 1024;
 /// Settings of a secret that are copied.
 const SETTINGS: [&str; 4] = [

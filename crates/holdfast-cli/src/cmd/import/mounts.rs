@@ -118,8 +118,9 @@ impl Mounts {
         let wanted = max_versions(own);
         if wanted > VERSIONS_MAX as u64 {
             own.insert("max_versions".to_owned(), VERSIONS_MAX.into());
-            let text =
-                format!("max_versions is {wanted}, but Holdfast keeps at most {VERSIONS_MAX}");
+            let text = format!(
+                "max_versions is {wanted}, but an import sets at most {VERSIONS_MAX}; raise it with `holdfast kv metadata put`"
+            );
             secret.left_out.push(text);
         }
     }

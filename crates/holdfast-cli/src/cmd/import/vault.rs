@@ -232,8 +232,9 @@ impl Reader {
         secret.has_all_versions = self.all_versions;
         let unread = secret.history.unread;
         if self.all_versions && unread > 0 {
-            let text =
-                format!("its {unread} oldest versions; Holdfast keeps at most {VERSIONS_MAX}");
+            let text = format!(
+                "its {unread} oldest versions; an import copies at most {VERSIONS_MAX}, and `holdfast migrate` moves whole histories"
+            );
             secret.left_out.push(text);
         }
         if secret.history.needs_metadata_cas {
