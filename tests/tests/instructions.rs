@@ -37,6 +37,7 @@ const PROPOSE: &str = "propose_here";
 const PERIODIC_WORK: &str = "holdfast_consensus::duties::";
 
 #[tokio::test]
+#[expect(clippy::print_stdout, reason = "`--nocapture` shows the counts")]
 async fn requests_need_no_more_instructions_than_recorded() {
     if !are_installed(&[VALGRIND]) {
         return;
@@ -73,6 +74,7 @@ async fn requests_need_no_more_instructions_than_recorded() {
         .iter()
         .map(|(part, count)| format!("{part} {count}\n"))
         .collect();
+    println!("{found}");
     for line in EXPECTED.lines().filter(|line| !line.starts_with('#')) {
         let (part, expected) = line.rsplit_once(' ').expect("a name and a number");
         let expected: u64 = expected.parse().expect("a number");

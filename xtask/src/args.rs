@@ -11,12 +11,14 @@ Developer commands of Holdfast
 Usage: cargo xtask <COMMAND>
 
   up [ARGS]            Run an unsealed three-node dev cluster until Ctrl-C; ARGS are passed to
-                       `holdfast dev`
+                       `holdfast dev`. Its data stays in ~/.local/state/holdfast/dev, or in --data-dir
   test                 Run the self-contained tests, and the main ones on real clusters
   test TARGET [NAME]…  Build one crate's tests and run them, or those with NAME in their names.
                        TARGET is a crate such as `engines`, or `system`, or `instructions`.
-      --lib, --bin, --integration    only the tests in `src/`, or only those in `tests/`
-      --exact, --ignored, --list     as with `cargo test`
+      --lib, --bin       only the tests in `src/`: those of the library, or of the program
+      --integration      only the tests in `tests/`
+      --nocapture        print the output of a test that passes too, when it ends
+      --exact, --ignored, --list    as with `cargo test`
   test -- NAME…        Build all tests, and run those with NAME in their names
   build                Build the `holdfast` binary, and print its path
       --optimized        fast code in a fraction of a release's build time; also for `sim`, `chaos`

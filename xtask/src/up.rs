@@ -1,7 +1,8 @@
 //! `cargo xtask build`, which builds the server, and `cargo xtask up`, which also runs a dev cluster.
 
+use std::ffi::OsString;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::{env, fs};
 
@@ -32,7 +33,52 @@ pub(crate) fn run(places: &Places, args: Args) -> Result<ExitCode> {
     let binary = build(places, Profile::Dev)?;
     let state = folder("XDG_STATE_HOME").or_else(|| Some(env::home_dir()?.join(".local/state")));
     let state = state.context("HOME is not set")?.join("holdfast/dev");
-    let mut dev = Command::new(binary);
-    dev.args(["dev", "--nodes", "3", "--data-dir"]).arg(state);
-    child::exec(dev.args(args.rest()))
+    let given = args.rest();
+    child::exec(
+        Command::new(binary)
+            .arg("dev")
+            .args(default_flags(&given, &state))
+            .args(given),
+    )
+}
+
+/// The flags of `holdfast dev` that the user has left out. An existing cluster keeps its number of nodes.
+fn default_flags(given: &[String], state: &Path) -> Vec<OsString> {
+    let value = |flag: &str| {
+        let words = given.iter().flat_map(|word| match word.split_once('=') {
+            Some((name, value)) if name == flag => vec![name, value],
+            _ => vec![word.as_str()],
+        });
+        words.skip_while(|word| *word != flag).nth(1)
+    };
+    let mut flags = Vec::new();
+    let chosen = value("--data-dir").map(Path::new);
+    if chosen.is_none() {
+        flags.extend(["--data-dir".into(), state.into()]);
+    }
+    if value("--nodes").is_none() && !chosen.unwrap_or(state).join("dev.json").exists() {
+        flags.extend(["--nodes".into(), "3".into()]);
+    }
+    flags
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_of_the_user_replace_the_defaults() {
+        let home = tempfile::tempdir().unwrap();
+        let state = home.path().to_str().unwrap();
+        let flags = |line: &str| {
+            let given: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+            default_flags(&given, home.path())
+        };
+        assert_eq!(flags("--tls"), ["--data-dir", state, "--nodes", "3"]);
+        assert_eq!(flags("--nodes 1"), ["--data-dir", state]);
+        assert!(flags("--data-dir other --nodes=5").is_empty());
+        fs::write(home.path().join("dev.json"), "{}").unwrap();
+        assert_eq!(flags(""), ["--data-dir", state]);
+        assert_eq!(flags("--data-dir=other"), ["--nodes", "3"]);
+    }
 }

@@ -38,6 +38,8 @@ const GENERATORS: (&str, [&str; 3]) = ("reference_is_current", ["holdfast", "nod
 pub(crate) struct Suite {
     places: Places,
     built: BuiltTests,
+    jobs: usize,
+    shows_output: bool,
 }
 
 /// `cargo xtask test`
@@ -52,11 +54,11 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
         .filter(|(flag, _)| args.flag(flag))
         .collect();
     let (ignored, list) = (args.flag("--ignored"), args.flag("--list"));
-    let exact = args.flag("--exact");
+    let (exact, shows_output) = (args.flag("--exact"), args.flag("--nocapture"));
     let target = args.first_word();
     let names = args.rest();
     if let Some(flag) = names.iter().find(|name| name.starts_with('-')) {
-        bail!("unexpected argument `{flag}`; see `cargo xtask help`");
+        bail!("unexpected argument `{flag}`; flags go before `--`, see `cargo xtask help`");
     }
     ensure!(
         kinds.len() <= 1,
@@ -68,6 +70,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
         None if kind.is_some() => bail!("name a target, as in `cargo xtask test engines --lib`"),
         None => Suite::build(places, Need::Any)?,
     };
+    suite.shows_output = shows_output;
     let mut count = Count::default();
     if target.is_none() && names.is_empty() && !ignored && !list {
         let ended = Progress::step(places, "test", |it| suite.run_first_part(&mut count, it));
@@ -80,14 +83,16 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
         .iter()
         .find(|name| !tests.iter().any(|it| matches(it, name)))
     {
-        bail!("no test has `{name}` in its name; `--list` shows the names");
+        let place = if exact { "as its full" } else { "in its" };
+        bail!("no test has `{name}` {place} name; `--list` shows the names");
     }
     tests.retain(|test| names.is_empty() || names.iter().any(|name| matches(test, name)));
     if list {
         tests.iter().for_each(|test| println!("{}", test.id()));
         return Ok(());
     }
-    ensure!(!tests.is_empty(), "there is no such test");
+    let which = if ignored { "ignored tests" } else { "tests" };
+    ensure!(!tests.is_empty(), "the selection has no {which}");
     let ended = Progress::step(places, "test", |it| {
         suite.run_with_programs(tests, &mut count, it)
     });
@@ -139,12 +144,18 @@ impl Suite {
         places: &Places,
         build: impl FnOnce(&Workspace, &mut Progress) -> Result<BuiltTests>,
     ) -> Result<Self> {
+        let jobs = jobs()?;
         let workspace = Workspace::read(places)?;
         let mut progress = Progress::start(places, "building tests");
         let built = build(&workspace, &mut progress)?;
         progress.end(true, "");
         let places = places.clone();
-        Ok(Self { places, built })
+        Ok(Self {
+            places,
+            built,
+            jobs,
+            shows_output: false,
+        })
     }
 
     /// The library that injects disk faults.
@@ -187,7 +198,7 @@ impl Suite {
         finished.iter().filter(ran).for_each(|it| count.add(it));
         ensure!(
             count.failed.is_empty(),
-            "{} tests failed",
+            "{} of the tests failed",
             count.failed.len()
         );
         Ok(format!(
@@ -247,7 +258,7 @@ impl Suite {
         }
         ensure!(
             count.failed.is_empty(),
-            "{} tests failed",
+            "{} of the tests failed",
             count.failed.len()
         );
         let is_ci = env::var_os("CI").is_some();
@@ -284,7 +295,8 @@ impl Suite {
         let runner = Runner {
             scratch: &scratch,
             variables,
-            jobs: jobs()?,
+            jobs: self.jobs,
+            shows_output: self.shows_output,
             limit: runner::LIMIT,
             interrupted: interruption.flag(),
         };

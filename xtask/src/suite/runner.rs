@@ -54,6 +54,8 @@ pub(super) struct Runner<'a> {
     pub(super) variables: &'a [(&'static str, OsString)],
     /// How many tests run at once.
     pub(super) jobs: usize,
+    /// Whether the output of a test that passes is printed too.
+    pub(super) shows_output: bool,
     pub(super) limit: Duration,
     pub(super) interrupted: &'a AtomicBool,
 }
@@ -152,6 +154,9 @@ impl Runner<'_> {
             Ok(String::from_utf8_lossy(&bytes).into_owned())
         };
         let output = take(&running.output)?;
+        if self.shows_output && status.is_some_and(|it| it.success()) {
+            print!("{output}");
+        }
         let reports = take(&running.output.with_extension("reports"))?;
         let reported = |prefix: &str| {
             let mut lines = reports.lines();
@@ -212,6 +217,7 @@ mod tests {
             scratch: home,
             variables: &[],
             jobs: 2,
+            shows_output: false,
             limit,
             interrupted: &AtomicBool::new(false),
         };
