@@ -1,5 +1,6 @@
 //! `cargo xtask sim`, and the steps `sim` and `mutants` of CI.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hasher};
 use std::path::{Path, PathBuf};
@@ -91,10 +92,14 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
     let mut cp = Command::new("cp");
     cp.args(["-a", "--parents", "--target-directory"])
         .arg(&copy);
-    output(
-        cp.args(sources::list(&places.root)?)
-            .current_dir(&places.root),
-    )?;
+    let files = sources::list(&places.root)?;
+    output(cp.args(&files).current_dir(&places.root))?;
+    // A build script can depend on a directory.
+    let directories: BTreeSet<&Path> = files.iter().flat_map(|it| it.ancestors().skip(1)).collect();
+    for directory in directories {
+        let modified = fs::metadata(places.root.join(directory))?.modified()?;
+        File::open(copy.join(directory))?.set_modified(modified)?;
+    }
     let mut apply = Command::new("git");
     apply.args(["apply", "--apply", "--reject", "--numstat", MUTANTS]);
     // The cache can be in a repository. Git must not take the copy for a part of it.
