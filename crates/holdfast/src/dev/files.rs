@@ -130,7 +130,7 @@ impl State {
             let free = TcpListener::bind(api).and_then(|_| UdpSocket::bind(peer));
             free.with_context(|| {
                 format!(
-                    "node {id} needs TCP address {api} and UDP address {peer}: stop the process that uses them"
+                    "node {id} needs TCP address {api} and UDP address {peer}: the cluster in {dir} may be running already; stop the process that uses them"
                 )
             })?;
         }

@@ -123,7 +123,7 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
         "Free disk",
         "Last index",
         "Last contact",
-        "Commit",
+        "Git commit",
         "Format",
     ];
     let has_leases =
