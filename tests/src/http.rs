@@ -40,15 +40,14 @@ impl Http {
     #[must_use]
     pub fn trusting(base: &str, ca: Option<&str>) -> Self {
         let _first_wins = rustls::crypto::aws_lc_rs::default_provider().install_default();
-        let mut builder = reqwest::Client::builder()
+        let ca =
+            ca.map(|pem| reqwest::Certificate::from_pem(pem.as_bytes()).expect("a certificate"));
+        let builder = reqwest::Client::builder()
             .timeout(Duration::from_secs(30))
             .connect_timeout(Duration::from_secs(2))
             .http1_only()
-            .no_proxy();
-        if let Some(ca) = ca {
-            let ca = reqwest::Certificate::from_pem(ca.as_bytes()).expect("a certificate");
-            builder = builder.tls_certs_only([ca]);
-        }
+            .no_proxy()
+            .tls_certs_only(ca);
         Self {
             client: builder.build().expect("an HTTP client"),
             base: base.to_owned(),
