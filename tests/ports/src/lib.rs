@@ -22,7 +22,7 @@ static POOL: LazyLock<Mutex<PortPool>> = LazyLock::new(Mutex::default);
 pub fn free_port() -> u16 {
     let mut pool = POOL.lock().unwrap_or_else(PoisonError::into_inner);
     pool.reserve()
-        .expect("tests need free ports above 10,000 and outside net.ipv4.ip_local_port_range")
+        .expect("tests need free ports above 11,000 and outside net.ipv4.ip_local_port_range")
 }
 
 /// [`free_port`] on 127.0.0.1.

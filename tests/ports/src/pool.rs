@@ -8,7 +8,8 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::{fs, process};
 
 /// Most services have their default port below this one.
-const FIRST_PORT: u16 = 10_000;
+/// Browsers refuse port 10080.
+const FIRST_PORT: u16 = 11_000;
 const BLOCK_PORTS: u16 = 64;
 /// A process that runs for hours gives its oldest blocks back.
 const CLAIMS_MAX: usize = 65;
