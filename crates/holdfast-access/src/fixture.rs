@@ -7,7 +7,8 @@ use crate::{
 };
 use futures::executor::block_on;
 use holdfast_barrier::{
-    Barrier, CommitError, Environment, InitOptions, Name, SystemEnvironment, Txn, TxnError,
+    Barrier, CommitError, Environment, Freshness, InitOptions, Name, ScanGuard, SystemEnvironment,
+    Txn, TxnError,
 };
 use holdfast_contract::{
     Call, Client, Context, Guard, KeyModules, Kinds, Lookups, Method, MountEntry, NoModules,
@@ -125,10 +126,14 @@ impl TestNode {
     }
 
     pub(crate) fn txn(&self) -> Txn {
-        self.barrier.begin_local().unwrap()
+        block_on(self.barrier.begin(Freshness::Linearizable, DEADLINE)).unwrap()
     }
 
-    pub(crate) fn try_commit(&self, txn: Txn) -> Result<(), CommitError> {
+    pub(crate) fn try_commit(&self, mut txn: Txn) -> Result<(), CommitError> {
+        let marked = txn.take_marked_tokens();
+        block_on(self.barrier.commit(txn, DEADLINE))?;
+        let mut txn = self.txn();
+        crate::delete_marked_tokens(&mut txn, &marked)?;
         block_on(self.barrier.commit(txn, DEADLINE)).map(drop)
     }
 
@@ -144,12 +149,12 @@ impl TestNode {
         if class.is_ordered() {
             return self
                 .txn()
-                .scan_ordered(NS, class, u64::MAX, 10_000)
+                .scan_ordered(NS, class, u64::MAX, 10_000, ScanGuard::PointInTime)
                 .unwrap()
                 .len();
         }
         self.txn()
-            .count_below(&Name::new(NS, class), 10_000)
+            .count_below(&Name::new(NS, class), 10_000, ScanGuard::PointInTime)
             .unwrap()
     }
 

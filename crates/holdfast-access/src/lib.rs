@@ -27,8 +27,8 @@ pub use routes::{OWN_TOKEN, POLICY_ROUTES, TOKENS, add_identity_policies, auth_r
 pub use token::{
     Budget, Created, Revoked, TOKEN_LEN, TokenRecord, authenticate, create_expiring_root_token,
     create_login_token, create_mount_root, create_namespace_root, create_root_token,
-    create_root_token_as, create_wrapping_token, expire as expire_token, find_wrapping_token,
-    wrapped_name,
+    create_root_token_as, create_wrapping_token, delete_marked as delete_marked_tokens,
+    expire as expire_token, find_wrapping_token, wrapped_name,
 };
 
 use holdfast_barrier::{Txn, TxnError};
@@ -39,7 +39,7 @@ use holdfast_types::{MountId, NamespaceId};
 /// # Errors
 /// When the state cannot be read, or the transaction is too large.
 pub fn revoke_mount_tokens(txn: &mut Txn, mount: MountId) -> Result<(), TxnError> {
-    token::revoke(txn, &token::mount_anchor(mount)).map(drop)
+    token::revoke(txn, &token::mount_anchor(mount))
 }
 
 /// Revokes one token, given by its text.
@@ -47,7 +47,7 @@ pub fn revoke_mount_tokens(txn: &mut Txn, mount: MountId) -> Result<(), TxnError
 /// # Errors
 /// As [`revoke_mount_tokens`].
 pub fn revoke_token(txn: &mut Txn, token: &str) -> Result<(), TxnError> {
-    token::stored_key(txn, token).and_then(|key| token::revoke(txn, &key).map(drop))
+    token::stored_key(txn, token).and_then(|key| token::revoke(txn, &key))
 }
 
 /// Revokes all tokens of a namespace.
@@ -56,7 +56,7 @@ pub fn revoke_token(txn: &mut Txn, token: &str) -> Result<(), TxnError> {
 /// As [`revoke_mount_tokens`].
 pub fn revoke_namespace_tokens(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
     match token::namespace_anchor(namespace) {
-        Some(key) => token::revoke(txn, &key).map(drop),
+        Some(key) => token::revoke(txn, &key),
         None => Ok(()),
     }
 }

@@ -8,7 +8,7 @@ use crate::token::{
     ROOT_PATH, State, TokenRecord, is_anchor, load, revoke, revoke_later, token_name, tokens_name,
     validate,
 };
-use holdfast_barrier::{Txn, TxnError};
+use holdfast_barrier::{ScanGuard, Txn, TxnError};
 use holdfast_contract::{MountEntry, mounts};
 use holdfast_types::limits::TOKEN_DEPTH_MAX;
 use holdfast_types::{MountId, NamespaceId};
@@ -48,7 +48,7 @@ impl TokenLease {
     /// # Errors
     /// When the state cannot be read. This applies to all functions of this module.
     pub fn revoke(&self, txn: &mut Txn) -> Result<(), TxnError> {
-        revoke(txn, &self.key).map(drop)
+        revoke(txn, &self.key)
     }
 
     /// Like [`Self::revoke`], with three writes. The leader deletes the records.
@@ -125,7 +125,8 @@ impl TokenLeases {
         cursor: &mut Vec<u8>,
         wanted: impl Fn(&TokenLease) -> bool,
     ) -> Result<(Vec<TokenLease>, bool), TxnError> {
-        let page = txn.read_below::<TokenRecord>(&tokens_name(), cursor, PAGE)?;
+        let page =
+            txn.read_below::<TokenRecord>(&tokens_name(), cursor, PAGE, ScanGuard::PointInTime)?;
         let is_last = page.len() < PAGE;
         let mut found = Vec::new();
         for (key, record) in page {
@@ -154,7 +155,12 @@ impl TokenLeases {
         if depth > TOKEN_DEPTH_MAX {
             return Err(TxnError::Corrupt("token"));
         }
-        let mut found = txn.read_below::<TokenRecord>(&token_name(key), &mut Vec::new(), 1)?;
+        let mut found = txn.read_below::<TokenRecord>(
+            &token_name(key),
+            &mut Vec::new(),
+            1,
+            ScanGuard::PointInTime,
+        )?;
         let is_valid = match found.pop() {
             Some((_, record)) if record.state == State::Orphaning => true,
             Some((_, record)) if record.is_valid_at(txn.now_ms()) => {

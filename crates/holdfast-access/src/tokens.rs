@@ -9,9 +9,10 @@ use crate::token::{
     TokenRecord, by_accessor, children_name, find as find_anywhere, is_anchor, load, mount_anchor,
     revoke, token_key, tokens_name, user_anchor, validate,
 };
-use holdfast_barrier::{Txn, TxnError};
+use holdfast_barrier::{ScanGuard, Txn, TxnError};
 use holdfast_contract::{Context, Refusal};
 use holdfast_lease::limits::role_of;
+use holdfast_types::limits::TOKEN_DEPTH_MAX;
 use holdfast_types::{MountId, NamespaceId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ const PAGE: usize = 1_000;
 /// # Errors
 /// When the state cannot be read, or the transaction is too large.
 pub fn revoke_user(txn: &mut Txn, mount: MountId, alias: &str) -> Result<(), TxnError> {
-    revoke(txn, &user_anchor(mount, alias)).map(drop)
+    revoke(txn, &user_anchor(mount, alias))
 }
 
 /// A keyed hash that identifies a token, in whichever spelling.
@@ -51,6 +52,27 @@ pub fn stored_key(txn: &mut Txn, token: &str) -> Result<String, TxnError> {
 /// When the state cannot be read.
 pub fn is_valid(txn: &mut Txn, key: &str) -> Result<bool, TxnError> {
     Ok(validate(txn, key.to_owned())?.is_some())
+}
+
+/// Whether the owner of a lease is the keyed hash of a token whose record is gone, or that of an ancestor.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn was_deleted(txn: &mut Txn, owner: &str) -> Result<bool, TxnError> {
+    if owner.len() != 64 || !owner.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(false);
+    }
+    let mut key = owner.to_owned();
+    for _ in 0..TOKEN_DEPTH_MAX + 2 {
+        let Some(record) = load(txn, &key)? else {
+            return Ok(true);
+        };
+        match &record.parent {
+            Some(parent) => key.clone_from(parent),
+            None => return Ok(false),
+        }
+    }
+    Err(TxnError::Corrupt("token"))
 }
 
 /// Whether a token is valid, in whichever namespace and from whichever address.
@@ -94,7 +116,12 @@ pub fn search(
     let mut found = BTreeMap::new();
     let mut cursor = Vec::new();
     for _ in 0..EXAMINED_MAX / PAGE {
-        let page = txn.read_below::<TokenRecord>(&tokens_name(), &mut cursor, PAGE)?;
+        let page = txn.read_below::<TokenRecord>(
+            &tokens_name(),
+            &mut cursor,
+            PAGE,
+            ScanGuard::PointInTime,
+        )?;
         let is_last = page.len() < PAGE;
         for (key, record) in page {
             if record.namespace != namespace || record.is_batch() || !wanted(&record) {
@@ -121,9 +148,9 @@ pub fn count_issued(txn: &mut Txn, mount: MountId, role: Option<&str>) -> Result
     let Some(role) = role else {
         let issued = children_name(&mount_anchor(mount));
         let mut count = 0;
-        for key in txn.some_below(&issued, EXAMINED_MAX)? {
+        for key in txn.some_below(&issued, EXAMINED_MAX, ScanGuard::SoftLimit)? {
             count += if is_anchor(&key) {
-                txn.count_below(&children_name(&key), EXAMINED_MAX)?
+                txn.count_below(&children_name(&key), EXAMINED_MAX, ScanGuard::SoftLimit)?
             } else {
                 1
             };
@@ -135,7 +162,8 @@ pub fn count_issued(txn: &mut Txn, mount: MountId, role: Option<&str>) -> Result
     };
     let (mut count, mut cursor) = (0, Vec::new());
     for _ in 0..EXAMINED_MAX / PAGE {
-        let page = txn.read_below::<TokenRecord>(&tokens_name(), &mut cursor, PAGE)?;
+        let page =
+            txn.read_below::<TokenRecord>(&tokens_name(), &mut cursor, PAGE, ScanGuard::SoftLimit)?;
         let issuers = page.iter().filter_map(|(_, record)| record.issuer.as_ref());
         let issued = issuers.filter(|issuer| issuer.mount == mount && role_of(issuer) == role);
         count += u64::try_from(issued.count()).unwrap_or(u64::MAX);
@@ -169,7 +197,7 @@ pub fn with_descendants(
         if found.len() == limit {
             return Ok((found, false));
         }
-        next.extend(txn.some_below(&children_name(&key), limit)?);
+        next.extend(txn.some_below(&children_name(&key), limit, ScanGuard::PointInTime)?);
         found.insert(key, record);
     }
     Ok((found, true))

@@ -70,7 +70,7 @@ const fn of_txn(why: &TxnError) -> Codes {
         TxnError::NoNamespace => codes(404, Code::NotFound),
         TxnError::NeedsUpgrade(_) => codes(400, Code::FailedPrecondition),
         TxnError::TooLarge(_) => codes(413, Code::ResourceExhausted),
-        TxnError::Storage(_) | TxnError::Corrupt(_) => INTERNAL,
+        TxnError::Storage(_) | TxnError::Corrupt(_) | TxnError::Invariant(_) => INTERNAL,
     }
 }
 

@@ -2,7 +2,7 @@
 //! signing them again.
 
 use crate::chain::Checkpoint;
-use holdfast_barrier::{Name, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_types::{Class, NamespaceId};
 
 /// Maximum number of audit checkpoints (one per device and node) read from the cluster.
@@ -33,7 +33,7 @@ pub fn store_checkpoint(txn: &mut Txn, checkpoint: &Checkpoint) -> Result<(), Tx
 /// When the state cannot be read.
 pub fn newest(txn: &mut Txn) -> Result<Vec<Checkpoint>, TxnError> {
     let mut found = Vec::new();
-    for path in txn.first_below(&names(), CHECKPOINTS_MAX)? {
+    for path in txn.first_below(&names(), CHECKPOINTS_MAX, ScanGuard::PointInTime)? {
         let name = names().with_all(path.iter().map(String::as_str));
         found.extend(txn.load::<Checkpoint>(&name)?.map(|known| (*known).clone()));
     }

@@ -156,6 +156,20 @@ impl Barrier {
         self.begin_with_log(linearizable)
     }
 
+    /// Begins the next transaction of a request that has just committed a write. That entry follows all that were
+    /// acknowledged before the request, so the view is linearizable without a read index.
+    ///
+    /// # Errors
+    /// As [`Barrier::begin`].
+    pub async fn begin_after(
+        &self,
+        write: Committed,
+        deadline: Duration,
+    ) -> Result<Txn, BeginError> {
+        self.replica.wait_applied(write.index, deadline).await?;
+        self.begin_with_log(true)
+    }
+
     fn begin_with_log(&self, linearizable: bool) -> Result<Txn, BeginError> {
         let mut begun = self.begin_here(linearizable);
         if let Ok(txn) = &mut begun {
@@ -202,9 +216,13 @@ impl Barrier {
     ///
     /// # Errors
     /// When the transaction conflicts, cannot be proposed now, or its outcome is unknown.
-    pub async fn commit(&self, txn: Txn, deadline: Duration) -> Result<Committed, CommitError> {
+    pub fn commit(
+        &self,
+        txn: Txn,
+        deadline: Duration,
+    ) -> impl Future<Output = Result<Committed, CommitError>> {
         let span = tracing::info_span!(target: "trace", "commit");
-        self.commit_traced(txn, deadline).instrument(span).await
+        self.commit_traced(txn, deadline).instrument(span)
     }
 
     async fn commit_traced(
@@ -212,6 +230,9 @@ impl Barrier {
         mut txn: Txn,
         deadline: Duration,
     ) -> Result<Committed, CommitError> {
+        if txn.writes_on_stale_scan() {
+            return Err(TxnError::Invariant("it scanned state that may be stale").into());
+        }
         let index = txn.index();
         let tallies = std::mem::take(&mut txn.tallies);
         let Some(transaction) = txn.encrypt(Vec::new())? else {

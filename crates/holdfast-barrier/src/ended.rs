@@ -52,7 +52,7 @@ impl Txn {
         let key = self.ended_key(credential);
         let value = [self.stamp_ms().to_be_bytes(), until_ms.to_be_bytes()].concat();
         self.replace_system_row(key, value)?;
-        // Hashes are random, so in the long run this examines all rows.
+        // Hashes are random, so in the long run this examines all rows. Missing one now is harmless.
         let from = [key.to_bytes().as_slice(), &[0]].concat();
         let found = self
             .view

@@ -6,7 +6,8 @@
 //! # Caller contract
 //! 1. Begin a [`Txn`] from the [`Barrier`], read and write through it, and pass it to [`Barrier::commit`] once.
 //! 2. After [`CommitError::Conflict`], repeat the whole evaluation on a new `Txn`.
-//! 3. Send errors that depend on stored state to clients only after a linearizable `Txn` (see [`Freshness`]).
+//! 3. Send errors that depend on stored state to clients only after a linearizable `Txn` (see [`Freshness`]). Writes
+//!    that follow a scan need one too (see [`ScanGuard`]).
 //! 4. Run [`Barrier::watch`] for the lifetime of the node. It seals the node when an operator seals the cluster.
 //! 5. If the node has automatic seals, pass them to [`Barrier::use_seals`] first, and run [`Barrier::run_seals`] too.
 
@@ -37,6 +38,7 @@ mod rekey;
 mod restored;
 mod rotate;
 mod rotate_records;
+mod scan_guard;
 mod seal;
 mod shares;
 pub mod snapshot;
@@ -68,6 +70,7 @@ pub use rekey::{
 };
 pub use restored::Restored;
 pub use rotate_records::Reencrypted;
+pub use scan_guard::ScanGuard;
 pub use seal::{NodeProgress, NodeSeal, SealConfig, SealError, SealStatus, ShareSeal};
 pub use stored::{Appended, Stored};
 pub use tally::Tally;

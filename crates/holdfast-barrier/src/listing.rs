@@ -1,13 +1,14 @@
 //! Directory listings and ordered scans.
 //!
 //! Encrypted names are not in plaintext order, so a whole directory is decrypted and sorted. The commit does not verify
-//! listings. To detect concurrent additions, both transactions must write a common record.
+//! listings: see [`ScanGuard`].
 
 use crate::keys::{
     KeyPath, after_prefix, class_prefix, decrypt_segment, decrypt_segments, segment_at,
     segments_start,
 };
 use crate::name::{Child, Name};
+use crate::scan_guard::ScanGuard;
 use crate::stored::{self, Stored};
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::Key;
@@ -32,7 +33,8 @@ impl Txn {
     ///
     /// # Errors
     /// When the disk fails, a key cannot be decrypted, or there are more than [`LIST_KEYS_MAX`] entries.
-    pub fn list(&mut self, name: &Name) -> Result<Vec<Child>, TxnError> {
+    pub fn list(&mut self, name: &Name, guard: ScanGuard<'_>) -> Result<Vec<Child>, TxnError> {
+        self.note_scan(guard)?;
         let path = self.encrypt_name(name)?;
         let mut children = self.children(name, &path)?;
         children.sort_unstable();
@@ -89,7 +91,13 @@ impl Txn {
     ///
     /// # Errors
     /// As [`Txn::list`], and when there are more than `limit` records.
-    pub fn walk(&mut self, name: &Name, limit: usize) -> Result<Vec<String>, TxnError> {
+    pub fn walk(
+        &mut self,
+        name: &Name,
+        limit: usize,
+        guard: ScanGuard<'_>,
+    ) -> Result<Vec<String>, TxnError> {
+        self.note_scan(guard)?;
         let keys = self.namespace_keys(name.namespace)?;
         let path = self.encrypt_name(name)?;
         let mut found = Vec::new();
@@ -136,8 +144,11 @@ impl Txn {
         name: &Name,
         cursor: &mut Vec<u8>,
         limit: usize,
+        guard: ScanGuard<'_>,
     ) -> Result<Vec<(String, T)>, TxnError> {
-        let found = self.read_paths_below(name, cursor, limit)?.into_iter();
+        let found = self
+            .read_paths_below(name, cursor, limit, guard)?
+            .into_iter();
         let last = |(mut path, value): (Vec<String>, T)| (path.pop().unwrap_or_default(), value);
         Ok(found.map(last).collect())
     }
@@ -146,8 +157,7 @@ impl Txn {
     /// after `cursor`, which is empty at first, and sets it to the last value; it may be stored. Fewer than `limit`
     /// values mean that none are left.
     ///
-    /// The commit does not verify these reads, so their number is not limited. To detect concurrent changes, both
-    /// transactions must write a common record.
+    /// The commit does not verify these reads, so their number is not limited.
     ///
     /// # Errors
     /// When the disk fails or a record cannot be decrypted or decoded.
@@ -156,7 +166,9 @@ impl Txn {
         name: &Name,
         cursor: &mut Vec<u8>,
         limit: usize,
+        guard: ScanGuard<'_>,
     ) -> Result<Vec<(Vec<String>, T)>, TxnError> {
+        self.note_scan(guard)?;
         let keys = self.namespace_keys(name.namespace)?;
         let path = self.encrypt_name(name)?;
         let mut found = Vec::new();
@@ -184,8 +196,13 @@ impl Txn {
     ///
     /// # Errors
     /// When the disk fails or a key cannot be decrypted.
-    pub fn first_below(&mut self, name: &Name, limit: usize) -> Result<Vec<Vec<String>>, TxnError> {
-        self.next_below(name, &mut Vec::new(), limit)
+    pub fn first_below(
+        &mut self,
+        name: &Name,
+        limit: usize,
+        guard: ScanGuard<'_>,
+    ) -> Result<Vec<Vec<String>>, TxnError> {
+        self.next_below(name, &mut Vec::new(), limit, guard)
     }
 
     /// Like [`Txn::first_below`], but starts after `cursor`, which is empty at first, and sets it to the last record.
@@ -197,7 +214,9 @@ impl Txn {
         name: &Name,
         cursor: &mut Vec<u8>,
         limit: usize,
+        guard: ScanGuard<'_>,
     ) -> Result<Vec<Vec<String>>, TxnError> {
+        self.note_scan(guard)?;
         let keys = self.namespace_keys(name.namespace)?;
         let path = self.encrypt_name(name)?;
         let from = after(cursor, &path.key);
@@ -220,8 +239,9 @@ impl Txn {
         class: Class,
         up_to: u64,
         limit: usize,
+        guard: ScanGuard<'_>,
     ) -> Result<Vec<(u64, Vec<String>)>, TxnError> {
-        self.scan_ordered_after(namespace, class, up_to, &mut Vec::new(), limit)
+        self.scan_ordered_after(namespace, class, up_to, &mut Vec::new(), limit, guard)
     }
 
     /// Like [`Txn::scan_ordered`], but starts after `cursor`, which is empty at first, and sets it to the last name.
@@ -235,7 +255,9 @@ impl Txn {
         up_to: u64,
         cursor: &mut Vec<u8>,
         limit: usize,
+        guard: ScanGuard<'_>,
     ) -> Result<Vec<(u64, Vec<String>)>, TxnError> {
+        self.note_scan(guard)?;
         let keys = self.namespace_keys(namespace)?;
         let prefix = class_prefix(namespace, class);
         let start = segments_start(class);
@@ -260,7 +282,13 @@ impl Txn {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn count_below(&mut self, name: &Name, limit: usize) -> Result<usize, TxnError> {
+    pub fn count_below(
+        &mut self,
+        name: &Name,
+        limit: usize,
+        guard: ScanGuard<'_>,
+    ) -> Result<usize, TxnError> {
+        self.note_scan(guard)?;
         // Without segments nothing is encrypted, so the namespace's keys are not read.
         let prefix = if name.segments.is_empty() && !name.class.is_ordered() {
             class_prefix(name.namespace, name.class)
@@ -275,7 +303,13 @@ impl Txn {
     ///
     /// # Errors
     /// When the disk fails or a key cannot be decrypted.
-    pub fn some_below(&mut self, name: &Name, limit: usize) -> Result<Vec<String>, TxnError> {
+    pub fn some_below(
+        &mut self,
+        name: &Name,
+        limit: usize,
+        guard: ScanGuard<'_>,
+    ) -> Result<Vec<String>, TxnError> {
+        self.note_scan(guard)?;
         let keys = self.namespace_keys(name.namespace)?;
         let path = self.encrypt_name(name)?;
         let mut found: Vec<String> = Vec::new();

@@ -7,6 +7,7 @@
 
 use crate::keys::{KeyPath, decrypt_segment, decrypt_segments, segment_at};
 use crate::name::Name;
+use crate::scan_guard::ScanGuard;
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::Key;
 use holdfast_types::limits::LIST_KEYS_MAX;
@@ -85,12 +86,17 @@ impl Txn {
     ///
     /// # Errors
     /// As [`Txn::list`].
-    pub fn names(&mut self, name: &Name, depth: Depth) -> Result<Vec<String>, TxnError> {
+    pub fn names(
+        &mut self,
+        name: &Name,
+        depth: Depth,
+        guard: ScanGuard<'_>,
+    ) -> Result<Vec<String>, TxnError> {
         if depth == Depth::Descendants {
-            return self.walk(name, LIST_KEYS_MAX);
+            return self.walk(name, LIST_KEYS_MAX, guard);
         }
         let mut names = Vec::new();
-        for child in self.list(name)? {
+        for child in self.list(name, guard)? {
             if child.folder {
                 names.push(format!("{}/", child.segment));
             }
@@ -114,7 +120,9 @@ impl Txn {
         after: &str,
         limit: usize,
         wanted: impl Fn(&str) -> bool,
+        guard: ScanGuard<'_>,
     ) -> Result<Vec<String>, TxnError> {
+        self.note_scan(guard)?;
         let page = |directory: &Directory| -> Vec<String> {
             let range = (Bound::Excluded(after), Bound::Unbounded);
             let names = directory.names.range::<str, _>(range);
@@ -133,7 +141,7 @@ impl Txn {
                 return Ok(page(&directory));
             }
         }
-        let names = self.names(name, depth)?;
+        let names = self.names(name, depth, guard)?;
         let directory = Directory {
             index: self.index(),
             bytes: names.iter().map(String::len).sum(),

@@ -38,6 +38,7 @@ impl Txn {
     /// When the disk fails.
     pub fn reencrypt(&mut self, from: &[u8]) -> Result<Reencrypted, TxnError> {
         let prefix = [Space::Record as u8];
+        // Any view that has the rotation will do: every write asserts its row, so later ones have the active term.
         let keys = self.view.scan_keys(&prefix, from.max(&prefix), ROWS_MAX)?;
         let active = self.keys.keyring.active_term();
         let mut done = Reencrypted::default();

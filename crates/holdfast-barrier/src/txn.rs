@@ -9,6 +9,7 @@ use crate::listing::PAGE;
 use crate::name::Name;
 use crate::namespace::NamespaceKeys;
 use crate::open::OpenKeys;
+use crate::scan_guard::ScanGuard;
 use crate::stored::{self, Stored};
 use crate::tally::Tally;
 use holdfast_crypto::RecordContext;
@@ -21,7 +22,7 @@ use holdfast_types::limits::{
     LIST_KEYS_MAX, RECORD_PLAINTEXT_BYTES_MAX, TXN_ASSERTS_MAX, TXN_BYTES_MAX, TXN_WRITES_MAX,
 };
 use holdfast_types::{Class, NamespaceId, RECORD_OVERHEAD, RecordHeader, TxnHash, TxnId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -61,6 +62,9 @@ pub enum TxnError {
         "the setting \"{0}\" needs a newer data format: upgrade all nodes of the cluster, then try again"
     )]
     NeedsUpgrade(&'static str),
+    /// The transaction breaks an invariant: a fault of this software.
+    #[error("the transaction was refused because {0}; please report this")]
+    Invariant(&'static str),
 }
 
 /// The limit that [`TxnError::TooLarge`] is about, as the end of its message.
@@ -127,6 +131,8 @@ pub struct Txn {
     /// `None` unless it was begun under a read lease.
     pub(crate) leased: Option<Recorded>,
     linearizable: bool,
+    pub(crate) has_scanned: bool,
+    pub(crate) marked_tokens: BTreeSet<String>,
     /// How old the view was at most when it was taken, milliseconds, if the node could tell.
     age_ms: Option<u64>,
     wall_ms: u64,
@@ -165,6 +171,8 @@ impl Txn {
             system: Vec::new(),
             leased: None,
             linearizable,
+            has_scanned: false,
+            marked_tokens: BTreeSet::new(),
             age_ms,
             wall_ms,
             stamp_ahead_ms_max: STAMP_AHEAD_MS_MAX,
@@ -296,6 +304,7 @@ impl Txn {
         self.namespaces.clear();
         self.system.clear();
         self.tallies.clear();
+        self.marked_tokens.clear();
         for (key, pending) in std::mem::take(&mut self.writes) {
             self.asserts.insert(key, pending.replaces);
         }
@@ -407,7 +416,13 @@ impl Txn {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn delete_below(&mut self, name: &Name, limit: usize) -> Result<usize, TxnError> {
+    pub fn delete_below(
+        &mut self,
+        name: &Name,
+        limit: usize,
+        guard: ScanGuard<'_>,
+    ) -> Result<usize, TxnError> {
+        self.note_scan(guard)?;
         let path = self.encrypt_name(name)?;
         let mut count = 0;
         let mut from = path.key.clone();
@@ -438,6 +453,7 @@ impl Txn {
         namespace: NamespaceId,
         limit: usize,
     ) -> Result<usize, TxnError> {
+        self.note_scan(ScanGuard::Mark("the keys of the namespace are deleted"))?;
         let prefix = namespace_prefix(namespace);
         let name = Name::new(namespace, Class::Engine);
         let rows = self.view.scan(&prefix, &prefix, limit)?;

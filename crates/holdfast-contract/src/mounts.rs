@@ -13,7 +13,7 @@ use crate::kind::{Class as KindClass, Kind, Kinds};
 use crate::login::LockoutSettings;
 use crate::namespaces;
 use crate::refusal::Refusal;
-use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_types::limits::{PATH_SEGMENTS_MAX, TXN_ASSERTS_MAX};
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
 use serde::de::DeserializeOwned;
@@ -353,7 +353,11 @@ pub fn by_id(
 /// As [`find`].
 pub fn has_own(txn: &mut Txn, namespace: NamespaceId) -> Result<bool, TxnError> {
     let builtin = BUILTIN.map(|id| id.to_string());
-    let found = txn.some_below(&places(namespace), BUILTIN.len() + 1)?;
+    let found = txn.some_below(
+        &places(namespace),
+        BUILTIN.len() + 1,
+        ScanGuard::Mark("the namespace is removed"),
+    )?;
     Ok(found.iter().any(|id| !builtin.contains(id)))
 }
 
@@ -363,7 +367,7 @@ pub fn has_own(txn: &mut Txn, namespace: NamespaceId) -> Result<bool, TxnError> 
 /// # Errors
 /// As [`find`].
 pub fn all(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<Arc<MountEntry>>, TxnError> {
-    let paths = txn.walk(&table(namespace), usize::MAX)?;
+    let paths = txn.walk(&table(namespace), usize::MAX, ScanGuard::PointInTime)?;
     if paths.len() > VERIFIED_MOUNTS {
         txn.contains(&generation_name(namespace))?;
         let mut entries = some(txn, namespace, usize::MAX)?;
@@ -386,7 +390,12 @@ pub fn some(
     namespace: NamespaceId,
     limit: usize,
 ) -> Result<Vec<MountEntry>, TxnError> {
-    let found = txn.read_below::<MountEntry>(&table(namespace), &mut Vec::new(), limit)?;
+    let found = txn.read_below::<MountEntry>(
+        &table(namespace),
+        &mut Vec::new(),
+        limit,
+        ScanGuard::PointInTime,
+    )?;
     Ok(found.into_iter().map(|(_, entry)| entry).collect())
 }
 
@@ -395,7 +404,12 @@ pub fn some(
 /// # Errors
 /// As [`find`].
 pub fn removed(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<MountEntry>, TxnError> {
-    let found = txn.read_below::<Place>(&places(namespace), &mut Vec::new(), usize::MAX)?;
+    let found = txn.read_below::<Place>(
+        &places(namespace),
+        &mut Vec::new(),
+        usize::MAX,
+        ScanGuard::PointInTime,
+    )?;
     let removed = found.into_iter().filter_map(|(_, place)| match place {
         Place::At(_) => None,
         Place::Removed(entry) => Some(*entry),
@@ -409,7 +423,12 @@ pub fn removed(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<MountEntry>,
 /// [`Refusal::Invalid`] when the path is in use, or there are too many mounts.
 pub fn add(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Result<(), Refusal> {
     check_free(txn, namespace, entry.path.trim_end_matches('/'), None)?;
-    if txn.count_below(&table(namespace), MOUNTS_MAX)? >= MOUNTS_MAX {
+    if txn.count_below(
+        &table(namespace),
+        MOUNTS_MAX,
+        ScanGuard::Row(&generation_name(namespace)),
+    )? >= MOUNTS_MAX
+    {
         let text = format!("a namespace can have at most {MOUNTS_MAX} mounts");
         return Err(Refusal::Invalid(text));
     }
@@ -463,7 +482,12 @@ fn check_free(
     }
     // Counts committed records, so also the one that is being removed.
     let leaves = leaving.is_some_and(|old| old.starts_with(&format!("{path}/")));
-    if txn.count_below(&entry_name(namespace, path), 2)? > usize::from(leaves) {
+    if txn.count_below(
+        &entry_name(namespace, path),
+        2,
+        ScanGuard::Row(&generation_name(namespace)),
+    )? > usize::from(leaves)
+    {
         let text = format!("existing mount at {}/ or below it", canon.as_str());
         return Err(Refusal::Invalid(text));
     }
@@ -559,11 +583,18 @@ pub fn unmark_imported(
     Ok(())
 }
 
-fn generation_name(namespace: NamespaceId) -> Name {
+/// The row that is written when a mount of the namespace is added, moved or removed. Except in the root namespace,
+/// creating a child namespace writes it too.
+#[must_use]
+pub fn generation_name(namespace: NamespaceId) -> Name {
     Name::new(namespace, Class::Mount).with("generation")
 }
 
-fn change_generation(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
+/// Writes the row [`generation_name`].
+///
+/// # Errors
+/// As [`find`].
+pub fn change_generation(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
     let name = generation_name(namespace);
     let count = txn.load::<Generation>(&name)?;
     let count = count.map_or(0, |generation| generation.0);

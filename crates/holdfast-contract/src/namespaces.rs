@@ -10,7 +10,7 @@
 use crate::mounts::{self, MountEntry};
 use crate::refusal::Refusal;
 use crate::settings::NamespaceLimits;
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_types::{CanonPath, Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -254,7 +254,12 @@ pub fn all_below(txn: &mut Txn, id: NamespaceId) -> Result<Vec<NamespaceId>, Txn
         return Ok(Vec::new());
     };
     let names = path_name(&own.path);
-    let found = txn.read_below::<Namespace>(&names, &mut Vec::new(), NAMESPACES_MAX)?;
+    let found = txn.read_below::<Namespace>(
+        &names,
+        &mut Vec::new(),
+        NAMESPACES_MAX,
+        ScanGuard::PointInTime,
+    )?;
     let ids = found.into_iter().map(|(_, namespace)| namespace.id);
     Ok(ids.filter(|found| *found != id).collect())
 }
@@ -263,8 +268,8 @@ pub fn all_below(txn: &mut Txn, id: NamespaceId) -> Result<Vec<NamespaceId>, Txn
 ///
 /// # Errors
 /// As [`at`].
-pub fn children(txn: &mut Txn, path: &str) -> Result<Vec<String>, TxnError> {
-    let found = txn.list(&path_name(path))?;
+pub fn children(txn: &mut Txn, path: &str, guard: ScanGuard<'_>) -> Result<Vec<String>, TxnError> {
+    let found = txn.list(&path_name(path), guard)?;
     Ok(found.into_iter().map(|child| child.segment).collect())
 }
 
@@ -292,13 +297,13 @@ pub fn create(
         );
         return Err(Refusal::field("path", &text));
     }
-    if txn.count_below(&registry("id"), NAMESPACES_MAX)? >= NAMESPACES_MAX {
+    if txn.count_below(&registry("id"), NAMESPACES_MAX, ScanGuard::SoftLimit)? >= NAMESPACES_MAX {
         let text = format!("a cluster can have at most {NAMESPACES_MAX} namespaces");
         return Err(Refusal::Invalid(text));
     }
     let most = limits.max_per_tree;
     if let Some((top, _)) = path.split_once('/')
-        && txn.count_below(&path_name(top), most)? >= most
+        && txn.count_below(&path_name(top), most, ScanGuard::SoftLimit)? >= most
     {
         return Err(Refusal::Invalid(format!(
             "{top}/ can have at most {most} namespaces, including itself; an operator can raise namespaces.max_per_tree in the node configuration"

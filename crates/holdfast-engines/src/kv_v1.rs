@@ -6,7 +6,7 @@ use crate::support::fields::{SNAPSHOT, in_path};
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::object;
 use crate::support::place::{readable, segments, writable};
-use holdfast_barrier::{ChangedRecord, Name, RecordChange, Txn};
+use holdfast_barrier::{ChangedRecord, Name, RecordChange, ScanGuard, Txn};
 use holdfast_contract::{
     Call, Class, Context, Events, Import, Kind, LeaseReply, Method, MountEvent, Object, Refusal,
     Reply, Route, StoredSecret, StoredSecrets, described,
@@ -112,7 +112,9 @@ pub(crate) fn name(root: Name, path: &str) -> Name {
 }
 
 fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
-    let paths = ctx.txn.walk(&name(ctx.root(), ""), LIST_KEYS_MAX)?;
+    let paths = ctx
+        .txn
+        .walk(&name(ctx.root(), ""), LIST_KEYS_MAX, ScanGuard::PointInTime)?;
     let secret = |read_path| StoredSecret {
         read_path,
         read_ms: None,

@@ -523,6 +523,8 @@ fn test(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let name = call.param("name");
+    ctx.txn
+        .contains(&mounts::generation_name(NamespaceId::ROOT))?;
     let all = mounts::all(ctx.txn, NamespaceId::ROOT)?;
     let uses = |mount: &&Arc<holdfast_contract::MountEntry>| {
         mount.allowed_managed_keys.iter().any(|known| known == name)

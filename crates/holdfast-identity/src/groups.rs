@@ -10,7 +10,7 @@ use crate::records::{
     show_aliases, write, write_by_id, write_by_name,
 };
 use crate::store::{Group, Store, name_taken};
-use holdfast_barrier::{FormatGate, TxnError};
+use holdfast_barrier::{FormatGate, ScanGuard, TxnError};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, join,
 };
@@ -206,7 +206,11 @@ impl Group {
     /// Deletes as many records of members as fit in the transaction, and returns their number.
     pub(crate) fn delete_members(&self, store: &mut Store<'_>) -> Result<usize, TxnError> {
         let members = store.root().with("member").with(self.subject.id.clone());
-        store.txn.delete_below(&members, DELETED_AT_ONCE)
+        store.txn.delete_below(
+            &members,
+            DELETED_AT_ONCE,
+            ScanGuard::Tolerated("a membership is invalid without its group"),
+        )
     }
 
     /// Deletes the group, also from its parents and member groups.

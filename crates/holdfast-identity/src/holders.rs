@@ -1,7 +1,7 @@
 //! Finds entities and groups by their policies.
 
 use crate::store::{Entity, Group, Record, Store};
-use holdfast_barrier::{Txn, TxnError};
+use holdfast_barrier::{ScanGuard, Txn, TxnError};
 use holdfast_types::NamespaceId;
 
 /// An entity or a group with some policies.
@@ -41,7 +41,10 @@ fn examine<T: Record>(
     found: &mut Vec<Holder>,
 ) -> Result<bool, TxnError> {
     let names = store.names::<T>("");
-    let records = store.txn.read_below::<T>(&names, &mut Vec::new(), limit)?;
+    let records =
+        store
+            .txn
+            .read_below::<T>(&names, &mut Vec::new(), limit, ScanGuard::PointInTime)?;
     for (_, record) in &records {
         let subject = record.subject();
         let own = subject.policy_names().filter(|own| policies.contains(own));

@@ -2,7 +2,7 @@
 
 use crate::store::{Record, Store, Subject, new_id};
 use holdfast_access::PolicyName;
-use holdfast_barrier::{FormatGate, Txn};
+use holdfast_barrier::{FormatGate, ScanGuard, Txn};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, mounts,
     normal_name,
@@ -265,7 +265,7 @@ pub(crate) fn page(
     call: &Call,
     name: &holdfast_barrier::Name,
 ) -> Result<Vec<String>, Refusal> {
-    let found = store.txn.list(name)?;
+    let found = store.txn.list(name, ScanGuard::PointInTime)?;
     Ok(page_of(
         found.into_iter().map(|child| child.segment).collect(),
         call,

@@ -3,7 +3,7 @@
 use crate::aliases::{Aliased, remove};
 use crate::members::{GROUPS_MAX, has_drafts};
 use crate::store::{Entity, Group, Membership, Store, StoredAlias};
-use holdfast_barrier::{Txn, TxnError};
+use holdfast_barrier::{ScanGuard, Txn, TxnError};
 use holdfast_contract::{Alias, AliasMetadata, Context, Identity, Login, MountEntry, Refusal};
 use holdfast_types::NamespaceId;
 use std::sync::Arc;
@@ -132,7 +132,7 @@ fn follow(
         groups.extend(entity.groups.iter().filter(is_invalid).cloned());
     }
     let aliases = store.names::<Group>("-login").with(mount.accessor.clone());
-    if !names.is_empty() && store.txn.count_below(&aliases, 1)? > 0 {
+    if !names.is_empty() && store.txn.count_below(&aliases, 1, ScanGuard::PointInTime)? > 0 {
         if names.len() > REPORTED_GROUPS_MAX {
             let text =
                 format!("the user is in more than {REPORTED_GROUPS_MAX} groups of the auth method");
@@ -204,7 +204,15 @@ pub fn has_aliases(
     let store = Store::new(txn, namespace);
     let entities = store.names::<Entity>("-login").with(accessor);
     let groups = store.names::<Group>("-login").with(accessor);
-    Ok(store.txn.count_below(&entities, 1)? + store.txn.count_below(&groups, 1)? > 0)
+    Ok(store.txn.count_below(
+        &entities,
+        1,
+        ScanGuard::Tolerated("a first login meanwhile gets another entity later"),
+    )? + store.txn.count_below(
+        &groups,
+        1,
+        ScanGuard::Tolerated("a first login meanwhile gets another entity later"),
+    )? > 0)
 }
 
 /// Removes some of the aliases on a removed auth mount. Returns whether there may be more.
@@ -228,7 +236,11 @@ pub fn remove_aliases(
 
 fn remove_some<T: Aliased>(store: &mut Store<'_>, mount: &MountEntry) -> Result<usize, Refusal> {
     let names = store.names::<T>("-login").with(mount.accessor.clone());
-    let found = store.txn.first_below(&names, REMOVED_AT_ONCE)?;
+    let found = store.txn.first_below(
+        &names,
+        REMOVED_AT_ONCE,
+        ScanGuard::Mark("the mount is removed"),
+    )?;
     for name in found.iter().flatten() {
         if let Some(owner) = store.by_alias::<T>(&mount.accessor, &mount.kind, name)? {
             let mut aliases = owner.subject().aliases.iter();

@@ -9,7 +9,7 @@ use crate::store::{Entity, Group, Id, Membership, Store};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_barrier::{FormatGate, Name, TxnError};
+use holdfast_barrier::{FormatGate, Name, ScanGuard, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_types::limits::LIST_KEYS_MAX;
 
@@ -31,19 +31,22 @@ fn directory(store: &Store<'_>, group: &Group) -> Name {
 /// The IDs of the members, sorted.
 pub(crate) fn all(store: &mut Store<'_>, group: &Group) -> Result<Vec<String>, TxnError> {
     let name = directory(store, group);
-    let found = store.txn.list(&name)?;
+    let record = store.names::<Group>("").with(&group.subject.id);
+    let found = store.txn.list(&name, ScanGuard::Row(&record))?;
     Ok(found.into_iter().map(|child| child.segment).collect())
 }
 
 pub(crate) fn count(store: &mut Store<'_>, group: &Group) -> Result<usize, TxnError> {
     let name = directory(store, group);
-    store.txn.count_below(&name, LIST_KEYS_MAX)
+    store
+        .txn
+        .count_below(&name, LIST_KEYS_MAX, ScanGuard::PointInTime)
 }
 
 /// Whether a large group is being created.
 pub(crate) fn has_drafts(store: &mut Store<'_>) -> Result<bool, TxnError> {
     let name = store.root().with("draft");
-    Ok(store.txn.count_below(&name, 1)? > 0)
+    Ok(store.txn.count_below(&name, 1, ScanGuard::PointInTime)? > 0)
 }
 
 /// The difference between a group's members and those that a request wants.

@@ -14,7 +14,7 @@
 //! entities: it would change whenever a new user logs in.
 
 use crate::mfa;
-use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{Context, InertFields, MountEntry, Refusal, mounts, normal_name};
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId, hyphenated};
 use serde::{Deserialize, Serialize};
@@ -265,12 +265,14 @@ impl<'a> Store<'a> {
     /// any number of records.
     pub(crate) fn has<T: Record>(&mut self, id: &str) -> Result<bool, TxnError> {
         let name = self.names::<T>("").with(id);
-        Ok(self.txn.count_below(&name, 1)? > 0)
+        Ok(self.txn.count_below(&name, 1, ScanGuard::PointInTime)? > 0)
     }
 
     /// Reads a committed record without adding it to the read set.
     fn peek<T: Stored>(&mut self, name: &Name) -> Result<Option<T>, TxnError> {
-        let mut found = self.txn.read_below(name, &mut Vec::new(), 1)?;
+        let mut found = self
+            .txn
+            .read_below(name, &mut Vec::new(), 1, ScanGuard::PointInTime)?;
         Ok(found.pop().map(|(_, record)| record))
     }
 
@@ -294,7 +296,7 @@ impl<'a> Store<'a> {
     ) -> Result<bool, TxnError> {
         let names = self.names::<Group>("-login").with(mount.accessor.clone());
         let name = names.with(alias_key(&mount.kind, name));
-        Ok(self.txn.count_below(&name, 1)? > 0)
+        Ok(self.txn.count_below(&name, 1, ScanGuard::PointInTime)? > 0)
     }
 
     /// The entity with this id, or the one into which it was merged.

@@ -4,7 +4,7 @@
 //! All namespaces share one index, which is stored in the root namespace. Entries of other namespaces have the
 //! namespace as a third segment.
 
-use holdfast_barrier::{Name, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_types::{Class, NamespaceId};
 use zeroize::Zeroizing;
 
@@ -171,7 +171,14 @@ pub fn due_after(
     limit: usize,
 ) -> Result<Vec<DueItem>, TxnError> {
     let corrupt = || TxnError::Corrupt("entry of the expiry index");
-    let found = txn.scan_ordered_after(NamespaceId::ROOT, Class::Expiry, now_ms, cursor, limit)?;
+    let found = txn.scan_ordered_after(
+        NamespaceId::ROOT,
+        Class::Expiry,
+        now_ms,
+        cursor,
+        limit,
+        ScanGuard::Repeated,
+    )?;
     found
         .into_iter()
         .map(|(at_ms, segments)| {
@@ -202,6 +209,12 @@ pub fn due_after(
 /// # Errors
 /// As [`due`].
 pub fn next_ms(txn: &mut Txn) -> Result<Option<u64>, TxnError> {
-    let first = txn.scan_ordered(NamespaceId::ROOT, Class::Expiry, u64::MAX, 1)?;
+    let first = txn.scan_ordered(
+        NamespaceId::ROOT,
+        Class::Expiry,
+        u64::MAX,
+        1,
+        ScanGuard::Repeated,
+    )?;
     Ok(first.first().map(|(at_ms, _)| *at_ms))
 }

@@ -1,7 +1,7 @@
 //! When the periodic work of mounts runs next. Each job has a record and an entry in the expiry index.
 
 use crate::index::{Expiring, reschedule};
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -20,6 +20,9 @@ pub struct JobRecord {
 impl Stored for JobRecord {
     const VERSION: u8 = 1;
 }
+
+/// Longer than the time from the view of a request to its commit, in milliseconds.
+const OVERLAP_MS: u64 = 10_000;
 
 fn jobs(namespace: NamespaceId, mount: MountId) -> Name {
     Name::new(namespace, Class::Config)
@@ -73,7 +76,13 @@ pub fn run_by(
     at_ms: u64,
 ) -> Result<(), TxnError> {
     match load(txn, namespace, mount, job)? {
-        Some(record) if record.due_ms <= at_ms => Ok(()),
+        Some(record) if record.due_ms <= at_ms => {
+            // That run may scan before this transaction commits, and must then conflict.
+            if txn.has_passed(record.due_ms.saturating_sub(OVERLAP_MS)) {
+                txn.store(&jobs(namespace, mount).with(job), &*record)?;
+            }
+            Ok(())
+        }
         // The kind may not have had this job when the mount was created.
         known => {
             let record = known.map_or_else(JobRecord::default, |known| (*known).clone());
@@ -88,7 +97,10 @@ pub fn run_by(
 /// As [`load`].
 pub fn remove(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(), TxnError> {
     let all = jobs(namespace, mount);
-    for job in txn.list(&all)? {
+    for job in txn.list(
+        &all,
+        ScanGuard::Tolerated("the job of a removed mount does not run"),
+    )? {
         let name = all.clone().with(&*job.segment);
         let record = txn.load::<JobRecord>(&name)?;
         let entry = Expiring::Job {

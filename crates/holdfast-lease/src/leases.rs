@@ -9,9 +9,10 @@
 
 use crate::index::{Expiring, reschedule};
 use crate::limits::{self, Counted};
-use holdfast_barrier::{Name, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::{Lease, LeaseState};
 use holdfast_types::{Class, MountId, NamespaceId};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -174,8 +175,25 @@ pub fn some_of_token(
     token_key: &str,
     limit: usize,
 ) -> Result<Vec<(NamespaceId, LeaseId)>, TxnError> {
-    let found = txn.first_below(&of_token(token_key), limit)?;
+    let found = txn.first_below(&of_token(token_key), limit, ScanGuard::PointInTime)?;
     found.iter().map(|segments| linked(segments)).collect()
+}
+
+/// The owners of the next `limit` leases that have one, after `cursor`, which is empty at first.
+///
+/// # Errors
+/// As [`load`].
+pub fn next_owners(
+    txn: &mut Txn,
+    cursor: &mut Vec<u8>,
+    limit: usize,
+) -> Result<BTreeSet<String>, TxnError> {
+    let all = Name::new(NamespaceId::ROOT, Class::TokenLease);
+    let links = txn.next_below(&all, cursor, limit, ScanGuard::Repeated)?;
+    Ok(links
+        .into_iter()
+        .filter_map(|link| link.into_iter().next())
+        .collect())
 }
 
 /// Marks up to `limit` leases of a token as revoked, and returns their number. Fewer than `limit` means that none are
@@ -183,9 +201,14 @@ pub fn some_of_token(
 ///
 /// # Errors
 /// As [`load`].
-pub fn end_of_token(txn: &mut Txn, token_key: &str, limit: usize) -> Result<usize, TxnError> {
+pub fn end_of_token(
+    txn: &mut Txn,
+    token_key: &str,
+    limit: usize,
+    guard: ScanGuard<'_>,
+) -> Result<usize, TxnError> {
     let links = of_token(token_key);
-    let found = txn.first_below(&links, limit)?;
+    let found = txn.first_below(&links, limit, guard)?;
     for segments in &found {
         txn.delete(&links.clone().with_all(segments.iter().map(String::as_str)))?;
         let (namespace, id) = linked(segments)?;
@@ -216,7 +239,12 @@ pub fn end_of_mount(
     limit: usize,
 ) -> Result<usize, TxnError> {
     let now_ms = txn.now_ms();
-    let found = txn.read_below::<Lease>(&below(namespace, mount, ""), cursor, limit)?;
+    let found = txn.read_below::<Lease>(
+        &below(namespace, mount, ""),
+        cursor,
+        limit,
+        ScanGuard::Mark("the mount is removed"),
+    )?;
     for (_, lease) in &found {
         if lease.expires_ms > now_ms || lease.due_ms.is_none() {
             end(txn, namespace, &LeaseId::of(lease))?;
@@ -251,7 +279,12 @@ pub fn next_below(
     cursor: &mut Vec<u8>,
     limit: usize,
 ) -> Result<Vec<LeaseId>, TxnError> {
-    let found = txn.next_below(&below(namespace, mount, path), cursor, limit)?;
+    let found = txn.next_below(
+        &below(namespace, mount, path),
+        cursor,
+        limit,
+        ScanGuard::PointInTime,
+    )?;
     let prefix = path.trim_matches('/');
     let id = |segments: Vec<String>| {
         let parts = std::iter::once(prefix.to_owned()).chain(segments);
@@ -274,7 +307,7 @@ pub fn list(
     mount: MountId,
     path: &str,
 ) -> Result<Vec<String>, TxnError> {
-    let children = txn.list(&below(namespace, mount, path))?;
+    let children = txn.list(&below(namespace, mount, path), ScanGuard::PointInTime)?;
     let shown = |child: holdfast_barrier::Child| {
         let slash = if child.folder { "/" } else { "" };
         format!("{}{slash}", child.segment)
@@ -291,6 +324,20 @@ pub fn count(
     namespace: NamespaceId,
     mount: MountId,
     limit: usize,
+    guard: ScanGuard<'_>,
 ) -> Result<usize, TxnError> {
-    txn.count_below(&below(namespace, mount, ""), limit)
+    txn.count_below(&below(namespace, mount, ""), limit, guard)
+}
+
+/// Whether a mount has leases, which need its settings to be revoked.
+///
+/// # Errors
+/// As [`load`].
+pub fn need_settings(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mount: MountId,
+) -> Result<bool, TxnError> {
+    let guard = ScanGuard::Tolerated("revoking the lease fails until the settings are back");
+    Ok(count(txn, namespace, mount, 1, guard)? > 0)
 }

@@ -13,7 +13,7 @@
 //! creates or deletes a lease changes it, so the limit is never exceeded, but such transactions conflict. Without a limit
 //! there is no record and no conflict. Logins would conflict in the whole cluster, so limits of namespaces do not count tokens.
 
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{Issuer, Namespace, namespaces};
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -234,7 +234,12 @@ fn list_path(
 /// As [`get`].
 pub fn forget_mount(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(), TxnError> {
     let limits = of_mount(namespace, mount);
-    txn.delete_below(&limits, LIMITS_MAX).map(drop)
+    txn.delete_below(
+        &limits,
+        LIMITS_MAX,
+        ScanGuard::Tolerated("it is deleted with the mount's other data"),
+    )
+    .map(drop)
 }
 
 /// The number of existing leases. Does not count the tokens of auth methods.
@@ -245,19 +250,25 @@ pub fn count(txn: &mut Txn, namespace: NamespaceId, scope: &Scope) -> Result<u64
     let leases = Name::new(namespace, Class::Lease);
     let of = |mount: &MountId| leases.clone().with(mount.to_string());
     let mut found = match scope {
-        Scope::Mount(mount) => txn.count_below(&of(mount), COUNTED_MAX)?,
+        Scope::Mount(mount) => txn.count_below(&of(mount), COUNTED_MAX, ScanGuard::SoftLimit)?,
         Scope::Path(mount, path) => {
-            let all = txn.first_below(&of(mount), COUNTED_MAX)?;
+            let all = txn.first_below(&of(mount), COUNTED_MAX, ScanGuard::SoftLimit)?;
             let paths = all.iter().map(|segments| segments.join("/").to_lowercase());
             paths.filter(|found| covers(path, found)).count()
         }
-        Scope::Namespace | Scope::Tree => txn.count_below(&leases, COUNTED_MAX)?,
+        Scope::Namespace | Scope::Tree => {
+            txn.count_below(&leases, COUNTED_MAX, ScanGuard::SoftLimit)?
+        }
         Scope::Role(..) => 0,
     };
     if *scope == Scope::Tree {
         for below in namespaces::all_below(txn, namespace)? {
             let leases = Name::new(below, Class::Lease);
-            found += txn.count_below(&leases, COUNTED_MAX.saturating_sub(found))?;
+            found += txn.count_below(
+                &leases,
+                COUNTED_MAX.saturating_sub(found),
+                ScanGuard::SoftLimit,
+            )?;
         }
     }
     Ok(u64::try_from(found).unwrap_or(u64::MAX))

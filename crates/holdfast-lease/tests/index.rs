@@ -1,7 +1,7 @@
 //! Tests of the expiry index on the replicated state machine.
 
 use futures::executor::block_on;
-use holdfast_barrier::{Barrier, InitOptions, SystemEnvironment, Txn};
+use holdfast_barrier::{Barrier, Freshness, InitOptions, SystemEnvironment, Txn};
 use holdfast_lease::{
     DueItem, Expiring, due, due_after, next_ms, reschedule, schedule, unschedule,
 };
@@ -28,7 +28,8 @@ fn unsealed() -> Barrier {
 }
 
 fn commit<T>(barrier: &Barrier, work: impl FnOnce(&mut Txn) -> T) -> T {
-    let mut txn = barrier.begin_local().expect("the node is unsealed");
+    let mut txn =
+        block_on(barrier.begin(Freshness::Linearizable, DEADLINE)).expect("the node is unsealed");
     let out = work(&mut txn);
     block_on(barrier.commit(txn, DEADLINE)).expect("nothing conflicts");
     out

@@ -2,7 +2,7 @@
 //!
 //! A password is chosen uniformly from all passwords that meet the rules: candidates that break a rule are discarded.
 
-use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_hcl::{self as syntax, Member, Node, SyntaxError};
 use holdfast_types::{Class, NamespaceId};
@@ -236,7 +236,7 @@ fn root(namespace: NamespaceId) -> Name {
 /// # Errors
 /// When the disk fails.
 pub(crate) fn list(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>, TxnError> {
-    let stored = txn.list(&root(namespace))?;
+    let stored = txn.list(&root(namespace), ScanGuard::PointInTime)?;
     Ok(stored.into_iter().map(|child| child.segment).collect())
 }
 

@@ -4,7 +4,7 @@
 use super::builtin::{CEILING_POLICY, DEFAULT_POLICY};
 use super::grammar::{Policy, parse};
 use super::name::{CEILING, PolicyName};
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_lease::{Expiring, reschedule, unschedule};
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -197,7 +197,7 @@ pub fn expire(
 /// # Errors
 /// When the disk fails, or there are too many to list.
 pub fn list(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>, TxnError> {
-    let stored = txn.list(&Name::new(namespace, Class::Policy))?;
+    let stored = txn.list(&Name::new(namespace, Class::Policy), ScanGuard::PointInTime)?;
     let mut names: Vec<String> = stored.into_iter().map(|child| child.segment).collect();
     names.extend([PolicyName::root().to_string(), CEILING.to_owned()]);
     names.sort_unstable();

@@ -32,7 +32,7 @@ pub(super) fn by_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
 pub(super) fn without_children(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let key = given_key(ctx, call)?;
     let key = key.ok_or_else(|| Refusal::Invalid("token to revoke not found".to_owned()))?;
-    let _rest_is_scheduled = revoke_orphan(ctx.txn, &key)?;
+    revoke_orphan(ctx.txn, &key)?;
     Ok(Reply::none())
 }
 
@@ -59,6 +59,6 @@ fn given_key(ctx: &mut Context<'_>, call: &Call) -> Result<Option<String>, Refus
 }
 
 fn revoke_tree(ctx: &mut Context<'_>, key: &str) -> Result<Reply, Refusal> {
-    let _rest_is_scheduled = revoke(ctx.txn, key)?;
+    revoke(ctx.txn, key)?;
     Ok(Reply::none())
 }

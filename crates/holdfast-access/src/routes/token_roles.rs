@@ -3,7 +3,7 @@
 use super::token_create;
 use crate::policy::PolicyName;
 use crate::token::TokenRecord;
-use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn};
+use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, TOKEN_FIELDS,
     TOKEN_POLICIES, TokenSettings, TokenType, join, mounts, pattern, shown_networks,
@@ -258,7 +258,7 @@ fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
 
 fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let names = roles(ctx);
-    let found = ctx.txn.list(&names)?;
+    let found = ctx.txn.list(&names, ScanGuard::PointInTime)?;
     Reply::keys(found.into_iter().map(|child| child.segment).collect())
 }
 

@@ -156,10 +156,9 @@ pub(crate) fn create(txn: &mut Txn, mut new: NewToken) -> Result<Created, Refusa
 
 /// Adds a child to its parent. Returns how many ancestors the child has.
 ///
-/// This transaction reads the parent's record, so it conflicts with a revocation that commits first. A revocation that
-/// began earlier but commits later does not see the child. The child is then invalid, because its parent is gone, and
-/// its records are deleted when it expires. The records of a child that never expires would remain forever; so for such
-/// a child this transaction also writes the parent's record, which makes the revocation conflict.
+/// This transaction reads the parent's record, so it conflicts with a revocation that commits first. Nodes of version 0.2.0
+/// scan for children before they commit the revocation, and would leave the records of one that never expires forever.
+/// So for such a child this transaction also writes the parent's record.
 pub(super) fn add_child(
     txn: &mut Txn,
     parent_key: &str,

@@ -1,13 +1,15 @@
-//! Deletes tokens that are due. Only the leader does this.
+//! Marks expired tokens, and deletes marked ones.
 
-use super::keys::load;
-use super::record::State;
+use super::keys::{load, token_name};
+use super::record::{Expiry, State, TokenRecord};
 use super::revoke::{Budget, Revoked, delete_tree, make_orphans};
 use holdfast_barrier::{Tally, Txn, TxnError};
 use holdfast_lease::{Expiring, unschedule};
 use holdfast_types::NamespaceId;
+use holdfast_types::limits::REVOKED_AT_ONCE_MAX;
+use std::collections::BTreeSet;
 
-/// Processes an entry of the expiry index: deletes the token and its descendants, or continues an unfinished deletion.
+/// Processes an entry of the expiry index: marks an expired token, or deletes a marked one and its descendants.
 /// Removes stale entries. Returns [`Revoked::More`] when the budget is used up.
 ///
 /// # Errors
@@ -27,19 +29,59 @@ pub fn expire(
         unschedule(txn, NamespaceId::ROOT, due_ms, &what)?;
         return Ok(Revoked::Done);
     };
-    match record.state {
-        State::Orphaning => make_orphans(txn, key, budget),
-        State::Ending => delete_tree(txn, key, budget),
-        // An expired token can neither be renewed nor get children.
-        State::Live if !record.is_valid_at(now_ms) => {
-            let revoked = delete_tree(txn, key, budget)?;
-            // A large tree takes several transactions.
-            if revoked == Revoked::Done {
-                txn.tally(Tally::TokenExpired);
-            }
-            Ok(revoked)
-        }
-        // The entry of a valid token is never before its expiry time.
-        State::Live => Err(TxnError::Corrupt("token")),
+    if is_marked(&record) {
+        return delete(txn, key, &record, budget);
     }
+    // The entry of a valid token is never before its expiry time.
+    if record.is_valid_at(now_ms) {
+        return Err(TxnError::Corrupt("token"));
+    }
+    // A request that was evaluated before the expiry can still commit, until the record changes.
+    let marked = TokenRecord {
+        expiry: Expiry::At(due_ms.saturating_sub(1)),
+        ..(*record).clone()
+    };
+    txn.store(&token_name(key), &marked)?;
+    txn.note_marked_token(key);
+    Ok(Revoked::Done)
+}
+
+/// The mark of an expired token is an expiry before its entry in the index. It stays `Live`, because a migration may
+/// import it again, unlike a revoked one.
+fn is_marked(record: &TokenRecord) -> bool {
+    record.state != State::Live
+        || matches!(record.expiry, Expiry::At(end_ms) if Some(end_ms) < record.due_ms)
+}
+
+/// Deletes tokens that an earlier transaction has marked, as far as this one allows.
+///
+/// # Errors
+/// When the state cannot be read, or the transaction is too large.
+pub fn delete_marked(txn: &mut Txn, keys: &BTreeSet<String>) -> Result<(), TxnError> {
+    let mut budget = Budget::of(REVOKED_AT_ONCE_MAX);
+    for key in keys {
+        if let Some(record) = load(txn, key)?.filter(|record| is_marked(record))
+            && (delete(txn, key, &record, &mut budget)? == Revoked::More || budget.tokens == 0)
+        {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn delete(
+    txn: &mut Txn,
+    key: &str,
+    record: &TokenRecord,
+    budget: &mut Budget,
+) -> Result<Revoked, TxnError> {
+    if record.state == State::Orphaning {
+        return make_orphans(txn, key, budget);
+    }
+    let revoked = delete_tree(txn, key, budget)?;
+    // A large tree takes several transactions.
+    if record.state == State::Live && revoked == Revoked::Done {
+        txn.tally(Tally::TokenExpired);
+    }
+    Ok(revoked)
 }

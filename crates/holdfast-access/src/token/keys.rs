@@ -5,7 +5,7 @@
 
 use super::imported::spelling;
 use super::record::{AccessorRecord, TokenRecord};
-use holdfast_barrier::{Name, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::mounts::CUBBYHOLE;
 use holdfast_types::{Class, MountId, NamespaceId};
 use std::sync::Arc;
@@ -105,7 +105,7 @@ pub(crate) fn by_accessor(
 
 /// All committed accessors of a namespace, sorted.
 pub(crate) fn accessors(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>, TxnError> {
-    let all = txn.list(&accessors_name(namespace))?;
+    let all = txn.list(&accessors_name(namespace), ScanGuard::PointInTime)?;
     let accessors = all.into_iter().filter(|child| child.leaf);
     Ok(accessors.map(|child| child.segment).collect())
 }

@@ -31,7 +31,7 @@ pub use create::{
     create_namespace_root, create_root_token, create_root_token_as, create_user_root,
     create_wrapping_token, find_wrapping_token, wrapped_name,
 };
-pub use expire::expire;
+pub use expire::{delete_marked, expire};
 
 pub use record::TokenRecord;
 pub use revoke::{Budget, Revoked};

@@ -1,8 +1,9 @@
 //! Revoking tokens.
 //!
 //! Revocation marks the token's record. Validation checks all ancestors, so this one write revokes the token and all
-//! its descendants. Deleting their records may take several transactions; an entry in the expiry index makes the leader
-//! continue the deletion, also after a crash.
+//! its descendants. Only a later transaction scans for their children, leases and cubbyholes: a request that adds one
+//! asserts the token and its ancestors, so none can follow the mark. Deleting the records may take several transactions;
+//! an entry in the expiry index makes the leader continue the deletion, also after a crash.
 //!
 //! Records are deleted from the leaves up, so that all remaining records can still be reached from the marked one.
 
@@ -13,7 +14,7 @@ use super::keys::{
     token_name,
 };
 use super::record::{State, TokenRecord};
-use holdfast_barrier::{Txn, TxnError};
+use holdfast_barrier::{ScanGuard, Txn, TxnError};
 use holdfast_lease::limits::{self, Counted};
 use holdfast_lease::{Expiring, leases, reschedule, unschedule};
 use holdfast_types::NamespaceId;
@@ -32,6 +33,8 @@ pub enum Revoked {
 
 /// Number of records written to revoke a lease.
 const LEASE_WRITES: usize = 4;
+
+const REVOKED: ScanGuard<'_> = ScanGuard::Mark("the token or an ancestor is revoked");
 
 /// Limits the work of one transaction.
 pub struct Budget {
@@ -52,21 +55,19 @@ impl Budget {
     }
 }
 
-/// Revokes a token and all its descendants, and deletes as many records as the transaction allows, usually all. Does
-/// nothing if the token does not exist.
+/// Revokes a token and all its descendants. Their records are deleted right after the commit, as far as one transaction
+/// allows. Does nothing if the token does not exist.
 ///
 /// # Errors
 /// When the state cannot be read, or the transaction is too large.
-pub(crate) fn revoke(txn: &mut Txn, key: &str) -> Result<Revoked, TxnError> {
-    let mut budget = Budget::of(REVOKED_AT_ONCE_MAX);
+pub(crate) fn revoke(txn: &mut Txn, key: &str) -> Result<(), TxnError> {
     match load(txn, key)? {
-        None => Ok(Revoked::Done),
-        // The token was already revoked without its children, which must stay valid.
-        Some(record) if record.state == State::Orphaning => make_orphans(txn, key, &mut budget),
-        Some(record) => {
-            mark(txn, key, &record, State::Ending)?;
-            delete_tree(txn, key, &mut budget)
+        // A token that was revoked without its children must leave them valid.
+        Some(record) if record.state != State::Orphaning => {
+            txn.note_marked_token(key);
+            mark(txn, key, &record, State::Ending)
         }
+        _ => Ok(()),
     }
 }
 
@@ -83,17 +84,17 @@ pub(crate) fn revoke_later(txn: &mut Txn, key: &str) -> Result<(), TxnError> {
 ///
 /// # Errors
 /// As [`revoke`].
-pub(crate) fn revoke_orphan(txn: &mut Txn, key: &str) -> Result<Revoked, TxnError> {
+pub(crate) fn revoke_orphan(txn: &mut Txn, key: &str) -> Result<(), TxnError> {
     let Some(valid) = validate(txn, key.to_owned())? else {
-        return Ok(Revoked::Done);
+        return Ok(());
     };
     // Detach the token from its parent first, so that revoking the parent does not revoke the children.
     let mut alone = (*valid.record).clone();
     if let Some(parent) = alone.parent.take() {
         txn.delete(&child_name(&parent, key))?;
     }
-    mark(txn, key, &alone, State::Orphaning)?;
-    make_orphans(txn, key, &mut Budget::of(REVOKED_AT_ONCE_MAX))
+    txn.note_marked_token(key);
+    mark(txn, key, &alone, State::Orphaning)
 }
 
 fn mark(txn: &mut Txn, key: &str, record: &TokenRecord, state: State) -> Result<(), TxnError> {
@@ -114,7 +115,7 @@ pub(crate) fn make_orphans(
     key: &str,
     budget: &mut Budget,
 ) -> Result<Revoked, TxnError> {
-    let children = txn.some_below(&children_name(key), budget.tokens + 1)?;
+    let children = txn.some_below(&children_name(key), budget.tokens + 1, REVOKED)?;
     for child in &children {
         if budget.tokens == 0 {
             return Ok(Revoked::More);
@@ -182,7 +183,7 @@ fn visit(
     budget: &Budget,
 ) -> Result<Step, TxnError> {
     let limit = budget.tokens + 1;
-    let children = txn.some_below(&children_name(&key), limit)?;
+    let children = txn.some_below(&children_name(&key), limit, REVOKED)?;
     let more = children.len() == limit;
     Ok(Step {
         key,
@@ -203,14 +204,14 @@ fn delete_one(
     let mut used = 0;
     if budget.secrets > 0 {
         // Each lease takes several writes.
-        used =
-            LEASE_WRITES * leases::end_of_token(txn, key, budget.secrets.div_ceil(LEASE_WRITES))?;
+        used = LEASE_WRITES
+            * leases::end_of_token(txn, key, budget.secrets.div_ceil(LEASE_WRITES), REVOKED)?;
         let namespace = record.as_ref().map(|record| record.namespace);
         if let Some(namespace) = namespace
             && txn.has_namespace(namespace)?
         {
             let secrets = cubbyhole_name(namespace, key);
-            used += txn.delete_below(&secrets, budget.secrets.saturating_sub(used))?;
+            used += txn.delete_below(&secrets, budget.secrets.saturating_sub(used), REVOKED)?;
         }
     }
     if used >= budget.secrets {

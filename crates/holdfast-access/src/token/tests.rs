@@ -180,20 +180,16 @@ fn child_created_during_parents_revocation_is_invalid() {
     node.write(ROOT, "auth/token/revoke", json!({"token": parent}));
     assert_eq!(node.try_commit(late), Err(CommitError::Conflict));
 
-    // The child commits first, and the revocation does not see it: without its parent the child is invalid, and its
-    // records are deleted when it expires.
-    let parent = root_child(&node, ROOT);
+    // The child commits first. The deletion follows the revocation, and finds it.
     let before = records(&node);
+    let parent = root_child(&node, ROOT);
     let mut revocation = node.txn();
     let key = token_key(&revocation, &parent);
-    assert_eq!(revoke(&mut revocation, &key), Ok(Revoked::Done));
+    assert_eq!(revoke(&mut revocation, &key), Ok(()));
     let child = node.child(&parent, json!({"ttl": "1h"}));
     assert_eq!(node.try_commit(revocation), Ok(()));
     assert!(!node.is_valid(&child));
-    node.advance_ms(3_600_000);
-    assert_eq!(expire(&node), 1);
-    assert_eq!(records(&node).map(|count| count + 1)[..2], before[..2]);
-    assert_eq!(node.count(Class::TokenChild), before[2] - 1);
+    assert_eq!(records(&node), before);
 
     // The records of a child that never expires would remain forever, so its creation conflicts with the revocation.
     let non_expiring = node.child(ROOT, json!({}));

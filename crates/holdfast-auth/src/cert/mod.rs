@@ -12,7 +12,7 @@ use crate::fields::{LOGIN_FIELDS, flag, login_fields_with, public, text};
 use crate::requests::{display_name, list_roles, names_below, role_stored};
 use crate::{ROLES_MAX, short};
 use certificate::Certificate;
-use holdfast_barrier::{Appended, FormatGate, Stored};
+use holdfast_barrier::{Appended, FormatGate, ScanGuard, Stored};
 use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, InertFields, Issuer, Kind, Login,
     Method, Refusal, Reply, Route, TokenSettings, join,
@@ -301,7 +301,10 @@ fn config(ctx: &mut Context<'_>) -> Result<Config, Refusal> {
     // got metadata. Its templated policies may rely on that.
     let roles = ctx.root().with("role");
     let is_new = ctx.txn.supports(FormatGate::CERT_AUTH_METADATA_OPT_IN)?
-        && ctx.txn.some_below(&roles, 1)?.is_empty();
+        && ctx
+            .txn
+            .some_below(&roles, 1, ScanGuard::PointInTime)?
+            .is_empty();
     Ok(Config {
         no_alias_metadata: is_new,
         ..Config::default()

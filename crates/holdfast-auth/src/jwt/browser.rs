@@ -21,7 +21,7 @@ use crate::fields::{flag, text};
 use crate::requests::log_refused;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Name, ScanGuard, Stored};
 use holdfast_connectors::jwt::Claims;
 use holdfast_connectors::oidc::{Grant, Granted, Provider};
 use holdfast_contract::{
@@ -542,12 +542,17 @@ fn forget_expired(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     let states = ctx.root().with("state");
     let current = ctx.now_ms() / STATE_MS;
     let mut left = DELETED_AT_ONCE;
-    for period in ctx.txn.some_below(&states, DELETED_AT_ONCE)? {
+    for period in ctx
+        .txn
+        .some_below(&states, DELETED_AT_ONCE, ScanGuard::Repeated)?
+    {
         let expired = period
             .parse::<u64>()
             .is_ok_and(|period| period + 1 < current);
         if expired && left > 0 {
-            left -= ctx.txn.delete_below(&states.clone().with(&period), left)?;
+            left -=
+                ctx.txn
+                    .delete_below(&states.clone().with(&period), left, ScanGuard::Repeated)?;
         }
     }
     Ok((left == 0).then_some(Duration::from_secs(1)))

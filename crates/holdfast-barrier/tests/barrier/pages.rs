@@ -1,7 +1,7 @@
 //! Tests of paging through large directories.
 
 use crate::fixture::{SOON, begin, bytes, name, opened};
-use holdfast_barrier::{Barrier, Depth, Txn};
+use holdfast_barrier::{Barrier, Depth, ScanGuard, Txn};
 
 async fn change(barrier: &Barrier, put: &[&str], deleted: &[&str]) {
     let mut txn = begin(barrier).await;
@@ -21,14 +21,25 @@ fn check_pages(txn: &mut Txn) {
         let mut paged: Vec<String> = Vec::new();
         loop {
             let after = paged.last().map_or("", String::as_str);
-            let page = txn.page(&name(&["dir"]), depth, after, 70, |_| true);
+            let page = txn.page(
+                &name(&["dir"]),
+                depth,
+                after,
+                70,
+                |_| true,
+                ScanGuard::PointInTime,
+            );
             let page = page.unwrap();
             if page.is_empty() {
                 break;
             }
             paged.extend(page);
         }
-        assert_eq!(paged, txn.names(&name(&["dir"]), depth).unwrap());
+        assert_eq!(
+            paged,
+            txn.names(&name(&["dir"]), depth, ScanGuard::PointInTime)
+                .unwrap()
+        );
     }
 }
 

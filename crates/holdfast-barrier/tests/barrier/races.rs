@@ -1,7 +1,7 @@
 //! Tests of races with concurrent seals, unseal shares and transactions.
 
 use crate::fixture::{SOON, begin, bytes, initialize, initialized, name, opened, sealed, unseal};
-use holdfast_barrier::BeginError;
+use holdfast_barrier::{BeginError, ScanGuard};
 use holdfast_machine::Replica as _;
 use holdfast_machine::testing::{MemoryReplica, Step};
 use holdfast_machine::{Command, Outcome, Put, SystemKey, Transaction, Write};
@@ -123,11 +123,19 @@ async fn records_deleted_in_bulk_can_be_written_again() {
     node.commit(txn, SOON).await.unwrap();
     let mut txn = begin(&node).await;
     txn.put(&name(&["many", "8"]), bytes("pending")).unwrap();
-    assert_eq!(txn.delete_below(&name(&["many"]), 1_000).unwrap(), 300);
+    assert_eq!(
+        txn.delete_below(&name(&["many"]), 1_000, ScanGuard::PointInTime)
+            .unwrap(),
+        300
+    );
     txn.put(&name(&["many", "7"]), bytes("again")).unwrap();
     node.commit(txn, SOON).await.unwrap();
     let mut txn = begin(&node).await;
-    assert_eq!(txn.count_below(&name(&["many"]), 10).unwrap(), 1);
+    assert_eq!(
+        txn.count_below(&name(&["many"]), 10, ScanGuard::PointInTime)
+            .unwrap(),
+        1
+    );
     let kept = txn.get(&name(&["many", "7"])).unwrap().unwrap();
     assert_eq!(kept.as_slice(), b"again");
 }
@@ -147,7 +155,7 @@ async fn listings_do_not_read_values() {
     node.commit(txn, SOON).await.unwrap();
     replica.forbid_value_scans();
     let mut txn = node.begin_local().unwrap();
-    let listed = txn.list(&name(&["dir"])).unwrap();
+    let listed = txn.list(&name(&["dir"]), ScanGuard::PointInTime).unwrap();
     let shown: Vec<(&str, bool, bool)> = listed
         .iter()
         .map(|child| (child.segment.as_str(), child.leaf, child.folder))
@@ -160,7 +168,21 @@ async fn listings_do_not_read_values() {
             ("leaf", true, false)
         ]
     );
-    assert_eq!(txn.walk(&name(&["dir"]), 1_000).unwrap().len(), 303);
-    assert_eq!(txn.count_below(&name(&["dir"]), 1_000).unwrap(), 303);
-    assert_eq!(txn.some_below(&name(&["dir"]), 1).unwrap().len(), 1);
+    assert_eq!(
+        txn.walk(&name(&["dir"]), 1_000, ScanGuard::PointInTime)
+            .unwrap()
+            .len(),
+        303
+    );
+    assert_eq!(
+        txn.count_below(&name(&["dir"]), 1_000, ScanGuard::PointInTime)
+            .unwrap(),
+        303
+    );
+    assert_eq!(
+        txn.some_below(&name(&["dir"]), 1, ScanGuard::PointInTime)
+            .unwrap()
+            .len(),
+        1
+    );
 }

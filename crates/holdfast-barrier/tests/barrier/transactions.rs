@@ -3,7 +3,7 @@
 use crate::fixture::{SOON, THREE_OF_FIVE, begin, bytes, name, opened, sealed, unseal};
 use holdfast_barrier::{
     Barrier, BeginError, CommitError, Committed, Environment, Freshness, InitError, InitOptions,
-    Name, Stored, SystemEnvironment, Txn, UnsealError,
+    Name, ScanGuard, Stored, SystemEnvironment, Txn, UnsealError,
 };
 use holdfast_machine::Replica as _;
 use holdfast_types::{Class, NamespaceId};
@@ -113,7 +113,7 @@ async fn listings_are_sorted_and_distinguish_records_and_directories() {
     barrier.commit(txn, SOON).await.unwrap();
     let mut txn = begin(&barrier).await;
     let shown: Vec<(String, bool, bool)> = txn
-        .list(&name(&["d"]))
+        .list(&name(&["d"]), ScanGuard::PointInTime)
         .unwrap()
         .into_iter()
         .map(|child| (child.segment, child.leaf, child.folder))
@@ -127,20 +127,30 @@ async fn listings_are_sorted_and_distinguish_records_and_directories() {
         ]
     );
     assert_eq!(
-        txn.walk(&name(&["d"]), 100).unwrap(),
+        txn.walk(&name(&["d"]), 100, ScanGuard::PointInTime)
+            .unwrap(),
         ["a", "a/x", "a/y/z", "b", "c/1"]
     );
-    let many = txn.list(&name(&["many"])).unwrap();
+    let many = txn.list(&name(&["many"]), ScanGuard::PointInTime).unwrap();
     assert_eq!(many.len(), 400);
     assert!(many.is_sorted() && many.iter().all(|child| child.folder && !child.leaf));
 
-    let removed = txn.delete_below(&name(&["many"]), 150).unwrap();
+    let removed = txn
+        .delete_below(&name(&["many"]), 150, ScanGuard::PointInTime)
+        .unwrap();
     assert_eq!(removed, 150);
     barrier.commit(txn, SOON).await.unwrap();
     let mut txn = begin(&barrier).await;
-    assert_eq!(txn.list(&name(&["many"])).unwrap().len(), 250);
     assert_eq!(
-        txn.list(&name(&["d"])).unwrap().len(),
+        txn.list(&name(&["many"]), ScanGuard::PointInTime)
+            .unwrap()
+            .len(),
+        250
+    );
+    assert_eq!(
+        txn.list(&name(&["d"]), ScanGuard::PointInTime)
+            .unwrap()
+            .len(),
         3,
         "other directories are not deleted"
     );
@@ -158,16 +168,28 @@ async fn ordered_names_are_scanned_by_order() {
     barrier.commit(txn, SOON).await.unwrap();
     let mut txn = begin(&barrier).await;
     let due = txn
-        .scan_ordered(NamespaceId::ROOT, Class::Expiry, 1_000, 10)
+        .scan_ordered(
+            NamespaceId::ROOT,
+            Class::Expiry,
+            1_000,
+            10,
+            ScanGuard::PointInTime,
+        )
         .unwrap();
     assert_eq!(
         due,
         [(5, vec!["5".to_owned()]), (900, vec!["900".to_owned()])]
     );
     assert_eq!(
-        txn.scan_ordered(NamespaceId::ROOT, Class::Expiry, u64::MAX, 2)
-            .unwrap()
-            .len(),
+        txn.scan_ordered(
+            NamespaceId::ROOT,
+            Class::Expiry,
+            u64::MAX,
+            2,
+            ScanGuard::PointInTime
+        )
+        .unwrap()
+        .len(),
         2
     );
 }
@@ -341,7 +363,8 @@ async fn values_are_read_in_steps_without_conflicts() {
     let mut seen = Vec::new();
     for expected in [140, 140, 20, 0] {
         let mut txn = begin(&barrier).await;
-        let step = txn.read_below::<Thing>(&name(&["values"]), &mut cursor, 140);
+        let step =
+            txn.read_below::<Thing>(&name(&["values"]), &mut cursor, 140, ScanGuard::PointInTime);
         let step = step.unwrap();
         assert_eq!(step.len(), expected);
         seen.extend(step.into_iter().map(|(last, value)| {

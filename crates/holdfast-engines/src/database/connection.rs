@@ -4,7 +4,7 @@ use super::settings::Connection;
 use super::{ROTATE, database_plugins, plugin_catalog, root_rotation, upstream};
 use crate::support::storage::Collection;
 use crate::support::{incomplete, password};
-use holdfast_barrier::FormatGate;
+use holdfast_barrier::{FormatGate, ScanGuard};
 use holdfast_connectors::database::Server;
 use holdfast_contract::{Call, Context, Fields, Refusal, Reply, ignored_warning};
 use holdfast_lease::{jobs, leases};
@@ -68,7 +68,7 @@ pub(super) fn reset(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 /// `reload/{plugin_name}`. Names the plugin's connections, for which there is nothing to reset.
 pub(super) fn reload(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut names = Vec::new();
-    for name in ALL.names(ctx)? {
+    for name in ALL.names(ctx, ScanGuard::PointInTime)? {
         if load(ctx, &name)?.is_some_and(|found| found.plugin_name == call.param("plugin_name")) {
             names.push(name);
         }
@@ -90,7 +90,7 @@ pub(super) fn forget(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
         return Ok(());
     };
     root_rotation::stop(ctx, name)?;
-    if leases::count(ctx.txn, ctx.namespace, ctx.mount.id, 1)? == 0 {
+    if !leases::need_settings(ctx.txn, ctx.namespace, ctx.mount.id)? {
         ALL.delete(ctx, name)?;
         return Ok(());
     }
@@ -105,12 +105,12 @@ pub(super) fn forget(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
 /// Erases deleted connections that no lease needs. Returns when to do this again.
 pub(super) fn erase_deleted(ctx: &mut Context<'_>) -> Result<Option<u64>, Refusal> {
     let mut needed = None;
-    for name in ALL.names(ctx)? {
+    for name in ALL.names(ctx, ScanGuard::Repeated)? {
         let found = ALL.load(ctx, &name)?;
         if !found.is_some_and(|connection| connection.deleted) {
             continue;
         }
-        if leases::count(ctx.txn, ctx.namespace, ctx.mount.id, 1)? == 0 {
+        if !leases::need_settings(ctx.txn, ctx.namespace, ctx.mount.id)? {
             ALL.delete(ctx, &name)?;
         } else {
             needed = Some(ctx.now_ms().saturating_add(DELETED_CHECK_MS));

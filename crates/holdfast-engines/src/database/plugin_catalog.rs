@@ -4,7 +4,7 @@
 //! catalog's before each task, so a change applies to all nodes with the transaction.
 
 use super::database_plugins;
-use holdfast_barrier::{FormatGate, Name, Stored};
+use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored};
 use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Work};
 use holdfast_types::{Class, NamespaceId, uuid_v4};
 use semver::Version;
@@ -88,7 +88,7 @@ fn normal_version(text: &str) -> Option<String> {
 /// When the state cannot be read.
 pub fn all(ctx: &mut Context<'_>) -> Result<Vec<Program>, Refusal> {
     let mut all = Vec::new();
-    for child in ctx.txn.list(&folder())? {
+    for child in ctx.txn.list(&folder(), ScanGuard::PointInTime)? {
         all.extend(versions(ctx, &child.segment)?);
     }
     Ok(all)
@@ -211,8 +211,11 @@ pub fn register(ctx: &mut Context<'_>, mut program: Program) -> Result<(), Refus
     }
     let name = program.name.clone();
     let mut programs = versions(ctx, &name)?;
-    let is_full =
-        programs.is_empty() && ctx.txn.count_below(&folder(), PLUGINS_MAX)? >= PLUGINS_MAX;
+    let is_full = programs.is_empty()
+        && ctx
+            .txn
+            .count_below(&folder(), PLUGINS_MAX, ScanGuard::SoftLimit)?
+            >= PLUGINS_MAX;
     programs.retain(|other| other.version != program.version);
     if is_full || programs.len() >= PLUGIN_VERSIONS_MAX {
         return Err(Refusal::Invalid(format!(

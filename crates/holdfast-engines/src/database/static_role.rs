@@ -152,7 +152,9 @@ impl Static for StaticRole {
     }
 
     fn onboard(&mut self, ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
-        static_role::check_unused(ctx, |other: &Self| self.shares_account(other))?;
+        static_role::check_unused(ctx, self.accounts(), |other: &Self| {
+            self.shares_account(other)
+        })?;
         let connection = connection::of_role(ctx, &self.connection, call.param("name"))?;
         let skips = call.fields.boolean("skip_import_rotation");
         self.skipped_import = skips.unwrap_or(connection.skip_import_rotation);

@@ -15,7 +15,7 @@ use crate::support::fields::{in_path, public, text};
 use crate::support::input;
 use crate::support::storage::Collection;
 use data_encoding::HEXLOWER;
-use holdfast_barrier::Stored;
+use holdfast_barrier::{ScanGuard, Stored};
 use holdfast_connectors::google::{Resource, email_of};
 use holdfast_contract::{Call, Context, Field, FieldKind, Refusal, Reply};
 use holdfast_lease::jobs;
@@ -353,7 +353,7 @@ pub(super) fn clean(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> 
     let now_ms = ctx.now_ms();
     let mut next_ms: Option<u64> = None;
     let mut is_done = false;
-    for name in ALL.names(ctx)? {
+    for name in ALL.names(ctx, ScanGuard::Repeated)? {
         let Some(known) = ALL.load(ctx, &name)? else {
             continue;
         };

@@ -196,7 +196,7 @@ fn check(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 /// Refused while there are leases: without the settings, their accounts could not be deleted.
 fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    if leases::count(ctx.txn, ctx.namespace, ctx.mount.id, 1)? > 0 {
+    if leases::need_settings(ctx.txn, ctx.namespace, ctx.mount.id)? {
         let text = "revoke the leases of this mount first; they need the configuration";
         return Err(Refusal::Invalid(text.to_owned()));
     }

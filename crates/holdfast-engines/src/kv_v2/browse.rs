@@ -3,7 +3,7 @@
 use super::record::SecretRecord;
 use super::{inherited, metadata, names};
 use crate::support::listing;
-use holdfast_barrier::Name;
+use holdfast_barrier::{Name, ScanGuard};
 use holdfast_contract::{
     Call, Context, LastRead, Object, Refusal, Reply, SecretAge, StoredSecret, StoredSecrets,
 };
@@ -31,15 +31,18 @@ pub(super) static STORED: StoredSecrets = StoredSecrets {
 };
 
 fn walk(ctx: &mut Context<'_>, name: &Name) -> Result<Vec<String>, Refusal> {
-    Ok(ctx.txn.walk(name, LIST_KEYS_MAX)?)
+    Ok(ctx.txn.walk(name, LIST_KEYS_MAX, ScanGuard::PointInTime)?)
 }
 
 fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
     let paths = inherited::keys(ctx, "", walk)?;
     let reads = ctx.root().with(names::LAST_READ);
-    let reads = ctx
-        .txn
-        .read_below::<LastRead>(&reads, &mut Vec::new(), LIST_KEYS_MAX)?;
+    let reads = ctx.txn.read_below::<LastRead>(
+        &reads,
+        &mut Vec::new(),
+        LIST_KEYS_MAX,
+        ScanGuard::PointInTime,
+    )?;
     let reads: BTreeMap<String, LastRead> = reads.into_iter().collect();
     let secret = |path: String| StoredSecret {
         read_ms: Some(reads.get(&path).map_or(0, |read| read.at_ms)),
@@ -76,7 +79,9 @@ fn next_secrets(
 ) -> Result<Vec<(Vec<String>, SecretRecord)>, Refusal> {
     if cursor.pop() != Some(1) {
         let all = names::record(ctx, "");
-        let found = ctx.txn.read_paths_below(&all, cursor, limit)?;
+        let found = ctx
+            .txn
+            .read_paths_below(&all, cursor, limit, ScanGuard::PointInTime)?;
         if !found.is_empty() {
             cursor.push(0);
             return Ok(found);
@@ -84,7 +89,9 @@ fn next_secrets(
         cursor.clear();
     }
     let found = match inherited::name(ctx, "") {
-        Some(all) => ctx.txn.next_below(&all, cursor, limit)?,
+        Some(all) => ctx
+            .txn
+            .next_below(&all, cursor, limit, ScanGuard::PointInTime)?,
         None => Vec::new(),
     };
     cursor.push(1);
@@ -171,9 +178,12 @@ fn deleted_below(ctx: &mut Context<'_>, name: &Name) -> Result<BTreeSet<String>,
     let mut deleted = BTreeSet::new();
     let mut cursor = Vec::new();
     for _ in 0..=LIST_KEYS_MAX / RECORDS_AT_ONCE {
-        let page = ctx
-            .txn
-            .read_paths_below::<SecretRecord>(name, &mut cursor, RECORDS_AT_ONCE)?;
+        let page = ctx.txn.read_paths_below::<SecretRecord>(
+            name,
+            &mut cursor,
+            RECORDS_AT_ONCE,
+            ScanGuard::PointInTime,
+        )?;
         for (segments, secret) in &page {
             if secret
                 .version(secret.current)

@@ -434,7 +434,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 
 /// Deletes the settings, unless they are needed to end leases.
 pub(super) fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    if leases::count(ctx.txn, ctx.namespace, ctx.mount.id, 1)? > 0 {
+    if leases::need_settings(ctx.txn, ctx.namespace, ctx.mount.id)? {
         let text = "the settings are needed to remove accounts with a lease; revoke the leases of this mount first";
         return Err(Refusal::Invalid(text.to_owned()));
     }

@@ -12,7 +12,7 @@ use crate::support::fields::{duration, flag, in_path, list};
 use crate::support::input;
 use crate::support::named::Named;
 use crate::support::storage::{Collection, Singleton};
-use holdfast_barrier::Stored;
+use holdfast_barrier::{ScanGuard, Stored};
 use holdfast_contract::{Call, Context, Field, Refusal, Reply, normal_name};
 use holdfast_lease::jobs;
 use serde::{Deserialize, Serialize};
@@ -306,7 +306,7 @@ pub(super) fn check_unused(ctx: &mut Context<'_>, names: &[String]) -> Result<()
         }
     }
     let uses_one = |role: &StaticRole| names.iter().any(|name| role.uses(name));
-    if StaticRole::RECORDS.any(ctx, uses_one)? {
+    if StaticRole::RECORDS.claim_accounts(ctx, names.iter().map(String::as_str), uses_one)? {
         return wrong(
             "contains the account of a static role (is already managed by the secrets engine)",
         );
@@ -394,7 +394,7 @@ fn renew_restored(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
     if !ctx.txn.was_restored_since(last_ms) {
         return Ok(false);
     }
-    for name in ACCOUNTS.names(ctx)? {
+    for name in ACCOUNTS.names(ctx, ScanGuard::PointInTime)? {
         if let Some(mut account) = load_account(ctx, &name)? {
             let config = config::load(ctx)?;
             account.password.clear();
@@ -415,7 +415,7 @@ pub(super) fn finish_sets(ctx: &mut Context<'_>) -> Result<Option<u64>, Refusal>
         return Ok(Some(ctx.now_ms()));
     }
     let mut waiting = Vec::new();
-    for name in ACCOUNTS.names(ctx)? {
+    for name in ACCOUNTS.names(ctx, ScanGuard::Repeated)? {
         let account = load_account(ctx, &name)?;
         if account.is_some_and(|account| account.needs_password()) {
             waiting.push(name);

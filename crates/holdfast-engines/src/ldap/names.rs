@@ -2,6 +2,7 @@
 
 use crate::support::listing;
 use crate::support::named::Named;
+use holdfast_barrier::ScanGuard;
 use holdfast_contract::{Call, Context, Refusal, Reply};
 
 /// The name of a role to write.
@@ -17,7 +18,10 @@ pub(super) fn writable(call: &Call) -> Result<&str, Refusal> {
 /// The response to LIST: the names directly below the call's path.
 pub(super) fn list<R: Named>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let directory = call.param("name").trim_matches('/');
-    let mut keys = below(directory, R::ALL.names(ctx)?.into_iter());
+    let mut keys = below(
+        directory,
+        R::ALL.names(ctx, ScanGuard::PointInTime)?.into_iter(),
+    );
     keys.sort_unstable();
     keys.dedup();
     Reply::keys(listing::page(call, keys))

@@ -182,7 +182,7 @@ impl Static for StaticRole {
     fn onboard(&mut self, ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
         self.check_free(ctx)?;
         let overlaps = |other: &Self| self.accounts().names().any(|name| other.uses(name));
-        static_role::check_unused(ctx, overlaps)?;
+        static_role::check_unused(ctx, self.accounts(), overlaps)?;
         let config = config::load(ctx)?;
         let skips = call.fields.boolean("skip_import_rotation");
         self.skipped_import = skips.unwrap_or(config.skip_import_rotation);

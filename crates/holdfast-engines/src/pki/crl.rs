@@ -13,7 +13,7 @@ use super::x509::{
 };
 use der::Sequence;
 use der::asn1::Uint;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Name, ScanGuard, Stored};
 use holdfast_contract::{Context, Refusal};
 use holdfast_types::limits::{RECORD_PLAINTEXT_BYTES_MAX, TXN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
@@ -192,9 +192,12 @@ pub(super) fn continue_after(
 /// The revocations of a signer, including the changes of this transaction, which scans do not see yet.
 fn revocations(ctx: &mut Context<'_>, signer: &str) -> Result<Vec<(String, Revoked)>, Refusal> {
     let below = revoked(ctx, signer);
-    let mut entries = ctx
-        .txn
-        .read_below::<Revoked>(&below, &mut Vec::new(), REVOKED_MAX + 1)?;
+    // A revocation writes the head, unless it leaves the CRL to the next build, as with `auto_rebuild`.
+    let head = Kind::Complete.name(ctx, signer);
+    let guard = ScanGuard::Row(&head);
+    let mut entries =
+        ctx.txn
+            .read_below::<Revoked>(&below, &mut Vec::new(), REVOKED_MAX + 1, guard)?;
     let written = ctx.txn.written_below(&below)?;
     entries.retain(|(serial, _)| !written.contains(serial));
     for serial in written {

@@ -10,7 +10,7 @@ use super::{keys, request_ms};
 use crate::support::fields::{secret, text};
 use crate::support::listing::{AFTER, LIMIT, page};
 use der::Decode;
-use holdfast_barrier::FormatGate;
+use holdfast_barrier::{FormatGate, ScanGuard};
 use holdfast_contract::{
     Call, Context, Field, Lease, LeaseHandlers, Method, Refusal, Reply, Route,
 };
@@ -250,9 +250,9 @@ fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
 fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let below = ctx.root().with("revoked");
     let mut cursor = Vec::new();
-    let found = ctx
-        .txn
-        .read_below::<Revoked>(&below, &mut cursor, REVOKED_MAX)?;
+    let found =
+        ctx.txn
+            .read_below::<Revoked>(&below, &mut cursor, REVOKED_MAX, ScanGuard::PointInTime)?;
     let mut serials: Vec<String> = found.into_iter().map(|(serial, _)| serial).collect();
     serials.sort_unstable();
     Reply::keys(page(call, serials))

@@ -10,7 +10,7 @@ use super::{acme, authority};
 use crate::support::fields::{duration, flag, inert, joined, shown_with, to_object};
 use crate::support::input::updated;
 use crate::support::storage::Singleton;
-use holdfast_barrier::{Appended, FormatGate, Stored};
+use holdfast_barrier::{Appended, FormatGate, ScanGuard, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, InertFields, Method, Refusal, Reply, Route,
 };
@@ -250,9 +250,12 @@ impl Progress {
         let (read, next) = match self.phase {
             Phase::Certificates if settings.tidy_cert_store => {
                 let below = CERTIFICATES.parent(ctx);
-                let page =
-                    ctx.txn
-                        .read_below::<StoredCertificate>(&below, &mut self.cursor, STEP)?;
+                let page = ctx.txn.read_below::<StoredCertificate>(
+                    &below,
+                    &mut self.cursor,
+                    STEP,
+                    ScanGuard::Repeated,
+                )?;
                 for (serial, _) in page.iter().filter(|(_, found)| is_old(found.not_after_s)) {
                     ctx.txn.delete(&below.clone().with(serial))?;
                     self.certificates += 1;
@@ -261,9 +264,12 @@ impl Progress {
             }
             Phase::Revocations if settings.tidy_revoked_certs => {
                 let below = ctx.root().with("revoked");
-                let page = ctx
-                    .txn
-                    .read_below::<Revoked>(&below, &mut self.cursor, STEP)?;
+                let page = ctx.txn.read_below::<Revoked>(
+                    &below,
+                    &mut self.cursor,
+                    STEP,
+                    ScanGuard::Repeated,
+                )?;
                 for (serial, found) in page.iter().filter(|(_, found)| is_old(found.not_after_s)) {
                     ctx.txn
                         .delete(&crl::revoked(ctx, &found.signer).with(serial))?;

@@ -1,7 +1,7 @@
 //! Who has read a credential since its last change. Times are recorded some minutes after the reads.
 
 use super::{Rotating, Rotation};
-use holdfast_barrier::Name;
+use holdfast_barrier::{Name, ScanGuard};
 use holdfast_contract::{Context, LastRead, Refusal, SecretRead};
 
 /// Stands for tokens without an identity.
@@ -33,9 +33,12 @@ pub(super) fn behind<R: Rotating>(
     rotation: &Rotation,
 ) -> Result<Vec<String>, Refusal> {
     let reads = reads::<R>(ctx, name);
-    let read = ctx
-        .txn
-        .read_below::<LastRead>(&reads, &mut Vec::new(), SHOWN_MAX)?;
+    let read = ctx.txn.read_below::<LastRead>(
+        &reads,
+        &mut Vec::new(),
+        SHOWN_MAX,
+        ScanGuard::PointInTime,
+    )?;
     let is_behind = |(name, read): &(String, LastRead)| {
         read.at_ms < rotation.changed_ms && !rotation.safeguards.is_canary_name(name)
     };
@@ -52,7 +55,12 @@ pub(super) fn forget_old<R: Rotating>(
     since_ms: u64,
 ) -> Result<(), Refusal> {
     let reads = reads::<R>(ctx, name);
-    for child in ctx.txn.list(&reads)?.into_iter().take(SHOWN_MAX) {
+    for child in ctx
+        .txn
+        .list(&reads, ScanGuard::Repeated)?
+        .into_iter()
+        .take(SHOWN_MAX)
+    {
         let consumer = reads.clone().with(child.segment);
         let read = ctx.txn.load::<LastRead>(&consumer)?;
         if read.is_some_and(|read| read.at_ms < since_ms) {
@@ -65,5 +73,12 @@ pub(super) fn forget_old<R: Rotating>(
 /// Forgets all consumers of a deleted record.
 pub(crate) fn forget_all<R: Rotating>(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
     let reads = reads::<R>(ctx, name);
-    Ok(ctx.txn.delete_below(&reads, SHOWN_MAX).map(drop)?)
+    Ok(ctx
+        .txn
+        .delete_below(
+            &reads,
+            SHOWN_MAX,
+            ScanGuard::Tolerated("a time of a read stays until the mount is removed"),
+        )
+        .map(drop)?)
 }

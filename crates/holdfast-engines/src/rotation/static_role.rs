@@ -150,9 +150,10 @@ pub(crate) fn immutable(fields: &str) -> Refusal {
 /// Refuses a new role if a stored one `overlaps` with its accounts.
 pub(crate) fn check_unused<R: Static>(
     ctx: &mut Context<'_>,
+    accounts: Accounts<'_>,
     overlaps: impl Fn(&R) -> bool,
 ) -> Result<(), Refusal> {
-    if R::RECORDS.any(ctx, overlaps)? {
+    if R::RECORDS.claim_accounts(ctx, accounts.names(), overlaps)? {
         let text = "is the account of another static role, whose password would no longer work";
         return Err(Refusal::field("username", text));
     }

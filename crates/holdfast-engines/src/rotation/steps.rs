@@ -2,7 +2,7 @@
 
 use super::safeguards::Event;
 use super::{Credential, Rotating, Rotation, Stage, consumers};
-use holdfast_barrier::Tally;
+use holdfast_barrier::{ScanGuard, Tally};
 use holdfast_contract::{Context, Refusal, Reply};
 use holdfast_lease::jobs;
 
@@ -163,7 +163,7 @@ pub(crate) fn run_due<R: Rotating>(ctx: &mut Context<'_>) -> Result<Option<u64>,
     let now_ms = ctx.now_ms();
     let mut next_ms = None;
     let mut left = STEPS_AT_ONCE;
-    for name in &R::RECORDS.names(ctx)? {
+    for name in &R::RECORDS.names(ctx, ScanGuard::Repeated)? {
         let Some(record) = R::RECORDS.load(ctx, name)? else {
             continue;
         };

@@ -10,7 +10,7 @@ use crate::support::named::Named;
 use crate::support::object;
 use crate::support::storage::Singleton;
 use data_encoding::HEXLOWER;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Name, ScanGuard, Stored};
 use holdfast_contract::{
     Call, Context, Field, Guard, Lease, LeaseHandlers, Method, NewLease, Refusal, Reply, Route,
     admits,
@@ -217,7 +217,7 @@ fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let ip = address(call)?;
     let zero = ZERO_ADDRESS.draft(ctx)?;
     let mut found = Vec::new();
-    for name in Role::ALL.names(ctx)? {
+    for name in Role::ALL.names(ctx, ScanGuard::PointInTime)? {
         let denied = (ctx.denies)(&format!("{}creds/{name}", ctx.mount.path));
         let role = Role::ALL.load(ctx, &name)?;
         if !denied && role.is_some_and(|role| admits_address(&zero, &name, &role, ip)) {

@@ -63,7 +63,7 @@ pub(crate) fn check_removed(ctx: &Context<'_>, lease: &Lease, found: bool) -> Re
 
 /// Refuses to delete credentials that are still needed to end leases.
 pub(crate) fn check_no_leases(ctx: &mut Context<'_>) -> Result<(), Refusal> {
-    if leases::count(ctx.txn, ctx.namespace, ctx.mount.id, 1)? == 0 {
+    if !leases::need_settings(ctx.txn, ctx.namespace, ctx.mount.id)? {
         return Ok(());
     }
     let text =

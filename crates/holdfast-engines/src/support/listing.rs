@@ -1,7 +1,7 @@
 //! LIST and SCAN: sorted keys with paging. Directories have a trailing slash.
 
 use crate::support::fields::{number, text};
-use holdfast_barrier::{Depth, Name};
+use holdfast_barrier::{Depth, Name, ScanGuard};
 use holdfast_contract::{Call, Context, Field, Refusal, Reply};
 use holdfast_types::limits::LIST_KEYS_MAX;
 
@@ -22,16 +22,23 @@ pub(crate) fn children(
     name: &Name,
 ) -> Result<Vec<String>, Refusal> {
     match limit(call) {
-        Some(limit) => Ok(ctx
-            .txn
-            .page(name, Depth::Children, after(call), limit, |_| true)?),
+        Some(limit) => Ok(ctx.txn.page(
+            name,
+            Depth::Children,
+            after(call),
+            limit,
+            |_| true,
+            ScanGuard::PointInTime,
+        )?),
         None => Ok(page(call, all_children(ctx, name)?)),
     }
 }
 
 /// All keys directly below a name, sorted.
 pub(crate) fn all_children(ctx: &mut Context<'_>, name: &Name) -> Result<Vec<String>, Refusal> {
-    Ok(ctx.txn.names(name, Depth::Children)?)
+    Ok(ctx
+        .txn
+        .names(name, Depth::Children, ScanGuard::PointInTime)?)
 }
 
 /// A page of all keys below a name, at any depth, except those that the caller's policies deny. Policies are checked
@@ -45,11 +52,18 @@ pub(crate) fn descendants(
     if let Some(limit) = limit(call) {
         let (prefix, denies) = (policy_prefix(ctx, call, route), ctx.denies);
         let is_visible = |key: &str| !denies(&format!("{prefix}{key}"));
-        return Ok(ctx
-            .txn
-            .page(name, Depth::Descendants, after(call), limit, is_visible)?);
+        return Ok(ctx.txn.page(
+            name,
+            Depth::Descendants,
+            after(call),
+            limit,
+            is_visible,
+            ScanGuard::PointInTime,
+        )?);
     }
-    let mut keys = ctx.txn.names(name, Depth::Descendants)?;
+    let mut keys = ctx
+        .txn
+        .names(name, Depth::Descendants, ScanGuard::PointInTime)?;
     retain_visible(ctx, call, route, &mut keys);
     Ok(page(call, keys))
 }

@@ -1,7 +1,7 @@
 //! Typed access to the records of a mount. The names given to `new` are stored: never change one.
 
 use crate::support::listing;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Name, ScanGuard, Stored};
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -73,8 +73,12 @@ impl<T: Stored> Collection<T> {
     }
 
     /// The names of all records.
-    pub(crate) fn names(&self, ctx: &mut Context<'_>) -> Result<Vec<String>, Refusal> {
-        let children = ctx.txn.list(&self.parent(ctx))?;
+    pub(crate) fn names(
+        &self,
+        ctx: &mut Context<'_>,
+        guard: ScanGuard<'_>,
+    ) -> Result<Vec<String>, Refusal> {
+        let children = ctx.txn.list(&self.parent(ctx), guard)?;
         Ok(children.into_iter().map(|child| child.segment).collect())
     }
 
@@ -83,16 +87,23 @@ impl<T: Stored> Collection<T> {
         ctx: &mut Context<'_>,
         count: usize,
     ) -> Result<bool, Refusal> {
-        Ok(ctx.txn.count_below(&self.parent(ctx), count)? >= count)
+        Ok(ctx
+            .txn
+            .count_below(&self.parent(ctx), count, ScanGuard::SoftLimit)?
+            >= count)
     }
 
-    /// Whether any record satisfies a condition.
-    pub(crate) fn any(
+    /// Claims accounts for a new record. Returns whether a stored one `matches` them.
+    pub(crate) fn claim_accounts<'a>(
         &self,
         ctx: &mut Context<'_>,
+        accounts: impl Iterator<Item = &'a str>,
         matches: impl Fn(&T) -> bool,
     ) -> Result<bool, Refusal> {
-        for name in self.names(ctx)? {
+        for account in accounts {
+            ctx.txn.claim(ctx.root().with("account claim"), account)?;
+        }
+        for name in self.names(ctx, ScanGuard::Claim)? {
             if self.load(ctx, &name)?.is_some_and(|found| matches(&found)) {
                 return Ok(true);
             }

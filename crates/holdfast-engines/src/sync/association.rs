@@ -3,7 +3,7 @@
 use super::copy::{self, Copy, Status};
 use super::{ASSOCIATIONS_MAX, NAME, NAMESPACES_MAX, destination, root, source, used};
 use crate::support::fields::{flag, in_path, text};
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
     Call, Context, Field, Method, MountEntry, Object, Refusal, Reply, Route, mounts,
 };
@@ -267,8 +267,8 @@ pub(super) fn name(
         .with(&*destination.1)
 }
 
-fn below(txn: &mut Txn, name: &Name) -> Result<Vec<Association>, TxnError> {
-    let found = txn.read_below(name, &mut Vec::new(), usize::MAX)?;
+fn below(txn: &mut Txn, name: &Name, guard: ScanGuard<'_>) -> Result<Vec<Association>, TxnError> {
+    let found = txn.read_below(name, &mut Vec::new(), usize::MAX, guard)?;
     let mut found: Vec<Association> = found.into_iter().map(|(_, found)| found).collect();
     found.sort_by(|one, other| (one.mount, &one.path).cmp(&(other.mount, &other.path)));
     Ok(found)
@@ -276,7 +276,7 @@ fn below(txn: &mut Txn, name: &Name) -> Result<Vec<Association>, TxnError> {
 
 /// All associations of a namespace.
 pub(super) fn all(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<Association>, TxnError> {
-    below(txn, &records(namespace))
+    below(txn, &records(namespace), ScanGuard::Repeated)
 }
 
 pub(super) fn of_secret(
@@ -285,8 +285,16 @@ pub(super) fn of_secret(
     mount: MountId,
     path: &str,
 ) -> Result<Vec<Association>, TxnError> {
+    // Deleting a KV secret asks this, and a scan would cost it a read index.
+    if !txn.contains(&used().with(namespace.to_string()))? {
+        return Ok(Vec::new());
+    }
     let name = records(namespace).with(mount.to_string()).with(path);
-    below(txn, &name)
+    below(
+        txn,
+        &name,
+        ScanGuard::Tolerated("the association stays, and reports that its secret is gone"),
+    )
 }
 
 /// New associations also write the record of the destination, so a change of that is not based on an old list.
@@ -294,7 +302,12 @@ pub(super) fn of_destination(
     ctx: &mut Context<'_>,
     id: &(String, String),
 ) -> Result<Vec<Association>, Refusal> {
-    let mut found = all(ctx.txn, ctx.namespace)?;
+    let destination = destination::name(ctx.namespace, id);
+    let mut found = below(
+        ctx.txn,
+        &records(ctx.namespace),
+        ScanGuard::Row(&destination),
+    )?;
     found.retain(|one| one.kind == id.0 && one.destination == id.1);
     Ok(found)
 }
@@ -305,14 +318,20 @@ pub(super) fn add(ctx: &mut Context<'_>, new: &[Association]) -> Result<(), Refu
         return Ok(());
     }
     let records = records(ctx.namespace);
-    let present = ctx.txn.count_below(&records, ASSOCIATIONS_MAX)?;
+    let present = ctx
+        .txn
+        .count_below(&records, ASSOCIATIONS_MAX, ScanGuard::SoftLimit)?;
     if present + new.len() > ASSOCIATIONS_MAX {
         let text = format!("a namespace can have at most {ASSOCIATIONS_MAX} secrets with copies");
         return Err(Refusal::Invalid(text));
     }
     let namespace = used().with(ctx.namespace.to_string());
     if !ctx.txn.contains(&namespace)? {
-        if ctx.txn.count_below(&used(), NAMESPACES_MAX)? == NAMESPACES_MAX {
+        if ctx
+            .txn
+            .count_below(&used(), NAMESPACES_MAX, ScanGuard::SoftLimit)?
+            == NAMESPACES_MAX
+        {
             let text = format!("at most {NAMESPACES_MAX} namespaces can have secrets with copies");
             return Err(Refusal::Invalid(text));
         }

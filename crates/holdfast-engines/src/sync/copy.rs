@@ -251,6 +251,11 @@ pub(super) fn update(
         } else if copy.known == mark && copy.writing == one.hash && is_recent {
             ready.push(one);
         } else {
+            if !copy.may_exist() {
+                // Another secret may take this name before the commit.
+                ctx.txn
+                    .claim(super::root(ctx.namespace).with("name claim"), &copy.name)?;
+            }
             copy.announce(mark, &one.hash, now_ms);
             is_announced = true;
         }

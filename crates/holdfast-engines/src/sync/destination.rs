@@ -9,7 +9,7 @@ use super::kinds::{
 use super::{NAME, copy, names, root, source};
 use crate::support::fields::{flag, in_path};
 use crate::support::input;
-use holdfast_barrier::{FormatGate, Name, Stored, TxnError};
+use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, TxnError};
 use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, Value, mounts,
@@ -190,7 +190,7 @@ fn all(namespace: NamespaceId) -> Name {
     root(namespace).with("sync-destination")
 }
 
-fn name(namespace: NamespaceId, id: &(String, String)) -> Name {
+pub(super) fn name(namespace: NamespaceId, id: &(String, String)) -> Name {
     all(namespace).with(&*id.0).with(&*id.1)
 }
 
@@ -234,8 +234,11 @@ fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
 fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut kinds = Object::new();
     let mut total = 0;
-    for kind in ctx.txn.list(&all(ctx.namespace))? {
-        let names = ctx.txn.list(&all(ctx.namespace).with(&*kind.segment))?;
+    for kind in ctx.txn.list(&all(ctx.namespace), ScanGuard::PointInTime)? {
+        let names = ctx.txn.list(
+            &all(ctx.namespace).with(&*kind.segment),
+            ScanGuard::PointInTime,
+        )?;
         let names: Vec<String> = names.into_iter().map(|name| name.segment).collect();
         total += names.len();
         kinds.insert(format!("{}/", kind.segment), names.into());
@@ -246,7 +249,10 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 fn list_kind(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let names = ctx.txn.list(&all(ctx.namespace).with(call.param("type")))?;
+    let names = ctx.txn.list(
+        &all(ctx.namespace).with(call.param("type")),
+        ScanGuard::PointInTime,
+    )?;
     let names: Vec<String> = names.into_iter().map(|name| name.segment).collect();
     let total = names.len();
     Ok(Reply::keys(names)?.with("total_destinations", total))
@@ -318,7 +324,10 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let kind = kinds::find(&id.0)?;
     let known = load(ctx, &id)?;
     if known.is_none()
-        && ctx.txn.count_below(&all(ctx.namespace), DESTINATIONS_MAX)? == DESTINATIONS_MAX
+        && ctx
+            .txn
+            .count_below(&all(ctx.namespace), DESTINATIONS_MAX, ScanGuard::SoftLimit)?
+            == DESTINATIONS_MAX
     {
         let text = format!("a namespace can have at most {DESTINATIONS_MAX} destinations");
         return Err(Refusal::Invalid(text));

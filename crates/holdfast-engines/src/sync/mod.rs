@@ -34,7 +34,7 @@ pub(crate) use source::{is_synced, on_delete};
 
 use crate::support::fields::in_path;
 use association::Association;
-use holdfast_barrier::{Name, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::{Context, Field, Refusal, mounts};
 use holdfast_types::{Class, MountId, NamespaceId};
 
@@ -71,7 +71,9 @@ pub struct Due {
 /// # Errors
 /// When the disk fails, or a record cannot be decrypted.
 pub fn namespaces(txn: &mut Txn) -> Result<Vec<NamespaceId>, TxnError> {
-    let ids = txn.some_below(&used(), NAMESPACES_MAX)?.into_iter();
+    let ids = txn
+        .some_below(&used(), NAMESPACES_MAX, ScanGuard::Repeated)?
+        .into_iter();
     let parsed = ids.map(|id| id.parse::<NamespaceId>());
     let parsed: Result<Vec<_>, _> = parsed.collect();
     parsed.map_err(|_| TxnError::Corrupt("namespace"))

@@ -6,7 +6,7 @@
 use super::key::{self, Algorithm, Event, KEYS, Key, Material, Secret, Version, failed};
 use super::managed;
 use crate::support::new_key;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Name, ScanGuard, Stored};
 use holdfast_contract::{Call, Context, Job, Refusal, Reply, RotationStatus};
 use holdfast_keys::{MlDsaKey, PrivateKey, PublicKey};
 use serde::{Deserialize, Serialize};
@@ -148,7 +148,12 @@ fn rotate_due(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     let directory = ctx.root().with("rotation");
     let now_ms = ctx.now_ms();
     // Sorted by time.
-    for (count, entry) in ctx.txn.list(&directory)?.into_iter().enumerate() {
+    for (count, entry) in ctx
+        .txn
+        .list(&directory, ScanGuard::Repeated)?
+        .into_iter()
+        .enumerate()
+    {
         let parts = entry.segment.split_once('-');
         let parts = parts.and_then(|(at, name)| Some((u64::from_str_radix(at, 16).ok()?, name)));
         let (at_ms, name) = parts.ok_or(Refusal::Internal("invalid entry for a rotation"))?;
@@ -190,7 +195,12 @@ fn rotate_due(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
 pub(super) fn list(ctx: &mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal> {
     let directory = ctx.root().with("rotation");
     let mut shown = Vec::new();
-    for entry in ctx.txn.list(&directory)?.into_iter().take(LISTED_MAX) {
+    for entry in ctx
+        .txn
+        .list(&directory, ScanGuard::PointInTime)?
+        .into_iter()
+        .take(LISTED_MAX)
+    {
         let Some((_, name)) = entry.segment.split_once('-') else {
             continue;
         };

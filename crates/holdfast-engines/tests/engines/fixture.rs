@@ -2,7 +2,9 @@
 //! sets.
 
 use futures::executor::block_on;
-use holdfast_barrier::{Barrier, Environment, InitOptions, SystemEnvironment, Txn, TxnError};
+use holdfast_barrier::{
+    Barrier, Environment, InitOptions, ScanGuard, SystemEnvironment, Txn, TxnError,
+};
 use holdfast_contract::{
     Call, Caller, Client, Context, Effect, KeyModules, Kind, Kinds, LeaseReply, Lookups, Method,
     MountEntry, NoModules, Operation, Refusal, Reply, Route, Run, decode, route_call,
@@ -245,7 +247,7 @@ impl Mounted {
         let mut lookups = Lookups::default();
         let ctx = self.context(&mut txn, &caller, &mut lookups, &|_| false);
         let name = ctx.root().with(segment);
-        txn.count_below(&name, 10_000)
+        txn.count_below(&name, 10_000, ScanGuard::PointInTime)
             .expect("the table in memory is sound")
     }
 

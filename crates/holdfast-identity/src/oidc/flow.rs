@@ -10,7 +10,7 @@ use crate::input::{public, text};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Name, ScanGuard, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Identity, Method, Object, Refusal, Reply, Route,
 };
@@ -211,7 +211,11 @@ fn codes_name(ctx: &mut Context<'_>, client_id: &str) -> Name {
 /// Deletes codes of a deleted client. Any that remain are useless.
 pub(crate) fn delete_codes(ctx: &mut Context<'_>, client_id: &str) -> Result<(), Refusal> {
     let name = codes_name(ctx, client_id);
-    ctx.txn.delete_below(&name, DELETED_AT_ONCE)?;
+    ctx.txn.delete_below(
+        &name,
+        DELETED_AT_ONCE,
+        ScanGuard::Tolerated("a code is useless without its client"),
+    )?;
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use crate::input::{AFTER, LIMIT, keys_with_info, page_of, quoted};
 use crate::store::Store;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Name, ScanGuard, Stored};
 use holdfast_contract::{Call, Context, Field, Object, Refusal, Reply};
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -53,7 +53,10 @@ pub(crate) fn save<T: Setting>(
     let at = all.clone().with(name);
     if T::BUILTIN != Some(name)
         && !ctx.txn.contains(&at)?
-        && ctx.txn.count_below(&all, T::COUNT_MAX)? >= T::COUNT_MAX
+        && ctx
+            .txn
+            .count_below(&all, T::COUNT_MAX, ScanGuard::SoftLimit)?
+            >= T::COUNT_MAX
     {
         let text = format!("there can be at most {} of these", T::COUNT_MAX);
         return Err(Refusal::Invalid(text));
@@ -64,7 +67,7 @@ pub(crate) fn save<T: Setting>(
 /// The names of all settings of a type.
 pub(crate) fn all<T: Setting>(ctx: &mut Context<'_>) -> Result<Vec<String>, Refusal> {
     let names = names(ctx, T::KIND);
-    let found = ctx.txn.list(&names)?;
+    let found = ctx.txn.list(&names, ScanGuard::PointInTime)?;
     let mut names: Vec<String> = found.into_iter().map(|child| child.segment).collect();
     names.extend(T::BUILTIN.map(str::to_owned));
     names.sort_unstable();

@@ -9,7 +9,7 @@
 //! has to wait, such as the leases of a system that does not answer, delays nothing else. Work that
 //! `base::outbound` or `base::migration` holds back waits in the same way.
 
-use super::{failures, sync};
+use super::{failures, stranded_leases, sync};
 use crate::background::jobs;
 use crate::background::removal;
 use crate::base::Base;
@@ -20,7 +20,7 @@ use crate::seal::keyring;
 use crate::telemetry::inventory::Inventory;
 use futures::stream::{FuturesUnordered, StreamExt};
 use holdfast_access::{Budget, Revoked, expire_token};
-use holdfast_barrier::{Name, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::{Kinds, Purpose, Refusal};
 use holdfast_lease::{DueItem, Expiring, LeaseId, due_after, leases, reschedule, unschedule};
 use holdfast_types::{Class, MountId, NamespaceId};
@@ -124,6 +124,7 @@ pub(crate) async fn run_leader(
             &leads
         )),
         failures::supervise(base, "sync", || sync::run_sync(base, &leads)),
+        failures::supervise(base, "sweep", || stranded_leases::run_sweeps(base, &leads)),
         failures::supervise(base, "hourly", || run_hourly(base, inventory, &leads))
     );
 }
@@ -196,17 +197,23 @@ async fn collect_due(
     positions: &mut Positions,
     tasks: &mut Vec<Task>,
 ) -> Result<bool, Refusal> {
-    let last = &mut positions.due;
+    let mut round = (std::mem::take(&mut positions.due), Vec::new());
     let expired = base
-        .commit_step(|txn| handle_due_entries(txn, &base.kinds, running_tasks, tasks, last))
-        .await?;
-    let turn = &mut positions.mounts;
+        .commit_step(&mut round, |txn, (last, tasks)| {
+            handle_due_entries(txn, &base.kinds, running_tasks, tasks, last)
+        })
+        .await;
+    (positions.due, *tasks) = round;
+    let expired = expired?;
     let mounts = base
-        .commit_step(|txn| Ok(removal::mounts_step(txn, turn)?))
+        .commit_step(&mut positions.mounts, |txn, turn| {
+            Ok(removal::mounts_step(txn, turn)?)
+        })
         .await?;
-    let turn = &mut positions.namespaces;
     let namespaces = base
-        .commit_step(|txn| Ok(removal::namespaces_step(txn, turn)?))
+        .commit_step(&mut positions.namespaces, |txn, turn| {
+            Ok(removal::namespaces_step(txn, turn)?)
+        })
         .await?;
     Ok(expired || mounts || namespaces)
 }
@@ -269,7 +276,11 @@ fn handle_due_entries(
             }
             Expiring::Records { id } => {
                 let name = Name::new(namespace, Class::Engine).with_all(id.split('/'));
-                records -= txn.delete_below(&name, records)?;
+                records -= txn.delete_below(
+                    &name,
+                    records,
+                    ScanGuard::Tolerated("an expired record stays until the mount is removed"),
+                )?;
                 if records == 0 {
                     *last = before;
                     break;

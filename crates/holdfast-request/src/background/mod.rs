@@ -5,4 +5,5 @@ pub(crate) mod jobs;
 pub(crate) mod leader;
 pub(crate) mod read_times;
 pub(crate) mod removal;
+mod stranded_leases;
 mod sync;

@@ -6,7 +6,7 @@
 
 use crate::features::anomalies::profiles_of_mount;
 use crate::features::quotas;
-use holdfast_barrier::{Name, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::{MountEntry, Namespace, mounts, namespaces};
 use holdfast_lease::{jobs, leases};
 use holdfast_types::{Class, MountId, NamespaceId};
@@ -23,8 +23,10 @@ const BEGUN_WRITES: usize = 500;
 /// Maximum number of removed mounts or namespaces to examine in one transaction.
 const EXAMINED_AT_ONCE: usize = 50;
 
+const REMOVED: ScanGuard<'_> = ScanGuard::Mark("the mount is removed");
+
 /// A position in a list of removed mounts or namespaces.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Turn {
     /// The key of the last examined entry; empty at the start of the list.
     last: Vec<u8>,
@@ -84,7 +86,10 @@ fn in_turn(
     step: impl Fn(&mut Txn, &[String]) -> Result<bool, TxnError>,
 ) -> Result<bool, TxnError> {
     for _ in 0..EXAMINED_AT_ONCE {
-        let Some(segments) = txn.next_below(list, &mut turn.last, 1)?.pop() else {
+        let Some(segments) = txn
+            .next_below(list, &mut turn.last, 1, ScanGuard::Repeated)?
+            .pop()
+        else {
             return Ok(std::mem::take(turn).progress);
         };
         if step(txn, &segments)? {
@@ -120,7 +125,7 @@ pub(crate) fn namespaces_step(txn: &mut Txn, turn: &mut Turn) -> Result<bool, Tx
 
 /// Revokes the leases of a mount, then deletes its data. Returns whether anything was done.
 fn mount_step(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<bool, TxnError> {
-    if leases::count(txn, namespace, mount, 1)? == 0 {
+    if leases::count(txn, namespace, mount, 1, REMOVED)? == 0 {
         if !remove_aliases(txn, namespace, mount)? {
             delete_data(txn, namespace, mount)?;
         }
@@ -177,7 +182,7 @@ fn delete_data(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<
     let data = |class| Name::new(namespace, class).with(mount.to_string());
     let profiles = profiles_of_mount(namespace, mount);
     for data in [data(Class::Engine), data(Class::Auth), profiles] {
-        if txn.delete_below(&data, DELETED_AT_ONCE)? == DELETED_AT_ONCE {
+        if txn.delete_below(&data, DELETED_AT_ONCE, REMOVED)? == DELETED_AT_ONCE {
             return Ok(());
         }
     }

@@ -64,8 +64,8 @@ pub(crate) fn note_write(ctx: &mut Context<'_>, operation: Operation) -> Result<
     if !writes || ctx.mount.is_auth() || ctx.mount.is_builtin() {
         return Ok(());
     }
-    // Unlike a load, counting adds nothing to the log entries of a cluster without a migration.
-    if ctx.txn.count_below(&name(), 1)? == 0 || !is_held(ctx.txn, ctx.mount.id)? {
+    // This adds nothing to the log entries of a cluster without a migration. A migration writes the mount's entry.
+    if !ctx.txn.contains_unverified(&name())? || !is_held(ctx.txn, ctx.mount.id)? {
         return Ok(());
     }
     let own = own_data_name(ctx.mount.id);

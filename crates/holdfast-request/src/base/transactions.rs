@@ -1,11 +1,13 @@
 //! Begins transactions, runs their lookups, and retries them after conflicts.
 
 use super::{Base, migration, outbound};
-use holdfast_barrier::{BeginError, CommitError, Freshness, Txn};
+use futures::TryFutureExt as _;
+use holdfast_barrier::{BeginError, CommitError, Committed, Freshness, Txn};
 use holdfast_contract::{Context, Lookups, MountEntry, Purpose, Refusal, Work, mounts, namespaces};
 use holdfast_machine::{Role, StorageFault, Unavailable};
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
 use holdfast_types::{MountId, NamespaceId};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -15,6 +17,8 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
 /// Minimum time that must be left of the timeout of a commit to evaluate a request again after a write
 /// conflict. A commit that runs out of time has an unknown outcome, but a refusal can be retried.
 const RETRY_TIME_MIN: Duration = Duration::from_secs(1);
+/// How long a response waits for the deletion of the tokens that it has revoked.
+const DELETION_TIME: Duration = Duration::from_secs(2);
 /// Maximum backoff in milliseconds after a write conflict, multiplied by the number of attempts.
 const BACKOFF_MS_MAX: u64 = 4;
 /// Maximum number of calls to external systems and slow computations per request. One request can
@@ -220,6 +224,47 @@ impl Base {
                 continue;
             }
             done?;
+            match self.commit(txn, attempts.left()).await {
+                Err(CommitError::Conflict) => attempts.conflicts += 1,
+                done => return Ok(done.map(drop)?),
+            }
+            self.back_off(attempts.conflicts).await;
+        }
+        Err(CommitError::Conflict.into())
+    }
+
+    /// Commits a transaction. If it has revoked tokens, a second one ends their leases and deletes their records.
+    pub(crate) fn commit(
+        &self,
+        mut txn: Txn,
+        deadline: Duration,
+    ) -> impl Future<Output = Result<Committed, CommitError>> {
+        let marked = txn.take_marked_tokens();
+        // An `async fn` would hold another copy of the transaction in the future of every request.
+        self.barrier
+            .commit(txn, deadline)
+            .and_then(move |committed| async move {
+                if !marked.is_empty()
+                    && let Err(error) = Box::pin(self.delete_tokens(&marked, committed)).await
+                {
+                    // The tokens are invalid, and due in the expiry index.
+                    tracing::debug!(%error, "deletion of revoked tokens is left to the leader");
+                }
+                Ok(committed)
+            })
+    }
+
+    async fn delete_tokens(
+        &self,
+        keys: &BTreeSet<String>,
+        marked: Committed,
+    ) -> Result<(), Refusal> {
+        let mut attempts = Attempts::new(Freshness::Linearizable);
+        attempts.deadline = Instant::now() + DELETION_TIME;
+        while !attempts.are_used_up() {
+            let begun = self.barrier.begin_after(marked, attempts.left()).await;
+            let mut txn = begun.map_err(|why| self.not_begun(why, attempts.fresh))?;
+            holdfast_access::delete_marked_tokens(&mut txn, keys)?;
             match self.barrier.commit(txn, attempts.left()).await {
                 Err(CommitError::Conflict) => attempts.conflicts += 1,
                 done => return Ok(done.map(drop)?),
@@ -229,22 +274,34 @@ impl Base {
         Err(CommitError::Conflict.into())
     }
 
-    /// Runs one step of background work on the local state and commits it. A conflict is no error,
-    /// because the next step repeats the work. Returns what the step returned.
-    pub(crate) async fn commit_step(
+    /// Runs one step of background work from a position, and commits it. The local state serves, unless the step writes
+    /// after a scan. A conflict is no error, because a later step repeats the work. Returns what the step returned.
+    pub(crate) async fn commit_step<P: Clone + Send>(
         &self,
-        step: impl FnOnce(&mut Txn) -> Result<bool, Refusal> + Send,
+        position: &mut P,
+        step: impl Fn(&mut Txn, &mut P) -> Result<bool, Refusal> + Send,
     ) -> Result<bool, Refusal> {
-        let begun = self.barrier.begin(Freshness::Stale, DEADLINE).await;
-        let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
-        let progress = step(&mut txn)?;
-        if txn.has_writes() {
-            match self.barrier.commit(txn, DEADLINE).await {
-                Ok(_) | Err(CommitError::Conflict) => {}
-                Err(other) => return Err(other.into()),
+        let mut freshness = Freshness::Stale;
+        loop {
+            let begun = self.barrier.begin(freshness, DEADLINE).await;
+            let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
+            let mut next = position.clone();
+            let progress = step(&mut txn, &mut next);
+            if progress.is_ok() && txn.writes_on_stale_scan() {
+                freshness = Freshness::Linearizable;
+                continue;
             }
+            // Also after an error, so that one entry cannot block those after it.
+            *position = next;
+            let progress = progress?;
+            if !txn.has_writes() {
+                return Ok(progress);
+            }
+            return match self.commit(txn, DEADLINE).await {
+                Ok(_) | Err(CommitError::Conflict) => Ok(progress),
+                Err(other) => Err(other.into()),
+            };
         }
-        Ok(progress)
     }
 
     /// All namespaces that exist now.

@@ -20,7 +20,7 @@ use holdfast_audit::{
     Checkpoint, Device, Entry, Hasher, Mount, Record, Settings, Subject, newest, store_checkpoint,
     write,
 };
-use holdfast_barrier::{Barrier, CommitError, Freshness, Txn, TxnError};
+use holdfast_barrier::{Barrier, CommitError, Freshness, Txn};
 use holdfast_contract::{Effect, Matched, Namespace, Operation, Refusal, Reply};
 use std::sync::Arc;
 use tokio::sync::mpsc::Receiver;
@@ -131,7 +131,8 @@ impl Core {
                     checkpoints,
                 ));
             }
-            Ok::<_, TxnError>((node(), newest(txn)?))
+            // Not in the request's transaction, whose writes do not depend on this scan.
+            Ok::<_, Refusal>((node(), newest(&mut self.base.begin_local()?)?))
         })?;
         let stored = match devices {
             Ok(devices) => {
@@ -214,7 +215,7 @@ impl Core {
             let line = self.record(trail, seen, &hasher, entry);
             let line = line.request_line(None, self.barrier().environment().wall_ms());
             let node = self.barrier().replica().status().node;
-            let known = newest(txn)?;
+            let known = newest(&mut self.base.begin_local()?)?;
             let checked = self.devices.check(entry, node, &known, line).await;
             checked.map_err(|_| {
                 let text = "this node cannot write there; its log contains the reason";

@@ -41,6 +41,9 @@ pub(super) fn may_send(
         }
         return Ok(true);
     }
+    if txn.writes_on_stale_scan() {
+        return Ok(false);
+    }
     if seen.request.freshness != Freshness::Linearizable && seen.effect != Effect::Write {
         return Ok(true);
     }

@@ -282,8 +282,12 @@ impl Core {
             .await?;
         if let Err(refusal) = &mut result {
             steps::after_refusal(&mut txn, &seen, refusal)?;
+            // Counting a failed login can be the first write.
+            if txn.writes_on_stale_scan() {
+                return retry(Retry::Stale(Freshness::Linearizable));
+            }
         }
-        let index = match self.barrier().commit(txn, state.attempts.left()).await {
+        let index = match self.base.commit(txn, state.attempts.left()).await {
             Err(CommitError::Conflict) => return retry(Retry::Conflict),
             committed => committed?.index,
         };

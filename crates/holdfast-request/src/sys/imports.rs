@@ -6,7 +6,7 @@ use crate::background::removal;
 use crate::base::migration;
 use holdfast_access::PolicyName;
 use holdfast_access::policies;
-use holdfast_barrier::Name;
+use holdfast_barrier::{Name, ScanGuard};
 use holdfast_contract::{
     Call, Context, Field, Fields, Import, MountEntry, Object, Operation, Refusal, Route, Run,
     decode, described, join, mounts, route_call,
@@ -113,7 +113,12 @@ fn run(
 
 fn is_empty(ctx: &mut Context<'_>, entry: &MountEntry) -> Result<bool, Refusal> {
     let root = Name::new(ctx.namespace, Class::Engine).with(entry.id.to_string());
-    Ok(entry.kind == "kv" && ctx.txn.count_below(&root, 1)? == 0)
+    Ok(entry.kind == "kv"
+        && ctx.txn.count_below(
+            &root,
+            1,
+            ScanGuard::Tolerated("a first write meanwhile ends with the mount, as at an unmount"),
+        )? == 0)
 }
 
 /// A mount with the identity of another one, and default settings.

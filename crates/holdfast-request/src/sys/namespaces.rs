@@ -4,10 +4,12 @@ use crate::background::removal;
 use crate::base::bootstrap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_barrier::ScanGuard;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Method, Namespace, Operation, Refusal, Reply, Route,
-    namespaces,
+    mounts, namespaces,
 };
+use holdfast_types::NamespaceId;
 use serde_json::{Map, Value as Json, json};
 use std::sync::Arc;
 
@@ -109,7 +111,7 @@ fn short_id(namespace: &Namespace) -> String {
 }
 
 fn names(ctx: &mut Context<'_>) -> Result<Vec<String>, Refusal> {
-    let found = namespaces::children(ctx.txn, ctx.namespace_path)?;
+    let found = namespaces::children(ctx.txn, ctx.namespace_path, ScanGuard::PointInTime)?;
     Ok(found.into_iter().map(|name| format!("{name}/")).collect())
 }
 
@@ -200,7 +202,13 @@ fn create(
             format!("must be one segment; send the request for {last} to the namespace {above}/");
         return Err(Refusal::field("path", &text));
     }
-    let mounts = holdfast_contract::mounts::all(ctx.txn, ctx.namespace)?;
+    // A new mount at this path must conflict, and so must the deletion of the parent, which the root is safe from.
+    if ctx.namespace == NamespaceId::ROOT {
+        ctx.txn.contains(&mounts::generation_name(ctx.namespace))?;
+    } else {
+        mounts::change_generation(ctx.txn, ctx.namespace)?;
+    }
+    let mounts = mounts::all(ctx.txn, ctx.namespace)?;
     let inside = format!("{name}/");
     if mounts.iter().any(|mount| mount.path.starts_with(&inside)) {
         let text = format!("{path}/ is in use by a mount");
@@ -216,7 +224,8 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Some(namespace) = target(ctx, call)? else {
         return Ok(Reply::none());
     };
-    if !namespaces::children(ctx.txn, &namespace.path)?.is_empty() {
+    let generation = mounts::generation_name(namespace.id);
+    if !namespaces::children(ctx.txn, &namespace.path, ScanGuard::Row(&generation))?.is_empty() {
         let text = format!(
             "namespace {} contains other namespaces; delete them first",
             namespace.path

@@ -57,7 +57,7 @@ fn name() -> Name {
 /// Adds this node's version to the history, unless it is there.
 pub(crate) async fn record(base: &Base) -> Result<(), Refusal> {
     let version = &base.info.version;
-    let step = base.commit_step(|txn| {
+    base.commit_step(&mut (), |txn, ()| {
         let known = txn.load::<VersionHistory>(&name())?.unwrap_or_default();
         if !txn.supports(FormatGate::VERSION_HISTORY)?
             || known.0.iter().any(|(known, _)| known == version)
@@ -70,8 +70,9 @@ pub(crate) async fn record(base: &Base) -> Result<(), Refusal> {
         history.0.drain(..excess);
         txn.store(&name(), &history)?;
         Ok(true)
-    });
-    step.await.map(drop)
+    })
+    .await
+    .map(drop)
 }
 
 fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {

@@ -17,7 +17,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
     Call, Context, Guard, Method, MountEntry, Refusal, Reply, Route, described, mounts,
 };
@@ -286,7 +286,11 @@ pub(super) fn remove_keys(ctx: &mut Context<'_>, _: &str) -> Result<(), Refusal>
         return Ok(());
     };
     ctx.txn.delete(&name(KEYS))?;
-    let is_done = ctx.txn.delete_below(&name(ALL), DELETED_AT_ONCE)? < DELETED_AT_ONCE;
+    let is_done = ctx.txn.delete_below(
+        &name(ALL),
+        DELETED_AT_ONCE,
+        ScanGuard::Tolerated("the record is useless without the keys"),
+    )? < DELETED_AT_ONCE;
     let to_ms = (!is_done).then_some(ctx.now_ms());
     Ok(delete_at(ctx.txn, ALL, Some(known.end_ms()), to_ms)?)
 }

@@ -14,7 +14,7 @@ use crate::token::keys::{
 use crate::token::record::{AccessorRecord, Expiry, State, TokenRecord};
 use crate::token::text::ACCESSOR_LEN;
 use crate::token::{revoke, revoke_later, revoke_orphan, validate};
-use holdfast_barrier::{FormatGate, Stored, Txn, TxnError};
+use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
     Context, Issuer, Refusal, check_networks, described, mounts, namespaces, normal_name,
 };
@@ -116,6 +116,11 @@ const fn is_imported(accessor: &str) -> bool {
     accessor.len() > ACCESSOR_LEN
 }
 
+/// An empty record for a token that the migration has removed, until the token's records are deleted.
+fn withdrawn_name(accessor: &str) -> Name {
+    name(&format!("withdrawn/{accessor}"))
+}
+
 /// Called when the record of any token is deleted. `with_anchor` says that its auth method or namespace was removed.
 pub(crate) fn remember(
     txn: &mut Txn,
@@ -126,6 +131,11 @@ pub(crate) fn remember(
     let is_needed = is_imported(&record.accessor) && (revoked || record.num_uses > 0);
     if !is_needed || !txn.supports(FormatGate::VAULT_MIGRATION)? {
         return Ok(());
+    }
+    let withdrawn = withdrawn_name(&record.accessor);
+    if txn.contains(&withdrawn)? {
+        txn.delete(&withdrawn)?;
+        return txn.delete(&name(&History::path(&record.accessor)));
     }
     let history = History {
         uses_left: record.num_uses,
@@ -348,20 +358,29 @@ pub(super) fn remove(ctx: &mut Context<'_>, accessor: &str) -> Result<(), Refusa
     }
     // It was not revoked here, so it may come again, such as a root token that is asked for later.
     if is_live {
-        txn.delete(&name(&History::path(accessor)))?;
+        txn.put(&withdrawn_name(accessor), Zeroizing::default())?;
     }
     Ok(())
 }
 
 /// Revokes the children that were created here. Returns false if there are too many children to find them.
 fn revoke_own_children(txn: &mut Txn, key: &str) -> Result<bool, TxnError> {
-    let children = txn.some_below(&children_name(key), CHILDREN_MAX + 1)?;
+    let children = txn.some_below(
+        &children_name(key),
+        CHILDREN_MAX + 1,
+        ScanGuard::Tolerated("a child created meanwhile becomes an orphan"),
+    )?;
     if children.len() > CHILDREN_MAX {
         return Ok(false);
     }
     for child in children {
         // Unlike `load`, this leaves the read set alone, which is too small for so many tokens.
-        let found = txn.read_below::<TokenRecord>(&token_name(&child), &mut Vec::new(), 1)?;
+        let found = txn.read_below::<TokenRecord>(
+            &token_name(&child),
+            &mut Vec::new(),
+            1,
+            ScanGuard::Tolerated("a child created meanwhile becomes an orphan"),
+        )?;
         if found.iter().any(|(_, own)| !is_imported(&own.accessor)) {
             revoke_later(txn, &child)?;
         }

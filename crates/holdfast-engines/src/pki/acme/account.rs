@@ -8,7 +8,7 @@ use crate::pki::x509::encoded;
 use crate::support::listing::page;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use der::Decode;
-use holdfast_barrier::{Appended, FormatGate, Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored};
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use holdfast_keys::PublicKey;
 use holdfast_types::rfc3339_sortable;
@@ -290,7 +290,7 @@ pub(super) fn list_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
     let below = records(ctx, "eab");
     let ids = ctx
         .txn
-        .list(&below)?
+        .list(&below, ScanGuard::PointInTime)?
         .into_iter()
         .map(|child| child.segment)
         .collect();
@@ -327,7 +327,9 @@ pub(in crate::pki) fn tidy_accounts(
     limit: usize,
 ) -> Result<(usize, u64), Refusal> {
     let below = records(ctx, "account");
-    let accounts = ctx.txn.read_below::<Account>(&below, cursor, limit)?;
+    let accounts = ctx
+        .txn
+        .read_below::<Account>(&below, cursor, limit, ScanGuard::Repeated)?;
     let now_ms = ctx.now_ms();
     let mut deleted = 0;
     for (id, account) in &accounts {

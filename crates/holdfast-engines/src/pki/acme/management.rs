@@ -5,7 +5,7 @@ use super::order::Order;
 use super::records;
 use crate::support::fields::{in_path, text};
 use crate::support::listing::{self, AFTER, LIMIT};
-use holdfast_barrier::FormatGate;
+use holdfast_barrier::{FormatGate, ScanGuard};
 use holdfast_contract::{Call, Context, Method, Refusal, Reply, Route};
 use holdfast_types::rfc3339;
 use serde_json::json;
@@ -71,9 +71,12 @@ fn shown(account: &Account) -> Reply {
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let account = account::load(ctx, call.param("keyid"))?.ok_or(Refusal::NotFound)?;
     let below = records(ctx, "order");
-    let all = ctx
-        .txn
-        .read_below::<Order>(&below, &mut Vec::new(), SEARCHED_ORDERS_MAX)?;
+    let all = ctx.txn.read_below::<Order>(
+        &below,
+        &mut Vec::new(),
+        SEARCHED_ORDERS_MAX,
+        ScanGuard::PointInTime,
+    )?;
     let mut orders = Vec::new();
     for (_, order) in all.iter().filter(|(_, order)| order.account == account.id) {
         orders.push(order.summary(ctx)?);

@@ -17,7 +17,7 @@ use crate::pki::subject::subject;
 use crate::pki::x509::{encoded, pem, serial_of};
 use data_encoding::BASE64URL_NOPAD;
 use der::Decode;
-use holdfast_barrier::Stored;
+use holdfast_barrier::{ScanGuard, Stored};
 use holdfast_contract::{Context, Fields, Refusal, Reply};
 use holdfast_types::{rfc3339, rfc3339_sortable};
 use serde::{Deserialize, Serialize};
@@ -509,9 +509,9 @@ pub(in crate::pki) fn maintain(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
         return Ok(false);
     }
     let below = records(ctx, "order");
-    let orders = ctx
-        .txn
-        .read_below::<Order>(&below, &mut sweep.cursor, STEP)?;
+    let orders =
+        ctx.txn
+            .read_below::<Order>(&below, &mut sweep.cursor, STEP, ScanGuard::Repeated)?;
     for (id, order) in orders.iter().filter(|(_, order)| order.expires_ms < now_ms) {
         ctx.txn.delete(&below.clone().with(id))?;
         if !order.serial.is_empty() {

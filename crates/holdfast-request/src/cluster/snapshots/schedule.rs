@@ -1,6 +1,6 @@
 //! Scheduled snapshots: their settings and results.
 
-use holdfast_barrier::{FormatGate, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_connectors::aws::{Key, s3::Bucket};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::rfc3339;
@@ -297,7 +297,7 @@ pub(crate) fn load(txn: &mut Txn, name: &str) -> Result<Option<Arc<Schedule>>, T
 }
 
 fn names(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
-    let found = txn.list(&configs())?;
+    let found = txn.list(&configs(), ScanGuard::PointInTime)?;
     Ok(found.into_iter().map(|child| child.segment).collect())
 }
 

@@ -5,7 +5,9 @@
 
 use super::profile::{Counts, FADE_DAYS, Moment, Profile, Reason};
 use super::recent::{Read, Seen, network_text};
-use holdfast_barrier::{ChangedRecord, Name, RecordChange, Stored, Tally, Txn, TxnError};
+use holdfast_barrier::{
+    ChangedRecord, Name, RecordChange, ScanGuard, Stored, Tally, Txn, TxnError,
+};
 use holdfast_contract::{Events, MountEvent, mounts};
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -285,7 +287,8 @@ fn has_share(
     let were_read = all.clone().with("entity");
     if counts.known(&were_read).is_none() {
         counts.add(were_read);
-        let found = txn.read_below::<Finding>(all, &mut Vec::new(), FINDINGS_MAX)?;
+        let found =
+            txn.read_below::<Finding>(all, &mut Vec::new(), FINDINGS_MAX, ScanGuard::SoftLimit)?;
         for (_, finding) in found.iter().filter(|(_, one)| one.is_open(now_ms)) {
             counts.add(share(all, &finding.entity_id));
         }
@@ -306,7 +309,8 @@ fn has_room(
     if count != FINDINGS_MAX {
         return Ok(count < FINDINGS_MAX);
     }
-    let found = txn.read_below::<Finding>(&all, &mut Vec::new(), FINDINGS_MAX)?;
+    let found =
+        txn.read_below::<Finding>(&all, &mut Vec::new(), FINDINGS_MAX, ScanGuard::SoftLimit)?;
     let expected = found.iter().map(|(_, finding)| finding.expected_ms);
     let first_ms = expected.filter(|expected_ms| *expected_ms > 0).min();
     for (id, finding) in found {

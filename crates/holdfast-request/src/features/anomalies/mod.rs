@@ -209,12 +209,11 @@ pub(crate) async fn forget_unused_profiles(base: &Base) -> Result<(), Refusal> {
         let mut cursor = Vec::new();
         let mut more = true;
         while more {
-            let step = |txn: &mut Txn| {
-                let exists = txn.has_namespace(namespace)?;
-                more = exists && forget_unused(txn, namespace, &mut cursor, COMPARED_AT_ONCE)?;
-                Ok(more)
+            let step = |txn: &mut Txn, cursor: &mut Vec<u8>| {
+                Ok(txn.has_namespace(namespace)?
+                    && forget_unused(txn, namespace, cursor, COMPARED_AT_ONCE)?)
             };
-            base.commit_step(step).await?;
+            more = base.commit_step(&mut cursor, step).await?;
             sleep(PAUSE).await;
         }
     }

@@ -8,7 +8,7 @@
 //! These are records of the mount `sys/` in the secret's namespace.
 
 use super::recent::{RATE_MIN, Read, Reader, network_text};
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::mounts;
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -239,7 +239,7 @@ pub(super) fn forget_unused(
     limit: usize,
 ) -> Result<bool, TxnError> {
     let all = profiles(namespace);
-    let found = txn.read_paths_below::<Profile>(&all, cursor, limit)?;
+    let found = txn.read_paths_below::<Profile>(&all, cursor, limit, ScanGuard::Repeated)?;
     let today = Moment::new(txn.now_ms()).day;
     let more = found.len() == limit;
     for (path, profile) in found {
@@ -300,7 +300,7 @@ impl Counts {
         if let Some(count) = self.0.get(parent) {
             return Ok(*count);
         }
-        let count = txn.count_below(parent, limit)?;
+        let count = txn.count_below(parent, limit, ScanGuard::SoftLimit)?;
         self.0.insert(parent.clone(), count);
         Ok(count)
     }

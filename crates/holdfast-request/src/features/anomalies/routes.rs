@@ -4,7 +4,7 @@ use crate::features::anomalies::{
     ENTITY_FINDINGS_MAX, FINDINGS_MAX, Finding, Secret, Settings, findings,
 };
 use holdfast_access::{Capability, acl_of_caller};
-use holdfast_barrier::Name;
+use holdfast_barrier::{Name, ScanGuard};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route, namespaces,
 };
@@ -104,9 +104,12 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut is_complete = visible.len() <= NAMESPACES_MAX;
     for (namespace, below) in visible {
         let all = findings(namespace);
-        let found = ctx
-            .txn
-            .read_below::<Finding>(&all, &mut Vec::new(), FINDINGS_MAX)?;
+        let found = ctx.txn.read_below::<Finding>(
+            &all,
+            &mut Vec::new(),
+            FINDINGS_MAX,
+            ScanGuard::PointInTime,
+        )?;
         let mut entities: BTreeMap<&str, usize> = BTreeMap::new();
         for (_, finding) in found.iter().filter(|(_, one)| one.is_open(now_ms)) {
             *entities.entry(&finding.entity_id).or_default() += 1;

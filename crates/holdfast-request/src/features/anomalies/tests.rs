@@ -3,7 +3,7 @@
 use super::recent::{Access, Recent};
 use super::{ENTITY_FINDINGS_MAX, FINDINGS_MAX, Settings, findings, profile};
 use crate::{Core, NodeInfo};
-use holdfast_barrier::{Barrier, Freshness, SystemEnvironment, Tally};
+use holdfast_barrier::{Barrier, Freshness, ScanGuard, SystemEnvironment, Tally};
 use holdfast_contract::{
     Caller, Client, Incoming, MountEntry, Namespace, Operation, Refusal, mounts,
 };
@@ -92,7 +92,8 @@ async fn flood_cannot_grow_the_stored_state() {
     let (core, mount) = node().await;
     let count = |name: &holdfast_barrier::Name| {
         let mut txn = core.barrier().begin_local().unwrap();
-        txn.count_below(name, usize::MAX).unwrap()
+        txn.count_below(name, usize::MAX, ScanGuard::PointInTime)
+            .unwrap()
     };
     let profiles = profile::profiles_of_mount(NamespaceId::ROOT, mount.id);
     for number in 0..250 {
@@ -135,7 +136,8 @@ async fn invented_names_hide_nobody() {
         compare(&core).await.unwrap();
         let mut txn = core.barrier().begin_local().unwrap();
         let all = findings(NamespaceId::ROOT);
-        txn.count_below(&all, usize::MAX).unwrap()
+        txn.count_below(&all, usize::MAX, ScanGuard::PointInTime)
+            .unwrap()
     };
     let usual = ["db".to_owned()];
     let invented: Vec<String> = (0..200).map(|number| format!("token-{number}")).collect();

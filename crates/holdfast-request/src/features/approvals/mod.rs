@@ -26,7 +26,7 @@ use holdfast_access::{
     ControlGroup, Factor, TokenRecord, create_wrapping_token, find_wrapping_token, revoke_token,
     tokens, wrapped_name,
 };
-use holdfast_barrier::{Freshness, Name, Stored, Txn};
+use holdfast_barrier::{Freshness, Name, ScanGuard, Stored, Txn};
 use holdfast_connectors::http;
 use holdfast_contract::{
     Call, Caller, Client, Context, FieldKind, Guard, Identity, InlineAuth, Matched, Object,
@@ -451,7 +451,12 @@ pub(crate) fn resume(ctx: &mut Context<'_>, token: Zeroizing<String>) -> Result<
 
 /// All waiting requests with their accessors. Some may have ended.
 pub(crate) fn all(txn: &mut Txn, home: NamespaceId) -> Result<Vec<(String, Waiting)>, Refusal> {
-    let mut all = txn.read_below::<Waiting>(&names(home), &mut Vec::new(), WAITING_MAX)?;
+    let mut all = txn.read_below::<Waiting>(
+        &names(home),
+        &mut Vec::new(),
+        WAITING_MAX,
+        ScanGuard::Tolerated("a request that is repeated meanwhile waits twice"),
+    )?;
     all.sort_by_key(|(_, waiting)| waiting.created_ms);
     Ok(all)
 }

@@ -1,6 +1,7 @@
 //! The leaked credential, and what its policies allow.
 
 use holdfast_access::{Acl, TokenRecord, acl_with, tokens};
+use holdfast_barrier::ScanGuard;
 use holdfast_contract::{Context, Fields, MountEntry, Namespace, Refusal, mounts, namespaces};
 use holdfast_types::limits::PATH_BYTES_MAX;
 use holdfast_types::{CanonPath, NamespaceId};
@@ -305,7 +306,7 @@ impl Credential {
                     });
                 }
             }
-            for child in namespaces::children(ctx.txn, &namespace.path)? {
+            for child in namespaces::children(ctx.txn, &namespace.path, ScanGuard::PointInTime)? {
                 if self.reaches(&format!("{below}{child}/")) {
                     let path = format!("{}{child}", namespace.path);
                     next.extend(namespaces::at(ctx.txn, &path)?);

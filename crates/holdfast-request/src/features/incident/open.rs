@@ -1,7 +1,7 @@
 //! Open incidents: what is left to do about a leaked credential.
 
 use super::reach::{LEASES_MAX, SECRETS_MAX, find_engine, rotations, show_lease, show_rotation};
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Name, ScanGuard, Stored};
 use holdfast_contract::{Call, Context, Refusal, Reply, RotationStatus, namespaces};
 use holdfast_lease::{LeaseId, leases};
 use holdfast_types::limits::{PATH_BYTES_MAX, RECORD_PLAINTEXT_BYTES_MAX};
@@ -55,9 +55,9 @@ pub(super) fn load(ctx: &mut Context<'_>, id: &str) -> Result<Option<Arc<Inciden
 /// The id of the incident that was opened with a token's text.
 pub(super) fn of_token(ctx: &mut Context<'_>, key: &str) -> Result<Option<String>, Refusal> {
     let all = all(ctx);
-    let found = ctx
-        .txn
-        .read_below::<Incident>(&all, &mut Vec::new(), OPEN_MAX)?;
+    let found =
+        ctx.txn
+            .read_below::<Incident>(&all, &mut Vec::new(), OPEN_MAX, ScanGuard::PointInTime)?;
     let mut found = found.into_iter();
     let found = found.find(|(_, incident)| incident.token_key == key);
     Ok(found.map(|(id, _)| id))
@@ -65,7 +65,7 @@ pub(super) fn of_token(ctx: &mut Context<'_>, key: &str) -> Result<Option<String
 
 pub(super) fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let all = all(ctx);
-    let found = ctx.txn.list(&all)?.into_iter();
+    let found = ctx.txn.list(&all, ScanGuard::PointInTime)?.into_iter();
     Reply::keys(found.map(|child| child.segment).collect())
 }
 
@@ -100,7 +100,8 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         incident
     } else {
         let all = all(ctx);
-        if known.is_none() && ctx.txn.count_below(&all, OPEN_MAX)? == OPEN_MAX {
+        if known.is_none() && ctx.txn.count_below(&all, OPEN_MAX, ScanGuard::SoftLimit)? == OPEN_MAX
+        {
             let text = format!("there are {OPEN_MAX} open incidents; close some first");
             return Err(Refusal::Invalid(text));
         }

@@ -23,7 +23,7 @@ use crate::base::outbound;
 use crate::base::request::Request;
 use crate::base::transactions::DEADLINE;
 use holdfast_access::tokens::is_valid;
-use holdfast_barrier::{Freshness, Tally, Txn};
+use holdfast_barrier::{Freshness, ScanGuard, Tally, Txn};
 use holdfast_contract::{
     Lease, LeaseHandlers, LeaseState, Lookups, MountEntry, Namespace, Refusal, Reply, mounts,
 };
@@ -219,7 +219,13 @@ async fn left_by_removed(
     let Some((mount, true)) = mounts::by_id(&mut txn, namespace, mount)? else {
         return Ok(None);
     };
-    let count = leases::count(&mut txn, namespace, mount.id, COUNTED_MAX)?;
+    let count = leases::count(
+        &mut txn,
+        namespace,
+        mount.id,
+        COUNTED_MAX,
+        ScanGuard::PointInTime,
+    )?;
     Ok(Some((mount.path.trim_end_matches('/').to_owned(), count)))
 }
 

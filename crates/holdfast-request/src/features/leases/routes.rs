@@ -2,7 +2,7 @@
 
 use super::{issue, tokens};
 use crate::features::leases::COUNTED_MAX;
-use holdfast_barrier::Txn;
+use holdfast_barrier::{ScanGuard, Txn};
 use holdfast_contract::{
     Call, Context, Effect, Field, FieldKind, FollowUp, Guard, Lease, LeaseState, Method,
     MountEntry, Object, Operation, Refusal, Reply, Route, mounts,
@@ -267,7 +267,7 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             let Some(rest) = mount.path.strip_prefix(&above) else {
                 continue;
             };
-            if leases::count(ctx.txn, ctx.namespace, mount.id, 1)? > 0 {
+            if leases::count(ctx.txn, ctx.namespace, mount.id, 1, ScanGuard::PointInTime)? > 0 {
                 let next = rest.split('/').next().unwrap_or_default();
                 keys.push(format!("{next}/"));
             }
@@ -518,7 +518,13 @@ fn count(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut counts = Object::new();
     let mut total = 0;
     for mount in mounts::all(ctx.txn, ctx.namespace)? {
-        let count = leases::count(ctx.txn, ctx.namespace, mount.id, COUNTED_MAX)?;
+        let count = leases::count(
+            ctx.txn,
+            ctx.namespace,
+            mount.id,
+            COUNTED_MAX,
+            ScanGuard::PointInTime,
+        )?;
         if count > 0 {
             total += count;
             counts.insert(mount.path.clone(), Json::from(count));
@@ -527,7 +533,13 @@ fn count(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     // Their secrets could not be removed yet. Several can have had the same path.
     let mut removed = BTreeMap::<String, usize>::new();
     for mount in mounts::removed(ctx.txn, ctx.namespace)? {
-        let count = leases::count(ctx.txn, ctx.namespace, mount.id, COUNTED_MAX)?;
+        let count = leases::count(
+            ctx.txn,
+            ctx.namespace,
+            mount.id,
+            COUNTED_MAX,
+            ScanGuard::PointInTime,
+        )?;
         if count > 0 {
             *removed.entry(mount.path).or_default() += count;
         }

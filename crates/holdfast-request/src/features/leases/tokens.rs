@@ -77,7 +77,7 @@ pub(super) fn list(
 /// Revokes the next tokens below a prefix, with their descendants. Also returns their number.
 pub(super) fn revoke_below(ctx: &mut Context<'_>, prefix: &str) -> Result<(Reply, usize), Refusal> {
     let mut search = Search::resume(ctx);
-    // No commit verifies a scan, so older state could miss a token that was just issued.
+    // The first part may write nothing, and would then move past a token that older state lacks.
     if !ctx.txn.is_linearizable() {
         return Ok((search.go_on(), 0));
     }

@@ -1,6 +1,7 @@
 //! `sys/locked-users`: users who cannot log in after failed logins or wrong MFA codes.
 
 use crate::features::lockout;
+use holdfast_barrier::ScanGuard;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Lockout, Method, MountEntry, Refusal, Reply, Route,
     mounts,
@@ -55,7 +56,10 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             continue;
         }
         let mut users = Vec::new();
-        let stored = ctx.txn.list(&Lockout::names(ctx.namespace, mount.id))?;
+        let stored = ctx.txn.list(
+            &Lockout::names(ctx.namespace, mount.id),
+            ScanGuard::PointInTime,
+        )?;
         for user in stored.into_iter().take(LISTED_MAX) {
             if Lockout::applies(ctx.txn, ctx.namespace, mount.id, &user.segment)? {
                 users.push(user.segment);

@@ -3,7 +3,7 @@
 use super::item::Item;
 use super::target;
 use crate::base::migration;
-use holdfast_barrier::{Name, Stored, Txn};
+use holdfast_barrier::{Name, ScanGuard, Stored, Txn};
 use holdfast_contract::{Call, Context, MountEntry, Refusal, Reply};
 use holdfast_types::{MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -76,9 +76,12 @@ pub(super) fn page(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     ctx.require_root_namespace()?;
     let mut cursor = hex::decode(call.fields.text("after").unwrap_or_default())
         .map_err(|_| Refusal::field("after", "is not the `next` of a page"))?;
-    let found = ctx
-        .txn
-        .read_below::<Entry>(&entries(), &mut cursor, PAGE_ENTRIES_MAX)?;
+    let found = ctx.txn.read_below::<Entry>(
+        &entries(),
+        &mut cursor,
+        PAGE_ENTRIES_MAX,
+        ScanGuard::PointInTime,
+    )?;
     let mut places = BTreeMap::new();
     let mut lines = String::new();
     for (_, entry) in &found {

@@ -11,7 +11,7 @@ mod ledger;
 mod target;
 
 use crate::base::migration::{self, Migration};
-use holdfast_barrier::{FormatGate, Name, TxnError};
+use holdfast_barrier::{FormatGate, Name, ScanGuard, TxnError};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::{Class, NamespaceId, rfc3339};
 use serde_json::json;
@@ -170,10 +170,11 @@ fn finish(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
             .put(&finished_name(&known.source), Zeroizing::default())?;
         return Ok(Reply::again());
     }
-    if ctx
-        .txn
-        .delete_below(&migration::ledger(), DELETED_AT_ONCE)?
-        == DELETED_AT_ONCE
+    if ctx.txn.delete_below(
+        &migration::ledger(),
+        DELETED_AT_ONCE,
+        ScanGuard::Mark("the migration is finishing"),
+    )? == DELETED_AT_ONCE
     {
         return Ok(Reply::again());
     }

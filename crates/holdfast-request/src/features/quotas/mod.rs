@@ -23,7 +23,7 @@ use crate::base::Base;
 use crate::base::request::{Request, authenticate};
 use crate::features::quotas::rate_limit::{Counters, Rate};
 use holdfast_access::acl_of_caller;
-use holdfast_barrier::{Appended, Barrier, FormatGate, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, Barrier, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{MountEntry, Namespace, Refusal, namespaces, normal_name};
 use holdfast_lease::limits::{self, Scope};
 use holdfast_types::{Class, MountId, NamespaceId};
@@ -459,7 +459,10 @@ fn read_quotas(barrier: &Barrier) -> Option<ByNamespace> {
     let global = load(&mut txn, NamespaceId::ROOT).ok()?;
     let mut found = ByNamespace::new();
     found.insert(String::new(), (NamespaceId::ROOT, global));
-    for id in txn.first_below(&limited(), usize::MAX).ok()? {
+    for id in txn
+        .first_below(&limited(), usize::MAX, ScanGuard::Repeated)
+        .ok()?
+    {
         let id: NamespaceId = id.concat().parse().ok()?;
         let mut txn = barrier.begin_local().ok()?;
         if let Some(namespace) = namespaces::by_id(&mut txn, id).ok()? {

@@ -6,5 +6,6 @@ mod full_disks;
 mod idempotency;
 mod read_leases;
 mod revision;
+mod scans;
 pub(crate) mod tenants;
 mod vault_behavior;
