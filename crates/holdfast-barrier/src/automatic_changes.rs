@@ -177,6 +177,58 @@ impl Barrier {
         .await
     }
 
+    /// Gives a new seal key to each automatic seal of this node that has had none since the last rekey. The retired root key
+    /// reveals half of what protects the present one in its entry.
+    pub(crate) async fn renew_seals(&self, deadline: Duration) {
+        let rekeyed = self.begin_local().map(|txn| txn.last_rekey_ms());
+        let (Ok(Some(rekey_ms)), Ok(Some(config))) = (rekeyed, self.config()) else {
+            // The caller's next step reports a fault of the storage.
+            return;
+        };
+        for seal in &config.automatic {
+            if seal.created_ms <= rekey_ms
+                && let Err(error) = self.renew_seal(&config, seal, rekey_ms, deadline).await
+            {
+                tracing::warn!(%error, "cannot renew an automatic seal after a rekey, will retry");
+            }
+        }
+    }
+
+    async fn renew_seal(
+        &self,
+        config: &SealConfig,
+        old: &AutomaticSeal,
+        rekey_ms: u64,
+        deadline: Duration,
+    ) -> Result<(), AutomaticSealError> {
+        let mut providers = self.automatic.providers().iter();
+        let Some(provider) = providers.find(|provider| provider.name() == old.name) else {
+            return Ok(());
+        };
+        // A node that has another system under this name would lock the others out.
+        answer(provider.decrypt(config.cluster, &old.encrypted_seal_key))
+            .await
+            .and_then(|key| root_key(config, &old.name, &key))
+            .map_err(|error| AutomaticSealError::Provider(old.name.clone(), error))?;
+        let prepared = self.prepare_seal(&**provider, config.cluster).await?;
+        let now_ms = self.environment().wall_ms().max(rekey_ms + 1);
+        let changed = self.change_seals(deadline, |config, root_key| {
+            let entropy = &mut Entropy(self.environment());
+            let new = prepared.entry(config, root_key, now_ms, entropy);
+            let mut seals = config.automatic.iter_mut();
+            let same = seals.find(|seal| {
+                seal.name == old.name && seal.encrypted_seal_key == old.encrypted_seal_key
+            });
+            *same.ok_or(AutomaticSealError::Missing)? = new;
+            Ok(())
+        });
+        match changed.await {
+            // Another node has renewed it, or an operator has removed it.
+            Err(AutomaticSealError::Missing) => Ok(()),
+            done => done,
+        }
+    }
+
     /// Removes an automatic seal. Its system can still open copies of the data that were made before.
     ///
     /// # Errors

@@ -51,6 +51,8 @@ impl Txn {
         };
         let key = self.ended_key(credential);
         let value = [self.stamp_ms().to_be_bytes(), until_ms.to_be_bytes()].concat();
+        // An earlier call may have deleted the row as expired. The new value does not depend on the old one.
+        self.system.retain(|write| write.key() != key.to_bytes());
         self.replace_system_row(key, value)?;
         // Hashes are random, so in the long run this examines all rows. Missing one now is harmless.
         let from = [key.to_bytes().as_slice(), &[0]].concat();

@@ -36,6 +36,7 @@ mod probe;
 mod recovery;
 mod rekey;
 mod restored;
+mod retired_keys;
 mod rotate;
 mod rotate_records;
 mod scan_guard;

@@ -8,6 +8,8 @@
 //! So after each commit, a quorum of people has shares that open the cluster. A share of a retired set is refused by name.
 //!
 //! Without verification, the next set becomes active when a quorum of it has unsealed a node or authorised newer shares.
+//!
+//! The commit that retires or discards a set also replaces the keys that it opened: see [`Txn::retire_keys`].
 
 use crate::ceremony::{Contribution, NewShares, ceremonies};
 use crate::environment::Entropy;
@@ -142,7 +144,14 @@ fn load(txn: &Txn) -> Result<SealConfig, TxnError> {
     SealConfig::of(&*txn.view)?.ok_or(TxnError::Corrupt("seal configuration"))
 }
 
+/// Every change of the share sets ends here, so no set is retired without its keys.
 fn store(txn: &mut Txn, config: &SealConfig) -> Result<(), TxnError> {
+    if load(txn)?
+        .seals()
+        .any(|seal| config.threshold_of(seal.shares.set_id()) == 0)
+    {
+        return txn.retire_keys(config);
+    }
     txn.replace_system_row(SystemKey::SealConfig, config.encode())
 }
 

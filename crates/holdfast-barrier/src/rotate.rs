@@ -17,7 +17,8 @@ use crate::seal::{SealConfig, ShareSeal, last_seal, seal_epoch};
 use crate::txn::{Txn, TxnError};
 use crate::wraps::Wraps;
 use holdfast_crypto::{
-    Keyring, TermInfo, TermState, WrapContext, unwrap_bytes, unwrap_key, wrap_bytes, wrap_key,
+    Keyring, Recipient, RotateError, TermInfo, TermState, WrapContext, unwrap_bytes, unwrap_key,
+    wrap_bytes, wrap_key,
 };
 use holdfast_machine::{Delete, StorageFault, SystemKey, View, Write};
 use holdfast_memory::SecretKey;
@@ -68,7 +69,7 @@ impl Txn {
         })
     }
 
-    fn change_keyring<T>(
+    pub(crate) fn change_keyring<T>(
         &mut self,
         change: impl FnOnce(&mut Keyring, &mut Entropy<'_>) -> Result<T, TxnError>,
     ) -> Result<T, TxnError> {
@@ -102,9 +103,28 @@ impl Txn {
     /// # Errors
     /// When the disk fails.
     pub fn rotate_root_key(&mut self) -> Result<(), TxnError> {
+        let config = SealConfig::of(&*self.view)?.ok_or(TxnError::Corrupt("seal configuration"))?;
+        self.replace_root_key(&config, &Arc::clone(&self.keys).keyring)
+    }
+
+    /// Stores a configuration that has lost a share set. That set opens all present keys in an older snapshot, so this
+    /// also replaces the root key, the term and the key of batch tokens.
+    pub(crate) fn retire_keys(&mut self, config: &SealConfig) -> Result<(), TxnError> {
         let keys = Arc::clone(&self.keys);
-        let old = SealConfig::of(&*self.view).map_err(TxnError::from)?;
-        let old = old.ok_or(TxnError::Corrupt("seal configuration"))?;
+        let entropy = &mut Entropy(&*keys.environment);
+        let mut ring =
+            Keyring::decode(&keys.keyring.encode()).map_err(|_| TxnError::Corrupt("key ring"))?;
+        ring.rotate_with_batch_key(entropy, self.stamp_ms())
+            .map_err(|RotateError::Full| TxnError::TooLarge("key ring"))?;
+        self.keep_root_key()?;
+        self.replace_root_key(config, &ring)?;
+        self.next_keyring = Some(Box::new(ring));
+        Ok(())
+    }
+
+    /// Writes all rows that depend on the root key, for a new one. The seals in `old` wrap the present one.
+    fn replace_root_key(&mut self, old: &SealConfig, ring: &Keyring) -> Result<(), TxnError> {
+        let keys = Arc::clone(&self.keys);
         let entropy = &mut Entropy(&*keys.environment);
         let mut bytes = Zeroizing::new([0; 32]);
         keys.environment.fill(&mut *bytes);
@@ -113,7 +133,7 @@ impl Txn {
         let mut new = old.clone();
         new.root_epoch += 1;
         let renewed = |seal: &ShareSeal, entropy: &mut Entropy<'_>| {
-            let (old, new) = ((&old, &keys.root_key), (&new, &root_key));
+            let (old, new) = ((old, &keys.root_key), (&new, &root_key));
             let wraps = Wraps::renewed(old, &seal.wrapped_recipient, new, entropy);
             let Wraps { root, recipient } = wraps.map_err(|_| TxnError::Corrupt("seal key"))?;
             Ok::<_, TxnError>(ShareSeal {
@@ -125,11 +145,8 @@ impl Txn {
         let active = renewed(&old.active, entropy)?;
         let next = old.next.as_ref().map(|next| renewed(next, entropy));
         (new.active, new.next) = (active, next.transpose()?);
-        new.renew_automatic((&old, &keys.root_key), &root_key, entropy);
-        let ring = keys.keyring.encode();
-        let ring = wrap_bytes(&root_key, &new.keyring_context(), &ring, entropy);
-        self.replace_system_row(SystemKey::SealConfig, new.encode())?;
-        self.replace_system_row(SystemKey::Keyring, ring)?;
+        new.renew_automatic((old, &keys.root_key), &root_key, entropy);
+        let ring = wrap_bytes(&root_key, &new.keyring_context(), &ring.encode(), entropy);
         let mut next = NextRootKeys::of(&*self.view).map_err(TxnError::from)?;
         if next.has_expired(self.now_ms()) {
             next.wrapped.clear();
@@ -138,8 +155,17 @@ impl Txn {
             next.wrapped.remove(0);
         }
         next.since_ms = self.stamp_ms();
-        let wrapped = wrap_key(&keys.root_key, &next_context(&old), &root_key, entropy);
+        let wrapped = wrap_key(&keys.root_key, &next_context(old), &root_key, entropy);
         next.wrapped.push(wrapped);
+        // With wrong rows, nobody could unseal the cluster again.
+        let followed = next.follow(&keys.root_key, &new);
+        if recipients(&new, &followed) != recipients(old, &keys.root_key)
+            || open_keyring(&followed, &new, &ring).is_none()
+        {
+            return Err(TxnError::Invariant("a seal would not open the new keyring"));
+        }
+        self.replace_system_row(SystemKey::SealConfig, new.encode())?;
+        self.replace_system_row(SystemKey::Keyring, ring)?;
         self.replace_system_row(SystemKey::NextRootKeys, next.encode())?;
         self.mark_changed_keys()?;
         Ok(())
@@ -161,6 +187,27 @@ impl Txn {
     }
 }
 
+/// For whom each share set and automatic seal wraps this root key; `None` for a damaged one. The wrapped root key itself
+/// opens only with the shares or the external system.
+fn recipients(config: &SealConfig, root_key: &SecretKey) -> Vec<Option<Zeroizing<Vec<u8>>>> {
+    let shares = config.seals().map(|seal| &seal.wrapped_recipient);
+    let automatic = config.automatic.iter().map(|seal| &seal.wrapped_recipient);
+    let open = |wrapped: &Vec<u8>| {
+        let stored = unwrap_bytes(root_key, &config.seal_key_context(), wrapped).ok()?;
+        Some(Recipient::from_bytes(&stored)?.to_bytes())
+    };
+    shares.chain(automatic).map(open).collect()
+}
+
+/// The keyring in its row; `None` if that is for another root key.
+pub(crate) fn open_keyring(
+    root_key: &SecretKey,
+    config: &SealConfig,
+    row: &[u8],
+) -> Option<Keyring> {
+    Keyring::decode(&unwrap_bytes(root_key, &config.keyring_context(), row).ok()?).ok()
+}
+
 /// The latest root keys, each encrypted by the one before it.
 #[derive(Default, Serialize, Deserialize)]
 struct NextRootKeys {
@@ -180,6 +227,13 @@ impl NextRootKeys {
             known.then(|| postcard::from_bytes(rest).ok()).flatten()
         });
         Ok(read.unwrap_or_default())
+    }
+
+    /// The newest root key to which a known one leads.
+    fn follow(&self, known: &SecretKey, config: &SealConfig) -> SecretKey {
+        self.wrapped.iter().fold(known.duplicate(), |key, wrapped| {
+            unwrap_key(&key, &next_context(config), wrapped).unwrap_or(key)
+        })
     }
 
     const fn has_expired(&self, now_ms: u64) -> bool {
@@ -235,14 +289,8 @@ fn renew(
     let (Some(config), Some(row)) = (config, row) else {
         return Ok(None);
     };
-    let mut root_key = keys.root_key.duplicate();
-    for wrapped in NextRootKeys::of(view)?.wrapped {
-        if let Ok(next) = unwrap_key(&root_key, &next_context(&config), &wrapped) {
-            root_key = next;
-        }
-    }
-    let ring = unwrap_bytes(&root_key, &config.keyring_context(), &row.value).ok();
-    let ring = ring.and_then(|ring| Keyring::decode(&ring).ok());
+    let root_key = NextRootKeys::of(view)?.follow(&keys.root_key, &config);
+    let ring = open_keyring(&root_key, &config, &row.value);
     Ok(ring.map(|keyring| OpenKeys {
         directories: Directories::default(),
         cluster: keys.cluster,
@@ -261,6 +309,14 @@ fn renew(
 mod tests {
     use super::*;
     use std::time::Duration;
+
+    #[tokio::test]
+    async fn second_replacement_of_the_keyring_is_refused() {
+        let (barrier, _) = Barrier::unsealed_for_test().await;
+        let mut txn = barrier.begin_local().unwrap();
+        txn.rotate_root_key().unwrap();
+        assert!(matches!(txn.rotate_keyring(), Err(TxnError::Invariant(_))));
+    }
 
     #[tokio::test]
     async fn former_root_key_does_not_open_the_new_one() {

@@ -9,10 +9,11 @@ use crate::listing::PAGE;
 use crate::name::Name;
 use crate::namespace::NamespaceKeys;
 use crate::open::OpenKeys;
+use crate::rotate_records::place_of;
 use crate::scan_guard::ScanGuard;
 use crate::stored::{self, Stored};
 use crate::tally::Tally;
-use holdfast_crypto::RecordContext;
+use holdfast_crypto::{Keyring, RecordContext};
 use holdfast_machine::{
     Delete, FormatGate, Key, Outcome, Put, Replica, Row, StorageFault, SystemKey, Transaction,
     View, Write,
@@ -120,6 +121,8 @@ pub struct Txn {
     /// The replica whose log leads to the view; `None` for the view of a snapshot.
     pub(crate) replica: Option<Arc<dyn Replica>>,
     pub(crate) keys: Arc<OpenKeys>,
+    /// The keyring that this transaction installs, if its own records must already use it.
+    pub(crate) next_keyring: Option<Box<Keyring>>,
     /// The keys of namespaces that were used.
     pub(crate) namespaces: BTreeMap<NamespaceId, Arc<NamespaceKeys>>,
     pub(crate) asserts: Reads,
@@ -164,6 +167,7 @@ impl Txn {
             view,
             replica: None,
             keys,
+            next_keyring: None,
             namespaces: BTreeMap::new(),
             asserts: BTreeMap::new(),
             derived: Vec::new(),
@@ -303,6 +307,7 @@ impl Txn {
         // A namespace may have been created by these writes.
         self.namespaces.clear();
         self.system.clear();
+        self.next_keyring = None;
         self.tallies.clear();
         self.marked_tokens.clear();
         for (key, pending) in std::mem::take(&mut self.writes) {
@@ -487,7 +492,8 @@ impl Txn {
         Ok(())
     }
 
-    /// Replaces a system row, which must not have changed since the view.
+    /// Replaces a system row, which must not have changed since the view. Reads do not see the new value, so a second
+    /// replacement would undo the first, and is refused.
     pub(crate) fn replace_system_row(
         &mut self,
         key: SystemKey,
@@ -500,7 +506,9 @@ impl Txn {
             key,
             value,
         };
-        self.system.retain(|write| write.key() != put.key);
+        if self.system.iter().any(|write| write.key() == put.key) {
+            return Err(TxnError::Invariant("it replaces a system row twice"));
+        }
         self.system.push(Write::Put(put));
         Ok(())
     }
@@ -508,6 +516,10 @@ impl Txn {
     pub(crate) fn encrypt_name(&mut self, name: &Name) -> Result<Arc<KeyPath>, TxnError> {
         let keys = self.namespace_keys(name.namespace)?;
         self.keys.names.encrypt(&keys, name)
+    }
+
+    fn keyring(&self) -> &Keyring {
+        self.next_keyring.as_deref().unwrap_or(&self.keys.keyring)
     }
 
     /// The key for records of a namespace that this transaction uses.
@@ -518,7 +530,7 @@ impl Txn {
             let used = self.namespaces.get(&namespace);
             used.ok_or(TxnError::NoNamespace)?
         };
-        let keyring = &self.keys.keyring;
+        let keyring = self.keyring();
         let key = keyring.record_key(term, namespace, keys.seed.as_ref());
         key.map_err(|_| TxnError::Corrupt("record"))
     }
@@ -643,6 +655,19 @@ impl Txn {
         Ok(Some(transaction))
     }
 
+    /// The value of a row, encrypted with the active term.
+    pub(crate) fn with_active_term(
+        &mut self,
+        key: &[u8],
+        row: &Row,
+        header: &RecordHeader,
+    ) -> Result<Vec<u8>, TxnError> {
+        let name = place_of(key).ok_or(TxnError::Corrupt("key"))?;
+        self.namespace_keys(name.namespace)?;
+        let plaintext = self.decrypt(name.namespace, name.class, key, row)?;
+        self.encrypt_value(key, &self.pending(&name, 0, Some(plaintext)), header.txn)
+    }
+
     fn encrypt_value(
         &self,
         key: &[u8],
@@ -651,7 +676,7 @@ impl Txn {
     ) -> Result<Vec<u8>, TxnError> {
         let plaintext = pending.plaintext.as_deref().map_or(&[][..], Vec::as_slice);
         debug_assert!(plaintext.len() + RECORD_OVERHEAD < TXN_BYTES_MAX);
-        let term = self.keys.keyring.active_term();
+        let term = self.keyring().active_term();
         let record_key = self.record_key(term, pending.namespace)?;
         let context = RecordContext {
             cluster: self.keys.cluster,

@@ -25,6 +25,14 @@ pub(crate) fn key_shares(facts: &Facts) -> Part<Checked> {
         ),
         _ => {}
     }
+    if facts.seal["two_share_sets"] == true {
+        checked.add(
+            Weight::Advice,
+            "Two sets of key shares are valid",
+            "until the rekey is finished, the previous shares still open the cluster and its new snapshots",
+            "holdfast operator rekey --verify, with each new share",
+        );
+    }
     Ok(checked)
 }
 

@@ -51,7 +51,8 @@ pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, Tx
         let (version, rest) = plain.split_first()?;
         TokenRecord::decode(*version, rest)
     });
-    let Some(record) = record.filter(|record| record.is_valid_in(txn)) else {
+    // No batch token is issued with the `root` policy, but a retired key could forge one.
+    let Some(record) = record.filter(|record| record.is_valid_in(txn) && !record.is_root()) else {
         return Ok(None);
     };
     let valid = match &record.parent {

@@ -39,7 +39,7 @@ const ROUND: Duration = Duration::from_secs(1);
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(60);
 /// How often an unsealed node checks that the systems would unseal it.
 const CHECK_PERIOD: Duration = Duration::from_secs(300);
-/// Time limit for recording that a manual seal has been lifted.
+/// Time limit for recording that a manual seal has been lifted, or that a seal was renewed.
 const LIFT_TIME: Duration = Duration::from_secs(10);
 
 /// An automatic seal of the cluster.
@@ -222,6 +222,8 @@ impl Barrier {
         let mut wait = ROUND;
         let mut checked_at: Option<Instant> = None;
         let mut failing = BTreeSet::new();
+        // The keys with which renewal was last tried.
+        let mut renewed_with = None;
         loop {
             let done = if self.is_sealed() {
                 self.unseal_automatically().await
@@ -229,6 +231,11 @@ impl Barrier {
                 if checked_at.is_none_or(|at| at.elapsed() >= CHECK_PERIOD) {
                     checked_at = Some(Instant::now());
                     self.check_seals(&mut failing).await;
+                    renewed_with = None;
+                }
+                let keys = self.open_keys().map(|keys| keys.epoch_written_at);
+                if std::mem::replace(&mut renewed_with, keys) != keys {
+                    self.renew_seals(LIFT_TIME).await;
                 }
                 self.lift_manual_seal().await.map(|()| true)
             };

@@ -229,3 +229,35 @@ async fn seals_stay_valid_when_the_keys_are_rotated() {
     minutes(60).await;
     assert!(restarted.is_sealed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn rekey_waits_for_no_system_and_seals_are_renewed_afterwards() {
+    let (replica, safe, nodes, _) = cluster().await;
+    let seal_key = || {
+        nodes[0].config().unwrap().unwrap().automatic[0]
+            .encrypted_seal_key
+            .clone()
+    };
+    let before = seal_key();
+    replica.set_time_ms(nodes[0].environment().wall_ms());
+    replica.commit_elsewhere(Command::Tick { proposed_at_ms: 0 });
+    safe.away.store(true, Ordering::SeqCst);
+    let mut txn = nodes[0].begin_local().unwrap();
+    txn.retire_keys(&nodes[0].config().unwrap().unwrap())
+        .unwrap();
+    nodes[0].commit(txn, SOON).await.unwrap();
+    minutes(10).await;
+    assert_eq!(seal_key(), before);
+    safe.away.store(false, Ordering::SeqCst);
+    assert_eq!(
+        nodes[0].seal_reports().await.unwrap()[0].state,
+        SealState::Works
+    );
+    minutes(10).await;
+    let renewed = seal_key();
+    assert_ne!(renewed, before);
+    let restarted = node(&replica, &safe);
+    minutes(10).await;
+    assert!(!restarted.is_sealed());
+    assert_eq!(seal_key(), renewed);
+}

@@ -17,7 +17,7 @@
 use super::carried::{self, Carry};
 use super::format::{Marks, PART_BYTES, PART_ROWS, SnapshotError, tag, tag_key};
 use super::reader::{Snapshot, SnapshotReader};
-use super::writer::SnapshotWriter;
+use super::writer::{RecordSource, SnapshotWriter};
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
 use crate::instance::Instance;
@@ -344,7 +344,12 @@ impl Barrier {
             value: value.clone(),
         };
         let view = self.replica().view().map_err(|fault| fault.to_string())?;
-        let writer = SnapshotWriter::new(view, row(&old.config), row(&old.keyring), marks);
+        let writer = SnapshotWriter::new(
+            RecordSource::Stored(view),
+            row(&old.config),
+            row(&old.keyring),
+            marks,
+        );
         let writer = writer.map_err(|fault| fault.to_string())?;
         let (done, kept) = oneshot::channel();
         // The receiver is gone if this restore has ended.

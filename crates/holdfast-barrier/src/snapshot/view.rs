@@ -4,9 +4,9 @@ use super::format::{SnapshotEnd, SnapshotError, SnapshotHeader};
 use super::reader::{SnapshotReader, rows_at};
 use crate::barrier::{Barrier, BeginError};
 use crate::open::OpenKeys;
+use crate::rotate::open_keyring;
 use crate::seal::SealConfig;
-use crate::txn::Txn;
-use holdfast_crypto::Keyring;
+use crate::txn::{Txn, TxnError};
 use holdfast_machine::{Key, OutcomeIndex, Position, Row, StorageFault, SystemKey, View};
 use parking_lot::Mutex;
 use std::fs::File;
@@ -35,9 +35,12 @@ pub enum OpenError {
     /// This node is sealed.
     #[error(transparent)]
     Begin(#[from] BeginError),
+    /// The retired root keys cannot be read.
+    #[error(transparent)]
+    Txn(#[from] TxnError),
     /// Its keys are not those of this cluster.
     #[error(
-        "the snapshot is of another cluster, or the root key was changed since; \
+        "the snapshot is of another cluster, or the root key was changed since and not kept; \
          restore it into a new cluster to read it"
     )]
     Keys,
@@ -145,9 +148,9 @@ impl Barrier {
     /// Begins a transaction that reads the state in a snapshot of this cluster. It must not be committed.
     ///
     /// # Errors
-    /// When this node is sealed, or its root key does not open the snapshot.
+    /// When this node is sealed, or neither its root key nor a retired one opens the snapshot.
     pub fn begin_in(&self, snapshot: &OpenSnapshot) -> Result<Txn, OpenError> {
-        let live = self.begin_local()?;
+        let mut live = self.begin_local()?;
         let row = |key: SystemKey| {
             let row = snapshot.get(&key.to_bytes()).map_err(BeginError::from)?;
             Ok::<_, OpenError>(row.ok_or(OpenError::Keys)?.value)
@@ -155,13 +158,14 @@ impl Barrier {
         let config = SealConfig::decode(&row(SystemKey::SealConfig)?).ok_or(OpenError::Keys)?;
         let wrapped = row(SystemKey::Keyring)?;
         // The snapshot's own key ring, because this cluster may have erased keys that it needs.
-        let root_key = &live.keys.root_key;
-        let plain = holdfast_crypto::unwrap_bytes(root_key, &config.keyring_context(), &wrapped);
-        let plain = plain.map_err(|_| OpenError::Keys)?;
-        let keyring = Keyring::decode(&plain).map_err(|_| OpenError::Keys)?;
+        let retired = live.retired_root_keys()?;
+        let (keyring, root_key) = std::iter::once(live.keys.root_key.duplicate())
+            .chain(retired)
+            .find_map(|key| Some((open_keyring(&key, &config, &wrapped)?, key)))
+            .ok_or(OpenError::Keys)?;
         let keys = OpenKeys::new(
             config.cluster,
-            root_key.duplicate(),
+            root_key,
             keyring,
             self.shared_environment(),
             live.keys.epoch_written_at,

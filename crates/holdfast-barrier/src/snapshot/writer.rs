@@ -6,13 +6,14 @@ use super::format::{
 use crate::barrier::{Barrier, BeginError};
 use crate::instance::Instance;
 use crate::seal::SealConfig;
-use crate::txn::Txn;
+use crate::txn::{Txn, TxnError};
 use holdfast_machine::{Key, Row, Space, StorageFault, SystemKey, View};
+use holdfast_types::RecordHeader;
 use zeroize::Zeroizing;
 
 /// The parts of a snapshot file, in order. Uses memory for one of them.
 pub struct SnapshotWriter {
-    view: Box<dyn View>,
+    source: RecordSource,
     header: SnapshotHeader,
     /// Key ring and seal configuration.
     keys: [(Key, Row); 2],
@@ -20,6 +21,47 @@ pub struct SnapshotWriter {
     hasher: blake3::Hasher,
     records: u64,
     next: Next,
+}
+
+pub(super) enum RecordSource {
+    /// The records as they are stored.
+    Stored(Box<dyn View>),
+    /// All with the active term. Retired shares and an older snapshot open the other terms.
+    Reencrypted(Box<Txn>),
+}
+
+impl RecordSource {
+    fn view(&self) -> &dyn View {
+        match self {
+            Self::Stored(view) => &**view,
+            Self::Reencrypted(txn) => &*txn.view,
+        }
+    }
+
+    fn prepare(&mut self, rows: Vec<(Key, Row)>) -> Result<Vec<(Key, Row)>, StorageFault> {
+        let Self::Reencrypted(txn) = self else {
+            return Ok(rows);
+        };
+        let mut prepared = Vec::with_capacity(rows.len());
+        for (key, mut row) in rows {
+            if let Ok(header) = RecordHeader::parse(&row.value)
+                && header.term != txn.keys.keyring.active_term()
+            {
+                // It never commits, and the keys of all namespaces would not fit its read set.
+                txn.asserts.clear();
+                match txn.with_active_term(&key, &row, &header) {
+                    Ok(value) => row.value = value,
+                    // The namespace is deleted, and the leader is removing its records.
+                    Err(TxnError::NoNamespace) => continue,
+                    // A damaged record must not prevent a backup.
+                    Err(TxnError::Corrupt(_)) => {}
+                    Err(other) => return Err(StorageFault(other.to_string())),
+                }
+            }
+            prepared.push((key, row));
+        }
+        Ok(prepared)
+    }
 }
 
 enum Next {
@@ -37,21 +79,31 @@ impl Barrier {
     /// # Errors
     /// When this node is sealed or its disk fails.
     pub fn snapshot(&self) -> Result<SnapshotWriter, BeginError> {
-        let Txn { view, keys, .. } = self.begin_local()?;
-        let row = |key: SystemKey| view.get(&key.to_bytes());
+        let txn = self.begin_local()?;
+        let row = |key: SystemKey| txn.view.get(&key.to_bytes());
         let (config, keyring) = (row(SystemKey::SealConfig)?, row(SystemKey::Keyring)?);
         let (Some(config), Some(keyring)) = (config, keyring) else {
             return Err(BeginError::Uninitialized);
         };
-        let marks = Some(Marks::of(&keys));
-        Ok(SnapshotWriter::new(view, config, keyring, marks)?)
+        let marks = Some(Marks::of(&txn.keys));
+        let source = match txn
+            .keys
+            .keyring
+            .terms()
+            .filter(|term| term.is_in_use())
+            .count()
+        {
+            1 => RecordSource::Stored(txn.view),
+            _ => RecordSource::Reencrypted(Box::new(txn)),
+        };
+        Ok(SnapshotWriter::new(source, config, keyring, marks)?)
     }
 }
 
 impl SnapshotWriter {
     /// A snapshot of the records in a view, with this seal configuration and key ring.
     pub(super) fn new(
-        view: Box<dyn View>,
+        source: RecordSource,
         config: Row,
         keyring: Row,
         marks: Option<Marks>,
@@ -59,10 +111,11 @@ impl SnapshotWriter {
         let (tag_key, recipient) = marks.map(|marks| (marks.tag_key, marks.recipient)).unzip();
         let decoded = SealConfig::decode(&config.value)
             .ok_or_else(|| StorageFault("the seal configuration does not decode".to_owned()))?;
+        let view = source.view();
         let position = view.position();
-        let (format, instance) = (view.format()?, Instance::of(&*view)?.id);
+        let (format, instance) = (view.format()?, Instance::of(view)?.id);
         Ok(Self {
-            view,
+            source,
             header: SnapshotHeader {
                 cluster: decoded.cluster,
                 cluster_name: decoded.cluster_name,
@@ -101,19 +154,24 @@ impl SnapshotWriter {
                 ]
                 .concat()
             }
-            Next::Records(from) => {
+            Next::Records(mut from) => loop {
                 let prefix = [Space::Record as u8];
                 let rows = self
-                    .view
+                    .source
+                    .view()
                     .scan_bytes(&prefix, &from, PART_ROWS, PART_BYTES)?;
                 let Some((last, _)) = rows.last() else {
                     self.next = Next::Keys;
                     return self.part();
                 };
-                self.next = Next::Records([last.as_slice(), &[0]].concat());
-                self.records += rows.len() as u64;
-                part(ROWS, &encode(&rows))
-            }
+                from = [last.as_slice(), &[0]].concat();
+                let rows = self.source.prepare(rows)?;
+                if !rows.is_empty() {
+                    self.next = Next::Records(from);
+                    self.records += rows.len() as u64;
+                    break part(ROWS, &encode(&rows));
+                }
+            },
             Next::Keys => {
                 self.next = Next::End;
                 part(ROWS, &encode(&self.keys))

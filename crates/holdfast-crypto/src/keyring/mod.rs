@@ -226,6 +226,44 @@ impl Keyring {
             .map(|found| &found.key)
     }
 
+    /// Adds a term, and a key for new batch tokens whose version is the term's number. The older keys still decrypt.
+    ///
+    /// # Errors
+    /// If there is no room for them.
+    pub fn rotate_with_batch_key<R: CryptoRng>(
+        &mut self,
+        rng: &mut R,
+        now_ms: u64,
+    ) -> Result<(), RotateError> {
+        if self.parts.encoded_len_max() + 128 > KEYRING_BYTES_MAX {
+            return Err(RotateError::Full);
+        }
+        let version = self.rotate(rng, now_ms)?;
+        assert!(version > self.batch_key().0, "terms only grow");
+        let key = random_key(rng);
+        self.parts.batch.push(Versioned { version, key });
+        Ok(())
+    }
+
+    /// The version of each key for batch tokens, oldest first, and when it was added. The time is 0 if the ring no longer
+    /// lists its term.
+    #[must_use]
+    pub fn batch_key_times(&self) -> Vec<(u32, u64)> {
+        let with_time = |key: &Versioned| {
+            let term = self.terms().find(|term| term.term == key.version);
+            (key.version, term.map_or(0, |term| term.created_ms))
+        };
+        self.parts.batch.iter().map(with_time).collect()
+    }
+
+    /// Erases the keys for batch tokens up to a version, but never the newest.
+    pub fn erase_batch_keys(&mut self, up_to: u32) {
+        let (newest, _) = self.batch_key();
+        self.parts
+            .batch
+            .retain(|key| key.version > up_to || key.version == newest);
+    }
+
     /// The key that encrypts audit salts.
     #[must_use]
     pub const fn audit_key(&self) -> &SecretKey {

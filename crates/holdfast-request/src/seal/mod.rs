@@ -58,6 +58,9 @@ fn shown_seal(base: &Base, status: &SealStatus) -> Json {
     if base.barrier.is_outbound_paused() == Ok(true) {
         shown["outbound_paused"] = Json::from(true);
     }
+    if matches!(base.barrier.config(), Ok(Some(config)) if config.next.is_some()) {
+        shown["two_share_sets"] = Json::from(true);
+    }
     automatic::show(status, &mut shown);
     shown
 }

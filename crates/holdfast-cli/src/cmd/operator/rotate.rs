@@ -6,7 +6,7 @@ use crate::output::plain_text;
 use crate::response::data_of;
 use crate::session::Session;
 use crate::vault;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
 
@@ -22,6 +22,17 @@ pub(crate) struct Rotate {
     /// Only show the keys in use and the progress of re-encryption.
     #[arg(long)]
     status: bool,
+    /// Only erase keys that rekeys have retired. This cannot be undone.
+    #[arg(long, value_name = "KEYS", conflicts_with_all = ["status", "root_key"])]
+    erase_retired: Option<RetiredKeyKind>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum RetiredKeyKind {
+    /// Partial restore from snapshots older than the last rekey then fails.
+    RootKeys,
+    /// Revokes the batch tokens that were issued before the last rekey.
+    BatchKeys,
 }
 
 impl Rotate {
@@ -29,11 +40,25 @@ impl Rotate {
         if self.status {
             return show_status(session).await;
         }
+        if let Some(kind) = self.erase_retired {
+            let (path, done) = match kind {
+                RetiredKeyKind::RootKeys => (
+                    "sys/rotate/retired/root-keys",
+                    "Erased the retired root keys. Only their own key shares open older snapshots.",
+                ),
+                RetiredKeyKind::BatchKeys => (
+                    "sys/rotate/retired/batch-keys",
+                    "Erased the retired keys of batch tokens. Those from before the last rekey are revoked.",
+                ),
+            };
+            session.call(Request::delete(path)).await?;
+            return session.out.done(done);
+        }
         if self.root_key {
             let request = Request::post("sys/rotate/root", json!({}));
             session.call(request).await?;
             return session.out.done(
-                "Rotated the root key. Key shares stay valid. Nodes that are offline for more than an hour must be unsealed with shares.",
+                "Rotated the root key. Key shares stay valid. Nodes that are offline for more than an hour must be unsealed with shares.\nPartial restore needs a snapshot with the new key. Next: holdfast operator snapshot save FILE",
             );
         }
         if session.is_vault() {
@@ -83,6 +108,17 @@ async fn show_status(session: &Session) -> Result<(), Failure> {
         .collect();
     session.out.table(&["Key", "Created", "Used for"], &rows)?;
     let count = |name: &str| data.get(name).and_then(Json::as_u64).unwrap_or(0);
+    if let kept @ 1.. = count("retired_root_keys") {
+        session.out.line(&format!(
+            "\nRetired root keys, kept for partial restore: {kept}"
+        ))?;
+    }
+    if data["retired_batch_keys_until"].is_string() {
+        let until = text(data, "retired_batch_keys_until");
+        session.out.line(&format!(
+            "\nBatch tokens from before the last rekey work until {until} at the latest."
+        ))?;
+    }
     let (checked, total) = (count("records_checked"), count("records_total"));
     let changed = count("records_reencrypted");
     session.out.line(&if text(data, "state") == "complete" {

@@ -167,6 +167,7 @@ impl Snapshots {
 fn not_opened(why: OpenError) -> Refusal {
     match why {
         OpenError::Begin(why) => Refusal::Unavailable(why.to_string()),
+        OpenError::Txn(why) => why.into(),
         OpenError::Keys => Refusal::Invalid(why.to_string()),
     }
 }

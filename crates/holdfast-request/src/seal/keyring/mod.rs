@@ -9,7 +9,7 @@ pub(crate) mod routes;
 
 use crate::base::transactions::DEADLINE;
 use holdfast_barrier::{Barrier, CommitError, Name, Reencrypted, Stored, Txn, TxnError};
-use holdfast_contract::Refusal;
+use holdfast_contract::{Refusal, mounts};
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -24,6 +24,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 const PAUSE_FACTOR: u32 = 4;
 /// Maximum number of records that re-encryption scans before it stores its position.
 const UNSTORED_MAX: u64 = 50_000;
+/// How long the key of batch tokens is kept after a rekey, in milliseconds.
+const BATCH_KEY_KEPT_MS: u64 = mounts::SYSTEM_TTL_S * 1000;
 
 /// When the key ring is rotated.
 #[derive(Clone, Serialize, Deserialize)]
@@ -173,11 +175,15 @@ async fn keyring_step(barrier: &Barrier, walk: &mut Walk) -> Result<Then, Refusa
         }
         return Ok(Then::Continue);
     }
+    txn.delete_next_root_keys()?;
+    if let Some(until_ms) = txn.now_ms().checked_sub(BATCH_KEY_KEPT_MS) {
+        txn.erase_retired_batch_keys(until_ms)?;
+    }
+    if txn.has_writes() {
+        committed(barrier, txn).await?;
+        return Ok(Then::Continue);
+    }
     if terms.iter().filter(|term| term.is_in_use()).count() == 1 {
-        txn.delete_next_root_keys()?;
-        if txn.has_writes() {
-            committed(barrier, txn).await?;
-        }
         return Ok(Then::Rest);
     }
     if walk.progress.term != active.term {

@@ -1,6 +1,6 @@
 //! `sys/rotate` and `sys/key-status`: the keyring, which encrypts all records.
 
-use crate::seal::keyring::{Progress, Schedule};
+use crate::seal::keyring::{BATCH_KEY_KEPT_MS, Progress, Schedule};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::format_go_duration;
 use holdfast_types::rfc3339;
@@ -42,6 +42,20 @@ pub(crate) static ROUTES: &[Route] = &[
         &[Method::write(rotate_root)],
     )
     .guard(Guard::Sudo),
+    Route::new(
+        "rotate/retired/root-keys",
+        "Erases the root keys that rekeys retired. Partial restore from older snapshots then fails.",
+        &[],
+        &[Method::delete(erase_root_keys)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "rotate/retired/batch-keys",
+        "Erases the keys of batch tokens that rekeys retired, which revokes the older batch tokens.",
+        &[],
+        &[Method::delete(erase_batch_keys)],
+    )
+    .guard(Guard::Sudo),
     Route::new("rotate/config", CONFIG_HELP, CONFIG, CONFIG_METHODS),
     Route::new("rotate/keyring/config", CONFIG_HELP, CONFIG, CONFIG_METHODS),
     Route::new(
@@ -67,6 +81,18 @@ fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     ctx.txn.rotate_root_key()?;
+    Ok(Reply::none())
+}
+
+fn erase_root_keys(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    ctx.txn.erase_retired_root_keys()?;
+    Ok(Reply::none())
+}
+
+fn erase_batch_keys(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    ctx.txn.erase_retired_batch_keys(u64::MAX)?;
     Ok(Reply::none())
 }
 
@@ -131,6 +157,7 @@ fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     };
     let time = |at_ms: u64| (at_ms > 0).then(|| rfc3339(at_ms));
     let progress = progress.as_deref().cloned().unwrap_or_default();
+    let retired = ctx.txn.batch_key_retired_ms();
     Ok(Reply::json(json!({
         "term": active,
         "terms_in_use": in_use,
@@ -141,5 +168,7 @@ fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         "records_unreadable": progress.unreadable,
         "started": time(progress.started_ms),
         "finished": time(progress.finished_ms),
+        "retired_root_keys": ctx.txn.count_retired_root_keys()?,
+        "retired_batch_keys_until": retired.map(|at_ms| rfc3339(at_ms + BATCH_KEY_KEPT_MS)),
     })))
 }

@@ -10,14 +10,14 @@ use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
 /// An unsealed node with three shares, of which two are needed.
-struct Holders {
-    replica: Arc<MemoryReplica>,
-    node: Node,
-    root: String,
-    shares: Vec<String>,
+pub(super) struct Holders {
+    pub(super) replica: Arc<MemoryReplica>,
+    pub(super) node: Node,
+    pub(super) root: String,
+    pub(super) shares: Vec<String>,
 }
 
-fn texts(list: &Json) -> Vec<String> {
+pub(super) fn texts(list: &Json) -> Vec<String> {
     let texts = list.as_array().unwrap().iter();
     texts
         .map(|text| text.as_str().unwrap().to_owned())
@@ -25,7 +25,7 @@ fn texts(list: &Json) -> Vec<String> {
 }
 
 impl Holders {
-    async fn open() -> Self {
+    pub(super) async fn open() -> Self {
         let replica = Arc::new(MemoryReplica::new());
         let node = Node::over(Arc::clone(&replica) as _);
         let request = json!({ "secret_shares": 3, "secret_threshold": 2 });
@@ -43,7 +43,7 @@ impl Holders {
         holders
     }
 
-    async fn put(&self, path: &str, body: Json) -> Json {
+    pub(super) async fn put(&self, path: &str, body: Json) -> Json {
         let reply = self.node.post("", path, body).await;
         reply.data.map(Json::Object).unwrap_or_default()
     }
@@ -53,7 +53,7 @@ impl Holders {
     }
 
     /// Whether these shares unseal a restarted node, or why not.
-    async fn opens(&self, shares: &[String]) -> Result<(), String> {
+    pub(super) async fn opens(&self, shares: &[String]) -> Result<(), String> {
         let replica: Arc<dyn Replica> = Arc::clone(&self.replica) as _;
         let restarted = Node::over(replica);
         for share in shares {
@@ -67,7 +67,7 @@ impl Holders {
     }
 
     /// Authorises new shares and returns them.
-    async fn rekey(&self, shares: &[String], verify: bool) -> Json {
+    pub(super) async fn rekey(&self, shares: &[String], verify: bool) -> Json {
         let new = json!({
             "secret_shares": 2, "secret_threshold": 2, "require_verification": verify, "key": shares[0],
         });

@@ -13,5 +13,6 @@ mod node;
 mod plugins;
 mod read_times;
 mod restore_pause;
+mod retired_keys;
 pub(crate) mod snapshots;
 mod vault_answers;
