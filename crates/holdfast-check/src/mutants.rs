@@ -17,7 +17,7 @@ pub struct Mutant {
 }
 
 /// All seeded bugs.
-pub static MUTANTS: [Mutant; 28] = [
+pub static MUTANTS: [Mutant; 31] = [
     // A leader acknowledges a write as soon as it is in its own log.
     mutant("ack-before-quorum", "durability"),
     // The log reports entries as durable before they are synced.
@@ -62,6 +62,12 @@ pub static MUTANTS: [Mutant; 28] = [
     mutant("cache-unkeyed", "linearizability"),
     // The former key shares end when new ones are created, before their holders have them.
     mutant("shares-end-early", "shares"),
+    // A token's leases and children are scanned on stale state, in the transaction that revokes it.
+    mutant("revocation-unguarded", "relations"),
+    // A write that has scanned commits on stale state.
+    mutant("scan-stale", "crl"),
+    // A rekey wraps the same root key for the new shares.
+    mutant("rekey-keeps-keys", "unsealing"),
     // An entry is committed and applied before every holder of a read lease has received it.
     lease_mutant("applied-unreleased", "linearizability"),
     // A holder uses its lease before it has applied the lease's floor.

@@ -8,6 +8,7 @@ use crate::network::NetworkConditions;
 use crate::node::{self, Node, NodeHandle, Setup};
 use crate::operator::OperatorLog;
 use crate::trace::Trace;
+use crate::unsealing::{self, SimulatedKms};
 use holdfast_consensus::{Member, Snapshots};
 use holdfast_machine::Role;
 use holdfast_transport::MemoryNetwork;
@@ -46,6 +47,7 @@ pub(crate) struct Cluster {
     pub(crate) keys: Arc<Mutex<Keys>>,
     /// What the operator did.
     pub(crate) operator: Arc<OperatorLog>,
+    pub(crate) kms: Arc<SimulatedKms>,
     rng: Arc<Rng>,
 }
 
@@ -89,6 +91,7 @@ impl Cluster {
             effective_faults: Arc::default(),
             keys: Arc::default(),
             operator: Arc::default(),
+            kms: Arc::default(),
             rng: Arc::new(rng),
             trace,
             setup,
@@ -198,6 +201,7 @@ impl Cluster {
                 if let Some(node) = self.nodes.lock().get_mut(&id) {
                     node.running = Some(running);
                 }
+                unsealing::configure(self, id);
                 Ok(())
             }
             Err(why) => {

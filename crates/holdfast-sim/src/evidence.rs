@@ -143,6 +143,7 @@ fn observed(
     answers.extend(unexpected.map(|one| format!("node {} answered {}", one.node, one.describe())));
     let reported = |checker| cluster.reported(checker);
     let (asked, size) = (history.operations.len(), cluster.ids().len());
+    let count = |name| usize::try_from(cluster.operator.counts()[name]).unwrap_or(0);
     let (deletions, ignored) = crate::policies::check(cluster);
     for (checker, checked, summary, violations) in [
         (
@@ -150,6 +151,18 @@ fn observed(
             deletions,
             "no deleted policy was applied",
             ignored,
+        ),
+        (
+            "relations",
+            count("relations-check"),
+            "nothing outlived its token, and the indexes agreed with the records",
+            reported("relations"),
+        ),
+        (
+            "crl",
+            count("crl-rotation"),
+            "every rotated CRL had all acknowledged revocations",
+            reported("crl"),
         ),
         ("answers", asked, "every response was documented", answers),
         (

@@ -20,6 +20,8 @@ pub(crate) struct Keys {
     root: String,
     /// The sets that have not been destroyed.
     held: Vec<ShareSet>,
+    /// All sets that the holders ever had.
+    ever_held: Vec<ShareSet>,
     /// How often `held` changed.
     changes: u64,
     /// All shares and root tokens that the cluster ever returned.
@@ -30,6 +32,10 @@ impl Keys {
     /// The sets in hand.
     pub(crate) fn held(&self) -> &[ShareSet] {
         &self.held
+    }
+
+    pub(crate) fn ever_held(&self) -> &[ShareSet] {
+        &self.ever_held
     }
 
     /// What must not appear in plaintext: all shares and root tokens that the cluster ever returned.
@@ -51,6 +57,7 @@ impl Keys {
     pub(crate) fn hold(&mut self, set: ShareSet) {
         self.returned.extend(set.shares.iter().cloned());
         if !self.held.contains(&set) {
+            self.ever_held.push(set.clone());
             self.held.push(set);
             self.changes += 1;
         }

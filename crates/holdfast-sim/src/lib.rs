@@ -21,6 +21,7 @@
 mod accounts;
 mod cluster;
 mod committed_log;
+mod dependents;
 mod evidence;
 mod expiry;
 mod fault;
@@ -37,9 +38,11 @@ mod panics;
 mod policies;
 mod quorum;
 mod read_leases;
+mod relations;
 mod request;
 mod run;
 mod trace;
+mod unsealing;
 
 pub use invariants::InvariantViolation;
 pub use measure::{Load, Loss, ScaleResult, measure_failover, measure_scale};

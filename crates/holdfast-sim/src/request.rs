@@ -80,10 +80,10 @@ fn incoming(request: Request) -> Option<Incoming> {
 }
 
 /// Runs work on a node. Returns `None` if the node dies first. The work continues if the caller stops waiting.
-pub(crate) async fn run_on<T: Send + 'static>(
+pub(crate) fn run_on<T: Send + 'static>(
     handle: &NodeHandle,
     work: impl Future<Output = T> + Send + 'static,
-) -> Option<T> {
+) -> impl Future<Output = Option<T>> {
     let (done, result) = oneshot::channel();
     let host: Arc<dyn Host> = handle.process.clone();
     let task = tokio::spawn(hosted(Arc::clone(&host), async move {
@@ -91,7 +91,7 @@ pub(crate) async fn run_on<T: Send + 'static>(
         let _ = done.send(work.await);
     }));
     host.adopt(task.abort_handle());
-    result.await.ok()
+    async { result.await.ok() }
 }
 
 /// Whether a response reports an internal error that no disk fault explains.
@@ -99,7 +99,9 @@ const fn is_internal_error(refusal: &Refusal) -> bool {
     matches!(
         refusal,
         Refusal::Internal(_)
-            | Refusal::Txn(TxnError::Corrupt(_))
-            | Refusal::Commit(CommitError::Txn(TxnError::Corrupt(_)))
+            | Refusal::Txn(TxnError::Corrupt(_) | TxnError::Invariant(_))
+            | Refusal::Commit(CommitError::Txn(
+                TxnError::Corrupt(_) | TxnError::Invariant(_)
+            ))
     )
 }

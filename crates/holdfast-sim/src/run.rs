@@ -2,6 +2,7 @@
 
 use crate::accounts;
 use crate::cluster::Cluster;
+use crate::dependents;
 use crate::evidence;
 use crate::expiry;
 use crate::fault::{Faults, KINDS};
@@ -12,7 +13,9 @@ use crate::operator;
 use crate::panics;
 use crate::policies;
 use crate::read_leases;
+use crate::relations;
 use crate::trace::{Detail, Trace};
+use crate::unsealing;
 use holdfast_check::{
     Action, History, Outcome as OperationOutcome, Restore, Ruling, SingleUse, Verdict, eras,
     first_visible_ns,
@@ -255,6 +258,7 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
     members.abort();
     let mut invariants = std::mem::take(&mut *invariants.lock());
     invariants.check(&cluster);
+    relations::check(&cluster);
     if !invariants.violations.is_empty() {
         // After a violation the cluster may not converge. That is not a separate finding.
         recovery = Ok(());
@@ -270,6 +274,12 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
     };
     let log = &invariants.committed_log;
     let verdicts = evidence::check(&cluster, options, &canaries, &history, log, recovery);
+    if invariants.violations.is_empty()
+        && verdicts.iter().all(|verdict| verdict.ruling == Ruling::Ok)
+        && let Err(what) = unsealing::check(&cluster).await
+    {
+        invariants.report(&trace, "unsealing", what);
+    }
     cluster.kill_all();
     Outcome {
         seed,
@@ -359,9 +369,12 @@ async fn start(cluster: &Cluster, rng: &Rng, options: Options) -> Result<Workloa
     if options.read_leases {
         read_leases::wait_for_holders(cluster).await?;
         plan = read_leases::plan(cluster);
+    } else if cluster.setup.seed.is_multiple_of(2) {
+        unsealing::add_seal(cluster).await?;
     }
     let started = async {
         accounts::enable(cluster).await?;
+        dependents::enable(cluster).await?;
         let nodes = Arc::new(cluster.clone());
         // The nodes are unsealed by `operator` and `unseal_all`.
         let no_holders = (Vec::new(), 0);
@@ -395,6 +408,8 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, rng: &Rng, options: 
         cluster.operator.stop();
     }
     others.spawn(policies::run(cluster.clone()));
+    others.spawn(dependents::run(cluster.clone()));
+    others.spawn(relations::run(cluster.clone()));
     if options.read_leases {
         others.spawn(expiry::run(cluster.clone()));
     }

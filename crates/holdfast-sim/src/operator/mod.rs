@@ -22,13 +22,17 @@ const RESTORES_PERCENT: u64 = 35;
 /// Time between two attempts.
 const PAUSE: Duration = Duration::from_millis(250);
 /// Operations that must succeed in some run of a sweep.
-const OPERATIONS: [&str; 6] = [
+const OPERATIONS: [&str; 10] = [
     "rekey",
     "verified-rekey",
     "key-ring-rotation",
     "root-key-rotation",
     "snapshot",
     "restore",
+    "retired-shares-check",
+    "revocation-with-leases",
+    "crl-rotation",
+    "relations-check",
 ];
 
 /// What the operator did.
@@ -79,7 +83,7 @@ impl OperatorLog {
         self.files.lock().iter().map(|file| &file[..]).for_each(see);
     }
 
-    fn count(&self, operation: &'static str) {
+    pub(crate) fn count(&self, operation: &'static str) {
         *self.counts.lock().entry(operation).or_default() += 1;
     }
 }
@@ -102,6 +106,9 @@ pub(crate) async fn run(cluster: Cluster) {
         cluster,
         rng,
     };
+    // For `unsealing`, which needs a snapshot from before the first rekey. It is not restored.
+    drop(operator.save().await);
+    operator.saved = None;
     loop {
         let pause_ms = operator.rng.number(300..2500);
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
