@@ -143,8 +143,9 @@ impl Call {
 #[derive(Clone, Default)]
 pub struct Fields {
     values: Vec<(&'static str, Value)>,
-    undeclared: Map<String, Json>,
+    pub(crate) undeclared: Map<String, Json>,
     pub(crate) written: Vec<(&'static str, Json)>,
+    pub(crate) notations: Vec<(&'static str, Json)>,
 }
 
 impl Fields {
@@ -155,6 +156,7 @@ impl Fields {
             values,
             undeclared,
             written: Vec::new(),
+            notations: Vec::new(),
         }
     }
 
@@ -163,6 +165,13 @@ impl Fields {
     #[must_use]
     pub fn written(&self, name: &str) -> Option<&Json> {
         let found = self.written.iter().find(|(key, _)| *key == name);
+        found.map(|(_, raw)| raw)
+    }
+
+    /// How the client wrote a duration, such as `"2h"`. Globs in policies are about this form.
+    #[must_use]
+    pub fn notation(&self, name: &str) -> Option<&Json> {
+        let found = self.notations.iter().find(|(key, _)| *key == name);
         found.map(|(_, raw)| raw)
     }
 

@@ -29,7 +29,7 @@ pub fn decode(
     mut body: Map<String, Json>,
 ) -> Result<(Fields, Vec<String>), Refusal> {
     let written = under_each_name(route, &body);
-    let mut values = Vec::new();
+    let (mut values, mut notations) = (Vec::new(), Vec::new());
     for field in route.fields {
         // Some clients repeat path parameters in the body.
         if field.place == Place::Path && route.body == Body::Declared {
@@ -49,6 +49,9 @@ pub fn decode(
                 if matches!(field.support, Support::Refused { .. }) {
                     refuse_unless_default(field, raw)?;
                 } else {
+                    if field.kind == FieldKind::Duration {
+                        notations.push((field.name, raw.clone()));
+                    }
                     values.push((field.name, typed(field, raw)?));
                 }
             }
@@ -67,7 +70,28 @@ pub fn decode(
     }
     let mut fields = Fields::new(values, body);
     fields.written = written;
+    fields.notations = notations;
     Ok((fields, warnings))
+}
+
+impl Fields {
+    /// Adds the query parameters of a read that its route does not declare to [`Self::payload`], so
+    /// that policies see them. The pipeline uses some of them, such as `read_snapshot_id`.
+    pub fn add_undeclared_query(&mut self, route: &Route, query: &[(String, String)]) {
+        for (name, _) in query {
+            let reads_it = |field: &Field| match field.place {
+                Place::Input => field.name == name || field.older.contains(&name.as_str()),
+                Place::Query => field.name == name,
+                Place::Path | Place::Authorization => false,
+            };
+            if name != AUTHORIZATION
+                && !route.fields.iter().any(reads_it)
+                && let Some(value) = from_query(query, name)
+            {
+                self.undeclared.insert(name.clone(), value);
+            }
+        }
+    }
 }
 
 /// The warning about members of a body that are not used; `None` if there are none.
@@ -230,11 +254,7 @@ pub fn value_of(kind: FieldKind, raw: Json) -> Option<Value> {
         FieldKind::IntegerList => integer_list(&raw).map(Value::IntegerList),
         FieldKind::TextMap => text_map(raw).map(Value::TextMap),
         FieldKind::Object => object(raw).map(|members| Value::Json(members.into())),
-        FieldKind::StatementList => match raw {
-            Json::String(text) if text.is_empty() => Some(Value::TextList(Vec::new())),
-            Json::String(text) => Some(Value::TextList(vec![text])),
-            other => text_list(&other).map(Value::TextList),
-        },
+        FieldKind::StatementList => whole_texts(raw).map(Value::TextList),
         FieldKind::NameList => {
             let names = text_list(&raw)?;
             let names = names.iter().map(|name| normal_name(name)).collect();
@@ -301,6 +321,15 @@ fn text_list(raw: &Json) -> Option<Vec<String>> {
     }
 }
 
+/// Like [`text_list`], but a string is one entry, whatever it contains.
+fn whole_texts(raw: Json) -> Option<Vec<String>> {
+    match raw {
+        Json::String(text) if text.is_empty() => Some(Vec::new()),
+        Json::String(text) => Some(vec![text]),
+        other => text_list(&other),
+    }
+}
+
 fn integer_list(raw: &Json) -> Option<Vec<i64>> {
     match raw {
         Json::Array(items) => items.iter().map(integer).collect(),
@@ -337,7 +366,7 @@ fn text_map(raw: Json) -> Option<Vec<(String, String)>> {
             let (key, value) = text.split_once('=')?;
             Some((key.to_owned(), value.to_owned()))
         };
-        return text_list(&raw)?.iter().map(pair).collect();
+        return whole_texts(raw)?.iter().map(pair).collect();
     }
     let pair = |(key, value): (String, Json)| match value {
         Json::Null => Some((key, String::new())),
@@ -481,12 +510,14 @@ mod tests {
 
     #[test]
     fn map_can_be_given_as_pairs() {
-        for raw in [json!("a=1, b=x=y"), json!(["a=1", "b=x=y"])] {
-            let Some(Value::TextMap(map)) = value_of(FieldKind::TextMap, raw) else {
-                panic!("a map")
-            };
-            let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
-            assert_eq!(map, [pair("a", "1"), pair("b", "x=y")]);
+        for (raw, expected) in [
+            (json!(["a=1,2", "b=x=y"]), json!({"a": "1,2", "b": "x=y"})),
+            (json!("dn=cn=ann,ou=ops"), json!({"dn": "cn=ann,ou=ops"})),
+            (json!("ssh=web,deploy"), json!({"ssh": "web,deploy"})),
+            (json!(""), json!({})),
+        ] {
+            let map = value_of(FieldKind::TextMap, raw).unwrap();
+            assert_eq!(map.to_json(), expected);
         }
         for (raw, is_map) in [("a", false), ("{\"a\": \"\"}", true), ("{a", false)] {
             assert_eq!(value_of(FieldKind::TextMap, json!(raw)).is_some(), is_map);

@@ -308,7 +308,14 @@ fn metadata(call: &Call) -> Result<Vec<(String, String)>, Refusal> {
         Some(Json::String(text)) => {
             let decoded = STANDARD.decode(text).ok();
             let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
-            decoded.unwrap_or_else(|| text.clone()).into()
+            let text = decoded.as_ref().unwrap_or(text).trim();
+            if text.starts_with('{') {
+                text.into()
+            } else {
+                // Unlike in other maps, commas separate the pairs here, as in Vault.
+                let pairs = text.split(',').map(str::trim);
+                pairs.filter(|pair| !pair.is_empty()).collect()
+            }
         }
         Some(object) => object.clone(),
     };
