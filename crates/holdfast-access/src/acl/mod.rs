@@ -9,6 +9,7 @@
 //!   compared in the same form ([`Acl::with_names`]).
 //! - A directory `a/b/` is also checked as `a/b`, and the more specific result applies. Only a strictly more specific
 //!   grant overrides a denial; a trailing slash does not make a pattern more specific.
+//! - As in Vault, `a/b/+` also matches the directory `a/b/`, unless a rule matches `a/b`.
 
 mod load;
 
@@ -24,6 +25,9 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Stands for the empty last segment of a directory. No pattern contains it, so only wildcards match it.
+const EMPTY_SEGMENT: char = '\u{1}';
 
 /// The rights of a caller.
 #[derive(Clone)]
@@ -148,8 +152,8 @@ impl<'a> DecidingRules<'a> {
         };
         constraints.check_wrapping(inputs.wrap_ttl)?;
         match requested {
-            Capability::Create | Capability::Update | Capability::Patch => {
-                constraints.check_write(inputs)
+            Capability::Read | Capability::Create | Capability::Update | Capability::Patch => {
+                constraints.check_parameters(inputs)
             }
             Capability::List | Capability::Scan => constraints.check_page(inputs),
             _ => Ok(()),
@@ -522,7 +526,21 @@ impl Acl {
         if plain.is_empty() || !(listing || path.is_directory()) {
             return self.rules_for_text(&plain);
         }
-        self.rules_for_directory(&plain)
+        let found = self.rules_for_directory(&plain);
+        let with_plus = self.rules_for_text(&format!("{plain}/{EMPTY_SEGMENT}"));
+        let is_more_specific =
+            with_plus.first().map(|rule| &rule.pattern) > found.first().map(|rule| &rule.pattern);
+        if !is_more_specific {
+            return found;
+        }
+        // Where Vault denies because of the rule for `a/b`, a grant for `a/b/*` must not bypass a denial of `a/b/+`.
+        let as_path = self.rules_for_text(&plain);
+        let both_deny = as_path.capabilities().denies() && with_plus.capabilities().denies();
+        if as_path.rules.is_empty() || both_deny {
+            with_plus
+        } else {
+            found
+        }
     }
 
     /// The rules that apply to a directory, given without its trailing slash. Rules for the path without the slash are

@@ -112,6 +112,23 @@ fn rules_without_trailing_slash_apply_to_directories() {
 }
 
 #[test]
+fn trailing_plus_matches_its_directory_unless_a_rule_matches_the_plain_path() {
+    let list = |rules: &[(&str, &str)]| allowed(&one(rules), "a/b/", Capability::List);
+    assert!(list(&[("a/b/+", "list")]));
+    assert!(!list(&[("a/b/+/+", "list")]));
+    assert!(!list(&[("a/b/*", "list"), ("a/b/+", "deny")]));
+    assert!(!list(&[("a/b/*", "list"), ("a/b/+", "read")]));
+    assert!(list(&[("a/b/", "list"), ("a/b/+", "deny")]));
+    assert!(list(&[("a/*", "list"), ("a/b/+", "read")]));
+    assert!(!list(&[("a/*", "deny"), ("a/b/+", "list")]));
+    assert!(!list(&[
+        ("*", "deny"),
+        ("a/b/*", "list"),
+        ("a/b/+", "deny")
+    ]));
+}
+
+#[test]
 fn denials_ignore_case() {
     let acl = one(&[
         ("secret/*", "read"),
@@ -176,7 +193,9 @@ fn constraints_of_rules_with_same_pattern_combine() {
     assert!(ask(json!({"y": 1}), Capability::Update));
     assert!(!ask(json!({"y": 1, "x": 1}), Capability::Update));
     assert!(!ask(json!({}), Capability::Update));
-    assert!(ask(json!({}), Capability::Read));
+    assert!(ask(json!({"y": 1}), Capability::Read));
+    assert!(!ask(json!({"y": 1, "x": 1}), Capability::Read));
+    assert!(!ask(json!({}), Capability::Read));
 }
 
 #[test]
@@ -338,22 +357,32 @@ mod oracle {
         let Some(plain) = path.strip_suffix('/') else {
             return on_text(rules, path).map_or(0, grant);
         };
-        let (Some(directory), Some(file)) = (on_text(rules, path), on_text(rules, plain)) else {
-            return on_text(rules, path)
-                .or(on_text(rules, plain))
-                .map_or(0, grant);
+        let file = on_text(rules, plain);
+        let found = match (on_text(rules, path), file) {
+            (Some(directory), Some(file)) => {
+                let trimmed = directory.0.strip_suffix('/').unwrap_or(directory.0);
+                Some(match specificity(file.0, trimmed) {
+                    Ordering::Greater => file,
+                    Ordering::Equal if file.1 => file,
+                    Ordering::Equal | Ordering::Less => directory,
+                })
+            }
+            (directory, file) => directory.or(file),
         };
-        let trimmed = directory.0.strip_suffix('/').unwrap_or(directory.0);
-        match specificity(file.0.strip_suffix('/').unwrap_or(file.0), trimmed) {
-            Ordering::Greater => grant(file),
-            Ordering::Equal if file.1 => 0,
-            Ordering::Equal | Ordering::Less => grant(directory),
-        }
+        let denies = |rule| grant(rule) & !super::NEEDS_KEY == 0;
+        let with_plus = on_text(rules, &format!("{path}?")).filter(|plus| {
+            found.is_none_or(|found| {
+                specificity(plus.0, found.0)
+                    .then(plus.0.cmp(found.0))
+                    .is_gt()
+            }) && file.is_none_or(|file| denies(file) && denies(*plus))
+        });
+        with_plus.or(found).map_or(0, grant)
     }
 }
 
 const BITS: [Capability; 3] = [Capability::Read, Capability::List, Capability::Update];
-/// The rule requires the parameter `k` for writes.
+/// The rule requires the parameter `k`, except for lists.
 const NEEDS_KEY: u8 = 8;
 
 fn any_pattern() -> impl Strategy<Value = String> {
@@ -438,7 +467,7 @@ proptest! {
             if requested == Capability::List && !at.ends_with('/') {
                 continue;
             }
-            let complete = requested != Capability::Update || granted & NEEDS_KEY == 0 || has_key;
+            let complete = requested == Capability::List || granted & NEEDS_KEY == 0 || has_key;
             let expected = granted >> i & 1 == 1 && complete;
             prop_assert_eq!(check(&acl, &at, requested, body.clone()), expected, "{:?}", requested);
             let shown = acl.capabilities(&path(&at));

@@ -165,8 +165,14 @@ fn check_capabilities(rule: &Rule, findings: &mut Vec<Finding>) {
             && constraints.denied.is_empty()
             && constraints.required.is_empty())
     });
-    if has_parameters && !can_change {
-        let text = "limits on parameters have no effect: the rule grants no writes";
+    let can_read = granted.has(Capability::Read);
+    let writes = [Capability::Create, Capability::Update, Capability::Patch];
+    let can_write = writes.iter().any(|capability| granted.has(*capability));
+    if has_parameters && !can_read && !can_write {
+        let text = "limits on parameters have no effect: they apply only to read, create, update and patch";
+        add(findings, rule, text);
+    } else if can_read && can_write && constraints.is_some_and(|found| !found.required.is_empty()) {
+        let text = "required_parameters also applies to reads, which must have the parameters in their query";
         add(findings, rule, text);
     }
 }
@@ -289,8 +295,12 @@ mod tests {
                 "\"deny\" overrides",
             ),
             (
-                "path \"a\" { policy = \"read\" required_parameters = [\"x\"] }",
-                "grants no writes",
+                "path \"a\" { capabilities = [\"delete\"] required_parameters = [\"x\"] }",
+                "have no effect",
+            ),
+            (
+                "path \"a\" { policy = \"write\" required_parameters = [\"x\"] }",
+                "also applies to reads",
             ),
             (
                 "path \"a\" { policy = \"read\" expiration = \"1970-01-01T00:00:01Z\" }",

@@ -2,8 +2,8 @@
 
 use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{
-    AUTHORIZATION, Caller, Client, Compatibility, Fields, Incoming, Matched, Operation, Place,
-    Refusal, decode, ignore_refused,
+    AUTHORIZATION, Caller, Client, Compatibility, Fields, Incoming, Matched, Method, Operation,
+    Place, Refusal, decode, ignore_refused,
 };
 use holdfast_types::CanonPath;
 use serde_json::{Map, Value as Json};
@@ -79,10 +79,24 @@ impl Request {
         if compatibility.ignore_unsupported_fields {
             ignored = ignore_refused(matched.route, query.to_mut(), &mut body);
         }
-        let (fields, mut warnings) = decode(matched.route, &matched.params, &query, body)?;
+        let (mut fields, mut warnings) = decode(matched.route, &matched.params, &query, body)?;
+        if self.operation == Operation::Read {
+            fields.add_undeclared_query(matched.route, &query);
+        }
         warnings.append(&mut ignored);
         Ok((fields, warnings))
     }
+}
+
+/// Whether a slash at the end of a request's path means a directory to the handler. Other handlers
+/// take `roles/a/` for `roles/a`, which a rule for `roles/a/*` must not grant.
+pub(crate) fn takes_directory(matched: &Matched) -> bool {
+    let lists = |method: &Method| method.operation == Operation::List;
+    matches!(matched.method.operation, Operation::List | Operation::Scan)
+        || matched.route.pattern.ends_with("{path*}")
+        || matched.params.is_empty()
+            && matched.method.operation == Operation::Read
+            && matched.route.methods.iter().any(lists)
 }
 
 pub(crate) fn authenticate(txn: &mut Txn, request: &Request) -> Result<Caller, Refusal> {

@@ -1,9 +1,12 @@
 //! Checks a request against the caller's ACL policies.
 
-use holdfast_access::{Acl, Capability, ControlGroup, Inputs};
+use crate::base::request::takes_directory;
+use holdfast_access::{Acl, Capability, ControlGroup, Inputs, Missing};
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Call, Context, Guard, Matched, Operation, Refusal};
 use holdfast_types::CanonPath;
+
+const READ_PARAMETERS: &str = "allowed_parameters, denied_parameters or required_parameters of the policy's rule for this path do not allow the query of this read";
 
 /// Checks the caller's policies on the normalized path that the handler uses. Returns
 /// the approvals that the request needs.
@@ -30,7 +33,7 @@ pub(super) fn authorize(
     let path = CanonPath::parse(path.trim_end_matches('/'))
         .map_err(|why| Refusal::Invalid(why.to_string()))?;
     let listing = matches!(call.operation, Operation::List | Operation::Scan);
-    let path = if listing || call.path.is_directory() {
+    let path = if listing || call.path.is_directory() && takes_directory(matched) {
         path.into_directory()
     } else {
         path
@@ -45,7 +48,15 @@ pub(super) fn authorize(
             let decision = acl.check(&path, **capability, &inputs);
             decision.allowed && (!sudo || decision.sudo)
         });
-        permitted.copied().ok_or(Refusal::Denied)
+        permitted.copied().ok_or_else(|| {
+            let is_read = call.operation == Operation::Read;
+            match is_read.then(|| acl.explain(&path, Capability::Read, &inputs).missing) {
+                Some(Some(Missing::Parameter(_) | Missing::Value(_))) => {
+                    Refusal::DeniedWith(READ_PARAMETERS)
+                }
+                _ => Refusal::Denied,
+            }
+        })
     };
     let exists = match (call.operation, matched.route.exists) {
         (Operation::Write, Some(exists)) => exists(ctx, call),

@@ -7,7 +7,7 @@ use super::capability::Capability;
 use super::control_group::Control;
 use super::key_filter::KeyFilter;
 use super::template::{Substitution, Template};
-use holdfast_contract::{Field, Fields, Route, value_of};
+use holdfast_contract::{Field, Fields, Place, Route, value_of};
 use serde_json::Value as Json;
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ impl Constraints {
     }
 
     /// Adds the constraints of another rule with the same pattern. Lists of values are joined; of two limits, the
-    /// stricter one applies.
+    /// lower one applies. As in Vault, that includes the minimum TTL for wrapping.
     pub(crate) fn merge(&mut self, other: &Self) {
         merge_parameters(&mut self.allowed, &other.allowed);
         merge_parameters(&mut self.denied, &other.denied);
@@ -95,9 +95,9 @@ impl Constraints {
                 self.required.push(name.clone());
             }
         }
-        self.min_wrap_ttl = self.min_wrap_ttl.max(other.min_wrap_ttl);
-        self.max_wrap_ttl = stricter(self.max_wrap_ttl, other.max_wrap_ttl);
-        self.pagination_limit = stricter(self.pagination_limit, other.pagination_limit);
+        self.min_wrap_ttl = lower(self.min_wrap_ttl, other.min_wrap_ttl);
+        self.max_wrap_ttl = lower(self.max_wrap_ttl, other.max_wrap_ttl);
+        self.pagination_limit = lower(self.pagination_limit, other.pagination_limit);
         self.key_filters.extend(other.key_filters.iter().cloned());
         self.mfa_methods.extend_from_slice(&other.mfa_methods);
         self.control.merge(&other.control);
@@ -146,8 +146,8 @@ impl Constraints {
         }
     }
 
-    /// Checks the parameters of a write.
-    pub(crate) fn check_write(&self, inputs: &Inputs<'_>) -> Result<(), Missing> {
+    /// Checks the parameters of a read or a write.
+    pub(crate) fn check_parameters(&self, inputs: &Inputs<'_>) -> Result<(), Missing> {
         if let Some(name) = self.required.iter().find(|name| !has(inputs, name)) {
             return Err(Missing::Parameter(name.clone()));
         }
@@ -186,7 +186,7 @@ impl Constraints {
         self.denied.iter().any(|(denied, values)| {
             denied == "*"
                 // Ignores case, so that the payload key `Admin` does not bypass a denied `admin`.
-                || (given.has_name(denied) || denied.eq_ignore_ascii_case(given.name))
+                || (given.has_name(denied) || given.resembles(denied))
                     && match values {
                         Values::Any => true,
                         Values::OneOf(values) => {
@@ -200,20 +200,27 @@ impl Constraints {
         if self.allowed.is_empty() {
             return true;
         }
-        let by_name = self
-            .allowed
-            .iter()
-            .find(|(allowed, _)| given.has_name(allowed));
-        match by_name {
-            Some((_, Values::Any)) => true,
-            // Every part must be allowed: a wildcard must not accept a whole list because of its first entry.
-            Some((_, Values::OneOf(values))) => {
-                let parts = given.parts();
-                let parts = parts.get(1..).unwrap_or_default();
-                parts.iter().all(|part| given.is_one_of(values, part))
+        let allows_others = self.allowed.iter().any(|(allowed, _)| allowed == "*");
+        // The payload key `Role` must not pass as one of the others if `role` is constrained.
+        let is_about = |name: &str| given.has_name(name) || allows_others && given.resembles(name);
+        let (mut listed, mut is_named) = (Vec::new(), false);
+        for (_, values) in self.allowed.iter().filter(|(name, _)| is_about(name)) {
+            match values {
+                Values::Any => return true,
+                Values::OneOf(values) => listed.extend_from_slice(values),
             }
-            None => self.allowed.iter().any(|(allowed, _)| allowed == "*"),
+            is_named = true;
         }
+        if !is_named {
+            return allows_others;
+        }
+        // Every part must be allowed: a wildcard must not accept a whole list because of its first entry.
+        listed.contains(&given.value)
+            || given
+                .parts()
+                .iter()
+                .skip(1)
+                .all(|part| given.is_one_of(&listed, part))
     }
 }
 
@@ -223,7 +230,7 @@ fn template(value: &Json) -> Option<Template> {
     Template::parse(text).ok().flatten()
 }
 
-fn stricter<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
+fn lower<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.min(other)),
         (one, other) => one.or(other),
@@ -248,6 +255,8 @@ struct Parameter<'a> {
     /// The declared field; `None` for payload keys.
     field: Option<&'static Field>,
     value: Json,
+    /// See [`Fields::notation`].
+    notation: Option<&'a Json>,
 }
 
 impl Parameter<'_> {
@@ -258,6 +267,10 @@ impl Parameter<'_> {
             Some(field) => field.is_called(name),
             None => self.name == name,
         }
+    }
+
+    fn resembles(&self, name: &str) -> bool {
+        self.name.to_lowercase() == name.to_lowercase()
     }
 
     /// The value itself, followed by its parts: list elements and comma-separated strings. The only part of any other
@@ -279,6 +292,10 @@ impl Parameter<'_> {
             decoded.map_or_else(|| value.clone(), |decoded| decoded.to_json())
         };
         values.iter().any(|value| {
+            let is_glob = value.as_str().is_some_and(|text| text.contains('*'));
+            if let Some(notation) = self.notation.filter(|_| is_glob) {
+                return value_matches(value, notation);
+            }
             value_matches(value, part)
                 || match read(value) {
                     // For a list field, a single value is decoded to a list with one element.
@@ -297,16 +314,18 @@ fn given<'a>(inputs: &Inputs<'a>) -> impl Iterator<Item = Parameter<'a>> {
     let declared = fields.iter().filter_map(|(name, value)| {
         let is_it = |field: &&Field| field.name == name;
         let field = route.fields.iter().find(is_it)?;
-        (field.place != holdfast_contract::Place::Path).then(|| Parameter {
+        (field.place != Place::Path).then(|| Parameter {
             name,
             field: Some(field),
             value: value.to_json(),
+            notation: fields.notation(name),
         })
     });
     let payload = fields.payload().iter().map(|(name, value)| Parameter {
         name,
         field: None,
         value: value.clone(),
+        notation: None,
     });
     declared.chain(payload)
 }
@@ -318,7 +337,12 @@ fn has(inputs: &Inputs<'_>, name: &str) -> bool {
         let text = parameter.value.get(member)?.as_str()?;
         Some(parameter.has_name(object) && !text.trim().is_empty())
     };
-    given(inputs).any(|given| given.has_name(name) || has_member(&given) == Some(true))
+    // The handler ignores `Version`, so that does not meet a requirement of the field `version`.
+    let is_input = |field: &Field| field.place == Place::Input && field.is_called(name);
+    let is_declared = inputs.route.fields.iter().any(is_input);
+    given(inputs)
+        .filter(|given| given.field.is_some() || !is_declared)
+        .any(|given| given.has_name(name) || has_member(&given) == Some(true))
 }
 
 fn comma_parts(value: &Json) -> Vec<Json> {

@@ -43,7 +43,7 @@ fn judge(
 
 fn admits(route: &'static Route, constraints: &Constraints, body: Json) -> bool {
     judge(route, &[], body, |inputs| {
-        constraints.check_write(inputs).is_ok()
+        constraints.check_parameters(inputs).is_ok()
     })
 }
 
@@ -106,7 +106,7 @@ fn denied_values_are_denied_in_every_notation() {
         json!({"policies": ["dev"], "no_parent": 0, "ttl": "2h"})
     ));
     let by_query = [("no_parent", "true")];
-    let check = |inputs: &Inputs<'_>| some.check_write(inputs).is_ok();
+    let check = |inputs: &Inputs<'_>| some.check_parameters(inputs).is_ok();
     assert!(!judge(&DECLARED, &by_query, json!({}), check));
     let all = denied(json!({"*": []}));
     assert!(!admits(&DECLARED, &all, json!({"role": 1})));
@@ -250,4 +250,32 @@ fn values_with_templates_are_literals() {
         assert!(admits(&PAYLOAD, &resolved(&some, name), owner("all")));
         assert!(!admits(&PAYLOAD, &resolved(&none, name), owner("bob")));
     }
+}
+
+#[test]
+fn globs_match_a_duration_as_it_was_written() {
+    let (hours, minutes) = (json!({"ttl": "2h"}), json!({"ttl": "30m"}));
+    assert!(!admits(&DECLARED, &denied(json!({"ttl": ["*h"]})), hours));
+    assert!(admits(
+        &DECLARED,
+        &allowed(json!({"ttl": ["*m"]})),
+        minutes.clone()
+    ));
+    assert!(!admits(
+        &DECLARED,
+        &allowed(json!({"ttl": ["1*"]})),
+        minutes
+    ));
+}
+
+#[test]
+fn another_case_of_a_name_bypasses_no_constraint() {
+    let rest = allowed(json!({"role": ["dev"], "*": []}));
+    assert!(!admits(&PAYLOAD, &rest, json!({"Role": "ops"})));
+    let required = Constraints {
+        required: vec!["TTL".to_owned()],
+        ..Default::default()
+    };
+    assert!(!admits(&DECLARED, &required, json!({"TTL": 1})));
+    assert!(admits(&DECLARED, &required, json!({"ttl": 1})));
 }

@@ -6,7 +6,7 @@ mod changes;
 pub(crate) mod logins;
 mod preview;
 
-use crate::base::request::add_policies;
+use crate::base::request::{add_policies, takes_directory};
 use holdfast_access::policies::{self, StoredPolicy};
 use holdfast_access::{
     Acl, Capability, Inputs, Policy, PolicyName, Rule, TokenRecord, acl_with, parse_policy, tokens,
@@ -14,7 +14,7 @@ use holdfast_access::{
 use holdfast_contract::namespaces::Namespace;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Guard, Identity, Matched, Method, MountEntry, Object,
-    Operation, Refusal, Reply, Route, decode, namespaces, route_call,
+    Operation, Place, Refusal, Reply, Route, decode, namespaces, route_call,
 };
 use holdfast_types::CanonPath;
 use holdfast_types::limits::{CAPABILITY_PATHS_MAX, TXN_ASSERTS_MAX};
@@ -370,6 +370,10 @@ fn test(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let scope = subject.scope(ctx)?;
     let acl = subject.acl(ctx, given_policy(fields)?)?;
     let (path, matched) = routed(ctx, &scope, &acl, path, &[operation])?;
+    let path = match &matched {
+        Some(matched) if !takes_directory(matched) => parse_path("path", path.as_str())?,
+        _ => path,
+    };
     let acl = acl.with_names(&names(&path, matched.as_ref()));
     let (route, parameters) = parameters(fields, matched.as_ref());
     // Like the pipeline, this reports invalid parameters only to callers who may use the route.
@@ -433,8 +437,24 @@ fn parameters(
             (&UNKNOWN, Ok(Fields::new(Vec::new(), payload)))
         }
         (Some(matched), None) => (matched.route, Ok(Fields::default())),
-        (Some(matched), Some(body)) => {
-            let decoded = decode(matched.route, &matched.params, &[], body);
+        (Some(matched), Some(mut body)) => {
+            let mut query = Vec::new();
+            let has_body = matches!(
+                matched.method.operation,
+                Operation::Write | Operation::Patch
+            );
+            let fields = matched.route.fields.iter();
+            for field in fields.filter(|field| field.place == Place::Query && !has_body) {
+                let values = match body.shift_remove(field.name) {
+                    Some(Json::Array(values)) => values,
+                    value => Vec::from_iter(value),
+                };
+                query.extend(values.into_iter().map(|value| match value {
+                    Json::String(text) => (field.name.to_owned(), text),
+                    other => (field.name.to_owned(), other.to_string()),
+                }));
+            }
+            let decoded = decode(matched.route, &matched.params, &query, body);
             (matched.route, decoded.map(|(parameters, _)| parameters))
         }
     }

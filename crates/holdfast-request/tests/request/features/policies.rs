@@ -281,3 +281,64 @@ async fn kv2_policy_without_data_gives_a_warning() {
         assert_eq!(reply.warnings.len(), warnings, "{:?}", reply.warnings);
     }
 }
+
+#[tokio::test]
+async fn parameter_constraints_apply_to_the_query_of_a_read() {
+    let cluster = TestCluster::open().await;
+    cluster.mount("v", "2").await;
+    for _ in 0..2 {
+        cluster.post("v/data/a", json!({ "data": {} })).await;
+    }
+    for (constraint, name, value, is_allowed) in [
+        (
+            "denied_parameters = { version = [1] }",
+            "version",
+            "2",
+            true,
+        ),
+        (
+            "denied_parameters = { version = [1] }",
+            "version",
+            "01",
+            false,
+        ),
+        (
+            "allowed_parameters = { version = [] }",
+            "read_snapshot_id",
+            "x",
+            false,
+        ),
+        ("allowed_parameters = { version = [] }", "other", "x", false),
+        ("required_parameters = [\"reason\"]", "reason", "x", true),
+        ("required_parameters = [\"reason\"]", "version", "1", false),
+    ] {
+        let policy = format!(
+            r#"path "v/*" {{ policy = "read" {constraint} }} path "sys/policies/test" {{ policy = "write" }}"#
+        );
+        let token = cluster.token_with(&policy).await;
+        let read = cluster
+            .node
+            .read(&token, &format!("v/data/a?{name}={value}"))
+            .await;
+        if is_allowed {
+            expect_ok(read);
+        } else {
+            expect_denied(read);
+        }
+        let test = json!({ "path": "v/data/a", "parameters": { name: value } });
+        let tested = ask(&cluster.node, &token, test).await;
+        assert_eq!(tested["allowed"], is_allowed, "{constraint} {name}");
+    }
+}
+
+#[tokio::test]
+async fn trailing_slash_does_not_extend_a_rule_to_the_parent_path() {
+    let cluster = TestCluster::open().await;
+    cluster.post("auth/token/roles/a", json!({})).await;
+    let policy = r#"path "auth/token/roles/a/*" { policy = "write" } path "sys/policies/test" { policy = "write" }"#;
+    let token = cluster.token_with(policy).await;
+    expect_denied(cluster.node.read(&token, "auth/token/roles/a/").await);
+    expect_denied(cluster.node.delete(&token, "auth/token/roles/a/").await);
+    let test = json!({ "path": "auth/token/roles/a/" });
+    assert_eq!(ask(&cluster.node, &token, test).await["allowed"], false);
+}
