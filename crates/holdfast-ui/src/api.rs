@@ -148,6 +148,14 @@ impl<'a> Ask<'a> {
         self
     }
 
+    /// Selects a version of a secret. The current one, 0, needs no parameter, which a policy could deny.
+    pub(crate) fn version(self, number: u64) -> Self {
+        match number {
+            0 => self,
+            number => self.query("version", number),
+        }
+    }
+
     pub(crate) fn body(mut self, body: Json) -> Self {
         self.body = Some(body);
         self

@@ -461,3 +461,30 @@ async fn request_is_carried_out_after_its_approval(site: &Site) {
     let token = browser.text("[data-fact=client_token] code").await;
     assert!(site.is_valid(&token).await);
 }
+
+#[tokio::test]
+async fn current_version_is_shown_if_a_policy_denies_the_version_parameter() {
+    if !are_installed(&[CHROMEDRIVER]) {
+        return;
+    }
+    let cluster = Cluster::ready(1).await;
+    let root = cluster.root(1);
+    let secret = json!({ "data": { "password": "canary" } });
+    root.post("secret/data/a", secret).await.expect(200);
+    let rule = r#"path "secret/data/a" { policy = "read" denied_parameters = { version = [] } }"#;
+    root.post("sys/policies/acl/p", json!({ "policy": rule }))
+        .await
+        .expect(204);
+    let made = root
+        .post("auth/token/create", json!({ "policies": ["p"] }))
+        .await;
+    let token = made.body["auth"]["client_token"].as_str().unwrap();
+    let browser = Browser::start().await;
+    browser
+        .open(&format!("{}/ui/secrets/secret/a", cluster.nodes[0].api))
+        .await;
+    browser.fill("[name=token]", token).await;
+    browser.click("button.primary").await;
+    browser.click("[data-show]").await;
+    browser.wait_for("[data-key=password] dd", "canary").await;
+}

@@ -184,8 +184,17 @@ async fn read(client: Client<'_>, place: &Place, version: u64) -> Result<Content
             values: object(&mut data),
         });
     }
-    let ask = crate::api::Ask::new("GET", &path).query("version", version);
-    match client.send(ask).await {
+    let ask = |version| client.send(crate::api::Ask::new("GET", &path).version(version));
+    let mut answer = ask(version).await;
+    // A policy that denies the parameter still allows the current version.
+    if version != 0
+        && answer.as_ref().is_err_and(Failure::is_denied)
+        && let Ok(current) = ask(0).await
+        && number(&current["data"]) == version
+    {
+        answer = Ok(current);
+    }
+    match answer {
         Ok(mut body) => Ok(Content {
             version: number(&body["data"]),
             deleted: false,

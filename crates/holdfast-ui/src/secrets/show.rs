@@ -221,10 +221,7 @@ async fn keys(
     }
     for (part, member) in [("subkeys", "subkeys"), ("data", "data")] {
         let path = place.api(part);
-        match client
-            .send(Ask::new("GET", &path).query("version", version))
-            .await
-        {
+        match client.send(Ask::new("GET", &path).version(version)).await {
             // Some policies allow only to read the values.
             Err(failure) if failure.is_denied() && part == "subkeys" => {}
             Err(failure) => return Err(failure),
@@ -321,7 +318,7 @@ async fn act(browser: &Browser<'_>, client: Client<'_>, place: &Place) -> Result
         }
         "share" => {
             let path = place.api("data");
-            let ask = Ask::new("GET", &path).query("version", version);
+            let ask = Ask::new("GET", &path).version(version);
             let answer = client.send(ask.wrapped(share::lifetime(form))).await?;
             share::link(browser, &answer, &place.url())
         }
