@@ -195,7 +195,7 @@ impl KvTransfer<'_> {
             }
             record.keep_current();
         }
-        rights.check_deleted(from, &record, ctx.now_ms())?;
+        rights.check_versions(from, &record, ctx.now_ms())?;
         History::load(ctx, from, record, self.from.len() + self.to.len())
     }
 
@@ -239,7 +239,7 @@ fn is_copy(
         return Ok(false);
     };
     let now_ms = ctx.now_ms();
-    if rights.check_read(to).is_err() || rights.check_deleted(to, &record, now_ms).is_err() {
+    if rights.check_read(to).is_err() || rights.check_versions(to, &record, now_ms).is_err() {
         return Ok(false);
     }
     match History::load(ctx, to, record, 0) {

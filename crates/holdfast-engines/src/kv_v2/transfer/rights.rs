@@ -19,8 +19,7 @@ const UNDELETE: &str = "the source has deleted versions, so it needs \"update\" 
 const CREATE: &str = "the destination needs \"create\", in KV version 2 on data/";
 const SETTINGS: &str =
     "the secret has settings or custom metadata, so the destination needs \"update\" on metadata/";
-const PARAMETERS: &str =
-    "the parameter constraints of a policy do not allow a version or a setting of this secret";
+const PARAMETERS: &str = "the parameter constraints of a policy do not allow a version or a setting of this secret; without_history takes only the current version";
 const DEMANDS: &str = "a policy demands an MFA code, an approval or response wrapping for the source or the destination, which a move or a copy cannot provide; read and write the secret instead";
 
 pub(super) struct Rights(Acl);
@@ -51,14 +50,21 @@ impl Rights {
         )
     }
 
-    /// A deleted version could be restored at the destination, so the caller must be able to restore
-    /// it at the source.
-    pub(super) fn check_deleted(
+    /// Every version can be read at the destination, and a deleted one restored, so the caller must be
+    /// able to do the same at the source. [`Self::check_read`] covers the current version.
+    pub(super) fn check_versions(
         &self,
         place: &Place,
         record: &SecretRecord,
         now_ms: u64,
     ) -> Result<(), Refusal> {
+        for number in record
+            .with_value()
+            .filter(|number| *number != record.current)
+        {
+            let query = object::of([("version", number.into())]);
+            self.check((place, "data"), Capability::Read, query, READ)?;
+        }
         let deleted: Vec<u64> = record
             .versions()
             .filter(|(_, version)| !version.destroyed && version.is_deleted(now_ms))

@@ -451,3 +451,32 @@ async fn audit_record_has_both_paths_and_no_value() {
         .collect();
     assert_eq!(moves, [paths("kv/a", "kv/b"), paths("kv/a", "kv/b")]);
 }
+
+#[tokio::test]
+async fn transfer_takes_no_version_that_the_caller_may_not_read() {
+    let cluster = with_history().await;
+    for (constraint, is_allowed) in [
+        ("denied_parameters = { version = [] }", false),
+        ("denied_parameters = { version = [3] }", false),
+        ("allowed_parameters = { version = [4, 5] }", false),
+        ("allowed_parameters = { version = [3, 4] }", true),
+    ] {
+        let policy = format!(
+            r#"path "*" {{ policy = "write" }} path "one/data/a" {{ policy = "read" {constraint} }}"#
+        );
+        let token = cluster.token_with(&policy).await;
+        for route in [COPY, MOVE] {
+            let body = with(paths("one/a", "two/b"), "dry_run");
+            let whole = cluster.node.write(&token, route, body.clone()).await;
+            if is_allowed {
+                expect_ok(whole);
+            } else {
+                expect_text(whole, "parameter constraints");
+            }
+            cluster
+                .node
+                .post(&token, route, with(body, "without_history"))
+                .await;
+        }
+    }
+}
