@@ -250,7 +250,7 @@ pub(super) fn sign_template(
     template
         .extensions
         .push(authority_key_id(own_key_id(&ca.certificate))?);
-    constraints::check(ctx, ca, &template.extensions)?;
+    constraints::check(ctx, ca, &template)?;
     if template.subject.value().is_empty() {
         // RFC 5280, section 4.2.1.6: the names are then critical.
         let names = x509_cert::ext::pkix::ID_CE_SUBJECT_ALT_NAME;

@@ -2,19 +2,25 @@
 
 use super::authority::Ca;
 use super::names::{alternative_names, as_written, email, host};
-use super::x509::extension;
+use super::subject;
+use super::x509::{Template, encoded, extension};
 use crate::support::fields::{flag, list};
 use crate::support::input::texts;
-use der::asn1::{Ia5String, OctetString};
+use der::asn1::{Ia5String, ObjectIdentifier, OctetString};
+use der::oid::AssociatedOid;
+use der::{Decode, Encode};
 use holdfast_barrier::FormatGate;
-use holdfast_contract::{Context, Field, Fields, Refusal};
+use holdfast_contract::{Context, Field, Fields, Refusal, pattern};
 use ipnet::IpNet;
+use std::mem::discriminant;
+use std::net::Ipv6Addr;
 use url::Url;
 use x509_cert::Certificate;
 use x509_cert::ext::Extension;
-use x509_cert::ext::pkix::NameConstraints;
 use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
 use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{BasicConstraints, NameConstraints};
+use x509_cert::name::Name;
 
 /// In the order of [`FORMS`].
 pub(super) const PERMITTED: [Field; 4] = [
@@ -59,6 +65,8 @@ pub(super) const DISABLE_CHECKS: Field = flag(
     "disable_name_constraint_checks",
     "Also issue certificates with names that the name constraints of the chain forbid.",
 );
+
+const EMAIL_ADDRESS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.1");
 
 type Parse = fn(&str) -> Option<GeneralName>;
 
@@ -172,36 +180,78 @@ fn uri_host(text: &str) -> Option<GeneralName> {
     name.map(GeneralName::UniformResourceIdentifier)
 }
 
-/// Refuses a certificate that verifiers would reject for its alternative names.
-pub(super) fn check(ctx: &Context<'_>, ca: &Ca, extensions: &[Extension]) -> Result<(), Refusal> {
+/// Refuses a certificate with a name that the constraints forbid, or that cannot be compared with them.
+pub(super) fn check(ctx: &Context<'_>, ca: &Ca, template: &Template) -> Result<(), Refusal> {
     let mut above = Vec::new();
     for issuer in ca.authority.chain(&ca.issuer).skip(1) {
         above.push(issuer.parsed()?);
     }
     let chain: Vec<&Certificate> = std::iter::once(&ca.certificate).chain(&above).collect();
     // Before format 4, an operator could not switch the check off.
-    if chain.iter().all(|issuer| constraints_of(issuer).is_none())
+    if chain
+        .iter()
+        .all(|issuer| matches!(constraints_of(issuer), Ok(None)))
         || ca.authority.unconstrained.contains(&ca.issuer.id)
         || !ctx.txn.supports(FormatGate::PKI_NAME_CONSTRAINT_CHECKS)?
     {
         return Ok(());
     }
-    let names = alternative_names(extensions)?
-        .map(|names| names.0)
-        .unwrap_or_default();
-    if has_path_for(&chain, &names) {
+    if has_path_for(&chain, &constrained_names(template)?) {
         return Ok(());
     }
     Err(Refusal::Invalid(format!(
         "a root or intermediate certificate is not authorized to sign for this name: its name \
-         constraints forbid one of the SANs ({} on the issuer skips this check)",
+         constraints forbid one of the SANs or the subject, or cannot be compared with it \
+         ({} on the issuer skips this check)",
         DISABLE_CHECKS.name
     )))
 }
 
-fn constraints_of(issuer: &Certificate) -> Option<NameConstraints> {
-    let found = issuer.tbs_certificate().get_extension::<NameConstraints>();
-    found.ok().flatten().map(|(_, constraints)| constraints)
+/// The SANs, and the names in the subject that verifiers use like them.
+fn constrained_names(template: &Template) -> Result<Vec<GeneralName>, Refusal> {
+    let mut names = alternative_names(&template.extensions)?
+        .map(|names| names.0)
+        .unwrap_or_default();
+    let own = encoded(
+        template
+            .subject
+            .to_der()
+            .and_then(|der| Name::from_der(&der)),
+    )?;
+    let is_ca = template.extensions.iter().any(|extension| {
+        extension.extn_id == BasicConstraints::OID
+            && BasicConstraints::from_der(extension.extn_value.as_bytes())
+                .is_ok_and(|basic| basic.ca)
+    });
+    // Without a DNS SAN, clients fall back to the common name (RFC 6125, section 6.4.4).
+    if !is_ca
+        && !names
+            .iter()
+            .any(|name| matches!(name, GeneralName::DnsName(_)))
+    {
+        for text in subject::values(&own, subject::COMMON_NAME)? {
+            // Beside other SANs, a single word is the name of a user or a service.
+            if text.contains('.') || names.is_empty() {
+                let name = host(text.trim_end_matches('.'), false);
+                names.extend(name.as_deref().and_then(dns_name));
+            }
+        }
+    }
+    for text in subject::values(&own, EMAIL_ADDRESS)? {
+        let address = Ia5String::new(&text).or_else(|_| Ia5String::new(""));
+        names.push(GeneralName::Rfc822Name(encoded(address)?));
+    }
+    if !own.is_empty() {
+        names.push(GeneralName::DirectoryName(own));
+    }
+    Ok(names)
+}
+
+fn constraints_of(issuer: &Certificate) -> der::Result<Option<NameConstraints>> {
+    let found = issuer
+        .tbs_certificate()
+        .get_extension::<NameConstraints>()?;
+    Ok(found.map(|(_, constraints)| constraints))
 }
 
 /// Whether any path from the first certificate upwards allows the names. Cross-signing makes
@@ -217,47 +267,84 @@ fn has_path_for(chain: &[&Certificate], names: &[GeneralName]) -> bool {
         let is_top = own.subject() == own.issuer() || parents.is_empty();
         allowed[at] = (is_top || parents.contains(&true))
             && constraints_of(chain[at])
-                .is_none_or(|own| names.iter().all(|name| allows(&own, name)));
+                .is_ok_and(|own| own.is_none_or(|own| names.iter().all(|name| allows(&own, name))));
     }
     allowed.first() == Some(&true)
 }
 
 fn allows(constraints: &NameConstraints, name: &GeneralName) -> bool {
-    let results = |subtrees: &Option<Vec<GeneralSubtree>>| -> Vec<bool> {
-        let subtrees = subtrees.iter().flatten();
-        subtrees
-            .filter_map(|subtree| is_within(name, &subtree.base))
+    let has_type = |base: &&GeneralName| match (name, base) {
+        (GeneralName::OtherName(name), GeneralName::OtherName(base)) => {
+            name.type_id == base.type_id
+        }
+        _ => discriminant(name) == discriminant(*base),
+    };
+    let results = |subtrees: &Option<Vec<GeneralSubtree>>| -> Vec<Option<bool>> {
+        let bases = subtrees.iter().flatten().map(|subtree| &subtree.base);
+        bases
+            .filter(has_type)
+            .map(|base| is_within(name, base))
             .collect()
     };
     let permitted = results(&constraints.permitted_subtrees);
-    (permitted.is_empty() || permitted.contains(&true))
-        && !results(&constraints.excluded_subtrees).contains(&true)
+    (permitted.is_empty() || permitted.contains(&Some(true)))
+        && results(&constraints.excluded_subtrees)
+            .iter()
+            .all(|is_within| *is_within == Some(false))
 }
 
-/// `None` if the subtree constrains another type of name.
+/// `None` if the name cannot be compared with a subtree of its type, or is only partly within it.
 fn is_within(name: &GeneralName, base: &GeneralName) -> Option<bool> {
-    use GeneralName::{DnsName, IpAddress, Rfc822Name, UniformResourceIdentifier as Uri};
-    Some(match (name, base) {
-        (DnsName(name), DnsName(base)) => is_in_domain(name.as_str(), base.as_str()),
+    use GeneralName::{
+        DirectoryName, DnsName, IpAddress, Rfc822Name, UniformResourceIdentifier as Uri,
+    };
+    match (name, base) {
+        (DnsName(name), DnsName(base)) => is_host_within(name.as_str(), base.as_str()),
         (Rfc822Name(name), Rfc822Name(base)) if base.as_str().contains('@') => {
-            name.as_str().eq_ignore_ascii_case(base.as_str())
+            // Only the mail server knows whether the case of a user name matters.
+            let (name, base) = (email(name.as_str())?, email(base.as_str())?);
+            (name == base || !name.eq_ignore_ascii_case(&base)).then_some(name == base)
         }
         (Rfc822Name(name), Rfc822Name(base)) => {
-            let host = name.as_str().rsplit('@').next().unwrap_or_default();
-            is_in_domain(host, base.as_str())
+            is_host_within(name.as_str().split_once('@')?.1, base.as_str())
         }
-        (Uri(name), Uri(base)) => Url::parse(name.as_str()).is_ok_and(|url| {
-            url.host_str()
-                .is_some_and(|host| is_in_domain(host, base.as_str()))
-        }),
-        (IpAddress(name), IpAddress(base)) => {
-            let (name, base) = (name.as_bytes(), base.as_bytes());
-            let (network, mask) = base.split_at(base.len() / 2);
-            name.len() == network.len()
-                && (name.iter().zip(network).zip(mask))
-                    .all(|((own, other), mask)| (own ^ other) & mask == 0)
+        (Uri(name), Uri(base)) => {
+            is_host_within(Url::parse(name.as_str()).ok()?.domain()?, base.as_str())
         }
-        _ => return None,
+        (IpAddress(name), IpAddress(base)) => is_in_range(name.as_bytes(), base.as_bytes()),
+        (DirectoryName(name), DirectoryName(base)) => {
+            let parts = |name: &Name| -> Vec<String> {
+                name.iter()
+                    .map(|part| part.to_string().to_lowercase())
+                    .collect()
+            };
+            Some(parts(name).starts_with(&parts(base)))
+        }
+        _ => None,
+    }
+}
+
+fn is_host_within(name: &str, domain: &str) -> Option<bool> {
+    let name = host(name, false)?;
+    if is_in_domain(&name, domain) {
+        return Some(true);
+    }
+    // `*.example.com` is also valid for `a.example.com`.
+    let covers_domain = !domain.starts_with('.')
+        && name.matches('.').count() == domain.matches('.').count()
+        && pattern::matches(&name, &domain.to_ascii_lowercase());
+    (!covers_domain).then_some(false)
+}
+
+fn is_in_range(address: &[u8], range: &[u8]) -> Option<bool> {
+    let (network, mask) = range.split_at(range.len() / 2);
+    // Some verifiers take `::ffff:10.0.0.1` for `10.0.0.1`, and others do not.
+    let is_ipv6 = <[u8; 16]>::try_from(address)
+        .is_ok_and(|bytes| Ipv6Addr::from(bytes).to_ipv4_mapped().is_none());
+    (address.len() == 4 || is_ipv6).then(|| {
+        address.len() == network.len()
+            && (address.iter().zip(network).zip(mask))
+                .all(|((own, other), mask)| (own ^ other) & mask == 0)
     })
 }
 
@@ -266,4 +353,70 @@ fn is_in_domain(host: &str, domain: &str) -> bool {
     host.strip_suffix(&domain).is_some_and(|rest| {
         domain.is_empty() || domain.starts_with('.') || rest.is_empty() || rest.ends_with('.')
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use GeneralName::{DirectoryName, DnsName, Rfc822Name, UniformResourceIdentifier as Uri};
+
+    #[test]
+    fn name_that_cannot_be_compared_is_neither_permitted_nor_outside_an_exclusion() {
+        let text = |text: &str| Ia5String::new(text).unwrap();
+        let ip = |text: &str| GeneralName::from(text.parse::<std::net::IpAddr>().unwrap());
+        let directory = |text: &str| DirectoryName(text.parse().unwrap());
+        for (name, base, is_within) in [
+            (DnsName(text("*.A.test")), dns_name("a.test"), Some(true)),
+            (
+                DnsName(text("*.a.test")),
+                dns_name("c.b.a.test"),
+                Some(false),
+            ),
+            (DnsName(text("*.a.test")), dns_name("b.a.test"), None),
+            (DnsName(text("a.test.")), dns_name("a.test"), None),
+            (Rfc822Name(text("a.test")), mailbox("a.test"), None),
+            (
+                Uri(text("spiffe://a.test/x")),
+                uri_host("a.test"),
+                Some(true),
+            ),
+            (Uri(text("urn:a:b")), uri_host("a.test"), None),
+            (Uri(text("spiffe://%61.test/")), uri_host("a.test"), None),
+            (Uri(text("spiffe://10.0.0.1/")), uri_host("a.test"), None),
+            (ip("::1"), ip_range("10.0.0.0/8"), Some(false)),
+            (ip("::ffff:10.0.0.1"), ip_range("10.0.0.0/8"), None),
+            (
+                directory("CN=a,O=One"),
+                Some(directory("O=one")),
+                Some(true),
+            ),
+            (
+                directory("CN=a,O=Two"),
+                Some(directory("O=one")),
+                Some(false),
+            ),
+        ] {
+            let subtrees = base.map(|base| {
+                vec![GeneralSubtree {
+                    base,
+                    minimum: 0,
+                    maximum: None,
+                }]
+            });
+            let permits = NameConstraints {
+                permitted_subtrees: subtrees.clone(),
+                excluded_subtrees: None,
+            };
+            let excludes = NameConstraints {
+                permitted_subtrees: None,
+                excluded_subtrees: subtrees,
+            };
+            assert_eq!(allows(&permits, &name), is_within == Some(true), "{name:?}");
+            assert_eq!(
+                allows(&excludes, &name),
+                is_within == Some(false),
+                "{name:?}"
+            );
+        }
+    }
 }

@@ -36,7 +36,7 @@ pub(super) const SUBJECT_FIELDS: [Field; 9] = [
     ),
 ];
 
-const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
+pub(super) const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 const SERIAL_NUMBER: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.5");
 const USER_ID: ObjectIdentifier = ObjectIdentifier::new_unwrap("0.9.2342.19200300.100.1.1");
 
@@ -167,7 +167,7 @@ fn decoded(value: &Any) -> Option<String> {
     }
 }
 
-fn values(name: &Name, oid: ObjectIdentifier) -> Result<Vec<String>, Refusal> {
+pub(super) fn values(name: &Name, oid: ObjectIdentifier) -> Result<Vec<String>, Refusal> {
     let what = "a part of its subject is not a text";
     let text = |attribute: &AttributeTypeAndValue| {
         decoded(&attribute.value)

@@ -234,7 +234,11 @@ impl Names {
         for name in BTreeSet::from_iter(&self.emails) {
             names.push(GeneralName::Rfc822Name(text(name)?));
         }
-        names.extend(self.ips.iter().map(|ip| GeneralName::from(*ip)));
+        names.extend(
+            self.ips
+                .iter()
+                .map(|ip| GeneralName::from(ip.to_canonical())),
+        );
         for name in &self.uris {
             names.push(GeneralName::UniformResourceIdentifier(text(name)?));
         }
@@ -397,10 +401,19 @@ impl<'a> Rules<'a> {
                 !role.enforce_hostnames || text.chars().all(|c| c.is_ascii_alphanumeric());
             let is_listed =
                 validations("hostname") && !text.contains(['*', '@']) && self.allows_host(text);
-            let is_allowed = is_formed && (role.allow_any_name || is_listed);
+            let has_other_wildcard = text.split_once('*').is_some_and(|(before, after)| {
+                !role.allow_wildcard_certificates || before.contains('.') || after.contains('*')
+            });
+            let kind = if text.contains('@') {
+                "email"
+            } else {
+                "hostname"
+            };
+            let is_any = role.allow_any_name && validations(kind) && !has_other_wildcard;
+            let is_allowed = is_formed && (is_any || is_listed);
             if !validations("disabled") && !is_allowed {
                 return refuse(
-                    "must be a host name or email address: common name not allowed by this role",
+                    "must be a host name or email address: common name not allowed by this role (see its cn_validations)",
                 );
             }
         }

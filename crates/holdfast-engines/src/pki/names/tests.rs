@@ -149,6 +149,9 @@ fn common_name_follows_the_same_rules() {
     assert!(add(&role, "a.example.com").is_err() && add(&role, "u@a.example.com").is_ok());
     role.allow_any_name = true;
     role.enforce_hostnames = false;
+    assert!(add(&role, "My service").is_err());
+    role.cn_validations.push("hostname".to_owned());
+    assert!(add(&role, "a.*.example.com").is_err());
     assert!(add(&role, "My service").unwrap().dns.is_empty());
     assert_eq!(add(&role, "10.0.0.1").unwrap().ips.len(), 1);
 }
