@@ -340,6 +340,18 @@ impl Txn {
             .transpose()
     }
 
+    /// The committed plaintext of a record, which does not join the read set or count toward its
+    /// limit. The caller must have read another record that changes whenever this one does.
+    ///
+    /// # Errors
+    /// As [`Txn::get`].
+    pub fn peek(&mut self, name: &Name) -> Result<Option<Zeroizing<Vec<u8>>>, TxnError> {
+        let path = self.encrypt_name(name)?;
+        let row = self.view.get(&path.key)?;
+        row.map(|row| self.decrypt(name.namespace, name.class, &path.key, &row))
+            .transpose()
+    }
+
     /// A typed value; kept decoded while the row stays as it is.
     ///
     /// # Errors

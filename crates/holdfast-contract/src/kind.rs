@@ -238,11 +238,24 @@ pub struct RotationStatus {
 pub struct StoredSecrets {
     /// Lists all of them.
     pub list: fn(&mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal>,
-    /// The time of the last write of the secret with this [`StoredSecret::read_path`]; 0 = it does not exist, `None` = not
-    /// known.
-    pub written_ms: fn(&mut Context<'_>, &str) -> Result<Option<u64>, Refusal>,
+    /// What became of the values that the secret with this [`StoredSecret::read_path`] had until a
+    /// time, in milliseconds since the Unix epoch.
+    pub replacement: fn(&mut Context<'_>, &str, u64) -> Result<Replacement, Refusal>,
     /// Says how old secrets are. `None` if the kind does not record it.
     pub inventory: Option<NextSecrets>,
+}
+
+/// What became of the leaked values of a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replacement {
+    /// All have been replaced.
+    Complete,
+    /// At least one has not been replaced.
+    Pending,
+    /// The secret has no history with which to compare it.
+    Unknown,
+    /// There is no such secret. Its values can be elsewhere, and remain valid.
+    Missing,
 }
 
 /// Describes the next secrets, at most as many as given. The cursor is empty at first. `None` after the last secret.

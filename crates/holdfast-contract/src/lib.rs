@@ -38,7 +38,7 @@ pub use import::{Import, described};
 pub use inert::InertFields;
 pub use kind::{
     Class, CreateSecret, Job, Kind, Kinds, LeaseHandlers, ListRotations, LoginRole, NextSecrets,
-    RenewLogin, ResumeLogin, RotationStatus, SecretAge, StoredSecret, StoredSecrets,
+    RenewLogin, Replacement, ResumeLogin, RotationStatus, SecretAge, StoredSecret, StoredSecrets,
 };
 pub use lease::{Lease, LeaseState, NewLease};
 pub use login::{

@@ -9,7 +9,7 @@ use crate::support::place::{readable, segments, writable};
 use holdfast_barrier::{ChangedRecord, Name, RecordChange, ScanGuard, Txn};
 use holdfast_contract::{
     Call, Class, Context, Events, Import, Kind, LeaseReply, Method, MountEvent, Object, Refusal,
-    Reply, Route, StoredSecret, StoredSecrets, described,
+    Replacement, Reply, Route, StoredSecret, StoredSecrets, described,
 };
 use holdfast_types::limits::LIST_KEYS_MAX;
 use holdfast_types::{CanonPath, parse_duration};
@@ -28,7 +28,7 @@ pub(crate) static KV_V1: Kind = Kind::new(
 .imports(&[IMPORTS])
 .stored(&StoredSecrets {
     list: stored,
-    written_ms,
+    replacement,
     inventory: None,
 })
 .events(&Events {
@@ -122,10 +122,13 @@ fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
     Ok(paths.into_iter().map(secret).collect())
 }
 
-/// This version does not record when a secret was written.
-fn written_ms(ctx: &mut Context<'_>, path: &str) -> Result<Option<u64>, Refusal> {
+fn replacement(ctx: &mut Context<'_>, path: &str, _: u64) -> Result<Replacement, Refusal> {
     let name = name(ctx.root(), path);
-    Ok((!ctx.txn.contains(&name)?).then_some(0))
+    Ok(if ctx.txn.contains(&name)? {
+        Replacement::Unknown
+    } else {
+        Replacement::Missing
+    })
 }
 
 fn describe(_: &Txn, changed: &[ChangedRecord]) -> Vec<MountEvent> {

@@ -55,6 +55,9 @@ async fn leaked_token_is_revoked_and_its_requests_reported() {
     assert_eq!(done["by_hand"], json!(["secret/data/app"]));
     thief.get("secret/data/app").await.expect(403);
     root.post("secret/data/app", secret).await.expect(200);
+    assert_eq!(revoke(&cluster, &accessor)["by_hand"], done["by_hand"]);
+    let rotated = json!({ "data": { "password": "new" } });
+    root.post("secret/data/app", rotated).await.expect(200);
     assert_eq!(revoke(&cluster, &accessor)["by_hand"], json!([]));
 
     eventually("a checkpoint", || async {

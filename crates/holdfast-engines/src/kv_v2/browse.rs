@@ -1,7 +1,7 @@
 //! Lists secrets, optionally with their metadata.
 
 use super::record::SecretRecord;
-use super::{inherited, metadata, names};
+use super::{inherited, leaked, metadata, names};
 use crate::support::listing;
 use holdfast_barrier::{Name, ScanGuard};
 use holdfast_contract::{
@@ -22,11 +22,11 @@ const _: () = assert!(
 const RECORDS_AT_ONCE: usize = 1_000;
 
 /// The route on which clients read secrets.
-const READ: &str = "data/";
+pub(super) const READ: &str = "data/";
 
 pub(super) static STORED: StoredSecrets = StoredSecrets {
     list: stored,
-    written_ms,
+    replacement: leaked::replacement,
     inventory: Some(inventory),
 };
 
@@ -49,22 +49,6 @@ fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
         read_path: format!("{READ}{path}"),
     };
     Ok(paths.into_iter().map(secret).collect())
-}
-
-fn written_ms(ctx: &mut Context<'_>, read_path: &str) -> Result<Option<u64>, Refusal> {
-    let path = read_path.strip_prefix(READ).unwrap_or_default();
-    let mut secret = names::load(ctx, path)?;
-    let upgraded_ms = ctx.mount.upgraded_ms;
-    // An incident from before the upgrade has the path of version 1.
-    if secret.is_none() && upgraded_ms != 0 {
-        secret = names::load(ctx, read_path)?;
-    }
-    Ok(match secret {
-        None => Some(0),
-        // The upgrade is no write, and version 1 did not record the time.
-        Some(secret) if upgraded_ms != 0 && secret.updated_ms == upgraded_ms => None,
-        Some(secret) => Some(secret.updated_ms),
-    })
 }
 
 /// The custom metadata that names the class of a secret.

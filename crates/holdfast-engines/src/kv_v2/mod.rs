@@ -24,6 +24,7 @@ mod events;
 mod fields;
 mod import;
 mod inherited;
+mod leaked;
 mod merge_patch;
 mod metadata;
 mod names;

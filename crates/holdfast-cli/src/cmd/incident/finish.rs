@@ -57,7 +57,7 @@ impl Contained {
                 "\nDone in {seconds:.1} s. Tokens revoked: {}. Leases revoked: {}. Secrets rotated: {}.",
                 self.tokens, changes.leases, changes.secrets
             ))?;
-            self.print_by_hand(session, by_hand)?;
+            self.print_by_hand(session, &left, by_hand)?;
             if self.plan.is_none() && left["complete"] == false {
                 let text = "Note: the plan was too long to be stored completely.";
                 session.out.line(text)?;
@@ -76,25 +76,44 @@ impl Contained {
         let stored = items(left, "by_hand");
         let path = |secret: &Json| plain_text(&secret["path"]);
         let changed = stored.iter().filter(|secret| secret["changed"] == true);
-        let changed: BTreeSet<String> = changed.map(path).collect();
-        let all = self.plan.as_ref().map_or(&stored, |plan| &plan.by_hand);
-        let all = all.iter().map(path);
-        all.filter(|path| !changed.contains(path)).collect()
+        let mut seen: BTreeSet<String> = changed.map(path).collect();
+        let planned = self.plan.iter().flat_map(|plan| &plan.by_hand);
+        let all = planned.chain(&stored).map(path);
+        all.filter(|path| seen.insert(path.clone())).collect()
     }
 
-    fn print_by_hand(&self, session: &Session, by_hand: Vec<String>) -> Result<(), Failure> {
+    fn print_by_hand(
+        &self,
+        session: &Session,
+        left: &Json,
+        by_hand: Vec<String>,
+    ) -> Result<(), Failure> {
         if by_hand.is_empty() {
             return Ok(());
         }
         let again = if self.is_path() {
-            ""
+            String::new()
         } else {
-            " Run the command again to see which are left."
+            format!(
+                " Run the command again to see which are left. If you know that they are safe, run `holdfast incident close {}`.",
+                plain_text(&left["id"])
+            )
         };
         let text = format!("\nRotate manually: {}.{again}", by_hand.len());
         session.out.line(&text)?;
-        let rows: Vec<_> = by_hand.into_iter().map(|path| vec![path]).collect();
-        print_some(session, &["Path"], rows.into_iter())
+        let states: BTreeMap<String, String> = items(left, "by_hand")
+            .iter()
+            .map(|secret| (plain_text(&secret["path"]), plain_text(&secret["state"])))
+            .collect();
+        let row = |path: String| {
+            let state = match states.get(&path).map(String::as_str) {
+                Some("pending") => "not all values are replaced",
+                Some("missing") => "moved or deleted; its values may still be valid",
+                _ => "no history to compare",
+            };
+            vec![path, state.to_owned()]
+        };
+        print_some(session, &["Path", "State"], by_hand.into_iter().map(row))
     }
 }
 

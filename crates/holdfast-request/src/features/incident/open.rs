@@ -2,7 +2,7 @@
 
 use super::reach::{LEASES_MAX, SECRETS_MAX, find_engine, rotations, show_lease, show_rotation};
 use holdfast_barrier::{Name, ScanGuard, Stored};
-use holdfast_contract::{Call, Context, Refusal, Reply, RotationStatus, namespaces};
+use holdfast_contract::{Call, Context, Refusal, Replacement, Reply, RotationStatus, namespaces};
 use holdfast_lease::{LeaseId, leases};
 use holdfast_types::limits::{PATH_BYTES_MAX, RECORD_PLAINTEXT_BYTES_MAX};
 use holdfast_types::rfc3339;
@@ -177,19 +177,26 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
         shown["changed"] = changed.into();
         shown
     };
-    let secrets = statuses(ctx, &incident.secrets)?;
-    let secrets: Vec<Json> = secrets.values().map(secret).collect();
+    let rotated = statuses(ctx, &incident.secrets)?;
+    let secrets: Vec<Json> = rotated.values().map(secret).collect();
     let mut leases = Vec::new();
     for id in &incident.leases {
         leases.extend(lease(ctx, id)?);
     }
     let mut by_hand = Vec::new();
+    let leaked_ms = match incident.contained_ms {
+        0 => u64::MAX,
+        contained_ms => contained_ms,
+    };
     for path in &incident.by_hand {
-        let written_ms = written_ms(ctx, path)?;
-        let since_ms = incident.contained_ms;
-        let changed = written_ms.map(|at_ms| at_ms == 0 || since_ms > 0 && at_ms > since_ms);
-        by_hand.push(json!({ "path": path, "changed": changed }));
+        by_hand.push(show_stored(path, replacement(ctx, path, leaked_ms)?));
     }
+    // Removing a rotation or moving its mount leaves the leaked value valid.
+    let lost = incident
+        .secrets
+        .iter()
+        .filter(|path| !rotated.contains_key(*path));
+    by_hand.extend(lost.map(|path| show_stored(path, Replacement::Missing)));
     Ok(Reply::json(json!({
         "id": id,
         "opened": rfc3339(incident.opened_ms),
@@ -224,16 +231,25 @@ fn lease(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
     }))
 }
 
-/// When a client last wrote the secret at a path; 0 = it no longer exists, `None` = not known.
-fn written_ms(ctx: &mut Context<'_>, path: &str) -> Result<Option<u64>, Refusal> {
+fn show_stored(path: &str, replacement: Replacement) -> Json {
+    let (changed, state) = match replacement {
+        Replacement::Complete => (Some(true), "replaced"),
+        Replacement::Pending => (Some(false), "pending"),
+        Replacement::Unknown => (None, "unknown"),
+        Replacement::Missing => (None, "missing"),
+    };
+    json!({ "path": path, "changed": changed, "state": state })
+}
+
+fn replacement(ctx: &mut Context<'_>, path: &str, leaked_ms: u64) -> Result<Replacement, Refusal> {
     let Ok(canon) = CanonPath::parse(path) else {
-        return Ok(Some(0));
+        return Ok(Replacement::Missing);
     };
     let Some((engine, rest)) = find_engine(ctx, &canon)? else {
-        return Ok(Some(0));
+        return Ok(Replacement::Missing);
     };
     match engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored) {
-        Some(stored) => (stored.written_ms)(&mut engine.context(ctx), &rest),
-        None => Ok(Some(0)),
+        Some(stored) => (stored.replacement)(&mut engine.context(ctx), &rest, leaked_ms),
+        None => Ok(Replacement::Missing),
     }
 }

@@ -4,7 +4,8 @@ use super::credential::{Credential, Engine, Selected};
 use crate::features::capabilities;
 use holdfast_barrier::TxnError;
 use holdfast_contract::{
-    Call, Context, Object, Refusal, Reply, RotationStatus, StoredSecret, mounts, namespaces,
+    Call, Context, Object, Refusal, Replacement, Reply, RotationStatus, StoredSecret, mounts,
+    namespaces,
 };
 use holdfast_lease::leases;
 use holdfast_types::rfc3339;
@@ -183,11 +184,13 @@ fn of_path(ctx: &mut Context<'_>, path: &str) -> Result<Reply, Refusal> {
     };
     let shown: Vec<Json> = found.iter().take(LEASES_MAX).map(lease).collect();
     let stored = engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored);
-    let written = match stored {
-        Some(stored) if secrets.is_empty() => (stored.written_ms)(&mut engine.context(ctx), &rest)?,
-        _ => Some(0),
+    let is_stored = match stored {
+        Some(stored) if secrets.is_empty() => {
+            (stored.replacement)(&mut engine.context(ctx), &rest, u64::MAX)? != Replacement::Missing
+        }
+        _ => false,
     };
-    let by_hand: Vec<&str> = (written != Some(0)).then_some(path).into_iter().collect();
+    let by_hand: Vec<&str> = is_stored.then_some(path).into_iter().collect();
     let mut data = capabilities::who(ctx, canon)?;
     let all = data.get("complete") == Some(&Json::Bool(true)) && found.len() <= LEASES_MAX;
     let more = json!({

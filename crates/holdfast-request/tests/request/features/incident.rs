@@ -2,7 +2,7 @@
 
 use crate::database_servers::DatabaseServer;
 use crate::engines::database::{open_postgres, static_account};
-use crate::fixture::{Delete, List, Read, TestCluster, Write, expect_denied, expect_ok};
+use crate::fixture::{Delete, List, Patch, Read, TestCluster, Write, expect_denied, expect_ok};
 use serde_json::{Map, Value as Json, json};
 
 async fn ask(cluster: &TestCluster, route: &str, body: Json) -> Map<String, Json> {
@@ -82,7 +82,7 @@ async fn plan_outlives_the_revoked_token() {
     let (node, root) = (&cluster.node, &cluster.root);
     cluster.mount("secret", "2").await;
     let secret = json!({ "data": { "k": 1 } });
-    node.post(root, "secret/data/a", secret.clone()).await;
+    node.post(root, "secret/data/a", secret).await;
     let token = cluster.token_with("path \"*\" { policy = \"read\" }").await;
     let id = accessor(&cluster, &token).await;
     let open = format!("sys/incident/open/{id}");
@@ -101,10 +101,11 @@ async fn plan_outlives_the_revoked_token() {
     };
     assert_eq!(changed().await, json!(false));
     cluster.set_time_ms(60_000).await;
-    node.post(root, "secret/data/a", secret).await;
+    node.post(root, "secret/data/a", json!({ "data": { "k": 2 } }))
+        .await;
     assert_eq!(changed().await, json!(true));
     let left = cluster.other.data(root, &open).await;
-    assert_eq!(left["by_hand"][1]["changed"], json!(true));
+    assert_eq!(left["by_hand"][1]["state"], json!("missing"));
     expect_ok(node.delete(root, &open).await);
 }
 
@@ -144,5 +145,59 @@ async fn password_in_grace_period_counts_as_unchanged() {
         assert_eq!(left["secrets"][0]["changed"], json!(changed), "{time_ms}");
         let works = server.sql(&name, &leaked, "SELECT 1").is_ok();
         assert_eq!(works, !changed, "{time_ms}");
+    }
+}
+
+#[tokio::test]
+async fn only_new_values_count_as_the_rotation_of_a_leaked_secret() {
+    let cluster = TestCluster::open().await;
+    cluster.mount("v", "2").await;
+    let data = |password: &str, key: &str| json!({ "data": { "db_user": "app", "password": password, "api": { "key": key } } });
+    cluster.post("v/data/a", data("p0", "k0")).await;
+    cluster.post("v/data/a", data("p1", "k1")).await;
+    cluster
+        .post("v/config", json!({ "max_versions": 20 }))
+        .await;
+    let open = "sys/incident/open/x";
+    let plan = json!({ "by_hand": ["v/data/a"], "secrets": ["db/static-creds/gone"] });
+    cluster.post(open, plan).await;
+    cluster.post(open, json!({ "contained": true })).await;
+    cluster.set_time_ms(60_000).await;
+    let paths = |from: &str, to: &str| json!({ "from": from, "to": to });
+    for (operation, path, body, state) in [
+        (Write, "sys/kv/copy", paths("v/a", "v/copy"), "pending"),
+        (Write, "sys/kv/move", paths("v/a", "v/b"), "missing"),
+        (Write, "v/data/a", data("other", "other"), "unknown"),
+        (Delete, "v/metadata/a", json!({}), "missing"),
+        (Write, "sys/kv/move", paths("v/b", "v/a"), "pending"),
+        (Write, "sys/remount", paths("v", "w"), "missing"),
+        (Write, "sys/remount", paths("w", "v"), "pending"),
+        (Delete, "v/data/a", json!({}), "pending"),
+        (Write, "v/undelete/a", json!({ "versions": [2] }), "pending"),
+        (
+            Patch,
+            "v/data/a",
+            json!({ "data": { "db_user": "b", "note": "n" } }),
+            "pending",
+        ),
+        (Write, "v/data/a", data("p1", "k1"), "pending"),
+        (Write, "v/data/a", data("k1", "p1"), "pending"),
+        (Write, "v/data/a", data("p0", "k0"), "pending"),
+        (Write, "v/data/a", data("p2", "k1"), "pending"),
+        (Write, "v/data/a", data("p2", ""), "pending"),
+        (Write, "v/data/a", data("p2", "k2"), "replaced"),
+        (Write, "v/destroy/a", json!({ "versions": [2] }), "unknown"),
+    ] {
+        let step = format!("{path} {body}");
+        expect_ok(
+            cluster
+                .node
+                .call(&cluster.root, operation, path, body)
+                .await,
+        );
+        let left = &cluster.data(open).await["by_hand"];
+        assert_eq!(left[0]["state"], state, "{step}");
+        assert_eq!(left[0]["changed"] == true, state == "replaced", "{step}");
+        assert_eq!(left[1]["path"], "db/static-creds/gone");
     }
 }

@@ -1,0 +1,110 @@
+//! Decides whether the leaked values of a secret have been replaced, by comparing its versions.
+
+use super::browse::READ;
+use super::names;
+use holdfast_contract::{Context, Refusal, Replacement};
+use serde_json::Value as Json;
+use std::collections::BTreeSet;
+
+/// Maximum number of versions from before a leak with which an incident compares a KV secret. A
+/// rollback to an older one counts as a rotation.
+const COMPARED_VERSIONS_MAX: usize = 16;
+
+/// The last words of keys that say where a credential is used, and stay the same when it is rotated.
+const ADDRESS_WORDS: [&str; 8] = [
+    "database", "dbname", "host", "hostname", "port", "region", "user", "username",
+];
+
+pub(super) fn replacement(
+    ctx: &mut Context<'_>,
+    read_path: &str,
+    leaked_ms: u64,
+) -> Result<Replacement, Refusal> {
+    let mut path = read_path.strip_prefix(READ).unwrap_or_default();
+    let upgraded_ms = ctx.mount.upgraded_ms;
+    // An incident from before the upgrade has the path of version 1.
+    if upgraded_ms != 0 && names::load(ctx, path)?.is_none() {
+        path = read_path;
+    }
+    let Some(secret) = names::load(ctx, path)? else {
+        return Ok(Replacement::Missing);
+    };
+    // The upgrade is no write, and version 1 did not record the time.
+    let leaked: Vec<_> = secret
+        .versions()
+        .filter(|(number, version)| {
+            version.created_ms <= leaked_ms || *number == 1 && version.created_ms == upgraded_ms
+        })
+        .collect();
+    let Some(&(last, version)) = leaked.last() else {
+        return Ok(Replacement::Unknown);
+    };
+    if version.destroyed || last == secret.current && version.created_ms > leaked_ms {
+        return Ok(Replacement::Unknown);
+    }
+    let current = secret.version(secret.current);
+    if last == secret.current || !current.is_some_and(|current| current.is_readable_in(ctx.txn)) {
+        return Ok(Replacement::Pending);
+    }
+    let now = value(ctx, path, secret.current)?;
+    let present: BTreeSet<String> = scalars(&now, &|_| true).into_iter().collect();
+    let readable = leaked
+        .iter()
+        .rev()
+        .filter(|(_, version)| !version.destroyed);
+    for &(number, _) in readable.take(COMPARED_VERSIONS_MAX) {
+        let old = value(ctx, path, number)?;
+        let mut secrets = scalars(&old, &|key| !is_address(key));
+        if secrets.is_empty() && number == last {
+            secrets = scalars(&old, &|_| true);
+        }
+        if secrets.iter().any(|text| present.contains(text))
+            || number == last && !has_keys_of(&now, &old)
+        {
+            return Ok(Replacement::Pending);
+        }
+    }
+    Ok(Replacement::Complete)
+}
+
+/// An incident can have more versions than a read set holds. They change only with the secret's record.
+fn value(ctx: &mut Context<'_>, path: &str, number: u64) -> Result<Json, Refusal> {
+    let name = names::value(ctx, path, number);
+    let text = ctx.txn.peek(&name)?;
+    // The parser's error is discarded, because it may quote the secret.
+    text.and_then(|text| serde_json::from_slice(&text).ok())
+        .ok_or(Refusal::Internal("version of a secret has no value"))
+}
+
+fn is_address(key: &str) -> bool {
+    let last = key.rsplit(['_', '-', '.']).next().unwrap_or(key);
+    ADDRESS_WORDS
+        .iter()
+        .any(|word| word.eq_ignore_ascii_case(last))
+}
+
+/// The strings and numbers at any depth, except those directly under a key that does not count.
+fn scalars(value: &Json, counts: &dyn Fn(&str) -> bool) -> Vec<String> {
+    match value {
+        Json::Object(members) => members
+            .iter()
+            .filter(|(key, member)| member.is_object() || member.is_array() || counts(key))
+            .flat_map(|(_, member)| scalars(member, counts))
+            .collect(),
+        Json::Array(items) => items
+            .iter()
+            .flat_map(|item| scalars(item, counts))
+            .collect(),
+        Json::String(text) if !text.trim().is_empty() => vec![text.trim().to_owned()],
+        Json::Number(number) => vec![number.to_string()],
+        _ => Vec::new(),
+    }
+}
+
+/// Removing or emptying a key does not invalidate its value, so each needs a successor.
+fn has_keys_of(new: &Json, old: &Json) -> bool {
+    match old {
+        Json::Object(members) => members.iter().all(|(key, old)| has_keys_of(&new[key], old)),
+        _ => scalars(old, &|_| true).is_empty() || !scalars(new, &|_| true).is_empty(),
+    }
+}
