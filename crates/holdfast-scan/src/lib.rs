@@ -15,12 +15,14 @@
 mod allowed;
 mod checks;
 mod encodings;
+mod escapes;
 mod format;
 mod git;
 mod image;
 mod index;
 mod input;
 mod mask;
+mod matcher;
 mod redact;
 mod report;
 mod rules;

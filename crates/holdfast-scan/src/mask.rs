@@ -1,10 +1,10 @@
-//! Hides known values in a stream of bytes, also when a value is encoded, arrives in several parts, or is split over lines.
+//! Hides known values in a stream of bytes, also when a value is encoded or escaped, arrives in several parts, or is split over lines.
 //!
 //! Only bytes that may be the beginning of a value are held back, so prompts and log lines appear at once. Of a value that
 //! a line break splits, up to three characters can be shown.
 
 use crate::encodings::forms;
-use aho_corasick::AhoCorasick;
+use crate::matcher::Matcher;
 use std::ops::Range;
 use zeroize::Zeroizing;
 
@@ -38,14 +38,13 @@ pub(crate) const SHOWN: &[u8] = b"*****";
 /// Hides values in one stream.
 #[derive(Default)]
 pub struct Masker {
-    /// In order, each once.
-    values: Vec<Zeroizing<Vec<u8>>>,
-    search: Option<AhoCorasick>,
+    matcher: Matcher,
     /// The end of the stream, from where a value may begin.
     text: Zeroizing<Vec<u8>>,
-    /// How many bytes of `text` were released, and how many belong to a value that was found.
+    /// How many bytes of `text` were released.
     released: usize,
-    hidden: usize,
+    /// The values that were found in `text`.
+    hidden: Vec<Range<usize>>,
     /// Whether the last byte that was released is hidden.
     after_hidden: bool,
 }
@@ -62,96 +61,46 @@ fn is_worth_hiding(value: &str) -> bool {
 
 impl Masker {
     /// Hides these values from now on, except common settings. Each line of a longer text counts as a value.
-    ///
-    /// # Panics
-    /// When the values need more than 4 GB.
     pub fn add<'a>(&mut self, values: impl IntoIterator<Item = &'a str>) {
         let lines = values.into_iter().flat_map(str::lines).map(str::trim);
         let lines = lines.filter(|line| is_worth_hiding(line));
-        for form in lines.flat_map(forms) {
-            if form.len() >= BYTES_MIN {
-                self.values.push(Zeroizing::new(form.as_bytes().to_vec()));
-            }
-        }
-        self.values
-            .sort_by(|one, other| one.as_slice().cmp(other.as_slice()));
-        self.values.dedup();
-        let search = AhoCorasick::new(self.values.iter().map(|value| value.as_slice()));
-        self.search = Some(search.expect("the values fit into memory"));
+        let forms = lines.flat_map(forms).filter(|form| form.len() >= BYTES_MIN);
+        self.matcher
+            .add(forms.map(|form| Zeroizing::new(form.as_bytes().to_vec())));
     }
 
     /// Takes the next bytes of the stream and returns what can be shown.
     pub fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
-        self.text.extend_from_slice(bytes);
-        self.release(false)
+        let mut lines_end = 0;
+        for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.text.extend_from_slice(line);
+            self.matcher.search(&self.text, false, &mut self.hidden);
+            // A complete line is held back only if its end has more than a few characters of a value.
+            if line.ends_with(b"\n") && self.matcher.longest_partial_match() < BYTES_MIN {
+                lines_end = self.text.len();
+            }
+        }
+        self.release(lines_end)
     }
 
     /// Returns the rest at the end of the stream.
     pub fn finish(&mut self) -> Vec<u8> {
-        self.release(true)
+        self.matcher.search(&self.text, true, &mut self.hidden);
+        self.release(0)
     }
 
-    fn release(&mut self, is_end: bool) -> Vec<u8> {
-        let is_break = |byte: u8| matches!(byte, b'\n' | b'\r');
-        let numbered = self.text.iter().copied().enumerate();
-        let (places, joined): (Vec<usize>, Vec<u8>) =
-            numbered.filter(|(_, byte)| !is_break(*byte)).unzip();
-        let joined = Zeroizing::new(joined);
-        let place = |at: usize| places.get(at).copied().unwrap_or(self.text.len());
-        let found = self
-            .search
-            .iter()
-            .flat_map(|search| search.find_overlapping_iter(&*joined));
-        let mut hidden: Vec<Range<usize>> = found
-            .map(|value| place(value.start())..place(value.end() - 1) + 1)
-            .collect();
-        hidden.push(0..self.hidden);
-        let (kept, end) = match is_end {
-            true => (self.text.len(), self.text.len()),
-            false => {
-                let kept = self.possible_beginning(&joined);
-                (place(kept), self.releasable(place(kept)))
-            }
-        };
-        let shown = self.show(self.released..end, hidden.clone());
-        let last_hidden = hidden.iter().filter(|range| range.start < kept);
-        let last_hidden = last_hidden.map(|range| range.end).max().unwrap_or(0);
-        self.hidden = last_hidden.saturating_sub(kept);
-        self.released = end - kept;
-        self.text.drain(..kept);
+    /// Shows what cannot become a value, and at least the text before `lines_end`.
+    fn release(&mut self, lines_end: usize) -> Vec<u8> {
+        let settled = self.matcher.take_settled();
+        let end = settled.max(lines_end).max(self.released);
+        let shown = self.show(self.released..end, self.hidden.clone());
+        self.hidden.retain_mut(|range| {
+            *range = range.start.saturating_sub(settled)..range.end.saturating_sub(settled);
+            range.end > 0
+        });
+        self.released = end - settled;
+        self.text.drain(..settled);
         shown
-    }
-
-    /// Where the end of the text begins that may become a value. Line breaks do not count.
-    fn possible_beginning(&self, joined: &[u8]) -> usize {
-        let longest = self.values.iter().map(|value| value.len()).max();
-        let longest = longest.unwrap_or(1) - 1;
-        let first = joined.len().saturating_sub(longest);
-        let begins_value = |start: &usize| {
-            let end = joined.get(*start..).unwrap_or_default();
-            let at = self.values.partition_point(|value| value.as_slice() <= end);
-            self.values
-                .get(at)
-                .is_some_and(|value| value.starts_with(end))
-        };
-        (first..joined.len())
-            .find(begins_value)
-            .unwrap_or(joined.len())
-    }
-
-    /// Lines before the last one are held back only if their end has more than a few characters of a value.
-    fn releasable(&self, kept: usize) -> usize {
-        let rest = self.text.get(kept..).unwrap_or_default();
-        let last_break = rest.iter().rposition(|byte| *byte == b'\n');
-        let before = last_break.and_then(|at| rest.get(..at)).unwrap_or_default();
-        let count = before
-            .iter()
-            .filter(|byte| !matches!(byte, b'\n' | b'\r'))
-            .count();
-        match last_break {
-            Some(at) if count < BYTES_MIN => kept + at + 1,
-            _ => kept.max(self.released),
-        }
     }
 
     /// The text in a range with one sign for each hidden part of a line.
@@ -234,6 +183,78 @@ mod tests {
         let header = "Basic dXNlcjpodW50ZXIyLWh1bnRlcg==";
         assert!(!masked(&["hunter2-hunter"], &[header]).contains("odW50ZXIyLWh1bnRlc"));
         assert_eq!(masked(&["abc"], &["abc"]), "abc");
+    }
+
+    #[test]
+    fn escapes_are_hidden_however_they_are_split() {
+        for (value, escaped) in [
+            ("Tr0ub'4dor", r"Tr0ub'\''4dor"),
+            ("Tr0ub'4dor", r#"Tr0ub'"'"'4dor"#),
+            ("Tr0ub'4dor", "Tr0ub''4dor"),
+            ("$a`b\\c d", r"\$a\`b\\c\ d"),
+            ("pä\tss\x1b", r"p\303\244'$'\t''ss\E"),
+            ("päss-ä-ä", r"p\xe4ss-\xC3\xA4-\u{e4}"),
+            ("/a+b🔑🔑", r"\/a\u002Bb\ud83d\uDD11\U0001f511"),
+            ("a b/c%41", "a+b%2fc%41"),
+            ("<ä'b'&amp;", "&lt;&auml;&#039;b&#x27;&amp;amp;"),
+            ("a\\n\"b", r"a\n&quot;b"),
+        ] {
+            let text = format!("x={escaped} y");
+            for at in 0..text.len() {
+                let (one, two) = text.split_at(at);
+                assert_eq!(masked(&[value], &[one, two]), "x=***** y", "{escaped} {at}");
+            }
+        }
+        let other = r"pa\x74s pa%2 &amp \ud83d\u0041 \UFFFFFFFF &#99999999999; 100%";
+        assert_eq!(masked(&["pass"], &[other]), other);
+    }
+
+    #[test]
+    fn escapes_of_any_three_encoders_in_a_row_are_hidden() {
+        fn each<T>(units: impl IntoIterator<Item = T>, escape: fn(T) -> String) -> String {
+            units.into_iter().map(escape).collect()
+        }
+        let encoders: [fn(char) -> String; 7] = [
+            |sign| sign.to_string().replace('\'', r"'\''"),
+            |sign| format!("\\{sign}"),
+            |sign| sign.escape_default().to_string(),
+            |sign| format!("&#{};", u32::from(sign)),
+            |sign| each(sign.to_string().bytes(), |byte| format!("%{byte:02x}")),
+            |sign| each(sign.to_string().bytes(), |byte| format!("\\{byte:03o}")),
+            |sign| {
+                each(sign.to_string().encode_utf16(), |unit| {
+                    format!("\\u{unit:04X}")
+                })
+            },
+        ];
+        let value = "a'b\"c\\d%e&f ä/🔑$+z";
+        for choice in 0..7 * 7 * 7 {
+            let mut text = value.to_owned();
+            for encoder in [choice % 7, choice / 7 % 7, choice / 49] {
+                let encode = |one: char| match one.is_ascii_alphanumeric() {
+                    true => one.to_string(),
+                    false => encoders[encoder](one),
+                };
+                text = text.chars().map(encode).collect();
+            }
+            let single: Vec<&str> = text.split("").collect();
+            assert_eq!(masked(&[value], &single), "*****", "{text}");
+        }
+    }
+
+    #[test]
+    fn endless_quoting_is_not_held_back() {
+        for filler in ["'", "\\", "\n", "%25", "&", "a"] {
+            let mut masker = Masker::default();
+            masker.add(["secret", "''\\\\x", "aaaaaaab"]);
+            masker.push(b"secr");
+            for _ in 0..50 {
+                masker.push(filler.repeat(100).as_bytes());
+                assert!(masker.text.len() < 1000, "{filler}");
+            }
+        }
+        let long = "a".repeat(1000);
+        assert_eq!(masked(&[&long], &[&long, " end"]), "***** end");
     }
 
     #[test]
