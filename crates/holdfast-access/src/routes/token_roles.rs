@@ -175,13 +175,17 @@ impl Role {
         let matches = |names: &[String], globs: &[String], name: &String| {
             names.contains(name) || globs.iter().any(|glob| pattern::matches(glob, name))
         };
+        let default = "default".to_owned();
+        let adds_default = !no_default
+            && !self.settings.no_default_policy
+            && !matches(&self.disallowed, &self.disallowed_glob, &default);
         for name in &given {
             PolicyName::parse(name)
                 .ok()
                 .filter(|parsed| !parsed.is_internal())
                 .ok_or_else(|| Refusal::field("policies", "contains an invalid name"))?;
             let allowed = if restricts {
-                name == "default" || matches(&self.allowed, &self.allowed_glob, name)
+                adds_default && *name == default || matches(&self.allowed, &self.allowed_glob, name)
             } else {
                 parent_is_root || parent.contains(name)
             };
@@ -196,10 +200,6 @@ impl Role {
                 return Err(Refusal::Invalid(text));
             }
         }
-        let default = "default".to_owned();
-        let adds_default = !no_default
-            && !self.settings.no_default_policy
-            && !matches(&self.disallowed, &self.disallowed_glob, &default);
         if given.iter().any(|name| name == "root") {
             given = vec!["root".to_owned()];
         } else if adds_default {

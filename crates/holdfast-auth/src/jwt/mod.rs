@@ -142,7 +142,10 @@ fn check(claims: &Claims, config: &Config, role: &Role, now_s: i64) -> Result<()
         return Err("the token has another issuer".to_owned());
     }
     // A token for another service must not work here.
-    if role.bound_audiences.is_empty() && claims.contains_key("aud") {
+    let audience = claims
+        .get("aud")
+        .filter(|given| !given.as_array().is_some_and(Vec::is_empty));
+    if role.bound_audiences.is_empty() && audience.is_some() {
         return Err("the token has an audience, but the role has no bound_audiences".to_owned());
     }
     check_bounds(claims, role)
