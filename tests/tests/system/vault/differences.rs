@@ -13,13 +13,28 @@ struct List {
 struct Difference {
     #[serde(default)]
     responses: Vec<String>,
+    #[serde(default)]
+    decisions: Vec<String>,
+}
+
+fn list() -> List {
+    let text = std::fs::read_to_string("../docs/reference/vault-differences.toml");
+    toml::from_str(&text.expect("the list")).expect("a valid list")
+}
+
+/// The patterns of the access decisions that may differ.
+pub(super) fn listed_decisions() -> Vec<String> {
+    list()
+        .difference
+        .into_iter()
+        .flat_map(|one| one.decisions)
+        .collect()
 }
 
 /// The differences that are not listed. A pattern may match none in one run, because a counter that
 /// differs between the two Vault servers by chance is not compared.
 pub(super) fn unlisted(found: &BTreeMap<String, String>) -> Vec<String> {
-    let text = std::fs::read_to_string("../docs/reference/vault-differences.toml");
-    let list: List = toml::from_str(&text.expect("the list")).expect("a valid list");
+    let list = list();
     let is_listed = |place: &str| {
         let mut patterns = list.difference.iter().flat_map(|one| &one.responses);
         patterns.any(|pattern| matches(pattern, place))

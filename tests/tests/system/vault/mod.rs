@@ -1,6 +1,7 @@
 //! Tests with real Vault and with its real clients.
 
 mod compare;
+mod decisions;
 mod declarations;
 mod differences;
 mod plan;
