@@ -62,14 +62,4 @@ impl Txn {
     pub fn take_marked_tokens(&mut self) -> BTreeSet<String> {
         std::mem::take(&mut self.marked_tokens)
     }
-
-    /// Whether the view has a record. Neither the commit nor a linearizable view verifies the answer, so it must follow
-    /// from another row of the read set.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn contains_unverified(&mut self, name: &Name) -> Result<bool, TxnError> {
-        let path = self.encrypt_name(name)?;
-        Ok(self.view.written_at(&path.key)? != 0)
-    }
 }

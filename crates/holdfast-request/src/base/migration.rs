@@ -65,7 +65,7 @@ pub(crate) fn note_write(ctx: &mut Context<'_>, operation: Operation) -> Result<
         return Ok(());
     }
     // This adds nothing to the log entries of a cluster without a migration. A migration writes the mount's entry.
-    if !ctx.txn.contains_unverified(&name())? || !is_held(ctx.txn, ctx.mount.id)? {
+    if ctx.txn.peek(&name())?.is_none() || !is_held(ctx.txn, ctx.mount.id)? {
         return Ok(());
     }
     let own = own_data_name(ctx.mount.id);
