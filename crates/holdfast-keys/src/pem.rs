@@ -133,7 +133,8 @@ pub fn pem_blocks(text: &str, accepted: &[PemKind]) -> Result<Vec<PemBlock>, Pem
         if label != EC_PARAMETERS {
             blocks.push(decode_block(label, body, number, accepted)?);
         }
-        rest = after;
+        // MySQL ends the files that it generates with a NUL.
+        rest = after.trim_start().strip_prefix('\0').unwrap_or(after);
         number += 1;
     }
     check_outside(rest, number)?;
@@ -303,6 +304,13 @@ mod tests {
 
     fn certificate() -> String {
         pem("CERTIFICATE", &content(2)).to_string()
+    }
+
+    #[test]
+    fn nul_after_a_block_is_accepted() {
+        let block = pem("CERTIFICATE", &[0x30, 0]);
+        let files = format!("{}\0", *block).repeat(2);
+        assert_eq!(*pem_normalized(&files), block.repeat(2));
     }
 
     #[test]
