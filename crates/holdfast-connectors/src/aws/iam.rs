@@ -27,6 +27,15 @@ pub struct NewUser {
     pub tags: Vec<(String, String)>,
 }
 
+/// A role as IAM describes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IamRole {
+    /// The ARN, with the role's path.
+    pub arn: String,
+    /// The unique ID, which changes if the role is created again.
+    pub id: String,
+}
+
 /// Success if something does not exist.
 fn or_gone(result: Result<(), Error>) -> Result<(), Error> {
     match result {
@@ -36,6 +45,22 @@ fn or_gone(result: Result<(), Error>) -> Result<(), Error> {
 }
 
 impl Account {
+    /// Looks up a role of this account by its name; `None` if there is none.
+    ///
+    /// # Errors
+    /// When AWS does not answer, or refuses.
+    pub async fn role(&self, name: &str) -> Result<Option<IamRole>, Error> {
+        let answer = match self.iam("GetRole", parameters(&[("RoleName", name)])).await {
+            Err(why) if why.is("NoSuchEntity") => return Ok(None),
+            answer => answer?,
+        };
+        let text = |name| xml::first(&answer, name).ok_or(Error::Unexpected("GetRole"));
+        Ok(Some(IamRole {
+            arn: text("Arn")?,
+            id: text("RoleId")?,
+        }))
+    }
+
     async fn iam(
         &self,
         action: &'static str,

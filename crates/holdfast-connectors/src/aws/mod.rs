@@ -10,7 +10,7 @@ mod sts;
 mod xml;
 
 pub use holdfast_cloud::aws::{Key, region};
-pub use iam::NewUser;
+pub use iam::{IamRole, NewUser};
 pub use identity::enable_identity;
 pub use secrets::Secrets;
 pub use sts::{Session, SessionKind, sts_error_code};

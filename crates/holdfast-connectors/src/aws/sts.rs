@@ -60,6 +60,25 @@ pub fn sts_error_code(body: &[u8]) -> Option<String> {
 }
 
 impl Account {
+    /// The account of a role, with credentials for the shortest time that STS allows.
+    ///
+    /// # Errors
+    /// When AWS does not answer, or refuses.
+    pub async fn assume(&self, role: &str, external_id: &str) -> Result<Self, Error> {
+        let given = parameters(&[
+            ("RoleArn", role),
+            ("ExternalId", external_id),
+            ("RoleSessionName", "holdfast"),
+            ("DurationSeconds", "900"),
+        ]);
+        let answer = self.call(Service::Sts, "AssumeRole", &given).await?;
+        let key = key(&answer).ok_or(Error::Unexpected("AssumeRole"))?;
+        Ok(Self {
+            key,
+            ..self.clone()
+        })
+    }
+
     /// Waits until AWS accepts the account's key.
     pub(super) async fn await_key(&self) -> Result<(), Error> {
         for _ in 0..AWAIT_TRIES {
