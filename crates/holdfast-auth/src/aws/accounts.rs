@@ -1,9 +1,6 @@
-//! `config/sts`: the roles that Vault assumes to look up principals of other AWS accounts.
-//!
-//! Logins from any account work here without such a role. The records are only read back.
+//! `config/sts`: the roles that are assumed to look up IAM roles of other AWS accounts.
 
-use super::unused::NO_CALLS;
-use crate::fields::{inert_text, text};
+use crate::fields::{enforced, inert_text, text};
 use crate::requests::names_below;
 use crate::short;
 use holdfast_barrier::{FormatGate, Name, Stored, TxnError};
@@ -13,12 +10,22 @@ use holdfast_contract::{
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-const STS_ROLE: Field = Field::inert("sts_role", FieldKind::Text, "\"\"", NO_CALLS);
-const EXTERNAL_ID: Field = Field::inert("external_id", FieldKind::Text, "\"\"", NO_CALLS);
+const STS_ROLE: Field = Field::inert(
+    "sts_role",
+    FieldKind::Text,
+    "\"\"",
+    "ARN of the role to assume. It needs `iam:GetRole`.",
+);
+const EXTERNAL_ID: Field = Field::inert(
+    "external_id",
+    FieldKind::Text,
+    "\"\"",
+    "External ID that the role requires.",
+);
 static FIELDS: &[Field] = &[
     text("account_id", "ID of the AWS account.").in_path(),
-    STS_ROLE,
-    EXTERNAL_ID,
+    enforced(STS_ROLE),
+    enforced(EXTERNAL_ID),
 ];
 
 pub(super) static ROUTES: &[Route] = &[
@@ -30,7 +37,7 @@ pub(super) static ROUTES: &[Route] = &[
     ),
     Route::new(
         "config/sts/{account_id}",
-        "The STS role of another AWS account. Logins do not need it.",
+        "The STS role with which the paths of IAM roles in another AWS account are looked up.",
         FIELDS,
         &[
             Method::read(read),
@@ -52,6 +59,20 @@ impl Stored for StsRole {
 
 fn stored_name(ctx: &Context<'_>, call: &Call) -> Name {
     ctx.root().with("sts").with(call.param("account_id"))
+}
+
+/// The ARN and the external ID of an account's role.
+pub(super) fn role_for(
+    ctx: &mut Context<'_>,
+    account: &str,
+) -> Result<Option<(String, String)>, Refusal> {
+    let name = ctx.root().with("sts").with(account);
+    Ok(ctx.txn.load::<StsRole>(&name)?.map(|role| {
+        (
+            inert_text(&role.inert, STS_ROLE),
+            inert_text(&role.inert, EXTERNAL_ID),
+        )
+    }))
 }
 
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
@@ -81,7 +102,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = stored_name(ctx, call);
     let known = ctx.txn.load::<StsRole>(&name)?;
     let mut role = known.as_deref().cloned().unwrap_or_default();
-    role.inert.update(FIELDS, &call.fields);
+    role.inert.update(&[STS_ROLE, EXTERNAL_ID], &call.fields);
     if inert_text(&role.inert, STS_ROLE).is_empty() {
         return Err(Refusal::field(
             STS_ROLE.name,

@@ -1,8 +1,6 @@
 //! Names of AWS principals (ARNs).
 
-use holdfast_contract::pattern;
-
-/// The principal behind a caller's ARN. For a session of a role, this is the role, whose path AWS does not tell.
+/// The principal behind a caller's ARN. For a session of a role, this is the role, whose path STS does not tell.
 pub(super) fn canonical(arn: &str) -> Option<String> {
     let parts: Vec<&str> = arn.splitn(6, ':').collect();
     let ["arn", partition, service, "", account, resource] = parts[..] else {
@@ -42,12 +40,27 @@ pub(super) fn is_bound(bound: &str) -> bool {
         && (kind && !start.ends_with('/') || stars && (kind || start.is_empty()))
 }
 
-/// Whether a bound ARN covers a canonical one. Names of roles are unique in an account, so a role's path is left out.
-pub(super) fn covers(bound: &str, canonical: &str) -> bool {
-    if bound.ends_with('*') {
-        return pattern::matches(bound, canonical);
-    }
-    without_path(bound, ":role/") == canonical
+/// Whether a bound ARN covers the ARN of a principal with its path.
+pub(super) fn covers(bound: &str, full: &str) -> bool {
+    bound
+        .strip_suffix('*')
+        .map_or(bound == full, |start| full.starts_with(start))
+}
+
+/// Whether [`covers`] depends on the path that the canonical ARN of a role lacks.
+pub(super) fn needs_path(bound: &str, canonical: &str) -> bool {
+    // The path of a user can contain `:role/` too, so the ARNs are split at their first slash.
+    let (Some((kind, pattern)), Some((own_kind, name))) =
+        (bound.split_once('/'), canonical.split_once('/'))
+    else {
+        return false;
+    };
+    kind == own_kind
+        && kind.ends_with(":role")
+        && match pattern.strip_suffix('*') {
+            Some(start) => !start.is_empty(),
+            None => pattern != name && short_name(pattern) == name,
+        }
 }
 
 /// The ARN without its path if it is of this kind, `:role/` or `:user/`.
@@ -101,15 +114,16 @@ mod tests {
     #[test]
     fn only_the_same_account_is_covered() {
         let role = "arn:aws:iam::123456789012:role/Web";
-        assert!(covers(role, role) && covers("arn:aws:iam::123456789012:role/a/b/Web", role));
+        assert!(covers(role, role));
         assert!(covers("arn:aws:iam::123456789012:role/W*", role));
         for other in [
             "arn:aws:iam::210987654321:role/Web",
             "arn:aws:iam::210987654321:*",
+            "arn:aws:iam::210987654321:role/W*",
             "arn:aws:iam::123456789012:user/Web",
             "arn:aws:iam::123456789012:role/We",
         ] {
-            assert!(!covers(other, role), "{other}");
+            assert!(!covers(other, role) && !needs_path(other, role), "{other}");
         }
     }
 }

@@ -38,14 +38,10 @@ const ACCESS_KEY: Field = Field::inert(
     "access_key",
     FieldKind::Text,
     "\"\"",
-    "ID of the access key that `config/rotate-root` replaces. Logins need no key.",
+    "ID of the access key with which the paths of IAM roles are looked up; by default the node's identity is used.",
 );
-const IAM_ENDPOINT: Field = Field::inert(
-    "iam_endpoint",
-    FieldKind::Text,
-    "\"\"",
-    "URL of AWS IAM, for `config/rotate-root`.",
-);
+const IAM_ENDPOINT: Field =
+    Field::inert("iam_endpoint", FieldKind::Text, "\"\"", "URL of AWS IAM.");
 /// The fields in [`Config::inert_of_client`].
 const IN_INERT: [Field; 2 + unused::CLIENT.len()] =
     join([ACCESS_KEY, IAM_ENDPOINT], unused::CLIENT);

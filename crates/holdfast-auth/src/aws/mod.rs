@@ -7,6 +7,7 @@ mod endpoint;
 mod import;
 mod request;
 mod role;
+mod role_path;
 mod rotation;
 mod unused;
 
@@ -44,8 +45,16 @@ static LOGIN: [Field; 5 + unused::LOGIN.len()] = join(
             FieldKind::Name,
             "Name of the role; by default that of the AWS principal.",
         ),
-        text("iam_http_request_method", "`POST`."),
-        text("iam_request_url", "URL of the signed request, base64."),
+        text(
+            "iam_http_request_method",
+            "`POST`, or `GET` for a presigned URL.",
+        ),
+        // A presigned URL is a credential, so audit records hash it.
+        Field::new(
+            "iam_request_url",
+            FieldKind::Text,
+            "URL of the signed request, base64.",
+        ),
         text("iam_request_body", "Body of the signed request, base64."),
         Field::new(
             "iam_request_headers",
@@ -68,7 +77,7 @@ static ROUTES: &[Route] = &[Route::new(
 fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let refused = |text: &str| Refusal::Invalid(text.to_owned());
     let config = Config::load(ctx)?;
-    let question = WhoSigned::parse(&call.fields, &config).map_err(refused)?;
+    let question = WhoSigned::parse(&call.fields, &config).map_err(Refusal::Invalid)?;
     let verdict = ctx.lookup(&question)?;
     let signer = signer(&verdict)?;
     let principal = arn::canonical(&signer.arn);
@@ -77,12 +86,21 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "" => holdfast_contract::normal_name(arn::short_name(&principal)),
         name => short("role", name)?.to_owned(),
     };
-    let role = role::load(ctx, &name)?;
-    let role = role.filter(|role| role.admits(&principal) && role.settings.admits(ctx.client.ip()));
-    let role =
-        role.ok_or_else(|| refused("the role does not exist, or is not for this AWS principal"))?;
-    let unique_id = signer.user_id.split(':').next().unwrap_or_default();
-    role.check_unique_id(ctx, &name, &principal, unique_id)?;
+    let unique_id = signer.unique_id();
+    let role = match role::load(ctx, &name)? {
+        Some(role)
+            if role.settings.admits(ctx.client.ip())
+                && role.admits(ctx, &principal, Some(unique_id))? =>
+        {
+            role
+        }
+        _ => {
+            return Err(refused(
+                "the role does not exist, or is not for this AWS principal",
+            ));
+        }
+    };
+    role.record_unique_id(ctx, &name, &principal, unique_id)?;
     let canonical = if config.omits_user_paths {
         arn::without_path(&principal, ":user/")
     } else {
@@ -131,7 +149,7 @@ fn metadata(config: &Config, signer: &Signer, principal: &str) -> Vec<(String, S
             "auth_type" => "iam",
             "canonical_arn" => principal,
             "client_arn" => &signer.arn,
-            "client_user_id" => &signer.user_id,
+            "client_user_id" => signer.unique_id(),
             // No EC2 instance is inferred.
             _ => return None,
         };
@@ -142,12 +160,13 @@ fn metadata(config: &Config, signer: &Signer, principal: &str) -> Vec<(String, S
 
 /// A token is renewed only while its role has the same policies and is still for its AWS principal.
 fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusal> {
-    let role = role::load(ctx, &issuer.role)?.filter(|role| role.admits(&issuer.proof));
-    let role = role.ok_or_else(|| {
-        Refusal::Invalid(
-            "the role does not exist any more, or is not for this AWS principal".to_owned(),
-        )
-    })?;
+    let role = match role::load(ctx, &issuer.role)? {
+        Some(role) if role.admits(ctx, &issuer.proof, None)? => role,
+        _ => {
+            let text = "the role does not exist any more, or is not for this AWS principal";
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
+    };
     if role.settings.policies != issuer.policies {
         let text = "policies have changed, not renewing";
         return Err(Refusal::Invalid(text.to_owned()));

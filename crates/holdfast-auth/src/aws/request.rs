@@ -14,6 +14,7 @@ use http::header::{HOST, HeaderName};
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 use std::collections::BTreeMap;
+use url::form_urlencoded;
 
 /// The only requests that are sent. Clients differ in the order, and sign the bytes.
 const BODIES: [&str; 2] = [
@@ -23,7 +24,10 @@ const BODIES: [&str; 2] = [
 /// Maximum size of the encoded URL, body or headers of a signed AWS login request in bytes.
 const PART_BYTES_MAX: usize = 16 * 1024;
 /// Headers that are sent as they are.
-const SENT: [&str; 7] = [
+const SENT: [&str; 11] = [
+    "amz-sdk-invocation-id",
+    "amz-sdk-request",
+    "amz-sdk-retry",
     "authorization",
     "content-type",
     "user-agent",
@@ -31,6 +35,21 @@ const SENT: [&str; 7] = [
     "x-amz-date",
     "x-amz-security-token",
     "x-amz-user-agent",
+    "x-amzn-trace-id",
+];
+/// The parameters that the URL of a `GET` request can have.
+const IN_QUERY: [&str; 11] = [
+    "Action",
+    "Version",
+    "X-Amz-Algorithm",
+    "X-Amz-Content-Sha256",
+    "X-Amz-Credential",
+    "X-Amz-Date",
+    "X-Amz-Expires",
+    "X-Amz-Security-Token",
+    "X-Amz-Signature",
+    "X-Amz-SignedHeaders",
+    "X-Amz-User-Agent",
 ];
 /// Headers that are set anew, with the only value that they can have.
 const SET_ANEW: [&str; 2] = ["content-length", "host"];
@@ -42,7 +61,16 @@ const SERVER_ID: &str = "x-vault-aws-iam-server-id";
 pub(super) struct WhoSigned {
     endpoint: Endpoint,
     headers: BTreeMap<String, String>,
-    body: &'static str,
+    parameters: Parameters,
+}
+
+/// Where a request has its action.
+#[derive(Clone, PartialEq)]
+enum Parameters {
+    /// In the body of a `POST`.
+    Body(&'static str),
+    /// In the URL of a `GET`, which can have the signature too.
+    Query(BTreeMap<String, String>),
 }
 
 /// What STS says about a request.
@@ -60,7 +88,14 @@ pub(super) enum Verdict {
 pub(super) struct Signer {
     pub(super) account: String,
     pub(super) arn: String,
-    pub(super) user_id: String,
+    user_id: String,
+}
+
+impl Signer {
+    /// The ID of the user or role, without the name of a session.
+    pub(super) fn unique_id(&self) -> &str {
+        self.user_id.split(':').next().unwrap_or_default()
+    }
 }
 
 #[derive(Deserialize)]
@@ -83,8 +118,16 @@ impl Lookup for WhoSigned {
         Box::pin(async {
             let kind = self.headers.get("content-type");
             let kind = kind.map_or("application/x-www-form-urlencoded", String::as_str);
-            let mut request =
-                Request::post(&self.endpoint.url).body(kind, self.body.as_bytes().to_vec());
+            let url = &self.endpoint.url;
+            let mut request = match &self.parameters {
+                Parameters::Body(body) => Request::post(url).body(kind, body.as_bytes().to_vec()),
+                Parameters::Query(pairs) => {
+                    let query = form_urlencoded::Serializer::new(String::new())
+                        .extend_pairs(pairs)
+                        .finish();
+                    Request::get(format!("{url}?{}", query.replace('+', "%20"))).without_retries()
+                }
+            };
             if let Some(host) = &self.endpoint.host {
                 request = request.header(HOST, host.as_str());
             }
@@ -128,35 +171,83 @@ fn failed(text: &str) -> LookupError {
     LookupError::Failed(text.to_owned())
 }
 
+impl Parameters {
+    /// Also returns the URL without them.
+    fn parse<'a>(fields: &Fields, url: &'a str) -> Result<(Self, &'a str), &'static str> {
+        let body = fields.text("iam_request_body").unwrap_or_default();
+        let body = decode(Some(body)).ok_or("iam_request_body is invalid")?;
+        match fields.text("iam_http_request_method") {
+            Some("POST") => match BODIES.into_iter().find(|known| *known == body) {
+                Some(body) => Ok((Self::Body(body), url)),
+                None => Err("iam_request_body must be Action=GetCallerIdentity&Version=2011-06-15"),
+            },
+            Some("GET") if body.is_empty() => {
+                let invalid = "for GET, iam_request_url must have Action=GetCallerIdentity, Version=2011-06-15 and otherwise only the X-Amz parameters of a signature, each once";
+                let (url, query) = url.split_once('?').ok_or(invalid)?;
+                let mut pairs = BTreeMap::new();
+                for (name, value) in form_urlencoded::parse(query.as_bytes()).into_owned() {
+                    if !IN_QUERY.contains(&name.as_str()) || pairs.insert(name, value).is_some() {
+                        return Err(invalid);
+                    }
+                }
+                let has = |name, value| pairs.get(name).is_some_and(|given| given == value);
+                if !has("Action", "GetCallerIdentity") || !has("Version", "2011-06-15") {
+                    return Err(invalid);
+                }
+                Ok((Self::Query(pairs), url))
+            }
+            _ => Err("iam_http_request_method must be POST, or GET without an iam_request_body"),
+        }
+    }
+
+    /// The credential scope and the names of the signed headers.
+    fn signature<'a>(
+        &'a self,
+        authorization: Option<&'a String>,
+    ) -> Result<(&'a str, &'a str), &'static str> {
+        if let Self::Query(pairs) = self
+            && pairs.keys().any(|name| name.starts_with("X-Amz-"))
+        {
+            // Of two signatures, STS might verify the one that was not examined here.
+            return match (
+                pairs.get("X-Amz-Credential"),
+                pairs.get("X-Amz-SignedHeaders"),
+                authorization,
+            ) {
+                (Some(scope), Some(signed), None) => Ok((scope, signed)),
+                _ => Err(
+                    "a presigned iam_request_url needs X-Amz-Credential and X-Amz-SignedHeaders, and no Authorization header",
+                ),
+            };
+        }
+        let part = |name| parameter(authorization?, name);
+        part("Credential=")
+            .zip(part("SignedHeaders="))
+            .ok_or("the Authorization header is not an AWS4-HMAC-SHA256 signature")
+    }
+}
+
 impl WhoSigned {
     /// Checks a login's request. The error is a text for the client.
-    pub(super) fn parse(fields: &Fields, config: &Config) -> Result<Self, &'static str> {
-        let method = fields.text("iam_http_request_method").unwrap_or_default();
-        if method != "POST" {
-            return Err("iam_http_request_method must be POST");
-        }
+    pub(super) fn parse(fields: &Fields, config: &Config) -> Result<Self, String> {
         let url = decode(fields.text("iam_request_url")).ok_or("iam_request_url is invalid")?;
-        let body = decode(fields.text("iam_request_body")).ok_or("iam_request_body is invalid")?;
-        let body = BODIES.into_iter().find(|known| *known == body);
-        let body =
-            body.ok_or("iam_request_body must be Action=GetCallerIdentity&Version=2011-06-15")?;
+        let (parameters, url) = Parameters::parse(fields, &url)?;
         let given = fields.json("iam_request_headers").and_then(headers);
         let given = given.ok_or("iam_request_headers is invalid, or has a header twice")?;
-        let invalid = "the Authorization header is not an AWS4-HMAC-SHA256 signature";
-        let authorization = given.get("authorization").ok_or(invalid)?;
-        let signed = parameter(authorization, "SignedHeaders=").ok_or(invalid)?;
-        let signed: Vec<&str> = signed.split(';').collect();
+        let authorization = given.get("authorization");
+        let (scope, signed) = parameters.signature(authorization)?;
         // KEY/DATE/REGION/sts/aws4_request
-        let scope = parameter(authorization, "Credential=").ok_or(invalid)?;
         let region = scope.split('/').nth(2).unwrap_or_default();
-        let endpoint = endpoint::choose(config, &url, region)?;
-        let is_signed = |name: &str| signed.contains(&name);
-        if !is_signed("host") || !is_signed("x-amz-date") {
-            return Err("the headers Host and X-Amz-Date must be signed");
+        let endpoint = endpoint::choose(config, url, region)?;
+        let is_signed = |name: &str| signed.split(';').any(|signed| signed == name);
+        if !is_signed("host") || (authorization.is_some() && !is_signed("x-amz-date")) {
+            return Err("the headers Host and X-Amz-Date must be signed".into());
         }
         let id = &config.iam_server_id_header_value;
         if !id.is_empty() && (given.get(SERVER_ID) != Some(id) || !is_signed(SERVER_ID)) {
-            return Err("X-Vault-AWS-IAM-Server-ID must have the configured value and be signed");
+            return Err(
+                "X-Vault-AWS-IAM-Server-ID must have the configured value and be signed".into(),
+            );
         }
         let mut sent = BTreeMap::new();
         for (name, value) in &given {
@@ -172,13 +263,16 @@ impl WhoSigned {
             {
                 sent.insert(name.clone(), value.clone());
             } else if is_signed(name) {
-                return Err("a header is signed that is not allowed");
+                return Err(format!(
+                    "the header {:.64} is signed but not allowed; add it to allowed_sts_header_values in config/client",
+                    name.escape_default().to_string()
+                ));
             }
         }
         Ok(Self {
             endpoint,
             headers: sent,
-            body,
+            parameters,
         })
     }
 }

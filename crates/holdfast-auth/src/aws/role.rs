@@ -1,6 +1,6 @@
 //! Roles: which AWS principals can log in.
 
-use super::{arn, unused};
+use super::{arn, role_path, unused};
 use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, flag, list, public, show_inert, update_settings,
 };
@@ -22,7 +22,7 @@ const OWN: [Field; 3 + unused::ROLE.len()] = join(
         public("role", FieldKind::Name, "Name of the role.").in_path(),
         list(
             "bound_iam_principal_arn",
-            "ARNs of the users and roles that can log in. `*` is allowed at the end.",
+            "ARNs of the users and roles that can log in. `*` is allowed at the end, and is matched against the ARN with its path.",
         ),
         flag(
             "resolve_aws_unique_ids",
@@ -82,36 +82,62 @@ impl Stored for Role {
 }
 
 impl Role {
-    pub(super) fn admits(&self, principal: &str) -> bool {
-        self.bound.iter().any(|bound| arn::covers(bound, principal))
+    /// Whether a principal, given by its canonical ARN, is bound. IAM is asked only if the result depends on it.
+    pub(super) fn admits(
+        &self,
+        ctx: &mut Context<'_>,
+        principal: &str,
+        unique_id: Option<&str>,
+    ) -> Result<bool, Refusal> {
+        let known = self.unique_ids.get(principal);
+        let is_recreated = known.zip(unique_id).is_some_and(|(known, id)| known != id);
+        if self.pins(principal) && !is_recreated {
+            return Ok(true);
+        }
+        // As in Vault, wildcards admit any unique ID.
+        let (with_path, others): (Vec<_>, Vec<_>) = self
+            .bound
+            .iter()
+            .filter(|bound| bound.ends_with('*') || !self.resolve_aws_unique_ids)
+            .partition(|bound| arn::needs_path(bound, principal));
+        if others.iter().any(|bound| arn::covers(bound, principal)) {
+            return Ok(true);
+        }
+        if !with_path.is_empty()
+            && let Some(full) = role_path::full_arn(ctx, principal, unique_id)?
+            && with_path.iter().any(|bound| arn::covers(bound, &full))
+        {
+            return Ok(true);
+        }
+        if self.pins(principal) {
+            let text = "the AWS principal was created again since its first login; write the role's \
+                        bound_iam_principal_arn again, or set resolve_aws_unique_ids=false";
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
+        Ok(false)
     }
 
-    /// Compares the unique ID of an admitted principal with that of its first login. As in Vault, wildcards admit any ID.
-    pub(super) fn check_unique_id(
+    /// Whether a principal is bound by its unique ID. Vault finds that ID by a role's name, whatever its path.
+    fn pins(&self, principal: &str) -> bool {
+        let names = |bound: &String| arn::without_path(bound, ":role/") == principal;
+        self.resolve_aws_unique_ids && self.bound.iter().any(names)
+    }
+
+    /// Records the unique ID of an admitted principal at its first login.
+    pub(super) fn record_unique_id(
         &self,
         ctx: &mut Context<'_>,
         name: &str,
         principal: &str,
         id: &str,
     ) -> Result<(), Refusal> {
-        let is_wildcard = |bound: &String| bound.ends_with('*') && arn::covers(bound, principal);
-        if !self.resolve_aws_unique_ids || self.bound.iter().any(is_wildcard) {
+        if !self.pins(principal) || self.unique_ids.contains_key(principal) {
             return Ok(());
         }
-        match self.unique_ids.get(principal) {
-            Some(known) if known == id => Ok(()),
-            Some(_) => {
-                let text = "the AWS principal was created again since its first login; write the role's \
-                            bound_iam_principal_arn again, or set resolve_aws_unique_ids=false";
-                Err(Refusal::Invalid(text.to_owned()))
-            }
-            None => {
-                let mut role = self.clone();
-                role.unique_ids.insert(principal.to_owned(), id.to_owned());
-                let name = stored_name(ctx, name);
-                Ok(ctx.txn.store(&name, &role)?)
-            }
-        }
+        let mut role = self.clone();
+        role.unique_ids.insert(principal.to_owned(), id.to_owned());
+        let name = stored_name(ctx, name);
+        Ok(ctx.txn.store(&name, &role)?)
     }
 }
 

@@ -1,11 +1,10 @@
-//! The inert and refused fields: those of the type `ec2`, and those with which Vault calls AWS in its own name
-//! during logins.
+//! The inert and refused fields: those of the type `ec2`, and Vault's further options for its own calls to AWS.
 
 use crate::fields::ROTATION_FIELDS;
 use holdfast_contract::{Field, FieldKind, join};
 
 const NO_EC2: &str = "Only the type `iam` is supported, without inference of EC2 instances.";
-pub(super) const NO_CALLS: &str = "Logins only forward the signed requests of clients, once each.";
+const FIXED_CALLS: &str = "Only STS and IAM are called, with fixed retries, and with the access key or the node's identity.";
 
 const fn ec2(name: &'static str, kind: FieldKind, default: &'static str) -> Field {
     Field::refused(name, kind, default, NO_EC2).public()
@@ -47,11 +46,16 @@ pub(super) const IDENTITY: [Field; 2] = [
 
 pub(super) const CLIENT: [Field; 5 + ROTATION_FIELDS.len()] = join(
     [
-        Field::inert("endpoint", FieldKind::Text, "\"\"", NO_CALLS),
-        Field::inert("max_retries", FieldKind::Integer, "-1", NO_CALLS),
-        Field::inert("role_arn", FieldKind::Text, "\"\"", NO_CALLS),
-        Field::inert("identity_token_audience", FieldKind::Text, "\"\"", NO_CALLS),
-        Field::inert("identity_token_ttl", FieldKind::Duration, "0", NO_CALLS),
+        Field::inert("endpoint", FieldKind::Text, "\"\"", FIXED_CALLS),
+        Field::inert("max_retries", FieldKind::Integer, "-1", FIXED_CALLS),
+        Field::inert("role_arn", FieldKind::Text, "\"\"", FIXED_CALLS),
+        Field::inert(
+            "identity_token_audience",
+            FieldKind::Text,
+            "\"\"",
+            FIXED_CALLS,
+        ),
+        Field::inert("identity_token_ttl", FieldKind::Duration, "0", FIXED_CALLS),
     ],
     ROTATION_FIELDS,
 );
