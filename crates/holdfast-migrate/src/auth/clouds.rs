@@ -132,14 +132,6 @@ fn aws_role(mut record: Record, needs: &Needs) -> Result<Json, Error> {
     record.ignore(&["hmac_key", "version"]);
     let mut fields = token_fields(&mut record)?;
     let bound: Vec<String> = record.get("bound_iam_principal_arn_list")?;
-    // Vault asks IAM for the path of a role before it compares a wildcard.
-    let pattern = |arn: &String| Some(arn.split_once(":role/")?.1.strip_suffix('*')?.to_owned());
-    let patterns: Vec<String> = bound.iter().filter_map(pattern).collect();
-    if patterns.iter().any(|start| !start.is_empty()) {
-        return Err(refused(
-            "Holdfast does not know the paths of IAM roles, so it cannot enforce a wildcard other than role/* as Vault does; bind the roles by name",
-        ));
-    }
     fields["bound_iam_principal_arn"] = bound.into();
     fields["resolve_aws_unique_ids"] = record.get::<bool>("resolve_aws_unique_ids")?.into();
     let unique_ids: Vec<String> = record.get("bound_iam_principal_id_list")?;

@@ -293,10 +293,9 @@ async fn role_stays_behind_with_a_restriction_that_cannot_be_enforced() {
             "auth/aws/role/machine",
             json!({ "auth_type": "ec2", "bound_ami_id": "ami-1" }),
         ),
-        ("auth/aws/role/path", bound("team/*")),
         ("auth/aws/role/socket", socket),
     ];
-    pair.write("auth/aws/role/plain", bound("web")).await;
+    pair.write("auth/aws/role/plain", bound("team/*")).await;
     for (path, body) in &refused {
         pair.write(path, body.clone()).await;
     }

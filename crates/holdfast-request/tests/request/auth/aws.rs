@@ -381,3 +381,145 @@ async fn rotate_root_replaces_the_only_key_of_the_user() {
     assert_eq!(cluster.data(client).await["access_key"], "NEW");
     assert_eq!(*keys.lock().unwrap(), ["NEW"]);
 }
+
+/// Points the method at an IAM that gives this answer to `GetRole` requests.
+async fn use_iam(aws: &Aws, status: u16, arn: &str, id: &str) {
+    let answer = format!("<Role><Arn>arn:aws:iam::{arn}</Arn><RoleId>{id}</RoleId></Role>");
+    let url = serve_plain(move |received| {
+        assert!(received.body.contains("RoleName=Web"));
+        (status, "", answer.clone())
+    })
+    .await;
+    let config = json!({ "access_key": "OWN", "secret_key": "s", "iam_endpoint": url });
+    aws.cluster.post("auth/aws/config/client", config).await;
+}
+
+async fn bind(aws: &Aws, role: &str) {
+    let arn = format!("arn:aws:iam::123456789012:role/{role}");
+    let role = json!({ "bound_iam_principal_arn": arn, "resolve_aws_unique_ids": false });
+    aws.cluster.post("auth/aws/role/web", role).await;
+}
+
+#[tokio::test]
+async fn logins_and_renewals_compare_the_path_of_a_role() {
+    let aws = Aws::open().await;
+    let login = || aws.login(aws.request("KEYWEB"));
+    let token = expect_ok(login().await).auth.unwrap().client_token;
+    use_iam(&aws, 200, "123456789012:role/sandbox/Web", "AROAKEYWEB").await;
+    for (bound, admits) in [
+        ("W*", false),
+        ("prod/*", false),
+        ("prod/Web", false),
+        ("sand*", true),
+        ("sandbox/W*", true),
+        ("sandbox/Web", true),
+    ] {
+        bind(&aws, bound).await;
+        let renewed = aws
+            .cluster
+            .node
+            .write(&token, "auth/token/renew-self", json!({}))
+            .await;
+        assert_eq!(
+            [renewed.is_ok(), login().await.is_ok()],
+            [admits; 2],
+            "{bound}"
+        );
+    }
+    // The cached path is not that of a role that was created again.
+    expect_refusal(aws.login(aws.request("KEYNEW")).await);
+
+    bind(&aws, "W*").await;
+    for (status, arn, id, error) in [
+        (200, "210987654321:role/Web", "AROAKEYWEB", "is not for"),
+        (200, "123456789012:role/Web", "AROAOTHER", "is not for"),
+        (403, "123456789012:role/Web", "AROAKEYWEB", "iam:GetRole"),
+    ] {
+        use_iam(&aws, status, arn, id).await;
+        let refusal = expect_refusal(login().await).to_string();
+        assert!(refusal.contains(error), "{refusal}");
+    }
+    for without_iam in ["*", "Web"] {
+        bind(&aws, without_iam).await;
+        expect_ok(login().await);
+    }
+}
+
+#[tokio::test]
+async fn presigned_url_of_another_account_logs_in_and_can_ask_nothing_else() {
+    let aws = Aws::open().await;
+    let query = format!(
+        "{BODY}&X-Amz-Credential=K%2F1%2Fus-east-1%2Fsts&X-Amz-Security-Token=a%2Bb&X-Amz-Signature=0\
+         &X-Amz-SignedHeaders=amz-sdk-request%3Bhost%3Bx-vault-aws-iam-server-id"
+    );
+    let expected = format!("GET /?{query} ");
+    let url = serve_plain(move |received| {
+        let head = format!("{} {}", received.line, received.headers);
+        let answer = if received.body.contains("ExternalId=outer") {
+            "<AccessKeyId>ASSUMED</AccessKeyId><SecretAccessKey>s</SecretAccessKey>".to_owned()
+        } else if head.contains("Credential=ASSUMED/") {
+            "<Arn>arn:aws:iam::123456789012:role/a/Web</Arn><RoleId>AROA</RoleId>".to_owned()
+        } else {
+            assert!(
+                head.starts_with(&expected) && head.contains("attempt=1"),
+                "{head}"
+            );
+            let found =
+                json!({ "Account": "123456789012", "Arn": KEYS[0].1, "UserId": "AROA:i-1" });
+            json!({ "GetCallerIdentityResponse": { "GetCallerIdentityResult": found } }).to_string()
+        };
+        (200, "", answer)
+    })
+    .await;
+    for (path, body) in [
+        (
+            "client",
+            json!({ "access_key": "OWN", "secret_key": "s", "iam_endpoint": url, "sts_endpoint": url }),
+        ),
+        ("identity", json!({ "iam_metadata": "client_user_id" })),
+        (
+            "sts/123456789012",
+            json!({ "sts_role": "reader", "external_id": "outer" }),
+        ),
+    ] {
+        aws.cluster
+            .post(&format!("auth/aws/config/{path}"), body)
+            .await;
+    }
+    bind(&aws, "a/*").await;
+    let login = |query: &str, header: &str| {
+        aws.login(json!({
+            "iam_http_request_method": "GET",
+            "iam_request_url": STANDARD.encode(format!("{url}?{query}")),
+            "iam_request_headers": { ID: "here", header: "attempt=1" },
+        }))
+    };
+    let auth = expect_ok(login(&query, "Amz-Sdk-Request").await)
+        .auth
+        .unwrap();
+    let own = aws
+        .cluster
+        .node
+        .data(&auth.client_token, "auth/token/lookup-self")
+        .await;
+    assert_eq!(own["meta"]["client_user_id"], "AROA");
+    for (query, header, error) in [
+        (format!("Action=AssumeRole&{query}"), "A", "each once"),
+        (format!("{query}&RoleArn=a"), "A", "each once"),
+        (
+            query.replace("CallerIdentity", "SessionToken"),
+            "A",
+            "each once",
+        ),
+        (query.replace("x-vault", "x"), "A", "be signed"),
+        (
+            format!("{query}%3Bx-k8s-aws-id"),
+            "X-K8s-Aws-Id",
+            "x-k8s-aws-id",
+        ),
+        (query.clone(), "Authorization", "no Authorization"),
+    ] {
+        let refusal = expect_refusal(login(&query, header).await).to_string();
+        assert!(refusal.contains(error), "{query}: {refusal}");
+    }
+}
