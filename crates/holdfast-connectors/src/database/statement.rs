@@ -1,4 +1,4 @@
-//! Decodes statements and inserts values into them. Each value is escaped for its place: within quotes, or as a bare word.
+//! Decodes and splits statements, and inserts values into them. Each value is escaped for its place: within quotes, or as a bare word.
 
 use super::Error;
 use base64::Engine;
@@ -60,23 +60,82 @@ pub(super) fn decode(written: &[String]) -> Vec<String> {
     decoded.filter(|text| !text.trim().is_empty()).collect()
 }
 
-/// Replaces `{{name}}`, `{{username}}`, `{{password}}` and `{{expiration}}`.
+/// What is sent to the server at once.
+#[derive(Default)]
+pub(super) struct Statement {
+    pub(super) text: String,
+    /// Whether it runs other statements, so that an error may have skipped some.
+    pub(super) is_compound: bool,
+    /// Whether a placeholder stands outside quotes.
+    pub(super) has_bare_placeholder: bool,
+    /// The first word, in upper case.
+    keyword: String,
+}
+
+/// Splits the entries of a role's list at their semicolons, and leaves out empty statements.
+pub(super) fn split(entries: &[String], dialect: Dialect) -> Vec<Statement> {
+    entries
+        .iter()
+        .flat_map(|entry| split_entry(entry, dialect))
+        .collect()
+}
+
+fn split_entry(entry: &str, dialect: Dialect) -> Vec<Statement> {
+    let mut scan = Scan::new(dialect, entry.len());
+    let (mut statements, mut current) = (Vec::new(), Statement::default());
+    let (mut rest, mut parentheses) = (entry, 0_usize);
+    while let Some(next) = rest.chars().next() {
+        current.has_bare_placeholder |= scan.place == Place::Bare && rest.starts_with("{{");
+        let is_code = scan.place == Place::Bare && scan.body.is_none();
+        let (token, after) = rest.split_at(scan.step(rest, next));
+        scan.done.push_str(token);
+        match next {
+            '(' if is_code => parentheses += 1,
+            ')' if is_code => parentheses = parentheses.saturating_sub(1),
+            'a'..='z' | 'A'..='Z' if is_code && current.keyword.is_empty() => {
+                let word = rest.chars().take_while(char::is_ascii_alphabetic);
+                current.keyword = word.map(|c| c.to_ascii_uppercase()).collect();
+                current.is_compound = ["CALL", "DO"].contains(&current.keyword.as_str());
+            }
+            _ => {}
+        }
+        if next == ';' && is_code && parentheses == 0 {
+            statements.push(std::mem::take(&mut current));
+        } else {
+            current.text.push_str(token);
+        }
+        rest = after;
+    }
+    statements.push(current);
+    statements.retain(|statement| !statement.text.trim().is_empty());
+    // Only the server can tell which semicolons belong to a block such as `BEGIN … END`.
+    if statements
+        .iter()
+        .any(|one| ["END", "UNTIL"].contains(&one.keyword.as_str()))
+    {
+        return vec![Statement {
+            text: entry.to_owned(),
+            is_compound: true,
+            has_bare_placeholder: statements.iter().any(|one| one.has_bare_placeholder),
+            keyword: String::new(),
+        }];
+    }
+    statements
+}
+
+/// Replaces `{{name}}`, `{{username}}`, `{{password}}` and `{{expiration}}`, except in comments.
 pub(super) fn render(
     text: &str,
     dialect: Dialect,
     values: Values<'_>,
 ) -> Result<Zeroizing<String>, Error> {
-    let mut scan = Scan {
-        dialect,
-        place: Place::Bare,
-        body: None,
-        done: Zeroizing::new(String::with_capacity(text.len() + 1024)),
-    };
+    let mut scan = Scan::new(dialect, text.len() + 1024);
     // Searching for the end of each `{{` that has none would take quadratic time.
     let unclosed_bytes = text.len() - text.rfind("}}").unwrap_or(0);
     let mut rest = text;
     while let Some(next) = rest.chars().next() {
         if let Some(after) = rest.strip_prefix("{{")
+            && !scan.is_in_comment()
             && rest.len() > unclosed_bytes
             && let Some((placeholder, after)) = after.split_once("}}")
         {
@@ -96,10 +155,27 @@ struct Scan {
     place: Place,
     /// The delimiter of the body, such as `$$`, that contains the current place.
     body: Option<String>,
+    /// Within MySQL's `/*! … */`, which is code or a comment, depending on the server's version.
+    is_conditional: bool,
     done: Zeroizing<String>,
 }
 
 impl Scan {
+    fn new(dialect: Dialect, capacity: usize) -> Self {
+        Self {
+            dialect,
+            place: Place::Bare,
+            body: None,
+            is_conditional: false,
+            done: Zeroizing::new(String::with_capacity(capacity)),
+        }
+    }
+
+    /// What looks like a comment between `$$` may be part of a text.
+    const fn is_in_comment(&self) -> bool {
+        self.body.is_none() && matches!(self.place, Place::LineComment | Place::Comment { .. })
+    }
+
     /// Follows the statement by one token. Returns its length in bytes.
     fn step(&mut self, rest: &str, next: char) -> usize {
         if let Some(body) = &self.body
@@ -122,7 +198,7 @@ impl Scan {
                 }
             }
             Place::LineComment => {
-                if next == '\n' {
+                if next == '\n' || (next == '\r' && self.dialect == Dialect::PostgreSql) {
                     self.place = Place::Bare;
                 }
             }
@@ -171,6 +247,10 @@ impl Scan {
                     self.place = Place::LineComment;
                 }
             }
+            '/' if mysql && (rest.starts_with("/*!") || rest.starts_with("/*M!")) => {
+                self.is_conditional = true
+            }
+            '*' if rest.starts_with("*/") => self.is_conditional = false,
             '/' if rest.starts_with("/*") => {
                 self.place = Place::Comment { depth: 1 };
                 return 2;
@@ -209,6 +289,9 @@ impl Scan {
         if value.contains('\0') {
             return error("the value contains a zero character");
         }
+        if self.is_conditional && value.contains(['*', '/']) {
+            return error("the value contains * or /, which are not possible between /*! and */");
+        }
         if let Some(body) = &self.body {
             // The body may contain statements within text, where this escaping would not suffice.
             let nested = value.contains(['\'', '"', '\\']);
@@ -230,7 +313,12 @@ impl Scan {
                 self.done.push_str(value);
             }
             Place::Bare => return error("put it in quotes"),
-            Place::LineComment | Place::Comment { .. } => return error("it is in a comment"),
+            Place::LineComment | Place::Comment { .. } => {
+                if name == "password" || value.contains(['*', '/', '\n', '\r']) {
+                    return error("it is in a comment between $$");
+                }
+                self.done.push_str(value);
+            }
         }
         Ok(())
     }
@@ -277,6 +365,24 @@ mod tests {
     }
 
     #[test]
+    fn only_semicolons_between_statements_split() {
+        use Dialect::{MySql, PostgreSql};
+        for (dialect, entry, expected) in [
+            (MySql, "a;; ;b;", "a|b"),
+            (MySql, "a '\\';' `;` # ;\n;b", "a '\\';' `;` # ;\n|b"),
+            (MySql, "IF a THEN b; end IF", "IF a THEN b; end IF"),
+            (PostgreSql, "DO $x$ a; END $x$;é", "DO $x$ a; END $x$|é"),
+            (PostgreSql, "a (b; c) /*;*/;'\\';d", "a (b; c) /*;*/|'\\'|d"),
+        ] {
+            let texts: Vec<_> = split_entry(entry, dialect)
+                .into_iter()
+                .map(|one| one.text)
+                .collect();
+            assert_eq!(texts.join("|"), expected);
+        }
+    }
+
+    #[test]
     fn repeated_values_are_limited() {
         let value = "a".repeat(1000);
         let repeated = |count| insert(&"'{{name}}' ".repeat(count), Dialect::MySql, &value);
@@ -300,7 +406,16 @@ mod tests {
             (PostgreSql, "'it''s {{name}}'", "'", Some("'it''s '''")),
             (PostgreSql, "{{name}}", "a_1", Some("a_1")),
             (PostgreSql, "{{name}}", "a-1", None),
-            (PostgreSql, "/* ' /* */ {{name}} */", "a", None),
+            (
+                PostgreSql,
+                "/* ' /* */ {{name}} */",
+                "*/",
+                Some("/* ' /* */ {{name}} */"),
+            ),
+            (PostgreSql, "$$ -- {{name}}\n$$", "a", Some("$$ -- a\n$$")),
+            (PostgreSql, "$$ -- {{name}}\n$$", "a\nb", None),
+            (MySql, "/*!8 '{{name}}' */", "a", Some("/*!8 'a' */")),
+            (MySql, "/*!8 '{{name}}' */", "*/", None),
             (PostgreSql, "-- '\n'{{name}}'", "'", Some("-- '\n''''")),
             (
                 PostgreSql,
@@ -319,7 +434,12 @@ mod tests {
             (PostgreSql, "$${{name}}$$", "a$", None),
             (MySql, "'{{name}}'@'%'", r"a\'", Some(r"'a\\'''@'%'")),
             (MySql, r"'\'{{name}}'", "'", Some(r"'\''''")),
-            (MySql, "`{{name}}` # {{name}}", "a`", None),
+            (
+                MySql,
+                "`{{name}}` # {{name}}",
+                "a`",
+                Some("`a``` # {{name}}"),
+            ),
             (MySql, "`{{name}}`", "a`\\", Some("`a``\\`")),
             (MySql, "1--'{{name}}'", "'", Some("1--''''")),
             (PostgreSql, "'{{other}}'", "a", None),
