@@ -17,6 +17,8 @@ mod postgres_url;
 mod redis;
 mod statement;
 
+pub use mysql_revocation::named_hosts;
+
 use crate::outbound;
 use crate::tls::Verify;
 use parking_lot::Mutex;
@@ -35,6 +37,9 @@ const TIME_MAX: Duration = Duration::from_secs(20);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Accounts stay valid for this long after their lease. The lease begins when the account exists, and clocks differ.
 const SLACK: Duration = Duration::from_secs(60);
+
+/// Why a revocation fails although its statements have succeeded.
+const STILL_LOGS_IN: &str = "the revocation_statements neither drop nor lock the account";
 
 /// A database system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +88,7 @@ pub struct Server {
 /// What to do with an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Only connects. If a name is given, the account must exist.
+    /// Only connects. If a name is given, the account must exist, unless the statements may keep it elsewhere.
     Check,
     /// Creates the account.
     Create,
@@ -91,7 +96,7 @@ pub enum Action {
     Renew,
     /// Changes the password of the account.
     SetPassword,
-    /// Locks the account, ends its sessions and removes it. Succeeds if it does not exist.
+    /// Locks the account, ends its sessions and removes it. The statements run even if it does not exist.
     Remove,
 }
 
@@ -108,10 +113,14 @@ pub struct Task {
     pub valid_s: u64,
     /// Statements in the system's language, or the system's usual ones if there are none.
     pub statements: Vec<String>,
-    /// For [`Action::Remove`] in MySQL: the statements that created the account. They name its hosts.
+    /// For [`Action::Remove`]: the role's creation statements. They tell the account's hosts, and the case of its name.
     pub created_by: Vec<String>,
-    /// For [`Action::Create`]: the name may be taken, so check first that it is not.
-    pub must_be_new: bool,
+    /// For [`Action::Remove`] in MySQL: the hosts that the creation statements named when the account was created.
+    pub hosts: Vec<String>,
+    /// The name is not random, so another account may have it. [`Action::Create`] checks that first.
+    pub may_be_taken: bool,
+    /// For [`Action::Remove`]: the creation failed, so no client has the password, and the account may never have existed.
+    pub is_rollback: bool,
 }
 
 /// What the operator should know although a task succeeded.
@@ -128,7 +137,9 @@ impl Task {
             valid_s: 0,
             statements: Vec::new(),
             created_by: Vec::new(),
-            must_be_new: false,
+            hosts: Vec::new(),
+            may_be_taken: false,
+            is_rollback: false,
         }
     }
 
@@ -139,6 +150,18 @@ impl Task {
             created_by: statement::decode(&self.created_by),
             ..self.clone()
         }
+    }
+
+    /// Whether the task is certain to fail unless the system has an account with exactly this name. The operator's
+    /// statements may instead keep accounts in a table, or derive another name.
+    fn needs_account(&self) -> bool {
+        let alters_it = |first: &String| {
+            let first = first.to_ascii_lowercase().replace(['\'', '`'], "\"");
+            let words: Vec<_> = first.split_whitespace().take(3).collect();
+            matches!(words[..], ["alter", "user" | "role", name]
+                if name.starts_with("\"{{name}}\"") || name.starts_with("\"{{username}}\""))
+        };
+        !self.name.is_empty() && self.statements.first().is_none_or(alters_it)
     }
 
     /// The end of the account's validity.
@@ -190,6 +213,11 @@ pub enum Error {
         "the database already has an account with this name; add `random` to the username_template"
     )]
     Exists,
+    /// Redis runs in cluster mode.
+    #[error(
+        "Redis and Valkey in cluster mode are not supported, because each node has its own accounts; use an external plugin that changes all nodes"
+    )]
+    ClusterMode,
     /// The database refused a statement.
     #[error("the database refused a statement: {0}")]
     Refused(String),

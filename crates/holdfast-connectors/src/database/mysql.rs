@@ -1,7 +1,7 @@
 //! MySQL and MariaDB.
 
 use super::mysql_options::{self, Options};
-use super::statement::{Dialect, Values, render};
+use super::statement::{Dialect, Values, render, split};
 use super::{
     Action, CONNECT_TIMEOUT, Error, Server, Task, Warning, mysql_relay, mysql_revocation,
     without_secrets,
@@ -12,6 +12,7 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{ClientIdentity, Conn, DriverError, OptsBuilder, SslOpts};
 use rustls::ClientConfig;
 use tokio::time::timeout;
+use zeroize::Zeroizing;
 
 const SET_PASSWORD: &str = "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'";
 const EXISTS: &str = "SELECT COUNT(*) FROM mysql.user WHERE User = '{{name}}'";
@@ -25,8 +26,8 @@ const NO_RIGHT: u16 = 1227;
 /// An address in the form of Go's driver: `NAME:PASSWORD@tcp(HOST:PORT)/DATABASE?tls=true`.
 #[derive(Debug, PartialEq, Eq)]
 struct Address<'a> {
-    /// Name and password, if the address contains them instead of placeholders.
-    account: Option<(&'a str, &'a str)>,
+    /// Name and password. Each can contain its placeholder.
+    account: (&'a str, &'a str),
     socket: bool,
     host: &'a str,
     port: u16,
@@ -55,9 +56,13 @@ impl<'a> Address<'a> {
         };
         let mut options = query.split('&');
         let tls = options.find_map(|option| option.strip_prefix("tls="));
-        let literal = !account.is_empty() && !account.contains("{{");
         Some(Self {
-            account: literal.then(|| account.split_once(':').unwrap_or((account, ""))),
+            account: match account.split_once(':') {
+                Some(both) => both,
+                None if account.is_empty() => ("{{username}}", "{{password}}"),
+                None if account.contains("{{") => (account, "{{password}}"),
+                None => (account, ""),
+            },
             socket,
             host: host.trim_matches(['[', ']']),
             port,
@@ -141,19 +146,24 @@ pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> 
     done
 }
 
+/// Replaces the placeholder in the name or the password of an address, if it has one.
+fn fill(part: &str, value: &str) -> Zeroizing<String> {
+    let filled = part
+        .split_once("{{")
+        .and_then(|(before, rest)| Some([before, value, rest.split_once("}}")?.1].concat()));
+    Zeroizing::new(filled.unwrap_or_else(|| part.to_owned()))
+}
+
 async fn connect(server: &Server) -> Result<Conn, Error> {
     let (options, address, given) = options(server)?;
-    let accounts: Vec<(&str, &str)> = match address.account {
-        Some(account) => vec![account],
-        None => {
-            let own = server.passwords.iter();
-            own.map(|password| (server.username.as_str(), password.as_str()))
-                .collect()
-        }
-    };
+    let name = fill(address.account.0, &server.username);
     let mut failed = Error::Connect("no password".to_owned());
-    for (name, password) in accounts {
-        let options = options.clone().user(Some(name)).pass(Some(password));
+    for password in &server.passwords {
+        let password = fill(address.account.1, password);
+        let options = options
+            .clone()
+            .user(Some(name.as_str()))
+            .pass(Some(password.as_str()));
         let mut opened = super::pinned::mysql(options.clone(), given.connect_timeout).await?;
         let lacks_tls = matches!(
             opened,
@@ -177,7 +187,7 @@ async fn connect(server: &Server) -> Result<Conn, Error> {
             Ok(connection) => return Ok(connection),
             Err(error) => {
                 let denied = matches!(&error, mysql_async::Error::Server(refused) if refused.code == ACCESS_DENIED);
-                failed = Error::Connect(reason(&error, &[password]));
+                failed = Error::Connect(reason(&error, &[&password]));
                 if !denied {
                     break;
                 }
@@ -201,28 +211,28 @@ async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<War
         hash: "",
         expiration: &expiration,
     };
+    let own = split(&task.statements, Dialect::MySql);
+    let is_single = own.len() < 2 && !own.iter().any(|one| one.is_compound);
     let refused = |error: mysql_async::Error| {
         let why = reason(&error, &[task.password.as_str()]);
         match error {
             // Of several statements, the first ones may have changed something.
-            mysql_async::Error::Server(refused)
-                if refused.code == NO_RIGHT && task.statements.len() < 2 =>
-            {
+            mysql_async::Error::Server(refused) if refused.code == NO_RIGHT && is_single => {
                 Error::Denied(why)
             }
             _ => Error::Refused(why),
         }
     };
-    let own: Vec<&str> = task.statements.iter().map(String::as_str).collect();
+    let own: Vec<&str> = own.iter().map(|one| one.text.as_str()).collect();
     let own_account;
     let usual: &[&str] = match task.action {
         Action::Check => {
-            if !task.name.is_empty() && exists(connection, values).await? == Some(false) {
+            if task.needs_account() && exists(connection, values).await? == Some(false) {
                 return Err(Error::NoAccount);
             }
             return Ok(mysql_revocation::check_privileges(connection).await);
         }
-        Action::Create if task.must_be_new && exists(connection, values).await? == Some(true) => {
+        Action::Create if task.may_be_taken && exists(connection, values).await? == Some(true) => {
             return Err(Error::Exists);
         }
         Action::Create | Action::Renew => &[],
@@ -248,6 +258,8 @@ async fn work(server: &Server, task: &Task, connection: &mut Conn) -> Result<War
             .await
             .map_err(refused)?;
     }
+    // The server or the address may have turned `autocommit` off.
+    connection.query_drop("COMMIT").await.map_err(refused)?;
     Ok(None)
 }
 
@@ -269,6 +281,14 @@ pub(super) fn reason(error: &mysql_async::Error, secrets: &[&str]) -> String {
         mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer) => {
             "the server does not support TLS".to_owned()
         }
+        // MySQL asks for a random plugin if it does not know the user.
+        mysql_async::Error::Driver(DriverError::UnknownAuthPlugin { name }) => format!(
+            "the user does not exist, or has an unsupported authentication plugin ({}); use caching_sha2_password",
+            without_secrets(name, secrets)
+        ),
+        mysql_async::Error::Driver(DriverError::CleartextPluginDisabled) => {
+            "the server asks for mysql_clear_password; add allowCleartextPasswords=true to the connection_url".to_owned()
+        }
         _ => "unexpected answer".to_owned(),
     }
 }
@@ -281,7 +301,7 @@ mod tests {
     fn addresses_of_gos_driver_are_read() {
         let address = Address::parse("{{username}}:{{password}}@tcp([::1]:3307)/app?x=y&tls=true");
         let expected = Address {
-            account: None,
+            account: ("{{username}}", "{{password}}"),
             socket: false,
             host: "::1",
             port: 3307,
@@ -291,7 +311,7 @@ mod tests {
         };
         assert_eq!(address, Some(expected));
         let address = Address::parse("root:p@ss:word@unix(/run/mysqld.sock)/").unwrap();
-        assert_eq!(address.account, Some(("root", "p@ss:word")));
+        assert_eq!(address.account, ("root", "p@ss:word"));
         assert!(address.socket && address.host == "/run/mysqld.sock");
         assert_eq!(Address::parse("u:p@/app").unwrap().host, "127.0.0.1");
         for wrong in [

@@ -4,8 +4,8 @@
 //! and fail once it is dropped, so they never run as another account.
 
 use super::mysql::reason;
-use super::statement::{Dialect, Values, render};
-use super::{Error, Task, Warning};
+use super::statement::{Dialect, Values, decode, render, split};
+use super::{Error, STILL_LOGS_IN, Task, Warning};
 use crate::gate;
 use mysql_async::Conn;
 use mysql_async::prelude::{FromRow, Queryable};
@@ -16,7 +16,7 @@ const LIMIT: &str = "SET SESSION lock_wait_timeout = 3";
 /// Only an account with the `PROCESS` privilege can read this table, or see the sessions of others.
 const NEEDS_PROCESS: &str = "SELECT 1 FROM information_schema.INNODB_TRX LIMIT 1";
 /// Errors of `DROP USER` and `REVOKE` that mean that the account or its rights do not exist.
-const GONE: [u16; 3] = [1141, 1269, 1396];
+const GONE: [u16; 6] = [1141, 1147, 1269, 1396, 1403, 3523];
 /// Maximum number of sessions or hosts that are read when a MySQL user is revoked. It equals
 /// MySQL's own limit of connections.
 const ROWS_MAX: usize = 100_000;
@@ -27,6 +27,8 @@ const NO_RIGHT: u16 = 1227;
 
 const SEES_NO_SESSIONS: &str = "the connection's account lacks the PROCESS privilege, so revocation cannot \
     end open sessions; grant it PROCESS and CONNECTION_ADMIN (MariaDB: CONNECTION ADMIN)";
+const UNCONFIRMED: &str = "the connection's account can neither lock nor list accounts, so the effect of \
+    the revocation is not confirmed; grant it SELECT on mysql.user";
 const HAS_SESSIONS: &str = "the account has sessions that could not be ended. End them, or grant \
     CONNECTION_ADMIN (MariaDB: CONNECTION ADMIN) to the connection's account";
 
@@ -46,7 +48,12 @@ pub(super) async fn revoke(
     let name = literal(&task.name)?;
     let hosts = match listed_hosts(connection, &name).await {
         Some(hosts) => hosts,
-        None => named_hosts(&task.created_by),
+        None => named_hosts(&task.created_by)
+            .into_iter()
+            .chain(named_hosts(&task.statements))
+            .chain(task.hosts.iter().cloned())
+            .chain(["%".to_owned()])
+            .collect(),
     };
     let mut accounts = Vec::new();
     for host in &hosts {
@@ -54,16 +61,28 @@ pub(super) async fn revoke(
     }
     let _best_effort = connection.query_drop(LIMIT).await;
     gate::pass().await;
-    let mut is_locked = true;
-    for account in &accounts {
-        let lock = format!("ALTER USER IF EXISTS {account} ACCOUNT LOCK");
-        is_locked &= connection.query_drop(lock).await.is_ok();
-    }
+    let mut is_locked = lock(connection, &accounts).await;
     let _repeated_below = end_sessions(connection, &name).await;
     let removed = if task.statements.is_empty() {
         drop_accounts(connection, &accounts).await
     } else {
-        run_statements(connection, &task.statements, values, &name).await
+        let done = run_statements(connection, task, values).await;
+        if done.is_err() {
+            // The next statement would commit implicitly.
+            let _best_effort = connection.query_drop("ROLLBACK").await;
+        }
+        // The statements may have locked or unlocked it.
+        is_locked = lock(connection, &accounts).await;
+        let remains = listed_hosts(connection, &name)
+            .await
+            .map(|hosts| !hosts.is_empty());
+        done.and_then(|forgiven| match (remains, forgiven) {
+            // A statement that names the wrong host gets the same errors.
+            (Some(true), Some(why)) => Err(why),
+            (None, Some(why)) if !is_locked && !task.is_rollback => Err(why),
+            (Some(true), None) if !is_locked => Err(STILL_LOGS_IN.to_owned()),
+            _ => Ok(()),
+        })
     };
     if removed.is_err() {
         for account in &accounts {
@@ -74,9 +93,30 @@ pub(super) async fn revoke(
     // Older servers cannot lock accounts, so there may be new sessions.
     let ended = end_sessions(connection, &name).await;
     match removed.and(ended) {
+        Ok(()) if !is_locked && listed_hosts(connection, &name).await.is_none() => {
+            Ok(Some(UNCONFIRMED.to_owned()))
+        }
         Ok(()) => Ok(check_privileges(connection).await),
         Err(why) => Err(Error::NotRemoved { why, is_locked }),
     }
+}
+
+/// Returns whether all accounts that exist are locked.
+async fn lock(connection: &mut Conn, accounts: &[String]) -> bool {
+    let mut is_locked = true;
+    for account in accounts {
+        let lock = format!("ALTER USER IF EXISTS {account} ACCOUNT LOCK");
+        if connection.query_drop(lock).await.is_err() {
+            // A procedure with more privileges may have locked it.
+            let show = format!("SHOW CREATE USER {account}");
+            let locks = |text: &Vec<u8>| String::from_utf8_lossy(text).contains(" ACCOUNT LOCK");
+            is_locked &= connection
+                .query_first(show)
+                .await
+                .is_ok_and(|row| row.as_ref().is_some_and(locks));
+        }
+    }
+    is_locked
 }
 
 async fn drop_accounts(connection: &mut Conn, accounts: &[String]) -> Result<(), String> {
@@ -89,30 +129,29 @@ async fn drop_accounts(connection: &mut Conn, accounts: &[String]) -> Result<(),
     Ok(())
 }
 
-/// Runs the role's revocation statements, which must succeed when they are repeated.
+/// Runs the operator's statements. A revocation can be repeated, so a statement may fail because the account does not
+/// exist. Returns the last such error.
 async fn run_statements(
     connection: &mut Conn,
-    statements: &[String],
+    task: &Task,
     values: Values<'_>,
-    name: &str,
-) -> Result<(), String> {
-    let mut gone = None;
-    for text in statements {
-        let statement = render(text, Dialect::MySql, values).map_err(|why| why.to_string())?;
-        match connection.query_drop(statement.as_str()).await {
+) -> Result<Option<String>, String> {
+    let mut forgiven = None;
+    for statement in split(&task.statements, Dialect::MySql) {
+        let text =
+            render(&statement.text, Dialect::MySql, values).map_err(|why| why.to_string())?;
+        let may_fail = task.is_rollback || !statement.is_compound;
+        match connection.query_drop(text.as_str()).await {
             Ok(()) => {}
-            Err(error) if has_code(&error, &GONE) => gone = Some(refused(&error)),
+            Err(error) if may_fail && has_code(&error, &GONE) => forgiven = Some(refused(&error)),
             Err(error) => return Err(refused(&error)),
         }
     }
-    let Some(why) = gone else {
-        return Ok(());
-    };
-    // A statement that names the wrong host gets the same errors.
-    match listed_hosts(connection, name).await {
-        Some(hosts) if !hosts.is_empty() => Err(why),
-        _ => Ok(()),
-    }
+    connection
+        .query_drop("COMMIT")
+        .await
+        .map_err(|error| refused(&error))?;
+    Ok(forgiven)
 }
 
 async fn end_sessions(connection: &mut Conn, name: &str) -> Result<(), String> {
@@ -161,21 +200,21 @@ async fn listed_hosts(connection: &mut Conn, name: &str) -> Option<BTreeSet<Stri
     Some(hosts.map(String::from).collect())
 }
 
-/// `%`, and the hosts that statements write after a placeholder, as in `'{{name}}'@'10.%'`.
-fn named_hosts(statements: &[String]) -> BTreeSet<String> {
+/// The MySQL hosts other than `%` that statements write after a placeholder, as in `'{{name}}'@'10.%'`.
+#[must_use]
+pub fn named_hosts(statements: &[String]) -> BTreeSet<String> {
     const QUOTES: [char; 3] = ['\'', '"', '`'];
     let host = |after: &str| {
         let after = after.trim_start_matches(QUOTES).trim_start();
         let after = after.strip_prefix('@')?.trim_start();
         let ends = |c: char| QUOTES.contains(&c) || c.is_whitespace() || c == ';' || c == ',';
         let host = after.trim_start_matches(QUOTES).split(ends).next()?;
-        (!host.is_empty()).then(|| host.to_owned())
+        (!host.is_empty() && host != "%").then(|| host.to_owned())
     };
-    statements
+    decode(statements)
         .iter()
         .flat_map(|text| text.split("}}").skip(1))
         .filter_map(host)
-        .chain(["%".to_owned()])
         .collect()
 }
 
@@ -203,9 +242,6 @@ mod tests {
             "GRANT SELECT ON *.* TO `{{name}}` @ `db.example`, '{{name}}'@localhost;",
         ];
         let hosts = named_hosts(&statements.map(str::to_owned));
-        assert_eq!(
-            Vec::from_iter(hosts),
-            ["%", "10.%", "db.example", "localhost"]
-        );
+        assert_eq!(Vec::from_iter(hosts), ["10.%", "db.example", "localhost"]);
     }
 }

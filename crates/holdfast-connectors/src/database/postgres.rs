@@ -86,8 +86,17 @@ async fn connect(server: &Server) -> Result<Postgres, Error> {
     Err(failed)
 }
 
+/// The statement that limits the time of a transaction's other statements.
+pub(super) fn limit(server: &Server) -> &'static str {
+    if server.url.contains("statement_timeout") || server.url.contains("lock_timeout") {
+        LIMIT_UNLESS_SHORTER
+    } else {
+        LIMIT
+    }
+}
+
 /// Runs the statements of a task in one transaction.
-pub(super) async fn work(server: &Server, task: &Task, client: &mut Client) -> Result<(), Error> {
+async fn work(server: &Server, task: &Task, client: &mut Client) -> Result<(), Error> {
     let hash = if server.plain_passwords || task.password.is_empty() {
         String::new()
     } else {
@@ -111,15 +120,9 @@ pub(super) async fn work(server: &Server, task: &Task, client: &mut Client) -> R
         }
     };
     let begun = client.transaction().await.map_err(refused)?;
-    let has_own = ["statement_timeout", "lock_timeout"].map(|name| server.url.contains(name));
-    let limit = if has_own.contains(&true) {
-        LIMIT_UNLESS_SHORTER
-    } else {
-        LIMIT
-    };
-    begun.batch_execute(limit).await.map_err(refused)?;
+    begun.batch_execute(limit(server)).await.map_err(refused)?;
     let creates = task.action == Action::Create;
-    if !task.name.is_empty() && (!creates || task.must_be_new) {
+    if (creates && task.may_be_taken) || (!creates && task.needs_account()) {
         let exists = render(EXISTS, Dialect::PostgreSql, values)?;
         let rows = begun.simple_query(&exists).await.map_err(refused)?;
         let is_row = |message| matches!(message, &SimpleQueryMessage::Row(_));

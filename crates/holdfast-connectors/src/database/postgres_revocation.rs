@@ -1,14 +1,16 @@
 //! Revokes an account in PostgreSQL: ends its access first, then drops the role.
 //!
 //! - Each step is its own transaction, so a role that cannot be dropped has still lost its access.
+//! - The operator's statements run even if no role has the account's name, because they may keep it elsewhere.
 //! - The role's objects are never dropped, and get another owner only if the connection names one. A `SECURITY DEFINER`
 //!   function or a view runs with its owner's privileges.
 
-use super::postgres::{reason, work};
-use super::statement::{Dialect, Values, render};
-use super::{Error, Server, Task, Warning};
+use super::postgres::{limit, reason};
+use super::statement::{Dialect, Values, render, split};
+use super::{Error, STILL_LOGS_IN, Server, Task, Warning};
 use crate::gate;
 use std::time::Duration;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 /// The account may have created functions and operators that other schemas would offer in place of the built-in ones.
@@ -16,12 +18,24 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 const SETUP: &str = "SET LOCAL search_path = pg_catalog, pg_temp;
     SET LOCAL statement_timeout = '8s'; SET LOCAL lock_timeout = '2s'";
 const FIND: &str = "SELECT oid FROM pg_roles WHERE rolname = '{{name}}'";
+/// Maximum length of a PostgreSQL identifier in bytes, set by PostgreSQL, which truncates longer ones.
+const IDENTIFIER_BYTES_MAX: usize = 63;
+/// The errors that say that something does not exist.
+const GONE: [SqlState; 4] = [
+    SqlState::UNDEFINED_OBJECT,
+    SqlState::UNDEFINED_TABLE,
+    SqlState::UNDEFINED_SCHEMA,
+    SqlState::UNDEFINED_DATABASE,
+];
 /// A terminated session takes a moment to exit and to drop its temporary tables.
 const EXIT_POLLS: u32 = 40;
 const EXIT_POLL: Duration = Duration::from_millis(50);
 
 // In the following statements, `{oid}` stands for the role's OID.
 
+/// Has no row if the role was dropped.
+const CAN_LOG_IN: &str =
+    "SELECT rolcanlogin AND coalesce(rolvaliduntil > now(), true) FROM pg_roles WHERE oid = {oid}";
 const SESSIONS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
     WHERE usesysid = {oid} AND pid <> pg_backend_pid()";
 /// An account that is no superuser needs the role's privileges to end its sessions and to revoke its grants. Membership
@@ -31,7 +45,8 @@ const JOIN: &str = "DO $$ DECLARE parent regrole; BEGIN
     FOR parent IN SELECT roleid FROM pg_auth_members
         WHERE member = {oid} AND pg_has_role(roleid, current_user, 'MEMBER')
     LOOP EXECUTE format('REVOKE %s FROM %s', parent, {oid}::oid::regrole); END LOOP;
-    EXECUTE format('GRANT %s TO CURRENT_USER', {oid}::oid::regrole);
+    EXECUTE format('GRANT %s TO CURRENT_USER %s', {oid}::oid::regrole,
+        CASE WHEN current_setting('server_version_num')::int >= 160000 THEN 'WITH INHERIT TRUE' END);
 END $$";
 /// What `DROP OWNED` would destroy. Default privileges and user mappings are only the role's settings.
 const OWNED: &str = "SELECT 1 FROM pg_shdepend
@@ -83,28 +98,33 @@ pub(super) async fn revoke(
     task: &Task,
     client: &mut Client,
 ) -> Result<Warning, Error> {
-    let find = render(FIND, Dialect::PostgreSql, Values::of_name(&task.name))?;
-    let found = step(client, &find).await.map_err(Error::Refused)?;
-    let Some(oid) = found.first() else {
-        return Ok(None);
-    };
-    let role = Role {
-        oid: oid
-            .parse()
-            .map_err(|_| Error::Refused("the role has no valid OID".to_owned()))?,
-        quoted: identifier(&task.name),
+    let Some(role) = Role::find(task, client).await? else {
+        return match run_statements(server, task, client).await {
+            // A name that fits into no statement has created nothing.
+            Err(Error::Insert { .. }) if task.is_rollback => Ok(None),
+            done => done.map(|_| None),
+        };
     };
     gate::pass().await;
     // The operator's statements may work with privileges that do not suffice for these steps.
     let _best_effort = role.step(client, JOIN).await;
     // A session can block the next statement with an uncommitted change of its own password.
-    let _repeated_below = role.step(client, SESSIONS).await;
+    let _repeated_below = role.terminate(client).await;
     let lock = format!("ALTER ROLE {} NOLOGIN", role.quoted);
-    let is_locked = step(client, &lock).await.is_ok();
+    let mut is_locked = step(client, &lock).await.is_ok();
     let has_sessions = !role.end_sessions(client).await;
     let removed = if !task.statements.is_empty() {
-        match work(server, task, client).await {
-            Ok(()) | Err(Error::NoAccount) => Ok(()),
+        let done = run_statements(server, task, client).await;
+        // The statements may have unlocked it.
+        if role
+            .step(client, CAN_LOG_IN)
+            .await
+            .is_ok_and(|rows| rows == ["t"])
+        {
+            is_locked = step(client, &lock).await.is_ok();
+        }
+        match done {
+            Ok(forgiven) => role.check_revoked(client, forgiven).await,
             Err(why) => Err(why.to_string()),
         }
     } else if has_sessions {
@@ -120,7 +140,101 @@ pub(super) async fn revoke(
     Err(Error::NotRemoved { why, is_locked })
 }
 
+/// Runs the operator's statements in one transaction. A revocation can be repeated, so a statement may fail because
+/// something with the account's name does not exist. Returns the last such error.
+async fn run_statements(
+    server: &Server,
+    task: &Task,
+    client: &mut Client,
+) -> Result<Option<Error>, Error> {
+    let refused = |error: tokio_postgres::Error| Error::Refused(reason(&error, &[]));
+    let expiration = task.expiration();
+    let values = Values {
+        expiration: &expiration,
+        ..Values::of_name(&task.name)
+    };
+    let name =
+        task.name[..task.name.floor_char_boundary(IDENTIFIER_BYTES_MAX)].to_ascii_lowercase();
+    let begun = client.transaction().await.map_err(refused)?;
+    begun.batch_execute(limit(server)).await.map_err(refused)?;
+    gate::pass().await;
+    let mut forgiven = None;
+    for statement in split(&task.statements, Dialect::PostgreSql) {
+        let text = render(&statement.text, Dialect::PostgreSql, values)?;
+        // After a `COMMIT` among the statements, a savepoint is neither possible nor needed.
+        let has_savepoint = begun.batch_execute("SAVEPOINT holdfast").await.is_ok();
+        let Err(error) = begun.batch_execute(&text).await else {
+            continue;
+        };
+        let is_gone = error.as_db_error().is_some_and(|error| {
+            let has_skipped_others = statement.is_compound || error.where_().is_some();
+            GONE.contains(error.code())
+                && error.message().to_ascii_lowercase().contains(&name)
+                && (task.is_rollback || !has_skipped_others)
+        });
+        if !is_gone {
+            return Err(refused(error));
+        }
+        if has_savepoint {
+            begun
+                .batch_execute("ROLLBACK TO holdfast")
+                .await
+                .map_err(refused)?;
+        }
+        forgiven = Some(refused(error));
+    }
+    // The statements may have waited for locks.
+    gate::pass().await;
+    begun.commit().await.map_err(refused)?;
+    Ok(forgiven)
+}
+
+/// Whether a role with the name in lower case is this account. PostgreSQL folds a name that has no quotes.
+fn may_be_folded(task: &Task) -> bool {
+    let creation = split(&task.created_by, Dialect::PostgreSql);
+    let is_quoted = creation.iter().any(|one| one.text.contains("}}\""));
+    creation.iter().any(|one| one.has_bare_placeholder) || !(is_quoted || task.may_be_taken)
+}
+
 impl Role {
+    async fn find(task: &Task, client: &Client) -> Result<Option<Self>, Error> {
+        let folded = may_be_folded(task).then(|| task.name.to_ascii_lowercase());
+        for name in std::iter::once(&task.name).chain(&folded) {
+            let find = render(FIND, Dialect::PostgreSql, Values::of_name(name))?;
+            if let Some(oid) = step(client, &find).await.map_err(Error::Refused)?.first() {
+                let invalid = |why| Error::Refused(format!("the role has no valid OID: {why}"));
+                return Ok(Some(Self {
+                    oid: oid.parse().map_err(invalid)?,
+                    quoted: identifier(name),
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Checks the effect of the operator's statements.
+    async fn check_revoked(&self, client: &Client, forgiven: Option<Error>) -> Result<(), String> {
+        match (self.step(client, CAN_LOG_IN).await?.first(), forgiven) {
+            // The statement has spelled the name in another way.
+            (Some(_), Some(why)) => Err(why.to_string()),
+            (Some(can), None) if can != "f" => Err(STILL_LOGS_IN.to_owned()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Signals the role's sessions, and returns a row for each.
+    async fn terminate(&self, client: &Client) -> Result<Vec<String>, String> {
+        if let Ok(sessions) = self.step(client, SESSIONS).await {
+            return Ok(sessions);
+        }
+        // Before PostgreSQL 16, a member with `NOINHERIT` gets the role's privileges only in this way.
+        self.step(
+            client,
+            &format!("SET LOCAL ROLE {}; {SESSIONS}", self.quoted),
+        )
+        .await
+    }
+
     async fn step(&self, client: &Client, statement: &str) -> Result<Vec<String>, String> {
         step(client, &statement.replace("{oid}", &self.oid.to_string())).await
     }
@@ -128,7 +242,7 @@ impl Role {
     /// Returns whether none is left.
     async fn end_sessions(&self, client: &Client) -> bool {
         for _ in 0..EXIT_POLLS {
-            match self.step(client, SESSIONS).await {
+            match self.terminate(client).await {
                 Ok(sessions) if sessions.is_empty() => return true,
                 Ok(_) => tokio::time::sleep(EXIT_POLL).await,
                 Err(_) => return false,
@@ -150,6 +264,9 @@ impl Role {
         }
         // This removes only privileges now. A role that has none can be dropped even if it fails.
         let revoked = step(client, &format!("DROP OWNED BY {name}")).await;
+        if revoked.is_err() {
+            let _best_effort = self.step(client, REVOKE_ALL).await;
+        }
         let Err(why) = step(client, &format!("DROP ROLE IF EXISTS {name}")).await else {
             return Ok(());
         };

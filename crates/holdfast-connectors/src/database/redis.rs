@@ -11,6 +11,7 @@ use redis::aio::MultiplexedConnection;
 use redis::{RedisConnectionInfo, RedisError, Value, cmd};
 use rustls::ClientConfig;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use url::Url;
 
@@ -45,6 +46,11 @@ fn address(server: &Server) -> Result<(String, u16, Option<ClientConfig>), Error
 pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> {
     let mut connection = connect(server).await?;
     let name = task.name.as_str();
+    // An existing lease must stay revocable.
+    let is_cluster = is_cluster(&mut connection).await?;
+    if is_cluster && task.action != Action::Remove {
+        return Err(Error::ClusterMode);
+    }
     let mut acl = cmd("ACL");
     match task.action {
         Action::Renew => return Ok(None),
@@ -64,7 +70,7 @@ pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> 
             return Ok(check_saving(server, &mut connection).await);
         }
         Action::Create => {
-            if task.must_be_new && exists(&mut connection, name).await? {
+            if task.may_be_taken && exists(&mut connection, name).await? {
                 return Err(Error::Exists);
             }
             acl.arg("SETUSER").arg(name).arg("reset").arg("on");
@@ -76,13 +82,42 @@ pub(super) async fn run(server: &Server, task: &Task) -> Result<Warning, Error> 
     }
     gate::pass().await;
     let done: Result<Value, _> = acl.query_async(&mut connection).await;
-    done.map_err(refused)?;
+    if done.map_err(refused)? == Value::Int(0) && is_cluster && !task.is_rollback {
+        let why = "this node of a Redis cluster does not have the account. Run ACL DELUSER on every node, and then force the revocation";
+        return Err(Error::NotRemoved {
+            why: why.to_owned(),
+            is_locked: false,
+        });
+    }
     if !server.saves_accounts {
         return Ok(None);
     }
     // The change is in effect, so a failure to save it must not be reported as a failure of the task.
     let saved = save(&mut connection).await;
     Ok(saved.err().map(|error| not_saved(&reason(&error, &[]))))
+}
+
+/// Unlike `INFO`, `HELLO` needs no permission.
+async fn is_cluster(connection: &mut MultiplexedConnection) -> Result<bool, Error> {
+    match cmd("HELLO")
+        .arg(2)
+        .query_async::<BTreeMap<String, Value>>(connection)
+        .await
+    {
+        Ok(hello) => {
+            Ok(matches!(hello.get("mode"), Some(Value::BulkString(mode)) if mode == b"cluster"))
+        }
+        // The command is disabled, or unknown to a proxy.
+        Err(error) if error.code().is_some() => {
+            let info: String = cmd("INFO")
+                .arg("cluster")
+                .query_async(connection)
+                .await
+                .map_err(refused)?;
+            Ok(info.contains("cluster_enabled:1"))
+        }
+        Err(error) => Err(refused(error)),
+    }
 }
 
 async fn exists(connection: &mut MultiplexedConnection, name: &str) -> Result<bool, Error> {

@@ -1,6 +1,6 @@
 //! `config/{name}`: connections to databases.
 
-use super::settings::Connection;
+use super::settings::{Connection, check_supported};
 use super::{ROTATE, database_plugins, plugin_catalog, root_rotation, upstream};
 use crate::support::storage::Collection;
 use crate::support::{incomplete, password};
@@ -157,7 +157,7 @@ pub(super) fn update(
     connection.unverified =
         !verifies && ctx.txn.supports(FormatGate::DATABASE_CONNECTION_OPTIONS)?;
     if verifies {
-        let verified = upstream::check(ctx, connection, "").map_err(|why| match why {
+        let verified = upstream::check(ctx, connection).map_err(|why| match why {
             Refusal::Upstream(why) => Refusal::Invalid(format!(
                 "error creating database object: error verifying connection: {why}"
             )),
@@ -165,6 +165,9 @@ pub(super) fn update(
         });
         reply.warnings.extend(verified?);
     }
+    reply
+        .warnings
+        .extend(connection.unused_statements(&[&connection.root_statements]));
     if connection.has_password_in_url() {
         reply = reply.warn("Password found in connection_url, use a templated url to enable root rotation and prevent read access to password information.");
     }
@@ -183,6 +186,7 @@ fn plugin_version(
     stored: &Connection,
 ) -> Result<String, Refusal> {
     let name = fields.text("plugin_name").unwrap_or(&stored.plugin_name);
+    check_supported("plugin_name", name)?;
     if database_plugins().any(|built_in| built_in == name) {
         return Ok(String::new());
     }

@@ -164,6 +164,7 @@ fn check(program: &Program) -> Result<(), Refusal> {
         let text = format!("must have at most {NAME_BYTES_MAX} letters, digits and `-_.`");
         return Err(Refusal::field("name", &text));
     }
+    super::settings::check_supported("name", &program.name)?;
     if database_plugins().any(|built_in| built_in == program.name) {
         let text = "is that of a built-in plugin, which cannot be replaced; choose another name";
         return Err(Refusal::field("name", text));

@@ -1,6 +1,6 @@
 //! `roles/{name}` and `creds/{name}`: accounts that are created for a lease and removed when it ends.
 
-use super::settings::Connection;
+use super::settings::{Connection, check_supported};
 use super::{connection, credential, upstream};
 use crate::support::fields::{ROLE, duration, statements, text};
 use crate::support::named::Named;
@@ -8,7 +8,7 @@ use crate::support::storage::Collection;
 use crate::support::{incomplete, input, object, template};
 use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::database::plugin::NewAccount;
-use holdfast_connectors::database::{Action, System, Task};
+use holdfast_connectors::database::{Action, System, Task, named_hosts};
 use holdfast_contract::{
     Call, Context, Field, Lease, LeaseHandlers, LeaseState, NewLease, Object, Refusal, Reply,
 };
@@ -37,7 +37,7 @@ pub(super) static FIELDS: [Field; 10] = [
     ),
     statements(
         "rollback_statements",
-        "Statements with which an external plugin undoes a failed creation. As in Vault, the built-in plugins do not run them.",
+        "Statements that undo a failed creation, before the account is revoked.",
     ),
     statements(
         "renew_statements",
@@ -85,6 +85,9 @@ pub(super) struct Account {
     /// That of the client's token, for an external plugin that chooses the name itself.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     display_name: String,
+    /// The MySQL hosts other than `%`. The role may change, and the connection may be unable to list them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    hosts: Vec<String>,
 }
 
 impl Account {
@@ -137,8 +140,20 @@ impl Named for Role {
         input::seconds(fields, "max_ttl", &mut role.max_ttl_s);
         let warning = credential::update(fields, &mut role.password_policy);
         Self::ALL.store(ctx, call.param("name"), &role)?;
-        Ok(upstream::with_warning(Reply::none(), warning))
+        let mut reply = upstream::with_warning(Reply::none(), warning);
+        if let Some(connection) = connection::load(ctx, &role.connection)? {
+            let lists = [&role.revocation, &role.rollback, &role.renewal];
+            reply.warnings.extend(connection.unused_statements(&lists));
+        }
+        Ok(reply)
     }
+}
+
+fn is_sql(connection: &Connection) -> bool {
+    matches!(
+        connection.system(),
+        Some(System::PostgreSql | System::MySql)
+    )
 }
 
 /// Chooses name and password of a new account. The pipeline commits them, then calls [`create`].
@@ -146,11 +161,8 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     let name = call.param("name");
     let role = Role::ALL.require(ctx, name, &format!("unknown role: {name}"))?;
     let connection = connection::of_role(ctx, &role.connection, name)?;
-    let is_sql = matches!(
-        connection.system(),
-        Some(System::PostgreSql | System::MySql)
-    );
-    if is_sql && role.creation.iter().all(String::is_empty) {
+    check_supported("plugin_name", &connection.plugin_name)?;
+    if is_sql(&connection) && role.creation.iter().all(String::is_empty) {
         return Err(Refusal::field(
             "creation_statements",
             "is required (empty creation statements)",
@@ -172,6 +184,10 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
         revocation: role.revocation.clone(),
         may_be_taken: !incomplete::is_unique(ctx, pattern, name)?,
         display_name,
+        hosts: match connection.system() {
+            Some(System::MySql) => named_hosts(&role.creation).into_iter().collect(),
+            _ => Vec::new(),
+        },
     });
     lease.secret = connection::generate_password(ctx, &connection, &role.password_policy)?;
     (lease.ttl_s, lease.max_ttl_s) = (role.ttl_s, role.max_ttl_s);
@@ -189,7 +205,7 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
         .ttl_s
         .min(lease.last_ms.saturating_sub(lease.issued_ms) / 1000);
     task.statements.clone_from(&role.creation);
-    task.must_be_new = account.may_be_taken;
+    task.may_be_taken = account.may_be_taken;
     let new = NewAccount {
         display_name: account.display_name.clone(),
         role_name: account.role.clone(),
@@ -228,13 +244,28 @@ fn renew(ctx: &mut Context<'_>, lease: &Lease, valid_s: u64) -> Result<(), Refus
 
 fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let account: Account = lease.data()?;
-    if account.may_be_taken && matches!(lease.state, LeaseState::Pending | LeaseState::Repeating) {
+    let is_rollback = matches!(lease.state, LeaseState::Pending | LeaseState::Repeating);
+    if account.may_be_taken && is_rollback {
         return Ok(());
     }
     let (connection, role) = origin(ctx, &account)?;
     let mut task = Task::new(Action::Remove, &account.name);
+    task.is_rollback = is_rollback;
+    task.may_be_taken = account.may_be_taken;
+    task.hosts = account.hosts;
     if let Some(role) = &role {
         task.created_by.clone_from(&role.creation);
+        // An external plugin runs them itself.
+        if is_rollback && is_sql(&connection) && !role.rollback.is_empty() {
+            task.statements.clone_from(&role.rollback);
+            match upstream::change(ctx, &connection, task.clone()) {
+                // Their failure must not keep the account.
+                Err(Refusal::Upstream(error)) => {
+                    tracing::warn!(error, role = account.role, "rollback statements failed")
+                }
+                done => drop(done?),
+            }
+        }
     }
     // The role's current statements, so that a mistake in them can be corrected.
     task.statements = role.map_or(account.revocation, |role| role.revocation.clone());

@@ -90,7 +90,7 @@ fn set_password(ctx: &mut Context<'_>, name: &str) -> Result<Warning, Refusal> {
     task.statements.clone_from(&found.root_statements);
     let warning = upstream::change(ctx, &found, task)?;
     found.password = std::mem::take(&mut found.next_password);
-    upstream::check(ctx, &found, "")?;
+    upstream::check(ctx, &found)?;
     connection::ALL.store(ctx, name, &found)?;
     Ok(warning)
 }

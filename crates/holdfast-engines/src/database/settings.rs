@@ -16,9 +16,8 @@ use zeroize::Zeroizing;
 const CONNECTIONS_MAX: i64 = 64;
 const CONNECTIONS_USUAL: u32 = 4;
 /// Vault's plugins, and the systems that they are for.
-const PLUGINS: [(&str, System); 8] = [
+const PLUGINS: [(&str, System); 7] = [
     ("postgresql-database-plugin", System::PostgreSql),
-    ("redshift-database-plugin", System::PostgreSql),
     ("mysql-database-plugin", System::MySql),
     ("mysql-aurora-database-plugin", System::MySql),
     ("mysql-rds-database-plugin", System::MySql),
@@ -26,6 +25,18 @@ const PLUGINS: [(&str, System); 8] = [
     ("redis-database-plugin", System::Redis),
     ("valkey-database-plugin", System::Redis),
 ];
+
+/// Stored connections can have this name. They use the PostgreSQL driver, but create no accounts.
+const REDSHIFT: &str = "redshift-database-plugin";
+
+/// Refuses Redshift, which lacks the catalogs that revocation needs. `field` has the plugin's name.
+pub(super) fn check_supported(field: &str, plugin: &str) -> Result<(), Refusal> {
+    if plugin != REDSHIFT {
+        return Ok(());
+    }
+    let text = "redshift-database-plugin is not supported; register a Redshift plugin under another name, or use postgresql-database-plugin if the server is PostgreSQL";
+    Err(Refusal::field(field, text))
+}
 
 /// Vault shows the details that were written, also with a zero value. The members of a connection
 /// do not tell these from absent ones.
@@ -308,6 +319,13 @@ impl Connection {
         Ok(())
     }
 
+    /// Warns about statements for anything but the creation of a Redis account. Vault's plugin ignores them too.
+    pub(super) fn unused_statements(&self, lists: &[&Vec<String>]) -> Option<String> {
+        let text = "Redis takes only creation_statements, which are ACL rules; the other statements have no effect";
+        let has_any = lists.iter().copied().flatten().any(|one| !one.is_empty());
+        (has_any && self.system() == Some(System::Redis)).then(|| text.to_owned())
+    }
+
     /// Whether `tls` is set where the `connection_url` decides instead.
     pub(super) fn ignores_tls(&self) -> bool {
         self.tls && !self.connection_url.is_empty() && !self.connection_url.starts_with("rediss:")
@@ -315,6 +333,9 @@ impl Connection {
 
     /// `None` for an external plugin.
     pub(super) fn system(&self) -> Option<System> {
+        if self.plugin_name == REDSHIFT {
+            return Some(System::PostgreSql);
+        }
         let known = PLUGINS.iter().find(|(name, _)| *name == self.plugin_name);
         known.map(|(_, system)| *system)
     }
@@ -381,7 +402,7 @@ impl Connection {
             insecure: self.tls_skip_verify,
             // Redshift does not know SCRAM.
             plain_passwords: self.password_authentication == "password"
-                || self.plugin_name == "redshift-database-plugin",
+                || self.plugin_name == REDSHIFT,
             connections_max: self.connections_max(),
             reassign_owned_to: self.reassign_owned_to.clone(),
             saves_accounts: self.persistence_mode != "none",
@@ -537,6 +558,17 @@ fn without_account_password(url: &str) -> String {
 mod tests {
     use super::{Connection, database_plugins, without_password};
     use crate::support::template;
+
+    #[test]
+    fn stored_redshift_connection_keeps_its_driver_and_settings() {
+        let connection = Connection {
+            plugin_name: super::REDSHIFT.to_owned(),
+            username: "admin".to_owned(),
+            ..Connection::default()
+        };
+        assert!(connection.server().is_some());
+        assert_eq!(connection.show()["connection_details"]["username"], "admin");
+    }
 
     #[test]
     fn usual_names_are_unique() {

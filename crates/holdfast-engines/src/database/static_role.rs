@@ -89,7 +89,7 @@ impl Rotating for StaticRole {
     /// database does not answer.
     fn begin(&mut self, ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
         let connection = connection::of_role(ctx, &self.connection, name)?;
-        upstream::check(ctx, &connection, &self.username).map(drop)
+        upstream::check_account(ctx, &connection, &self.username, &self.statements).map(drop)
     }
 
     fn choose(&self, ctx: &mut Context<'_>, name: &str) -> Result<Credential, Refusal> {
@@ -159,7 +159,7 @@ impl Static for StaticRole {
         let skips = call.fields.boolean("skip_import_rotation");
         self.skipped_import = skips.unwrap_or(connection.skip_import_rotation);
         for account in self.accounts().names() {
-            upstream::check(ctx, &connection, account)?;
+            upstream::check_account(ctx, &connection, account, &self.statements)?;
         }
         Ok(())
     }
@@ -178,10 +178,14 @@ impl Static for StaticRole {
     fn advance(self, ctx: &mut Context<'_>, name: &str) -> Result<Reply, Refusal> {
         let connection = connection::of_role(ctx, &self.connection, name)?;
         let warning = match connection.system() {
-            Some(System::Redis) => upstream::check(ctx, &connection, &self.username)?,
+            Some(System::Redis) => {
+                upstream::check_account(ctx, &connection, &self.username, &self.statements)?
+            }
             Some(System::PostgreSql | System::MySql) | None => None,
         };
-        let reply = rotation::advance(ctx, name, self)?;
+        let unused = connection.unused_statements(&[&self.statements]);
+        let mut reply = rotation::advance(ctx, name, self)?;
+        reply.warnings.extend(unused);
         Ok(upstream::with_warning(reply, warning))
     }
 

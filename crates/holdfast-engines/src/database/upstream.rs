@@ -131,14 +131,21 @@ impl Lookup for Change {
     }
 }
 
-/// Connects. A built-in driver also checks that the account exists if a name is given.
-pub(super) fn check(
+/// Connects.
+pub(super) fn check(ctx: &mut Context<'_>, connection: &Connection) -> Result<Warning, Refusal> {
+    check_account(ctx, connection, "", &[])
+}
+
+/// Connects. A built-in driver also checks that the account exists, if its rotation statements need that.
+pub(super) fn check_account(
     ctx: &mut Context<'_>,
     connection: &Connection,
     name: &str,
+    statements: &[String],
 ) -> Result<Warning, Refusal> {
     let target = Target::of(ctx, connection)?;
-    let task = Task::new(Action::Check, name);
+    let mut task = Task::new(Action::Check, name);
+    task.statements = statements.to_vec();
     let answer = ctx.lookup(&Ask { target, task })?;
     Ok((*answer).clone())
 }

@@ -10,14 +10,13 @@ use serde_json::{Map, Value as Json, json};
 const ROOT_WAL: &str = "rotateRootWALKey";
 
 /// The plugins for which Holdfast has a driver, without `-database-plugin`.
-const DRIVERS: [&str; 8] = [
+const DRIVERS: [&str; 7] = [
     "mysql",
     "mysql-aurora",
     "mysql-legacy",
     "mysql-rds",
     "postgresql",
     "redis",
-    "redshift",
     "valkey",
 ];
 
@@ -70,6 +69,10 @@ fn connection(
     let what = format!("config/{name}");
     let plugin = required(&mut record, "plugin_name")?;
     let system = plugin.strip_suffix("-database-plugin").unwrap_or_default();
+    if system == "redshift" {
+        let why = "Holdfast has no driver for Redshift; register a plugin under another name, and write the connection again";
+        return Err(Error::Record(why.to_owned()));
+    }
     let mut settings = if DRIVERS.contains(&system) {
         let mut details = record.nested("connection_details")?;
         // Clients repeat the first two in the body. Holdfast finds out how Redis saves its accounts.
