@@ -4,7 +4,8 @@ use crate::database_servers::DatabaseServer;
 use crate::engines::database::{
     account, credentials, open, open_postgres, postgres_settings, static_account,
 };
-use crate::fixture::{TestCluster, Write, expect_ok};
+use crate::features::leases::{MINUTE_MS, hours_pass};
+use crate::fixture::{TestCluster, Write, expect_ok, expect_refusal};
 use serde_json::{Value as Json, json};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -160,7 +161,13 @@ async fn postgres_revocation_needs_no_superuser() {
     settings["username"] = json!("manager");
     settings["password"] = json!("canary-manager");
     let cluster = open(settings, "SELECT 1").await;
-    for membership in ["", "IN ROLE manager", "IN ROLE team"] {
+    for (attribute, membership) in [
+        ("INHERIT", ""),
+        ("INHERIT", "IN ROLE manager"),
+        ("INHERIT", "IN ROLE team"),
+        ("NOINHERIT", ""),
+    ] {
+        admin_sql(&server, &format!("ALTER ROLE manager {attribute}"));
         let creation = [
             "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' ".to_owned() + membership,
             "GRANT SELECT ON secrets TO \"{{name}}\"".to_owned(),
@@ -248,8 +255,139 @@ async fn mariadb_revocation_covers_all_hosts_sessions_and_failures() {
         json!({ "creation_statements": ON_TWO_HOSTS }),
     )
     .await;
-    User::new(&cluster).await.revoke(&cluster).await.unwrap();
+    let user = User::new(&cluster).await;
+    set_role(&cluster, "creation", "CREATE USER '{{name}}'@'other'").await;
+    user.revoke(&cluster).await.unwrap();
     assert_eq!(admin_mysql(&server, MYSQL_ACCOUNTS), "0");
+}
+
+async fn set_role(cluster: &TestCluster, kind: &str, statements: &str) {
+    cluster
+        .post(
+            "db/roles/dev",
+            json!({ format!("{kind}_statements"): statements }),
+        )
+        .await;
+}
+
+/// Checks what the SQL drivers have in common. `sql` runs as the administrator, and `block` drops the user in a compound
+/// statement. The account `weak` can read the list of users, but change none.
+async fn statements_always_run(mut settings: Json, sql: impl Fn(&str) -> String, block: &str) {
+    sql("CREATE TABLE app.logins (name text, state text)");
+    let states = || sql("SELECT state FROM app.logins");
+    let insert = "-- for {{name}}\nINSERT INTO app.logins VALUES ('{{name}}', 'new');;";
+    let update =
+        |state| format!("UPDATE app.logins SET state = '{state}' WHERE name = '{{{{name}}}}'");
+    settings["username_template"] = json!("V_{{random 20}}");
+    let cluster = open(settings.clone(), insert).await;
+    let user = User::new(&cluster).await;
+    assert_eq!(states(), "new");
+    set_role(&cluster, "renew", &update("renewed")).await;
+    cluster.post("sys/leases/renew", user.lease.clone()).await;
+    assert_eq!(states(), "renewed");
+    let role = json!({
+        "db_name": "main", "username": user.name, "rotation_period": "9000h", "rotation_statements": update("rotated"),
+    });
+    cluster.post("db/static-roles/app", role).await;
+    assert_eq!(states(), "rotated");
+    for incomplete in [block, "DELETE FROM app.missing"] {
+        set_role(&cluster, "revocation", incomplete).await;
+        user.revoke(&cluster).await.unwrap_err();
+    }
+    set_role(
+        &cluster,
+        "revocation",
+        &format!("DROP USER {{{{name}}}}; {}", update("revoked")),
+    )
+    .await;
+    user.revoke(&cluster).await.unwrap();
+    assert_eq!(states(), "revoked");
+
+    set_role(&cluster, "creation", "SELECT missing").await;
+    set_role(&cluster, "rollback", "DELETE FROM app.logins").await;
+    expect_refusal(credentials(&cluster).await);
+    hours_pass(&cluster, 10 * MINUTE_MS).await;
+    assert_eq!(states(), "");
+
+    // PostgreSQL folds this name to lower case.
+    set_role(&cluster, "creation", "CREATE USER {{name}}").await;
+    set_role(&cluster, "revocation", "SELECT 1").await;
+    let user = User::new(&cluster).await;
+    let mut weak = settings.clone();
+    weak["connection_url"] = settings["connection_url"]
+        .as_str()
+        .unwrap()
+        .replace("{{username}}", "weak")
+        .into();
+    cluster.post("db/config/main", weak).await;
+    let error = user.revoke(&cluster).await.unwrap_err();
+    assert!(error.contains("neither drop nor lock"), "{error}");
+    cluster.post("db/config/main", settings).await;
+    set_role(&cluster, "revocation", "").await;
+    user.revoke(&cluster).await.unwrap();
+    // This fails if the user exists.
+    sql(&format!("CREATE USER {}", user.name));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn postgres_always_runs_the_operators_statements() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let sql = |statement: &str| admin_sql(&server, statement);
+    sql("CREATE SCHEMA app; CREATE USER weak PASSWORD 'canary-admin'");
+    let block = "DO $$ BEGIN DROP USER {{name}}; DELETE FROM app.logins; END $$";
+    statements_always_run(postgres_settings(&server), sql, block).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_always_runs_and_commits_the_operators_statements() {
+    let Some(server) = DatabaseServer::mariadb() else {
+        return;
+    };
+    let sql = |statement: &str| admin_mysql(&server, statement);
+    sql(
+        "CREATE DATABASE app; GRANT SELECT ON mysql.* TO weak@localhost IDENTIFIED BY 'canary-admin'",
+    );
+    sql("SET GLOBAL autocommit = 0");
+    let block = "BEGIN NOT ATOMIC DROP USER {{name}}; DELETE FROM app.logins; END";
+    statements_always_run(mariadb_settings(&server, "admin"), sql, block).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn systems_whose_accounts_cannot_be_revoked_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let bus = std::net::TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap()
+        .port();
+    let configuration = format!(
+        "cluster-enabled yes\ncluster-port {bus}\nuser default on >canary-admin +acl +ping\n"
+    );
+    std::fs::write(dir.path().join("redis.conf"), configuration).unwrap();
+    let Some(server) = DatabaseServer::redis_in(dir.path()) else {
+        return;
+    };
+    let mut unverified = redis_settings(&server);
+    unverified["verify_connection"] = json!(false);
+    let cluster = open(unverified, "+ping").await;
+    let redshift = json!({ "plugin_name": "redshift-database-plugin" });
+    for refused in [
+        cluster
+            .write("db/config/other", redis_settings(&server))
+            .await,
+        cluster.write("db/rotate-root/main", json!({})).await,
+        credentials(&cluster).await,
+        cluster.write("db/config/other", redshift).await,
+    ] {
+        let error = expect_refusal(refused).to_string();
+        assert!(error.contains("not supported"), "{error}");
+    }
+    let written = cluster
+        .post("db/roles/dev", json!({ "revocation_statements": "off" }))
+        .await;
+    assert!(written.warnings[0].contains("no effect"));
 }
 
 fn redis_settings(server: &DatabaseServer) -> Json {
