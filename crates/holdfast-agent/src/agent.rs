@@ -8,6 +8,7 @@ use crate::device::{self, Device};
 use crate::envoy;
 use crate::error::{Error, chain};
 use crate::login::{Login, LoginSender};
+use crate::output_file::{OutputFile, WriteMode};
 use crate::proxy::Proxy;
 use crate::signals::Signals;
 use crate::sources::Sources;
@@ -30,7 +31,7 @@ struct Removed(PathBuf);
 impl Drop for Removed {
     fn drop(&mut self) {
         // Somebody else may have removed it.
-        drop(std::fs::remove_file(&self.0));
+        drop(OutputFile::remove(&self.0));
     }
 }
 
@@ -252,6 +253,11 @@ pub(crate) async fn stopped(signals: &mut Signals) -> Result<u8, Error> {
 
 fn pid_file(path: PathBuf) -> Result<Removed, Error> {
     let failed = Error::io(format!("write {}", path.display()));
-    std::fs::write(&path, format!("{}\n", std::process::id())).map_err(failed)?;
+    OutputFile::save(
+        &path,
+        WriteMode::Public,
+        format!("{}\n", std::process::id()),
+    )
+    .map_err(failed)?;
     Ok(Removed(path))
 }

@@ -1,10 +1,13 @@
-//! Replaces files atomically: readers see the old or the new content, never a part.
+//! The agent's files: their owners, modes and backups, and whether their content has changed.
 
-use rustix::fs::OFlags;
+use crate::output_file::{Destination, OutputFile, WriteMode};
+use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
+use std::hash::{DefaultHasher, Hasher as _};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
-use std::path::Path;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 /// User and group of a file; `None` keeps what it has.
 #[derive(Clone, Copy, Default)]
@@ -42,27 +45,22 @@ fn id(name: &str, file: &str, kind: &str) -> Result<Option<u32>, String> {
 
 /// Opens the file that will be replaced, if there is one that can be trusted.
 ///
-/// Others may have put it there, to get access to the new content or to have another file read. So links are not
+/// Others may have put it there, to get access to the new content or to have another file read. So their links are not
 /// followed. Where everybody can write, as in `/tmp`, the file must belong to this process or to `owner`.
 pub(crate) fn open_present(path: &Path, owner: Option<u32>) -> Option<(File, fs::Metadata)> {
-    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
-    let mut options = File::options();
-    options.read(true).custom_flags(flags.bits().cast_signed());
-    let file = options.open(path).ok()?;
-    let found = file.metadata().ok().filter(fs::Metadata::is_file)?;
+    let destination = Destination::find(path).ok()?;
+    let file = destination.read().ok()??;
+    let found = file.metadata().ok()?;
     let own = rustix::process::geteuid().as_raw();
     let is_own = found.uid() == own || owner == Some(found.uid());
-    let is_shared = fs::metadata(parent(path)).ok()?.mode() & 0o002 != 0;
-    (is_own || !is_shared).then_some((file, found))
+    (is_own || !destination.is_shared().ok()?).then_some((file, found))
 }
 
 /// Opens a log, which is created if it is absent.
 pub(crate) fn append(path: &Path) -> io::Result<File> {
-    File::options()
-        .append(true)
-        .create(true)
-        .mode(0o640)
-        .open(path)
+    OutputFile::open(path, WriteMode::Append)?
+        .as_file()
+        .try_clone()
 }
 
 /// A file that is replaced when its content changes.
@@ -82,6 +80,9 @@ const MODE: u32 = 0o600;
 impl Written<'_> {
     /// Returns whether the content is another than before.
     pub(crate) fn replace(&self, content: &[u8]) -> io::Result<bool> {
+        if OutputFile::is_stream(self.path) {
+            return send(self.path, content);
+        }
         let before = open_present(self.path, self.owner.user);
         let found = before.as_ref().map(|(_, found)| found);
         let mode = self.mode.or_else(|| found.map(|file| file.mode() & 0o7777));
@@ -120,6 +121,20 @@ impl Written<'_> {
     }
 }
 
+/// Writes to a stream, unless that got the same content last. Returns whether it wrote.
+fn send(path: &Path, content: &[u8]) -> io::Result<bool> {
+    static SENT: Mutex<BTreeMap<PathBuf, u64>> = Mutex::new(BTreeMap::new());
+    let sent = || SENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut hasher = DefaultHasher::new();
+    hasher.write(content);
+    if sent().get(path) == Some(&hasher.finish()) {
+        return Ok(false);
+    }
+    OutputFile::save(path, WriteMode::Unattended, content)?;
+    sent().insert(path.to_owned(), hasher.finish());
+    Ok(true)
+}
+
 fn parent(path: &Path) -> &Path {
     let parent = path
         .parent()
@@ -129,10 +144,11 @@ fn parent(path: &Path) -> &Path {
 
 fn write(path: &Path, content: &[u8], mode: u32, owner: Owner, must_own: bool) -> io::Result<()> {
     // Only the owner has access until mode and owner are set.
-    let mut file = tempfile::Builder::new()
-        .prefix(".holdfast-")
-        .tempfile_in(parent(path))?;
-    file.write_all(content)?;
+    let file = OutputFile::open(path, WriteMode::Unattended)?;
+    file.as_file().write_all(content)?;
+    if !file.is_atomic() {
+        return file.finish();
+    }
     let made = file.as_file().metadata()?;
     let is_other = |wanted: Option<u32>, has: u32| wanted.is_some_and(|wanted| wanted != has);
     if is_other(owner.user, made.uid()) || is_other(owner.group, made.gid()) {
@@ -144,9 +160,7 @@ fn write(path: &Path, content: &[u8], mode: u32, owner: Owner, must_own: bool) -
     }
     file.as_file()
         .set_permissions(Permissions::from_mode(mode))?;
-    file.as_file().sync_all()?;
-    file.persist(path)?;
-    Ok(())
+    file.finish()
 }
 
 #[cfg(test)]
@@ -182,23 +196,20 @@ mod tests {
     }
 
     #[test]
-    fn links_are_replaced_and_not_followed() {
-        let dir = tempfile::tempdir().unwrap();
-        let (other, path) = (dir.path().join("other"), dir.path().join("file"));
-        fs::write(&other, "of somebody else").unwrap();
-        fs::set_permissions(&other, Permissions::from_mode(0o644)).unwrap();
-        std::os::unix::fs::symlink(&other, &path).unwrap();
+    fn stream_gets_each_content_once() {
+        let (reader, writer) = io::pipe().unwrap();
+        let path = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&writer));
         let file = Written {
-            path: &path,
+            path: path.as_ref(),
             mode: None,
             owner: Owner::default(),
-            creates_directories: false,
+            creates_directories: true,
             keeps_backup: true,
         };
-        assert!(file.replace(b"secret").unwrap());
-        assert_eq!(mode(&path), 0o600);
-        assert_eq!(fs::read(&other).unwrap(), b"of somebody else");
-        assert!(!dir.path().join("file.bak").exists());
+        let changes = [b"a", b"a", b"b"].map(|content| file.replace(content).unwrap());
+        assert_eq!(changes, [true, false, true]);
+        drop(writer);
+        assert_eq!(io::read_to_string(reader).unwrap(), "ab");
     }
 
     #[test]

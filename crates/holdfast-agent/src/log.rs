@@ -1,6 +1,7 @@
 //! Logging of the agent to standard error, and to a file.
 
 use crate::error::Error;
+use crate::output_file::OutputFile;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
@@ -107,17 +108,19 @@ struct LogFile {
     settings: LogSettings,
     file: File,
     opened: Instant,
+    is_stream: bool,
 }
 
 impl LogFile {
     fn open(path: &Path, settings: &LogSettings) -> io::Result<Self> {
         let path = match path.extension() {
             _ if path.is_dir() => path.join("agent.log"),
-            None => path.with_extension("log"),
-            Some(_) => path.to_owned(),
+            None if !OutputFile::is_stream(path) => path.with_extension("log"),
+            _ => path.to_owned(),
         };
         Ok(Self {
             file: crate::file::append(&path)?,
+            is_stream: OutputFile::is_stream(&path),
             path,
             settings: settings.clone(),
             opened: Instant::now(),
@@ -137,7 +140,7 @@ impl LogFile {
         let named = |time: u128| self.path.with_file_name(format!("{start}{time}{end}"));
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         // Another program may have moved the file.
-        drop(fs::rename(&self.path, named(now.as_nanos())));
+        drop(OutputFile::rename(&self.path, &named(now.as_nanos())));
         self.file = crate::file::append(&self.path)?;
         self.opened = Instant::now();
         let kept = match self.settings.kept_files.unwrap_or(0) {
@@ -158,7 +161,7 @@ impl LogFile {
 
 impl Write for LogFile {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.is_full()? {
+        if !self.is_stream && self.is_full()? {
             // The line is better kept in a file that is too large than lost.
             drop(self.rotate());
         }

@@ -3,6 +3,7 @@
 use super::library::{Hosted, done};
 use super::{RenderError, Source};
 use crate::file::{Owner, Written};
+use crate::output_file::Destination;
 use crate::sources::{Query, Sources};
 use holdfast_template::{Call, Fault, Map, MapKind, Outcome, Value, format_time};
 use std::cell::{Cell, RefCell};
@@ -97,6 +98,15 @@ impl Host {
     }
 }
 
+/// What `writeToFile` appends to. A stream has no content, and another user's link is not read.
+fn present_content(path: &Path) -> io::Result<Vec<u8>> {
+    let mut content = Vec::new();
+    if let Some(mut file) = Destination::find(path)?.read()? {
+        file.read_to_end(&mut content)?;
+    }
+    Ok(content)
+}
+
 fn variable(call: &Call<'_>) -> Option<Vec<u8>> {
     std::env::var_os(OsStr::from_bytes(call.bytes(0))).map(|value| value.into_vec())
 }
@@ -154,7 +164,7 @@ fn write_file(host: &Host, call: &Call<'_>) -> Outcome {
     let mut content = match files.remove(&path) {
         _ if !flags.contains("append") => Zeroizing::default(),
         Some(earlier) => earlier.content,
-        None => match std::fs::read(&path) {
+        None => match present_content(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 return Err(host.failure(format!("cannot read {}: {error}", path.display())));
             }
