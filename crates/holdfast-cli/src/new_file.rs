@@ -1,54 +1,67 @@
 //! Files that only their owner can read, for keys and tokens.
 
+pub use holdfast_agent::{OutputFile, WriteMode};
+
 use crate::failure::{Failure, cannot};
-use std::fs::{File, OpenOptions};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
+use crate::output::print_stderr;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
-/// Replaces a file atomically. Only its owner can read it, whatever mode the old file had.
-pub fn replace(path: &Path, text: &str) -> std::io::Result<()> {
-    let directory = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    // Temporary files have mode 0600.
-    let mut file = tempfile::NamedTempFile::new_in(directory.unwrap_or(Path::new(".")))?;
-    file.write_all(text.as_bytes())?;
-    file.as_file().sync_all()?;
-    file.persist(path)?;
-    Ok(())
+/// [`OutputFile::open`], with a warning if the file has other names.
+pub(crate) fn open(path: &Path, mode: WriteMode) -> io::Result<OutputFile> {
+    let output = OutputFile::open(path, mode)?;
+    if output.leaves_hard_links() {
+        print_stderr(&format!(
+            "warning: the other hard links of {} keep its old content",
+            path.display()
+        ));
+    }
+    Ok(output)
 }
 
-/// A newly created file that only its owner can read.
+/// Replaces a file atomically. Only its owner can read it, whatever mode the old file had.
+pub fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let output = open(path, WriteMode::Replace)?;
+    output.as_file().write_all(text.as_bytes())?;
+    output.finish()
+}
+
+/// A new file for content of which there may be no other copy. Dropping it leaves no file.
 pub(crate) struct NewFile {
     path: PathBuf,
-    file: File,
+    output: OutputFile,
 }
 
 impl NewFile {
     pub(crate) fn create(path: &Path) -> Result<Self, Failure> {
-        let created = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path);
-        let file = created.map_err(cannot("create", path))?;
+        let failed = cannot("create", path);
+        let output = OutputFile::open(path, WriteMode::New).map_err(failed)?;
+        let file = output.as_file();
+        if file
+            .metadata()
+            .map_err(failed)?
+            .file_type()
+            .is_char_device()
+            && !file.is_terminal()
+        {
+            return Err(failed(io::Error::other(
+                "this device would not keep the content; name a file or a pipe",
+            )));
+        }
         Ok(Self {
             path: path.to_owned(),
-            file,
+            output,
         })
     }
 
     /// Writes the text, and waits until it is on disk.
-    pub(crate) fn write(mut self, text: &str) -> std::io::Result<()> {
-        self.file.write_all(text.as_bytes())?;
-        self.file.sync_all()
+    pub(crate) fn write(self, text: &str) -> io::Result<()> {
+        self.output.as_file().write_all(text.as_bytes())?;
+        self.output.finish()
     }
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
-    }
-
-    pub(crate) fn remove(self) {
-        // The file is empty, so a failure to remove it is harmless.
-        drop(std::fs::remove_file(&self.path));
     }
 }

@@ -256,7 +256,7 @@ fn write_out(text: &str) -> Result<(), Failure> {
 }
 
 fn write_bytes(bytes: &[u8]) -> Result<(), Failure> {
-    let mut out = std::io::stdout().lock();
+    let mut out = holdfast_agent::OutputFile::messages();
     out.write_all(bytes)
         .and_then(|()| out.flush())
         .map_err(|error| {

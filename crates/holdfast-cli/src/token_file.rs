@@ -3,7 +3,7 @@
 
 use crate::dialect::Dialect;
 use crate::failure::{Failure, cannot};
-use crate::new_file::replace;
+use crate::new_file::{OutputFile, replace};
 use crate::output::print_stderr;
 use crate::token_helper::TokenHelper;
 use holdfast_client::Token;
@@ -79,7 +79,7 @@ pub(crate) fn erase(home: &Path, dialect: Dialect) -> Result<(), Failure> {
         return helper.erase();
     }
     let path = file_of_login(home, dialect);
-    std::fs::remove_file(&path).map_err(cannot("delete", &path))
+    OutputFile::remove(&path).map_err(cannot("delete", &path))
 }
 
 fn helper_of_login(home: &Path, dialect: Dialect) -> Result<Option<TokenHelper>, Failure> {

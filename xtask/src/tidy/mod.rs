@@ -3,6 +3,7 @@
 mod crates;
 mod graph;
 mod imports;
+mod output_files;
 mod test_targets;
 
 use std::collections::BTreeMap;
@@ -105,6 +106,7 @@ fn check(path: &str, text: &str) -> Vec<String> {
 
 fn check_rust_file(path: &str, text: &str) -> Vec<String> {
     let mut errors = imports::check(path, text);
+    errors.extend(output_files::check(path, text));
     if !text.starts_with("//!") {
         errors.push("has no module comment (`//!`) at the start".to_owned());
     }
@@ -189,6 +191,7 @@ mod tests {
     fn violations_are_found() {
         for (path, text) in [
             ("notes.txt", ""),
+            ("crates/holdfast-cli/src/a.rs", "//! A.\nfs::write(a, b)\n"),
             ("crates/a/src/a.rs", "use std::fs;\n"),
             ("crates/a/src/util.rs", "//! A.\n"),
             ("crates/a/src/a.rs", "//! A.\n#![expect(unsafe_code)]\n"),

@@ -8,15 +8,16 @@ use crate::input;
 use crate::output::{Output, plain_text};
 use crate::session::Session;
 use clap::{Args, Subcommand};
+use holdfast_agent::{OutputFile, WriteMode};
 use holdfast_client::Request;
 use holdfast_readiness::majority;
-use holdfast_transport::{ClusterAuthority, write_secret_file};
+use holdfast_transport::ClusterAuthority;
 use holdfast_types::NodeId;
 use holdfast_types::limits::NODES_MAX;
 use serde_json::{Value as Json, json};
-use std::fs::OpenOptions;
+use std::fs::Permissions;
 use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
@@ -253,25 +254,25 @@ fn key_file(directory: &Path, id: u64) -> PathBuf {
 }
 
 fn write_pair(cert: &Path, cert_pem: &str, key: &Path, key_pem: &str) -> Result<(), Failure> {
-    write_secret_file(key, key_pem.as_bytes()).map_err(cannot("write", key))?;
+    OutputFile::save(key, WriteMode::New, key_pem).map_err(cannot("write", key))?;
     write_public(cert, cert_pem).map_err(cannot("write", cert))
 }
 
 fn write_public(path: &Path, text: &str) -> std::io::Result<()> {
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o644)
-        .open(path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
+    let output = OutputFile::open(path, WriteMode::New)?;
+    output.as_file().write_all(text.as_bytes())?;
+    if output.is_atomic() {
+        output
+            .as_file()
+            .set_permissions(Permissions::from_mode(0o644))?;
+    }
+    output.finish()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::dialect::Dialect;
-    use std::os::unix::fs::PermissionsExt;
 
     fn certs(directory: &Path, nodes: Option<u64>, node: &[&str]) -> Result<(), String> {
         let certs = Certs {

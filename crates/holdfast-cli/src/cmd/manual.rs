@@ -7,6 +7,7 @@ use crate::server_commands::ServerCommands;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Command};
 use clap_complete::Shell;
+use holdfast_agent::{OutputFile, WriteMode};
 use std::path::{Path, PathBuf};
 
 /// Print a completion script for bash, zsh or fish.
@@ -62,7 +63,7 @@ impl Man {
 fn write_pages(command: &Command, dir: &Path) -> Result<(), Failure> {
     let name = command.get_display_name().unwrap_or(command.get_name());
     let file = dir.join(format!("{name}.1"));
-    std::fs::write(&file, page(command)?).map_err(cannot("write", &file))?;
+    OutputFile::save(&file, WriteMode::Public, page(command)?).map_err(cannot("write", &file))?;
     let mut children = command.get_subcommands().filter(|one| !one.is_hide_set());
     children.try_for_each(|child| write_pages(child, dir))
 }

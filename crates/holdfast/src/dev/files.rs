@@ -4,8 +4,8 @@
 
 use super::DevArgs;
 use anyhow::{Context, bail, ensure};
-use holdfast_cli::new_file::replace;
-use holdfast_transport::{ClusterAuthority, write_secret_file};
+use holdfast_cli::new_file::{OutputFile, WriteMode, replace};
+use holdfast_transport::ClusterAuthority;
 use holdfast_types::NodeId;
 use holdfast_types::limits::NODES_MAX;
 use serde::{Deserialize, Serialize};
@@ -140,7 +140,7 @@ impl State {
 
 /// Removes a state file, so that nobody who waits for it finds the file of an earlier run.
 pub(super) fn remove(file: &Path) -> anyhow::Result<()> {
-    match fs::remove_file(file) {
+    match OutputFile::remove(file) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             Err(error).with_context(|| format!("--state-file {}", file.display()))
         }
@@ -189,7 +189,7 @@ fn create(dir: &Path, args: &DevArgs) -> anyhow::Result<State> {
     }
     for (id, (api, _)) in (1..).zip(&sockets) {
         let text = configuration(id, api.local_addr()?, args.tls, &members);
-        fs::write(dir.join(format!("node{id}.toml")), text)?;
+        OutputFile::save(&dir.join(format!("node{id}.toml")), WriteMode::Public, text)?;
     }
     let ca_cert = create_certificates(dir, count, args.tls.then_some(listen))?;
     Ok(State {
@@ -256,7 +256,11 @@ fn create_certificates(dir: &Path, count: u64, api: Option<SocketAddr>) -> anyho
     }
     fs::create_dir(&certs)?;
     let authority = ClusterAuthority::generate(CLUSTER_NAME)?;
-    fs::write(certs.join("ca.pem"), authority.cert_pem())?;
+    OutputFile::save(
+        &certs.join("ca.pem"),
+        WriteMode::Public,
+        authority.cert_pem(),
+    )?;
     let mut issued = Vec::new();
     for id in 1..=count {
         issued.push((format!("node-{id}"), authority.issue_node(NodeId(id), &[])?));
@@ -271,8 +275,16 @@ fn create_certificates(dir: &Path, count: u64, api: Option<SocketAddr>) -> anyho
         issued.push(("api".to_owned(), authority.issue_api(&names)?));
     }
     for (name, pair) in issued {
-        fs::write(certs.join(format!("{name}.pem")), &pair.cert_pem)?;
-        write_secret_file(&certs.join(format!("{name}.key")), pair.key_pem.as_bytes())?;
+        OutputFile::save(
+            &certs.join(format!("{name}.pem")),
+            WriteMode::Public,
+            &pair.cert_pem,
+        )?;
+        OutputFile::save(
+            &certs.join(format!("{name}.key")),
+            WriteMode::New,
+            pair.key_pem.as_bytes(),
+        )?;
     }
     Ok(authority.cert_pem().to_owned())
 }

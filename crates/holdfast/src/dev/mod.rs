@@ -3,8 +3,6 @@
 //! Invariants: the servers exit with the main thread, even if it is killed. Only the owner can read the cluster's files, which
 //! include its keys and root token. The summary and the state file appear only when the cluster accepts requests.
 
-#![expect(clippy::print_stdout, reason = "output of the command")]
-
 mod files;
 mod nodes;
 mod startup;
@@ -13,6 +11,7 @@ use anyhow::Context;
 use clap::Args;
 use files::Files;
 use holdfast_cli::dialect::Dialect;
+use holdfast_cli::new_file::OutputFile;
 use holdfast_cli::output::Output;
 use nodes::Nodes;
 use std::io::{IsTerminal, stderr, stdin, stdout};
@@ -88,7 +87,7 @@ async fn serve(args: &DevArgs) -> anyhow::Result<ExitCode> {
     };
     let code = if let Some(ready) = ready {
         ready?;
-        print_summary(&files, args.sealed, started.elapsed());
+        print_summary(&files, args.sealed, started.elapsed())?;
         watch(&mut nodes, &mut signals).await
     } else {
         ExitCode::SUCCESS
@@ -144,49 +143,62 @@ fn report(text: &str) {
 }
 
 /// Prints addresses, keys and next steps. The keys can be shown: a development cluster protects nothing.
-fn print_summary(files: &Files, sealed: bool, took: Duration) {
+fn print_summary(files: &Files, sealed: bool, took: Duration) -> std::io::Result<()> {
+    let mut out = OutputFile::messages();
     let state = &files.state;
     let count = state.nodes.len();
     let plural = if count == 1 { "" } else { "s" };
     let seal = if sealed { "sealed" } else { "unsealed" };
-    println!(
+    writeln!(
+        out,
         "\nHoldfast development cluster: {count} node{plural}, {seal}, ready in {:.1} s\n",
         took.as_secs_f64()
-    );
+    )?;
     for node in &state.nodes {
         let pid = node.pid.unwrap_or_default();
-        println!("  node {}       {}   pid {pid}", node.id, node.api_addr);
+        writeln!(
+            out,
+            "  node {}       {}   pid {pid}",
+            node.id, node.api_addr
+        )?;
     }
     for key in &state.unseal_keys {
-        println!("  unseal key   {key}");
+        writeln!(out, "  unseal key   {key}")?;
     }
     let lifetime = if files.temporary.is_some() {
         "deleted on exit"
     } else {
         "kept: the same command starts this cluster again"
     };
-    println!("  files        {} ({lifetime})", files.dir.display());
+    writeln!(out, "  files        {} ({lifetime})", files.dir.display())?;
     let Some(first) = state.nodes.first() else {
-        return;
+        return Ok(());
     };
-    println!("  in a browser {}/ui/", first.api_addr);
-    println!("\nIn another terminal:\n");
-    println!("  export VAULT_ADDR='{}'", first.api_addr);
+    writeln!(out, "  in a browser {}/ui/", first.api_addr)?;
+    writeln!(out, "\nIn another terminal:\n")?;
+    writeln!(out, "  export VAULT_ADDR='{}'", first.api_addr)?;
     if let Some(token) = &state.root_token {
-        println!("  export VAULT_TOKEN='{}'", token.replace('\'', r"'\''"));
+        writeln!(
+            out,
+            "  export VAULT_TOKEN='{}'",
+            token.replace('\'', r"'\''")
+        )?;
     }
     if state.ca_cert.is_some() {
         let ca = files.dir.join("certs/ca.pem");
-        println!("  export VAULT_CACERT='{}'", ca.display());
+        writeln!(out, "  export VAULT_CACERT='{}'", ca.display())?;
     }
     if !sealed {
         // As the user has called it, because it may not be in PATH.
         let program = std::env::args().next().unwrap_or_default();
-        println!("\n  {program} kv get secret/hello");
-        println!("  {program} kv put secret/db user=app password=s3cret");
-        println!("  {program} operator members");
+        writeln!(out, "\n  {program} kv get secret/hello")?;
+        writeln!(out, "  {program} kv put secret/db user=app password=s3cret")?;
+        writeln!(out, "  {program} operator members")?;
     }
-    println!("\nNot for production: the keys are printed above. Press Ctrl-C to stop.");
+    writeln!(
+        out,
+        "\nNot for production: the keys are printed above. Press Ctrl-C to stop."
+    )
 }
 
 /// What a signal asks for.

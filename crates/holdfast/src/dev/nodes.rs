@@ -4,8 +4,8 @@
 
 use super::files::Files;
 use anyhow::Context;
+use holdfast_cli::new_file::{OutputFile, WriteMode};
 use rustix::process::{Pid, Signal, kill_process};
-use std::fs::OpenOptions;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -111,7 +111,9 @@ impl Drop for Nodes {
 }
 
 fn spawn(config: &Path, log: &Path, read_leases: bool) -> anyhow::Result<Child> {
-    let log = OpenOptions::new().create(true).append(true).open(log)?;
+    let log = OutputFile::open(log, WriteMode::Append)?
+        .as_file()
+        .try_clone()?;
     let mut command = Command::new(std::env::current_exe()?);
     // The variables of a real node must not give these nodes its data directory or its ports.
     for name in holdfast_node::variables_in_use() {

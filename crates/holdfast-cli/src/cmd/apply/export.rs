@@ -8,6 +8,7 @@ use super::schema::{Schema, TABLES, in_table};
 use crate::failure::{Failure, cannot};
 use crate::output::print_stderr;
 use crate::session::Session;
+use holdfast_agent::{OutputFile, WriteMode};
 use holdfast_client::CallError;
 use serde_json::{Map, Value as Json, json};
 use std::path::Path;
@@ -92,7 +93,8 @@ impl Export<'_> {
             file = self.dir.join(format!("{name}-{number}.hcl"));
             number += 1;
         }
-        std::fs::write(&file, text.trim_start()).map_err(cannot("write", &file))
+        OutputFile::save(&file, WriteMode::Public, text.trim_start())
+            .map_err(cannot("write", &file))
     }
 
     async fn policies(&mut self) -> Result<(), Failure> {
@@ -114,7 +116,8 @@ impl Export<'_> {
             return Ok(());
         }
         let file = self.dir.join(POLICIES).join(format!("{name}.hcl"));
-        std::fs::write(&file, format!("{}\n", text.trim_end())).map_err(cannot("write", &file))
+        OutputFile::save(&file, WriteMode::Public, format!("{}\n", text.trim_end()))
+            .map_err(cannot("write", &file))
     }
 
     /// A mount with everything in it that can be listed or is called `config`, or an audit device.

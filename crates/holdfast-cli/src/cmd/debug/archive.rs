@@ -3,10 +3,11 @@
 use crate::failure::{Failure, cannot};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use holdfast_agent::{OutputFile, WriteMode};
 use holdfast_scan::{Masker, Redactor, Scanner};
-use std::fs::{DirBuilder, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::fs::DirBuilder;
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 const PART_BYTES: usize = 64 * 1024;
@@ -15,7 +16,7 @@ const PART_BYTES: usize = 64 * 1024;
 pub(super) struct Archive {
     path: PathBuf,
     /// `None` for a directory.
-    file: Option<File>,
+    file: Option<OutputFile>,
 }
 
 /// The name without the extension of an archive.
@@ -24,18 +25,10 @@ pub(super) fn stem(name: &str) -> &str {
     stem.unwrap_or(name)
 }
 
-fn create_private(path: &Path) -> io::Result<File> {
-    File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)
-}
-
 impl Archive {
     pub(super) fn create(path: PathBuf, compress: bool) -> Result<Self, Failure> {
         let file = if compress {
-            create_private(&path).map(Some)
+            OutputFile::open(&path, WriteMode::New).map(Some)
         } else {
             DirBuilder::new().mode(0o700).create(&path).map(|()| None)
         };
@@ -73,7 +66,7 @@ impl Archive {
 }
 
 fn write_archive(
-    file: File,
+    file: OutputFile,
     path: &Path,
     files: &[(String, Vec<u8>)],
     time_s: u64,
@@ -83,7 +76,7 @@ fn write_archive(
         "" | "." | ".." => Path::new("debug"),
         root => Path::new(root),
     };
-    let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
+    let mut archive = tar::Builder::new(GzEncoder::new(file.as_file(), Compression::default()));
     for (name, content) in files {
         let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
@@ -93,7 +86,8 @@ fn write_archive(
         header.set_gid(0);
         archive.append_data(&mut header, root.join(name), content.as_slice())?;
     }
-    archive.into_inner()?.finish()?.sync_all()
+    archive.into_inner()?.finish()?;
+    file.finish()
 }
 
 fn write_directory(root: &Path, files: &[(String, Vec<u8>)]) -> io::Result<()> {
@@ -104,7 +98,7 @@ fn write_directory(root: &Path, files: &[(String, Vec<u8>)]) -> io::Result<()> {
             .recursive(true)
             .mode(0o700)
             .create(parent)?;
-        create_private(&path)?.write_all(content)?;
+        OutputFile::save(&path, WriteMode::New, content)?;
     }
     Ok(())
 }

@@ -14,6 +14,7 @@ use archive::Archive;
 use clap::{ArgAction, Args, ValueEnum};
 use collect::{Collector, Plan, Target};
 use futures::future::join_all;
+use holdfast_agent::OutputFile;
 use holdfast_client::{Consistency, Request, Token};
 use holdfast_types::{parse_duration, rfc3339};
 use serde_json::{Value as Json, json};
@@ -150,7 +151,7 @@ impl DebugArgs {
         let default = || PathBuf::from(format!("{}-debug-{time}", dialect.program()));
         let mut path = self.output.clone().unwrap_or_else(default).into_os_string();
         let name = path.to_string_lossy().into_owned();
-        if self.compress && archive::stem(&name) == name {
+        if self.compress && archive::stem(&name) == name && !OutputFile::is_stream(path.as_ref()) {
             path.push(".tar.gz");
         }
         PathBuf::from(path)

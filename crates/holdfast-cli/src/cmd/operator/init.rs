@@ -88,15 +88,8 @@ impl Init {
         }
         // Create the file first: the keys are returned only once.
         let file = self.out.as_deref().map(NewFile::create).transpose()?;
-        let keys = match session.call(Request::post("sys/init", body)).await {
-            Ok(response) => response.body.unwrap_or_default(),
-            Err(failure) => {
-                if let Some(file) = file {
-                    file.remove();
-                }
-                return Err(failure);
-            }
-        };
+        let response = session.call(Request::post("sys/init", body)).await?;
+        let keys = response.body.unwrap_or_default();
         match file {
             None if session.is_vault() => vault::seal::initialized(session.out, &keys, &threshold),
             None if session.out.is_json() => session.out.json(&keys),

@@ -9,6 +9,7 @@ use crate::output::{Output, print_stderr};
 use crate::session::Session;
 use clap::Args;
 use holdfast_access::{PolicyName, format_policy, lint_kv2, lint_policy, parse_policy};
+use holdfast_agent::{OutputFile, WriteMode};
 use holdfast_client::Request;
 use serde_json::{Map, Value as Json, json};
 use std::collections::BTreeMap;
@@ -103,7 +104,8 @@ impl Fmt {
                 continue;
             }
             if !self.check {
-                std::fs::write(&file, formatted).map_err(cannot("write", &file))?;
+                OutputFile::save(&file, WriteMode::Public, formatted)
+                    .map_err(cannot("write", &file))?;
             }
             changed.push(name);
         }

@@ -8,6 +8,7 @@ use crate::failure::{Failure, cannot};
 use crate::output::{Output, one_line, print_stderr};
 use crate::session::Session;
 use clap::{Args, Subcommand};
+use holdfast_agent::{OutputFile, WriteMode};
 use holdfast_scan::{Allowed, Finding, Index, Report, Scanner};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -97,7 +98,7 @@ impl Scan {
         let findings = report.findings();
         if let Some(path) = &self.sarif {
             let text = holdfast_scan::sarif(&findings, env!("CARGO_PKG_VERSION")).to_string();
-            std::fs::write(path, text).map_err(cannot("write", path))?;
+            OutputFile::save(path, WriteMode::Public, text).map_err(cannot("write", path))?;
         }
         let skipped = report.skipped();
         for one in skipped.iter().take(SKIPPED_MAX) {

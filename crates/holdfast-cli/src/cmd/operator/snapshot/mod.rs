@@ -6,6 +6,7 @@ mod secrets;
 
 use crate::failure::{Failure, cannot};
 use crate::input;
+use crate::new_file::{self, WriteMode};
 use crate::output::{plain_text, print_stderr};
 use crate::session::Session;
 use clap::{Args, Subcommand};
@@ -13,9 +14,8 @@ use holdfast_barrier::snapshot::{Snapshot, SnapshotEnd, SnapshotError, SnapshotH
 use holdfast_client::{FileBody, Request};
 use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json, json};
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{BufReader, IsTerminal, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ When the other cluster is out of service, resume it with: holdfast operator resu
 
 #[derive(Subcommand)]
 pub(crate) enum SnapshotCommand {
-    /// Save a snapshot to a new file, without interrupting the cluster.
+    /// Save a snapshot to a new file or a pipe, without interrupting the cluster.
     Save(OneFile),
     List(s3::List),
     /// Show a snapshot's metadata, without a cluster.
@@ -83,7 +83,7 @@ pub(crate) struct Restore {
     #[arg(long)]
     yes: bool,
     /// Restore only the KV secrets at and below this path, such as secret/app. The cluster stays
-    /// online, and KV version 2 secrets get a new version.
+    /// online, and KV version 2 secrets get their versions and metadata back, and keep newer versions.
     #[arg(long, value_name = "PATH", conflicts_with = "force")]
     path: Option<String>,
     /// With --path: only show what would be restored.
@@ -147,46 +147,47 @@ impl OneFile {
             return Err(Failure::local("this command saves only to a file").with_hint(hint));
         }
         // Vault's CLI replaces the file. That happens here once the new snapshot is verified.
-        if self.file.exists() && !(session.is_vault() && self.file.is_file()) {
-            let text = format!(
-                "{} already exists; choose another name",
-                self.file.display()
-            );
-            return Err(Failure::local(text));
+        let mode = if session.is_vault() {
+            WriteMode::Replace
+        } else {
+            WriteMode::New
+        };
+        let failed = cannot("write", &self.file);
+        let output = new_file::open(&self.file, mode).map_err(failed)?;
+        let shown = self.receive(session, output.as_file()).await?;
+        output.finish().map_err(failed)?;
+        if session.is_vault() {
+            return Ok(());
         }
-        let mut unfinished = self.file.clone().into_os_string();
-        unfinished.push(".part");
-        let unfinished = PathBuf::from(unfinished);
-        let saved = self.receive(session, &unfinished).await;
-        match saved {
-            Ok(_) if session.is_vault() => Ok(()),
-            Ok(shown) => show(session, &shown),
-            Err(failure) => {
-                // It may not exist.
-                drop(std::fs::remove_file(&unfinished));
-                Err(failure)
-            }
-        }
+        show(session, &shown)
     }
 
-    async fn receive(&self, session: &Session, path: &Path) -> Result<Map<String, Json>, Failure> {
-        let failed = cannot("write", path);
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(true);
-        let mut file = options.mode(0o600).open(path).map_err(failed)?;
+    /// Verifies the snapshot while it is written, because a pipe cannot be read back.
+    async fn receive(
+        &self,
+        session: &Session,
+        mut file: &File,
+    ) -> Result<Map<String, Json>, Failure> {
+        let failed = cannot("write", &self.file);
         let mut download = session.client.download("sys/storage/raft/snapshot").await?;
+        let (copy, mut to_verify) = std::io::pipe().map_err(failed)?;
+        let verifier = tokio::task::spawn_blocking(|| Snapshot::check(BufReader::new(copy)));
         let mut progress = Progress::new("received", None);
         let mut length = 0;
         while let Some(part) = download.next().await? {
             file.write_all(&part).map_err(failed)?;
+            // If the verifier has stopped, its result says why.
+            drop(to_verify.write_all(&part));
             length += part.len() as u64;
             progress.show(length);
         }
         progress.end();
-        file.sync_all().map_err(failed)?;
-        let snapshot = check(path, &File::open(path).map_err(failed)?)?;
-        std::fs::rename(path, &self.file).map_err(failed)?;
-        Ok(verified(&snapshot, length))
+        drop(to_verify);
+        let checked = verifier.await.map_err(cannot("verify", &self.file))?;
+        Ok(verified(
+            &checked.map_err(|why| invalid(&self.file, &why))?,
+            length,
+        ))
     }
 }
 
