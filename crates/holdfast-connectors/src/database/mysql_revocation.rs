@@ -17,6 +17,8 @@ const LIMIT: &str = "SET SESSION lock_wait_timeout = 3";
 const NEEDS_PROCESS: &str = "SELECT 1 FROM information_schema.INNODB_TRX LIMIT 1";
 /// Errors of `DROP USER` and `REVOKE` that mean that the account or its rights do not exist.
 const GONE: [u16; 6] = [1141, 1147, 1269, 1396, 1403, 3523];
+/// Errors of `DROP DATABASE` and `DROP TABLE` that mean the same for an object with the account's name.
+const OBJECT_GONE: [u16; 2] = [1008, 1051];
 /// Maximum number of sessions or hosts that are read when a MySQL user is revoked. It equals
 /// MySQL's own limit of connections.
 const ROWS_MAX: usize = 100_000;
@@ -136,6 +138,10 @@ async fn run_statements(
     task: &Task,
     values: Values<'_>,
 ) -> Result<Option<String>, String> {
+    let is_gone = |error: &mysql_async::Error| {
+        has_code(error, &GONE)
+            || (has_code(error, &OBJECT_GONE) && refused(error).contains(&task.name))
+    };
     let mut forgiven = None;
     for statement in split(&task.statements, Dialect::MySql) {
         let text =
@@ -143,7 +149,7 @@ async fn run_statements(
         let may_fail = task.is_rollback || !statement.is_compound;
         match connection.query_drop(text.as_str()).await {
             Ok(()) => {}
-            Err(error) if may_fail && has_code(&error, &GONE) => forgiven = Some(refused(&error)),
+            Err(error) if may_fail && is_gone(&error) => forgiven = Some(refused(&error)),
             Err(error) => return Err(refused(&error)),
         }
     }
