@@ -26,7 +26,7 @@ mod totp;
 mod transit;
 
 pub use database::{database_plugins, plugin_catalog};
-pub use kv_v2::KvTransfer;
+pub use kv_v2::{KvRestore, KvTransfer};
 pub use managed::MANAGED_KEYS;
 pub use tools::SYS_TOOLS;
 

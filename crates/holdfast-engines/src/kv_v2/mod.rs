@@ -37,7 +37,7 @@ mod versions;
 
 pub(crate) use data::{latest, read_of};
 pub(crate) use names::readable_version;
-pub use transfer::KvTransfer;
+pub use transfer::{KvRestore, KvTransfer};
 
 use crate::support::listing::{AFTER, LIMIT};
 use fields::{

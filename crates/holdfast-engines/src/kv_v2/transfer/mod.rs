@@ -6,7 +6,11 @@
 //! and audit record.
 
 mod history;
+mod merge;
+mod restore;
 mod rights;
+
+pub use restore::KvRestore;
 
 use super::config::MountConfig;
 use super::record::{Deletion, SecretRecord};

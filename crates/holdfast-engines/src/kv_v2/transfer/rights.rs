@@ -103,7 +103,7 @@ impl Rights {
     }
 
     /// Checks one request to a part of a secret, such as `data`. `advice` says what it needs.
-    fn check(
+    pub(super) fn check(
         &self,
         (place, part): (&Place, &str),
         capability: Capability,
