@@ -187,14 +187,18 @@ struct Request {
 }
 
 impl Request {
-    /// The source and the destination of a move or a copy, with the path of the namespace.
+    /// The source and the destination of a move, a copy or a restore, with the path of the namespace.
     fn secrets(&self) -> Option<[String; 2]> {
-        let is_transfer = matches!(&*self.path, "sys/kv/move" | "sys/kv/copy");
+        let fields = match &*self.path {
+            "sys/kv/move" | "sys/kv/copy" => ["from", "to"],
+            "sys/kv/restore" => ["path", "path"],
+            _ => return None,
+        };
         let path_in = |field: &str| {
             let path = self.data[field].as_str().unwrap_or_default();
             format!("{}{}", self.namespace.path, path.trim_start_matches('/'))
         };
-        is_transfer.then(|| ["from", "to"].map(path_in))
+        Some(fields.map(path_in))
     }
 }
 

@@ -14,7 +14,8 @@ pub(crate) fn check_room(
 ) -> Result<(), Refusal> {
     let stores = kind.is_some_and(|kind| kind.holds_client_data)
         || request.path.as_str() == "sys/migration/import"
-        || request.path.as_str().ends_with("sys/kv/copy");
+        || request.path.as_str().ends_with("sys/kv/copy")
+        || request.path.as_str().ends_with("sys/kv/restore");
     let wraps =
         request.client.wrap_ttl.is_some() || request.path.as_str().starts_with("sys/wrapping/");
     let changes = matches!(request.operation, Operation::Write | Operation::Patch);

@@ -124,9 +124,7 @@ impl Core {
             }
             NodeAction::LoadSnapshot => snapshots.load_snapshot(barrier, client).await,
             NodeAction::LoadedSnapshots => Ok(snapshots.loaded_snapshots()),
-            NodeAction::UnloadSnapshot => {
-                Ok(snapshots.unload_snapshot(fields.text("id").unwrap_or_default()))
-            }
+            NodeAction::UnloadSnapshot => snapshots.unload_snapshot(fields),
             NodeAction::SearchAudit => {
                 audit_search::search_audit(base, &self.devices, fields).await
             }

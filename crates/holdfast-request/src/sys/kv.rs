@@ -1,12 +1,13 @@
-//! `sys/kv`: moves and copies KV secrets. The routes are not in the engines, because a secret can
+//! `sys/kv`: moves, copies and restores KV secrets. The routes are not in the engines, because a secret can
 //! change its mount, and every path of KV v1 is a secret.
 
 use crate::base::migration;
+use crate::cluster::snapshots::loaded;
 use holdfast_access::{Capability, Rule, acl_of_caller};
 use holdfast_contract::{
     AUTHORIZATION, Call, Context, Field, FieldKind, Guard, Method, Object, Refusal, Reply, Route,
 };
-use holdfast_engines::KvTransfer;
+use holdfast_engines::{KvRestore, KvTransfer};
 use holdfast_types::CanonPath;
 
 const FIELDS: [Field; 4] = [
@@ -53,6 +54,17 @@ pub(crate) static ROUTES: &[Route] = &[
         &[Method::write(|ctx, call| transfer(ctx, call, false))],
     )
     .guard(Guard::AnyToken),
+    Route::new(
+        loaded::RESTORE,
+        "Restores a KV secret with its versions and metadata from a loaded snapshot. The caller must be allowed to read and write the secret. The `status` is `restored`, `unchanged` or `absent`.",
+        &[
+            Field { name: "path", ..FIELDS[0] },
+            Field::new("read_snapshot_id", FieldKind::Text, "ID of a snapshot that this node has loaded.").public().in_query(),
+            FIELDS[3],
+        ],
+        &[Method::write(restore)],
+    )
+    .guard(Guard::AnyToken),
 ];
 
 /// Refuses query parameters that a route of this module would ignore, such as `?dry-run`: the caller
@@ -69,7 +81,11 @@ pub(crate) fn check_query(
         let why = match name.as_str() {
             AUTHORIZATION => continue,
             name if !route.fields.iter().any(|field| field.name == name) => {
-                "unknown query parameter; the fields are from, to, without_history and dry_run"
+                let names: Vec<_> = route.fields.iter().map(|field| field.name).collect();
+                &format!(
+                    "unknown query parameter; the fields are {}",
+                    names.join(", ")
+                )
             }
             _ if value.is_empty() => "a query parameter needs a value, as in dry_run=true",
             "dry_run" if body.contains_key("dry_run") => {
@@ -100,6 +116,29 @@ fn transfer(ctx: &mut Context<'_>, call: &Call, moves: bool) -> Result<Reply, Re
     let (reply, destination) = transfer.run(ctx)?;
     if !transfer.dry_run {
         migration::note_write(&mut ctx.on_mount(&destination), call.operation)?;
+    }
+    Ok(reply)
+}
+
+fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let snapshot = loaded::restore_source(ctx).lock().take();
+    check_route(ctx, call)?;
+    if !call.fields.payload().is_empty() {
+        return Err(Refusal::Invalid(
+            "unknown field; the fields are path and dry_run".to_owned(),
+        ));
+    }
+    let restore = KvRestore {
+        path: call.fields.text("path").unwrap_or_default(),
+        dry_run: call.fields.boolean("dry_run") == Some(true),
+        snapshot: &mut snapshot
+            .ok_or_else(|| Refusal::field("read_snapshot_id", "is required in the query"))?,
+        find_mount: loaded::find_mount,
+    };
+    let writes = ctx.txn.write_count();
+    let (reply, mount) = restore.run(ctx)?;
+    if ctx.txn.write_count() != writes {
+        migration::note_write(&mut ctx.on_mount(&mount), call.operation)?;
     }
     Ok(reply)
 }

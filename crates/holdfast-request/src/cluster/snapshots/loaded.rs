@@ -4,13 +4,15 @@
 use super::files::{self, FileError};
 use super::{BEGINNING_TIME, blocking, not_received};
 use crate::cluster::snapshots::Snapshots;
-use holdfast_barrier::Barrier;
 use holdfast_barrier::snapshot::{OpenError, OpenSnapshot};
+use holdfast_barrier::{Barrier, Txn};
 use holdfast_contract::{
-    Call, Client, Context, Effect, Handler, Lookups, Method, Refusal, Reply, Upload, mounts,
+    Call, Client, Context, Effect, Fields, Handler, Lookups, Method, MountEntry, Refusal, Reply,
+    Upload, mounts,
 };
 use holdfast_types::hyphenated;
 use holdfast_types::rfc3339;
+use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +23,8 @@ const LOADED_MAX: usize = 4;
 const LOADED_TIME: Duration = Duration::from_hours(1);
 /// The parameter with which clients read from a snapshot, as in Vault Enterprise.
 const PARAMETER: &str = "read_snapshot_id";
+/// The route of `sys/` whose handler sees both the live state and a snapshot.
+pub(crate) const RESTORE: &str = "kv/restore";
 
 /// A snapshot that was loaded.
 pub(super) struct Loaded {
@@ -96,10 +100,22 @@ impl Snapshots {
     }
 
     /// Forgets a loaded snapshot.
-    pub(crate) fn unload_snapshot(&self, id: &str) -> Reply {
-        let mut all = self.loaded.lock();
-        all.retain(|loaded| loaded.id != id);
-        Reply::none()
+    pub(crate) fn unload_snapshot(&self, fields: &Fields) -> Result<Reply, Refusal> {
+        let id = fields.text("id").unwrap_or_default();
+        if fields.boolean("must_exist") == Some(true) {
+            self.find(id)?;
+        }
+        self.loaded.lock().retain(|loaded| loaded.id != id);
+        Ok(Reply::none())
+    }
+
+    fn find(&self, id: &str) -> Result<OpenSnapshot, Refusal> {
+        let all = self.loaded.lock();
+        let loaded = all.iter().find(|loaded| loaded.id == id);
+        // Clients recognize this text, and repeat the request until a load balancer picks the right node.
+        loaded
+            .map(|loaded| loaded.snapshot.clone())
+            .ok_or_else(|| refuse("this node has no such snapshot"))
     }
 
     /// Runs a handler, on the state in a loaded snapshot if the query names one. Only secrets can be read there. Caller and
@@ -116,34 +132,19 @@ impl Snapshots {
         let Some((_, id)) = query.iter().find(|(name, _)| name == PARAMETER) else {
             return handler(ctx, call);
         };
-        let refuse = |text: &str| Refusal::Invalid(format!("parameter {PARAMETER}: {text}"));
+        let begin = || barrier.begin_in(&self.find(id)?).map_err(not_opened);
+        if ctx.mount.path == "sys/" && call.path.as_str() == RESTORE {
+            *restore_source(ctx).lock() = Some(begin()?);
+            return handler(ctx, call);
+        }
         let kind = ctx.mount.kind(ctx.kinds);
         if method.effect != Effect::Read || kind.is_none_or(|kind| kind.stored.is_none()) {
             return Err(refuse(
                 "is only for reading secrets that clients have stored",
             ));
         }
-        let snapshot = {
-            let all = self.loaded.lock();
-            let loaded = all.iter().find(|loaded| loaded.id == *id);
-            loaded.map(|loaded| loaded.snapshot.clone())
-        };
-        let snapshot = snapshot.ok_or_else(|| refuse("this node has no such snapshot"))?;
-        let mut txn = barrier.begin_in(&snapshot).map_err(not_opened)?;
-        // The mount may have been moved or created again since.
-        let found = match mounts::by_id(&mut txn, ctx.namespace, ctx.mount.id)? {
-            Some((mount, false)) => Some(mount),
-            _ => mounts::at(&mut txn, ctx.namespace, &ctx.mount.path)?,
-        };
-        let mount = found.ok_or(Refusal::NotFound)?;
-        // Policies are those of the path where the mount is now.
-        let now = mounts::by_id(ctx.txn, ctx.namespace, mount.id)?;
-        if mount.id != ctx.mount.id && now.is_some_and(|(_, removed)| !removed) {
-            return Err(refuse("the mount was moved since: read at its new path"));
-        }
-        if (&mount.kind, &mount.version) != (&ctx.mount.kind, &ctx.mount.version) {
-            return Err(refuse("the mount had another type then"));
-        }
+        let mut txn = begin()?;
+        let mount = find_mount(ctx, &mut txn)?;
         let mut old = Context {
             txn: &mut txn,
             mount: &mount,
@@ -162,6 +163,37 @@ impl Snapshots {
         reply.reads.clear();
         Ok(reply)
     }
+}
+
+/// Hands the state in the snapshot to the handler of [`RESTORE`]; `None` if the query names no snapshot.
+pub(crate) fn restore_source(ctx: &mut Context<'_>) -> Arc<Mutex<Option<Txn>>> {
+    ctx.once(RESTORE, |_| Mutex::new(None))
+}
+
+/// The mount of a live context, as a snapshot has it.
+pub(crate) fn find_mount(
+    ctx: &mut Context<'_>,
+    snapshot: &mut Txn,
+) -> Result<Arc<MountEntry>, Refusal> {
+    // The mount may have been moved or created again since.
+    let found = match mounts::by_id(snapshot, ctx.namespace, ctx.mount.id)? {
+        Some((mount, false)) => Some(mount),
+        _ => mounts::at(snapshot, ctx.namespace, &ctx.mount.path)?,
+    };
+    let mount = found.ok_or(Refusal::NotFound)?;
+    // Policies are those of the path where the mount is now.
+    let now = mounts::by_id(ctx.txn, ctx.namespace, mount.id)?;
+    if mount.id != ctx.mount.id && now.is_some_and(|(_, removed)| !removed) {
+        return Err(refuse("the mount was moved since: read at its new path"));
+    }
+    if (&mount.kind, &mount.version) != (&ctx.mount.kind, &ctx.mount.version) {
+        return Err(refuse("the mount had another type then"));
+    }
+    Ok(mount)
+}
+
+fn refuse(text: &str) -> Refusal {
+    Refusal::Invalid(format!("parameter {PARAMETER}: {text}"))
 }
 
 fn not_opened(why: OpenError) -> Refusal {

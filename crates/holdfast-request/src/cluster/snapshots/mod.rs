@@ -1,7 +1,7 @@
 //! Saves and restores snapshots of the whole state.
 
 mod files;
-mod loaded;
+pub(crate) mod loaded;
 pub(crate) mod restored;
 pub(crate) mod resume;
 mod retention;

@@ -42,7 +42,7 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
         "Unloads a loaded snapshot.",
         &[Field::new("id", FieldKind::Text, "Snapshot ID.")
             .public()
-            .in_path()],
+            .in_path(), Field::new("must_exist", FieldKind::Boolean, "Fail if this node does not have the snapshot, so that a client behind a load balancer can try again.").public().in_query()],
         &[Method::node(Operation::Delete, NodeAction::UnloadSnapshot)],
     )
     .guard(Guard::Sudo),

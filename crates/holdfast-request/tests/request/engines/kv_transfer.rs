@@ -26,17 +26,17 @@ fn expect_text(result: Result<Reply, Refusal>, text: &str) {
     assert!(refusal.contains(text), "{refusal}");
 }
 
-async fn put(cluster: &TestCluster, path: &str, value: impl Into<Json>) {
+pub(super) async fn put(cluster: &TestCluster, path: &str, value: impl Into<Json>) {
     let value: Json = value.into();
     cluster.post(path, json!({ "data": { "v": value } })).await;
 }
 
-async fn value(cluster: &TestCluster, path: &str) -> Json {
+pub(super) async fn value(cluster: &TestCluster, path: &str) -> Json {
     cluster.data(path).await["data"]["v"].clone()
 }
 
 /// Mounts `one` and `two`. `one/a` has the versions 2 (destroyed), 3 (deleted), 4 and 5.
-async fn with_history() -> TestCluster {
+pub(super) async fn with_history() -> TestCluster {
     let cluster = TestCluster::open().await;
     cluster.mount("one", "2").await;
     cluster.mount("two", "2").await;

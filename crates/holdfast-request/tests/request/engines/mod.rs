@@ -14,6 +14,7 @@ mod fields;
 mod gcp;
 mod home_made_certificates;
 mod kubernetes;
+mod kv_restore;
 mod kv_transfer;
 mod ldap;
 mod managed_keys;

@@ -35,6 +35,23 @@ fn upload(bytes: &[u8]) -> (Upload, mpsc::Sender<Bytes>) {
     (Upload::new(parts, wanted), sender)
 }
 
+/// Loads a snapshot of the present state, and returns its ID.
+pub(crate) async fn load(node: &Node, token: &str) -> String {
+    let (upload, sender) = upload(&save(node));
+    sender.try_send(Bytes::new()).unwrap();
+    let answer = node.adjusted(
+        token,
+        Write,
+        "sys/storage/raft/snapshot-load",
+        json!({}),
+        |incoming| {
+            incoming.client.upload = Some(upload);
+        },
+    );
+    let data = expect_ok(answer.await.result).data.unwrap();
+    data["snapshot_id"].as_str().unwrap().to_owned()
+}
+
 /// Restores a snapshot, or a part of it that never ends.
 pub(crate) async fn restore(
     node: &Node,
