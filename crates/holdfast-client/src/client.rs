@@ -18,6 +18,9 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use url::Url;
 
+/// Maximum number of times that the CLI and the Rust SDK send a request to reach the node that has loaded a snapshot.
+const SNAPSHOT_TRIES_MAX: u32 = 100;
+
 /// Shared by all clones of a client.
 pub(crate) struct Shared {
     pub(crate) http: reqwest::Client,
@@ -196,9 +199,23 @@ impl Client {
 
     /// Sends any request. All other methods use this one.
     ///
+    /// Only one node has a loaded snapshot, so a request for it is repeated until a load balancer picks that node.
+    ///
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn call(&self, request: Request) -> Result<Response, CallError> {
-        crate::send::send(self, &request).await
+        let lacks_snapshot =
+            |text: &String| text == "parameter read_snapshot_id: this node has no such snapshot";
+        let mut tries = 1;
+        loop {
+            match crate::send::send(self, &request).await {
+                Err(CallError::Refused(refusal))
+                    if tries < SNAPSHOT_TRIES_MAX && refusal.errors.iter().any(lacks_snapshot) =>
+                {
+                    tries += 1
+                }
+                answer => return answer,
+            }
+        }
     }
 }

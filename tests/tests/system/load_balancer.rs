@@ -226,6 +226,54 @@ async fn check_grpc_and_events(cluster: &Cluster, url: &str) {
     assert_eq!(audited_addresses(cluster, "secret/data/by-grpc"), [CLIENT]);
 }
 
+/// The token may write all secrets but the second.
+async fn check_partial_restore(cluster: &Cluster, url: &str) {
+    let root = cluster.root(1);
+    let policy = r#"path "sys/storage/*" { policy = "sudo" }
+        path "secret/*" { capabilities = ["read", "update", "list", "scan"] }
+        path "secret/data/app/b" { policy = "read" }"#;
+    root.post("sys/policies/acl/p", json!({ "policy": policy }))
+        .await
+        .expect(204);
+    let created = root
+        .post("auth/token/create", json!({ "policies": ["p"] }))
+        .await;
+    let token = created.body["auth"]["client_token"]
+        .as_str()
+        .expect("a token");
+    let ca = cluster.dir().join("cli-ca.pem");
+    fs::write(&ca, cluster.api_ca.as_ref().expect("a CA")).expect("a file");
+    let write_and_run = async |value: &str, args: &[&str]| {
+        for name in ["a", "b", "c"] {
+            root.post(
+                &format!("secret/data/app/{name}"),
+                json!({ "data": { "v": value } }),
+            )
+            .await
+            .expect(200);
+        }
+        let mut command = crate::snapshots::command(url, token, args);
+        command
+            .env("HOLDFAST_CACERT", &ca)
+            .current_dir(cluster.dir())
+            .output()
+            .expect("a process")
+    };
+    write_and_run("good", &["save", "backup"]).await;
+    let output = write_and_run("bad", &["restore", "backup", "--path", "secret/app"]).await;
+    let report: Json = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    assert_eq!(
+        [0, 1, 2].map(|at| &report[at]["result"]),
+        ["restored", "failed", "restored"],
+        "{output:?}"
+    );
+    assert!(!output.status.success());
+    for id in 1..=3 {
+        let loaded = cluster.root(id).get("sys/storage/raft/snapshot-load").await;
+        assert_eq!(loaded.body["data"]["snapshots"], json!([]));
+    }
+}
+
 async fn check_example(example: &str) {
     let mut cluster = cluster_for(example).await;
     let login = bound_role(&cluster).await;
@@ -236,6 +284,7 @@ async fn check_example(example: &str) {
     }
     check_bound_logins(&cluster, &balancer.url, &login).await;
     check_grpc_and_events(&cluster, &balancer.url).await;
+    check_partial_restore(&cluster, &balancer.url).await;
 
     // A restarted node is sealed, and gets no requests.
     let follower = cluster.followers().await[0];

@@ -11,17 +11,23 @@ use std::time::Duration;
 const CURL: &str = "/usr/bin/curl";
 
 fn snapshot(cluster: &Cluster, node: usize, token: &str, args: &[&str]) -> Output {
-    Command::new(binary())
+    command(&cluster.nodes[node - 1].api, token, args)
+        .output()
+        .expect("holdfast operator snapshot")
+}
+
+pub(crate) fn command(address: &str, token: &str, args: &[&str]) -> Command {
+    let mut command = Command::new(binary());
+    command
         .args(["operator", "snapshot"])
         .args(args)
         .arg("--json")
-        .env("HOLDFAST_ADDR", &cluster.nodes[node - 1].api)
+        .env("HOLDFAST_ADDR", address)
         .env("HOLDFAST_TOKEN", token)
         .env("AWS_ACCESS_KEY_ID", "a")
         .env("AWS_SECRET_ACCESS_KEY", "b")
-        .env("AWS_EC2_METADATA_DISABLED", "true")
-        .output()
-        .expect("holdfast operator snapshot")
+        .env("AWS_EC2_METADATA_DISABLED", "true");
+    command
 }
 
 fn done(output: &Output) -> Json {
@@ -420,4 +426,47 @@ async fn snapshots_in_s3_are_listed_and_restored() {
     assert_eq!(listed.as_array().map(Vec::len), Some(3), "{listed}");
     let newest = newest["last_snapshot_url"].to_string();
     assert!(listed.to_string().contains(&newest), "{listed}");
+}
+
+#[tokio::test]
+async fn standard_output_gets_exactly_the_snapshot() {
+    let cluster = Cluster::ready(1).await;
+    let [link, file] = ["stdout", "piped"].map(|name| cluster.dir().join(name));
+    std::os::unix::fs::symlink("/proc/self/fd/1", &link).expect("a link");
+    let save = || {
+        command(
+            &cluster.nodes[0].api,
+            &cluster.keys.root_token,
+            &["save", text(&link)],
+        )
+    };
+    let redirected = std::fs::File::create(&file).expect("a file");
+    let saved = save().stdout(redirected).output().expect("a process");
+    let report: Json = serde_json::from_slice(&saved.stderr).expect("JSON");
+    assert_eq!(
+        done(&snapshot(&cluster, 1, "", &["verify", text(&file)])),
+        report
+    );
+    let (_, closed) = std::io::pipe().expect("a pipe");
+    let failed = save().stdout(closed).output().expect("a process");
+    assert!(!failed.status.success() && link.is_symlink());
+}
+
+#[tokio::test]
+async fn restored_path_can_begin_with_a_namespace() {
+    let cluster = Cluster::ready(1).await;
+    let (root, file) = (cluster.root(1), cluster.dir().join("saved"));
+    root.post("sys/namespaces/child", json!({}))
+        .await
+        .expect(200);
+    for path in ["child/sys/mounts/kv", "child/kv/a"] {
+        root.post(path, json!({ "type": "kv" })).await.expect(204);
+    }
+    let run = |args: &[&str]| done(&snapshot(&cluster, 1, &cluster.keys.root_token, args));
+    run(&["save", text(&file)]);
+    root.post("child/kv/a", json!({ "a": "b" }))
+        .await
+        .expect(204);
+    run(&["restore", text(&file), "--path", "child/kv"]);
+    assert_eq!(root.get("child/kv/a").await.body["data"]["type"], "kv");
 }

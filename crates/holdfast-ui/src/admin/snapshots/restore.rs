@@ -37,7 +37,7 @@ pub(super) async fn answer(browser: &Browser<'_>, client: Client<'_>) -> Result<
     let secrets = Editor::new(browser, "secrets", "Continue")
         .title("Restore KV secrets")
         .intro(
-            "The cluster keeps serving. Secrets that differ from the snapshot are written again.",
+            "The cluster keeps serving. Secrets get their values, versions and metadata back, and keep newer versions.",
         )
         .input(
             Input::text("path", "Secret or folder")
@@ -138,12 +138,16 @@ async fn restore_secrets(browser: &Browser<'_>, client: Client<'_>) -> Result<Re
     if !is_preview {
         confirmed(browser, browser.form.trimmed("path"))?;
     }
+    let mount = client
+        .read(&format!("sys/internal/ui/mounts/{}", engine.path))
+        .await?;
     let loaded = client.send(Ask::new("POST", LOAD).upload()).await?;
     let id = plain(&loaded["data"]["snapshot_id"]);
     let restoring = Restoring {
         client,
         engine: &engine,
         id: &id,
+        namespace: mount["child_namespace"].as_str().unwrap_or_default(),
         is_preview,
     };
     let rows = restoring.all(&top).await;
@@ -169,6 +173,8 @@ struct Restoring<'a> {
     client: Client<'a>,
     engine: &'a Engine,
     id: &'a str,
+    /// The child namespace with which the paths begin; usually empty.
+    namespace: &'a str,
     is_preview: bool,
 }
 
@@ -201,45 +207,37 @@ impl Restoring<'_> {
         }
         let mut rows = Vec::new();
         for path in paths {
-            let outcome = self.one(&path).await;
-            let row = Row::new(&self.engine.at(&path), "");
-            match outcome {
-                Ok(None) => {}
-                Ok(Some((tone, text))) => rows.push(row.tag(tone, text)),
-                Err(failure) => rows.push(row.tag("bad", "failed").note(&failure.text())),
-            }
+            rows.extend(self.one(&self.engine.at(&path)).await);
         }
         Ok(rows)
     }
 
-    /// Returns a tone and the result; `None` if the snapshot does not have the secret.
-    async fn one(&self, path: &str) -> Result<Option<(&'static str, &'static str)>, Failure> {
-        let route = self.route("data", path);
-        let old = Ask::new("GET", &route).query("read_snapshot_id", self.id);
-        let Some(old) = self.values(old).await? else {
-            return Ok(None);
+    /// `None` if the snapshot does not have the secret.
+    async fn one(&self, path: &str) -> Option<Row> {
+        let row = Row::new(path, "");
+        let route = format!("{}sys/kv/restore", self.namespace);
+        let ask = Ask::new("POST", &route)
+            .query("read_snapshot_id", self.id)
+            .body(json!({ "path": path.strip_prefix(self.namespace), "dry_run": self.is_preview }));
+        let body = match self.client.send(ask).await {
+            Ok(body) => body,
+            Err(failure) => return Some(row.tag("bad", "failed").note(&failure.text())),
         };
-        if self.values(Ask::new("GET", &route)).await?.as_ref() == Some(&old) {
-            return Ok(Some(("", "unchanged")));
-        }
-        if self.is_preview {
-            return Ok(Some(("warn", "would be restored")));
-        }
-        let body = if self.engine.is_versioned {
-            json!({ "data": old })
-        } else {
-            old
+        let row = match body["data"]["status"].as_str() {
+            Some("absent") => return None,
+            Some("unchanged") => row.tag("", "unchanged"),
+            _ if self.is_preview => row.tag("warn", "would be restored"),
+            _ => row.tag("good", "restored"),
         };
-        self.client.write(&route, body).await?;
-        Ok(Some(("good", "restored")))
-    }
-
-    async fn values(&self, ask: Ask<'_>) -> Result<Option<Json>, Failure> {
-        match self.client.send(ask).await {
-            Ok(mut body) if self.engine.is_versioned => Ok(Some(body["data"]["data"].take())),
-            Ok(mut body) => Ok(Some(body["data"].take())),
-            Err(failure) if failure.is_missing() => Ok(None),
-            Err(failure) => Err(failure),
+        let mut notes: Vec<_> = body["warnings"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(plain)
+            .collect();
+        if let Some(replaced) = body["data"].get("replaced_metadata") {
+            notes.push(format!("replaces the metadata {replaced}"));
         }
+        Some(row.note(&notes.join("; ")))
     }
 }

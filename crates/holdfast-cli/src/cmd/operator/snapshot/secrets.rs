@@ -2,133 +2,187 @@
 
 use crate::cmd::kv::Location;
 use crate::failure::Failure;
-use crate::response::optional;
+use crate::output::{one_line, plain_text, print_stderr};
+use crate::response::{elements, optional};
 use crate::session::Session;
-use holdfast_client::{CallError, FileBody, Request, Response};
-use serde_json::{Map, Value as Json, json};
+use holdfast_client::{CallError, FileBody, Request};
+use serde_json::{Value as Json, json};
 
 const LOAD: &str = "sys/storage/raft/snapshot-load";
 
-/// Restores the secret at a path, and all below it. Secrets that are the same now are not written.
+/// The path of a secret, and the server's response.
+type SecretOutcome = (String, Result<Json, CallError>);
+
+/// Restores the secret at a path, and all below it. A secret that fails does not stop the others.
 pub(super) async fn restore(
     session: &Session,
     body: FileBody,
     path: &str,
     dry_run: bool,
 ) -> Result<(), Failure> {
-    let loaded = session.client.upload(LOAD, body).await?;
+    let top = Location::find(session, path).await?;
+    let mount = session
+        .get(&format!("sys/internal/ui/mounts/{}", top.mount()))
+        .await?;
+    let root = session.client.with_namespace("");
+    let loaded = root.upload(LOAD, body).await?;
     let id = loaded
         .data()
         .and_then(|data| data.get("snapshot_id")?.as_str());
     let id = id.ok_or_else(|| Failure::local("the server returned no snapshot id"))?;
-    let restored = Restoring {
+    let restoring = Restoring {
         session,
         id,
+        namespace: mount["data"]["child_namespace"]
+            .as_str()
+            .unwrap_or_default(),
         dry_run,
+    };
+    let outcomes = restoring.all(&top).await;
+    let unload = Request::delete(&format!("{LOAD}/{id}")).query("must_exist", "true");
+    if let Err(error) = root.call(unload).await {
+        warn("the snapshot stays loaded for up to an hour", error);
     }
-    .all(path)
-    .await;
-    // Otherwise it is forgotten after an hour.
-    let unloaded = session.call(Request::delete(&format!("{LOAD}/{id}"))).await;
-    let changes = restored?;
-    unloaded?;
-    if session.out.is_json() {
-        let shown = |(path, change): &(String, &str)| json!({ "path": path, "result": change });
-        return session.out.json(&changes.iter().map(shown).collect());
-    }
-    let rows = changes
-        .into_iter()
-        .map(|(path, change)| vec![path, change.to_owned()]);
-    let rows: Vec<_> = rows.collect();
-    session.out.table(&["Secret", "Result"], &rows)?;
-    session.out.line(
-        "\nA restored value is a new version. Earlier versions, their numbers and metadata are not restored.",
-    )
+    restoring.report(outcomes?)
+}
+
+fn warn(what: &str, error: CallError) {
+    print_stderr(&one_line(&format!(
+        "warning: {what}: {}",
+        Failure::from(error).first_line()
+    )));
 }
 
 struct Restoring<'a> {
     session: &'a Session,
     id: &'a str,
+    /// The child namespace with which the paths begin; usually empty.
+    namespace: &'a str,
     dry_run: bool,
 }
 
 impl Restoring<'_> {
-    async fn all(&self, path: &str) -> Result<Vec<(String, &'static str)>, Failure> {
-        let top = Location::find(self.session, path).await?;
-        let mut paths = Vec::new();
+    async fn all(&self, top: &Location) -> Result<Vec<SecretOutcome>, Failure> {
+        let folder = top.route("metadata");
+        let scan = Request::scan(&folder).query("read_snapshot_id", self.id);
+        let (below, denied) = match self.session.client.call(scan).await {
+            Err(error) if error.status() == Some(403) => (None, Some(error)),
+            answer => (optional(answer)?.and_then(|response| response.body), None),
+        };
+        let below = below.unwrap_or_default();
+        let keys = elements(&below["data"]["keys"]);
+        let mut outcomes = Vec::new();
+        // The path can name a secret, a folder or both, and a policy may cover only one of them.
         if !top.path().is_empty() {
-            paths.push(top.path().to_owned());
-        }
-        let below = top.route("metadata");
-        let found = self.old(Request::scan(&below)).await.map_err(|failure| {
-            failure.with_hint(&format!(
-                "To find the secrets of a folder, the token needs the capability `scan` on {below}/."
-            ))
-        })?;
-        for found in found.into_iter().flat_map(keys) {
-            let parts = [top.path(), &found]
-                .into_iter()
-                .filter(|part| !part.is_empty());
-            paths.push(parts.collect::<Vec<_>>().join("/"));
-        }
-        let mut changes = Vec::new();
-        for path in paths {
-            let place = top.at(&path);
-            if let Some(change) = self.one(&place).await? {
-                changes.push((place.shown(), change));
+            match self.one(top).await {
+                Some((path, Err(error)))
+                    if !keys.is_empty() && error.to_string().contains("needs \"read\"") =>
+                {
+                    warn(
+                        &format!("if {path} is a secret too, it is not restored"),
+                        error,
+                    );
+                }
+                outcome => outcomes.extend(outcome),
             }
         }
-        if changes.is_empty() {
+        if let Some(error) = denied {
+            let hint = format!(
+                "secrets below the path are restored only with the capability `scan` on {folder}/"
+            );
+            if outcomes.is_empty() {
+                return Err(Failure::from(error).with_hint(&hint));
+            }
+            warn(&hint, error);
+        }
+        for key in keys
+            .iter()
+            .filter_map(Json::as_str)
+            .filter(|key| !key.ends_with('/'))
+        {
+            let path = format!("{}/{key}", top.path());
+            outcomes.extend(self.one(&top.at(path.trim_start_matches('/'))).await);
+        }
+        if outcomes.is_empty() {
             return Err(Failure::local(
                 "the snapshot has no secret there; give the path as for `holdfast kv get`, without `data/`",
             ));
         }
-        Ok(changes)
+        Ok(outcomes)
     }
 
     /// Restores one secret. `None` if the snapshot does not have it.
-    async fn one(&self, place: &Location) -> Result<Option<&'static str>, Failure> {
-        let route = place.route("data");
-        let Some(old) = self.old(Request::get(&route)).await? else {
-            return Ok(None);
-        };
-        let now = found(self.session.client.call(Request::get(&route)).await)?;
-        let secret = |data: &Map<String, Json>| match place.is_versioned() {
-            true => data.get("data").cloned().unwrap_or_default(),
-            false => Json::Object(data.clone()),
-        };
-        let old = secret(&old);
-        if now.is_some_and(|now| secret(&now) == old) {
-            return Ok(Some("unchanged"));
+    async fn one(&self, place: &Location) -> Option<SecretOutcome> {
+        let body =
+            json!({ "path": place.shown().strip_prefix(self.namespace), "dry_run": self.dry_run });
+        let request = Request::post(&format!("{}sys/kv/restore", self.namespace), body)
+            .query("read_snapshot_id", self.id);
+        match self
+            .session
+            .client
+            .call(request)
+            .await
+            .map(|response| response.body.unwrap_or_default())
+        {
+            Ok(body) if body["data"]["status"] == "absent" => None,
+            answer => Some((place.shown(), answer)),
         }
-        if self.dry_run {
-            return Ok(Some("would be restored"));
-        }
-        let body = match place.is_versioned() {
-            true => json!({ "data": old }),
-            false => old,
-        };
-        self.session.call(Request::post(&route, body)).await?;
-        Ok(Some("restored"))
     }
 
-    /// Reads from the snapshot.
-    async fn old(&self, request: Request) -> Result<Option<Map<String, Json>>, Failure> {
-        let request = request.query("read_snapshot_id", self.id);
-        found(self.session.client.call(request).await)
+    fn report(&self, outcomes: Vec<SecretOutcome>) -> Result<(), Failure> {
+        let (mut entries, mut rows, mut codes) = (Vec::new(), Vec::new(), Vec::new());
+        for (path, answer) in outcomes {
+            let mut entry = json!({ "path": path, "result": "failed" });
+            let mut notes = Vec::new();
+            match answer {
+                Ok(body) => {
+                    entry["result"] = match body["data"]["status"].as_str() {
+                        Some("unchanged") => "unchanged",
+                        _ if self.dry_run => "would be restored",
+                        _ => "restored",
+                    }
+                    .into();
+                    notes.extend(elements(&body["warnings"]).iter().map(plain_text));
+                    if !notes.is_empty() {
+                        entry["warnings"] = json!(notes);
+                    }
+                    if let Some(replaced) = body["data"].get("replaced_metadata") {
+                        notes.push(format!("replaces the metadata {replaced}"));
+                        entry["replaced_metadata"] = replaced.clone();
+                    }
+                }
+                Err(error) => {
+                    if error.status() == Some(404) {
+                        notes.push(
+                            "the snapshot lacks this mount, or the node needs an upgrade"
+                                .to_owned(),
+                        );
+                    }
+                    let failure = Failure::from(error).in_dialect(self.session.dialect());
+                    notes.push(failure.text.replace('\n', " "));
+                    entry["error"] = notes.join("; ").into();
+                    codes.push(failure.code);
+                }
+            }
+            rows.push(vec![path, plain_text(&entry["result"]), notes.join("; ")]);
+            entries.push(entry);
+        }
+        if self.session.out.is_json() {
+            self.session.out.json(&entries.into())?;
+        } else {
+            self.session
+                .out
+                .table(&["Secret", "Result", "Notes"], &rows)?;
+        }
+        let Some(code) = codes.first() else {
+            return Ok(());
+        };
+        // A failure with a text would add a second document to the JSON output.
+        print_stderr(&format!(
+            "error: {} of {} secrets failed; the command can be repeated",
+            codes.len(),
+            rows.len()
+        ));
+        Err(Failure::new(*code, ""))
     }
-}
-
-fn keys(data: Map<String, Json>) -> Vec<String> {
-    let keys = data.get("keys").and_then(Json::as_array);
-    let texts = keys.into_iter().flatten().filter_map(Json::as_str);
-    texts
-        .filter(|key| !key.ends_with('/'))
-        .map(str::to_owned)
-        .collect()
-}
-
-/// The data of a response; `None` if there is nothing, or only a deleted version.
-fn found(answer: Result<Response, CallError>) -> Result<Option<Map<String, Json>>, Failure> {
-    Ok(optional(answer)?.and_then(|response| response.data().cloned()))
 }
