@@ -5,9 +5,11 @@
 //! contain the text, which may be secret.
 
 mod decode;
+mod env;
 mod file;
 mod private;
 
 pub use decode::{DecodeError, LineEnds, decode};
+pub use env::{EnvFile, parse_env};
 pub use file::{BYTES_MAX, read, read_bytes, read_pem, read_with};
 pub use private::is_private;

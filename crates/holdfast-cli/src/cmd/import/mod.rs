@@ -1,7 +1,6 @@
 //! `holdfast import`: copies secrets from elsewhere into a KV engine.
 
 mod copy;
-mod env;
 mod history;
 mod kubernetes;
 mod mounts;
@@ -239,7 +238,7 @@ impl Import {
                 (Source::Vault(reader), target)
             }
             Origin::Env { file, target } => {
-                let found = parsed(&file, env::parse)?;
+                let found = parsed(&file, holdfast_text::parse_env)?;
                 for warning in &found.warnings {
                     print_stderr(&format!("warning: {warning}"));
                 }

@@ -4,7 +4,7 @@
 //! Where one of them reads a value differently, there is a warning. Where no reading is the usual
 //! one, the line is refused. Variables in values are not replaced.
 
-use super::history::Values;
+use serde_json::{Map, Value as Json};
 
 const BLANKS: [char; 2] = [' ', '\t'];
 
@@ -14,9 +14,11 @@ const VARIABLE: &str = "refers to a variable or command with $, which is not rep
 
 /// The variables of a file. No `Debug`: it contains values.
 #[derive(Default)]
-pub(super) struct Variables {
-    pub(super) values: Values,
-    pub(super) warnings: Vec<String>,
+pub struct EnvFile {
+    /// The values by name, as the data of a secret.
+    pub values: Map<String, Json>,
+    /// The lines that another program may read differently.
+    pub warnings: Vec<String>,
 }
 
 /// A value, the text after its last line, and why another program may read it differently.
@@ -27,8 +29,11 @@ struct Read<'a> {
 }
 
 /// Parses a text whose lines end with LF.
-pub(super) fn parse(text: &str) -> Result<Variables, String> {
-    let mut found = Variables::default();
+///
+/// # Errors
+/// When a line has no usual reading, or there is no variable.
+pub fn parse_env(text: &str) -> Result<EnvFile, String> {
+    let mut found = EnvFile::default();
     let (mut rest, mut number) = (text, 1);
     while !rest.is_empty() {
         let after = found
@@ -43,7 +48,7 @@ pub(super) fn parse(text: &str) -> Result<Variables, String> {
     Ok(found)
 }
 
-impl Variables {
+impl EnvFile {
     /// Reads the comment or variable at the start of a text, and returns what follows it.
     fn add<'a>(&mut self, text: &'a str, number: usize) -> Result<&'a str, &'static str> {
         let (line, after) = first_line(text);
@@ -191,7 +196,7 @@ mod tests {
             ("A={\"a\":`b`}", "{\"a\":`b`}"),
             ("A=01067", "01067"),
         ] {
-            let found = parse(&format!("# a=b\n\n{line}\nZ=1")).unwrap();
+            let found = parse_env(&format!("# a=b\n\n{line}\nZ=1")).unwrap();
             assert_eq!(found.values["A"], value, "{line}");
             assert_eq!((found.values.len(), found.warnings.len()), (2, 0), "{line}");
         }
@@ -209,7 +214,7 @@ mod tests {
             ("A=canary\\", "canary\\"),
             ("Z=canary\nA=", ""),
         ] {
-            let found = parse(&format!("Z='\n'\n{line}\n")).unwrap();
+            let found = parse_env(&format!("Z='\n'\n{line}\n")).unwrap();
             assert_eq!(found.values["A"], value, "{line}");
             let [warning] = found.warnings.as_slice() else {
                 panic!("{line}: {:?}", found.warnings)
@@ -233,12 +238,12 @@ mod tests {
             "A=`canary`",
             "A=\"C:\\temp\\canary\"",
         ] {
-            let error = parse(&format!("Z=1\n{line}\n")).err().unwrap();
+            let error = parse_env(&format!("Z=1\n{line}\n")).err().unwrap();
             assert!(
                 error.starts_with("line 2: ") && !error.contains("canary"),
                 "{error}"
             );
         }
-        assert!(parse("# nothing\n").is_err());
+        assert!(parse_env("# nothing\n").is_err());
     }
 }
