@@ -5,14 +5,16 @@
 use super::{cannot_encrypt, ended, in_progress, transcripts};
 use super::{check_open, commit_ceremony, contribute, has_first_share};
 use crate::base::Base;
+use crate::base::transactions::DEADLINE;
 use crate::seal::recipients;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use holdfast_access::TOKEN_LEN;
-use holdfast_barrier::{Barrier, Ceremony, CeremonyKind, Contribution, Task, Txn};
+use holdfast_barrier::{Barrier, Ceremony, CeremonyKind, Contribution, Freshness, Task, Txn};
 use holdfast_contract::{Fields, Refusal, Reply};
 use serde_json::{Value as Json, json};
 use std::net::IpAddr;
+use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 const KIND: CeremonyKind = CeremonyKind::GenerateRoot;
@@ -70,6 +72,7 @@ pub(super) async fn start_root(
         return Err(Refusal::field("ttl", "must be at least 1s and at most 24h"));
     }
     let has_share = has_first_share(base, fields)?;
+    let mut nonce = String::new();
     let mut made = Zeroizing::new(String::new());
     commit_ceremony(base, |txn| {
         if Ceremony::find(txn, KIND)?.is_some() {
@@ -89,12 +92,14 @@ pub(super) async fn start_root(
             fingerprint: fingerprint.clone().unwrap_or_default(),
             ttl_s,
         };
-        Ok(Ceremony::new(txn, task).store(txn)?)
+        let started = Ceremony::new(txn, task);
+        nonce = started.nonce();
+        Ok(started.store(txn)?)
     })
     .await?;
     tracing::warn!("root token generation started");
     let mut shown = if has_share {
-        let contribution = contribute(base, KIND, fields, from).await?;
+        let contribution = contribute(base, KIND, &nonce, fields, from).await?;
         after_root_share(base, contribution).await?
     } else {
         let open = Ceremony::find(&mut base.begin_local()?, KIND)?;
@@ -117,11 +122,31 @@ pub(super) async fn cancel_root(base: &Base) -> Result<Reply, Refusal> {
 
 pub(super) async fn update_root(
     base: &Base,
+    nonce: &str,
     fields: &Fields,
     from: Option<IpAddr>,
 ) -> Result<Reply, Refusal> {
-    let contribution = contribute(base, KIND, fields, from).await?;
+    let otp = fields.text("otp").unwrap_or_default();
+    // Only a key holder may learn whether a one-time password is right.
+    if !otp.is_empty() && has_first_share(base, fields)? {
+        check_otp(base, nonce, otp).await?;
+    }
+    let contribution = contribute(base, KIND, nonce, fields, from).await?;
     Ok(Reply::doubled(after_root_share(base, contribution).await?))
+}
+
+/// The nonce ensures that the share then goes to the ceremony that was checked.
+async fn check_otp(base: &Base, nonce: &str, given: &str) -> Result<(), Refusal> {
+    let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
+    let open = Ceremony::find(&mut txn, KIND)?.filter(|open| open.nonce() == nonce);
+    let open = open.ok_or_else(|| Refusal::field("nonce", "is not that of a pending attempt"))?;
+    match &open.task {
+        Task::GenerateRoot { otp, .. } if otp.as_bytes().ct_eq(given.as_bytes()).into() => Ok(()),
+        _ => Err(Refusal::field(
+            "otp",
+            "differs from that of the pending attempt, so the share was not counted",
+        )),
+    }
 }
 
 /// Creates the token if there are enough shares.

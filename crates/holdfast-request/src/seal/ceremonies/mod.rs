@@ -25,17 +25,18 @@ pub(crate) async fn act_in_ceremony(
     fields: &Fields,
     from: Option<IpAddr>,
 ) -> Result<Reply, Refusal> {
+    let nonce = || fields.text("nonce").unwrap_or_default();
     match action {
         CeremonyAction::Pending => pending::pending(base),
         CeremonyAction::Unseal => unseal::unseal(base, fields, from).await,
         CeremonyAction::RootStatus => generate_root::root_status(base),
         CeremonyAction::RootStart => generate_root::start_root(base, fields, from).await,
         CeremonyAction::RootCancel => generate_root::cancel_root(base).await,
-        CeremonyAction::RootUpdate => generate_root::update_root(base, fields, from).await,
+        CeremonyAction::RootUpdate => generate_root::update_root(base, nonce(), fields, from).await,
         CeremonyAction::RekeyStatus => rekey::rekey_status(base),
         CeremonyAction::RekeyStart => rekey::start_rekey(base, fields, from).await,
         CeremonyAction::RekeyCancel => rekey::cancel_rekey(base).await,
-        CeremonyAction::RekeyUpdate => rekey::update_rekey(base, fields, from).await,
+        CeremonyAction::RekeyUpdate => rekey::update_rekey(base, nonce(), fields, from).await,
         CeremonyAction::VerifyStatus => rekey::verify_status(base),
         CeremonyAction::VerifyRestart => rekey::restart_verify(base).await,
         CeremonyAction::VerifyUpdate => rekey::update_verify(base, fields).await,
@@ -55,16 +56,16 @@ fn has_first_share(base: &Base, fields: &Fields) -> Result<bool, Refusal> {
         .map_err(|why| unseal::refused_share(base, why))
 }
 
-/// Adds the share in `key`.
+/// Adds the share in `key` to the ceremony with this nonce, or to any if it is empty.
 async fn contribute(
     base: &Base,
     kind: CeremonyKind,
+    nonce: &str,
     fields: &Fields,
     from: Option<IpAddr>,
 ) -> Result<Contribution, Refusal> {
     let share = fields.text("key");
     let share = share.ok_or_else(|| Refusal::field("key", "is required"))?;
-    let nonce = fields.text("nonce").unwrap_or_default();
     let contributed = base.barrier.contribute(kind, nonce, share, from).await;
     contributed.map_err(|why| match why {
         CeremonyError::Share(why) => unseal::refused_share(base, why),

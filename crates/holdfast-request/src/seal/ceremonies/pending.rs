@@ -90,6 +90,7 @@ fn add_open(barrier: &Barrier, txn: &mut Txn, pending: &mut Vec<Json>) -> Result
         pending.push(json!({
             "ceremony": describe_verification(&verification),
             "required": verification.count,
+            "new_threshold": verification.threshold,
             "participants": participants,
         }));
     }

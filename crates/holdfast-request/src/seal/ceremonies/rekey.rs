@@ -69,6 +69,7 @@ pub(super) async fn start_rekey(
 ) -> Result<Reply, Refusal> {
     let new = requested(fields)?;
     let has_share = has_first_share(base, fields)?;
+    let mut nonce = String::new();
     commit_ceremony(base, |txn| {
         if Ceremony::find(txn, KIND)?.is_some() {
             return Err(in_progress());
@@ -77,12 +78,14 @@ pub(super) async fn start_rekey(
             let text = "the new shares of the last rekey are not verified yet; verify them, or cancel it first";
             return Err(Refusal::Invalid(text.to_owned()));
         }
-        Ok(Ceremony::new(txn, Task::Rekey(new.clone())).store(txn)?)
+        let started = Ceremony::new(txn, Task::Rekey(new.clone()));
+nonce = started.nonce();
+Ok(started.store(txn)?)
     })
     .await?;
     tracing::warn!("rekey started");
     if has_share {
-        return update_rekey(base, fields, from).await;
+        return update_rekey(base, &nonce, fields, from).await;
     }
     rekey_status(base)
 }
@@ -102,10 +105,11 @@ pub(super) async fn cancel_rekey(base: &Base) -> Result<Reply, Refusal> {
 
 pub(super) async fn update_rekey(
     base: &Base,
+    nonce: &str,
     fields: &Fields,
     from: Option<IpAddr>,
 ) -> Result<Reply, Refusal> {
-    let contribution = contribute(base, KIND, fields, from).await?;
+    let contribution = contribute(base, KIND, nonce, fields, from).await?;
     let ceremony = &*contribution.ceremony;
     if !contribution.is_complete() {
         let shown = shown_rekey(&base.barrier, Some(ceremony), None);

@@ -77,7 +77,15 @@ const CANCEL_ROOT: Route = Route::new(
 const UPDATE_ROOT: Route = Route::new(
     "generate-root/update",
     "Submits a key share. At the threshold, returns the encoded root token.",
-    &[KEY, NONCE],
+    &[
+        KEY,
+        NONCE,
+        Field::new(
+            "otp",
+            FieldKind::Text,
+            "Count the share only if the attempt has this one-time password. Requires `nonce`.",
+        ),
+    ],
     &[action(Operation::Write, CeremonyAction::RootUpdate)],
 )
 .guard(Guard::Open);
