@@ -1,7 +1,7 @@
 //! Ceremonies in plain words.
 
 use crate::output::plain_text;
-use crate::response::list;
+use crate::response::{elements, list};
 use holdfast_audit::report_digest;
 use holdfast_types::format_go_duration;
 use serde_json::Value as Json;
@@ -31,32 +31,19 @@ pub(super) fn explain(pending: &Json) -> String {
             "{when} these nodes are unsealed and serve requests: {}.",
             list(&pending["sealed_nodes"])
         ),
-        "rekey" => {
-            let recipients = list(&ceremony["recipients"]);
-            let who = if recipients.is_empty() {
-                "They are shown to the holder who submits the last share.".to_owned()
-            } else {
-                format!("Each is encrypted to its holder: {recipients}.")
-            };
-            let until = if ceremony["verify"] == true {
-                "all new holders have verified theirs"
-            } else {
-                "the new ones have unsealed a node"
-            };
-            format!(
-                "{when} {} new shares are created, of which {} unseal the cluster. {who} The current shares stay valid until {until}.",
-                text("shares"),
-                text("threshold"),
-            )
-        }
+        "rekey" => format!("{when} new shares are created:\n{}", new_shares(ceremony)),
         "verify-shares" => format!(
-            "There are {} new shares, which do not replace the previous ones yet. Once every new holder has verified theirs, the previous shares become invalid. Enter your new share.",
-            text("shares")
+            "There are {} new shares (threshold: {}), which do not replace the previous ones yet. Once every new holder has verified theirs, the previous shares become invalid. Enter your new share.",
+            text("shares"),
+            plain_text(&pending["new_threshold"])
         ),
         "generate-root" => {
             let who = match ceremony["recipient"].as_str() {
                 Some(recipient) => format!("It is encrypted to {recipient}."),
-                None => "Only the holder who started the ceremony can decode it.".to_owned(),
+                None => {
+                    "It is encoded with the one-time password (OTP) of whoever starts the ceremony."
+                        .to_owned()
+                }
             };
             format!(
                 "{when} a new root token is generated. It has unrestricted access for {}. {who}",
@@ -70,9 +57,60 @@ pub(super) fn explain(pending: &Json) -> String {
     }
 }
 
+/// All parameters of a rekey, one on each line.
+fn new_shares(rekey: &Json) -> String {
+    let recipients = elements(&rekey["recipients"]);
+    let mut lines = vec![
+        format!("  Shares:        {}", rekey["shares"]),
+        format!("  Threshold:     {}", rekey["threshold"]),
+    ];
+    lines.extend(
+        recipients
+            .iter()
+            .map(|one| format!("  Encrypted to:  {}", plain_text(one))),
+    );
+    if recipients.is_empty() {
+        let who = "nobody; the holder who submits the last share sees all in plaintext";
+        lines.push(format!("  Encrypted to:  {who}"));
+    }
+    let verification = match rekey["verify"] == true {
+        true => "required; the current shares stay valid until all new ones are verified",
+        false => "not required; the current shares stay valid until the new ones unseal a node",
+    };
+    let backup = match rekey["backup"] == true {
+        true => "the cluster keeps the encrypted shares at sys/rekey/backup",
+        false => "none",
+    };
+    lines.push(format!("  Verification:  {verification}"));
+    lines.push(format!("  Backup:        {backup}"));
+    lines.extend(repeated_recipients(rekey));
+    lines.join("\n")
+}
+
+/// A warning for each recipient of several shares.
+pub(crate) fn repeated_recipients(ceremony: &Json) -> Vec<String> {
+    let mut recipients: Vec<String> = elements(&ceremony["recipients"])
+        .iter()
+        .map(plain_text)
+        .collect();
+    recipients.sort_unstable();
+    let threshold = &ceremony["threshold"];
+    recipients
+        .chunk_by(PartialEq::eq)
+        .filter(|same| same.len() > 1)
+        .map(|same| {
+            let (name, count) = (&same[0], same.len());
+            format!("warning: {name} gets {count} shares, and {threshold} unseal the cluster")
+        })
+        .collect()
+}
+
 /// A duration in seconds.
 pub(super) fn lifetime(seconds: &Json) -> String {
-    format_go_duration(Duration::from_secs(seconds.as_u64().unwrap_or_default()))
+    seconds
+        .as_u64()
+        .map(Duration::from_secs)
+        .map_or_else(|| "an unknown time".to_owned(), format_go_duration)
 }
 
 /// Identifies everything that the holders agree to. Computed here, so that a server cannot show one thing and name another.

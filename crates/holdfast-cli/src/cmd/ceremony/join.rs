@@ -83,7 +83,7 @@ impl Join {
                 return recover::approve(session, &client, &plan, &share).await;
             }
             ("unseal", _) => unseal::submit(session, &share, false).await?,
-            ("generate-root", _) => generate_root::contribute(session, id, &share).await?,
+            ("generate-root", _) => generate_root::contribute(session, id, None, &share).await?,
             ("rekey", _) => rekey::contribute(session, id, &share).await?,
             ("verify-shares", _) => rekey::verify(session, id, &share).await?,
             _ => {
@@ -182,7 +182,11 @@ fn choose<'a>(state: &'a Json, kind: Option<&str>) -> Result<Option<&'a Json>, F
         (several, _) => {
             let kinds = several.iter().map(|one| {
                 let kind = &one["ceremony"]["kind"];
-                format!("\n  --kind {}: {}", plain_text(kind), title(kind))
+                format!(
+                    "\n  holdfast ceremony join --kind {}: {}",
+                    plain_text(kind),
+                    title(kind)
+                )
             });
             Err(Failure::local(format!(
                 "several ceremonies are pending; choose one:{}",

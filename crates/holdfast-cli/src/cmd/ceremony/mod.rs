@@ -1,7 +1,8 @@
 //! `holdfast ceremony`: commands for key holders. Only `join` and `transcript` send a share, and none a private key.
 
 mod check;
-mod describe;
+pub(crate) mod consent;
+pub(crate) mod describe;
 mod enroll;
 mod follow;
 mod holders;

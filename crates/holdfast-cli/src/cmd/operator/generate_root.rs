@@ -1,5 +1,7 @@
 //! `holdfast operator generate-root`.
 
+use crate::cli::EXIT_REFUSED;
+use crate::cmd::ceremony::consent::{self, TypedFlags};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
@@ -19,13 +21,15 @@ use zeroize::Zeroizing;
 ///
 /// Each key holder runs this command and enters a share. The first gets a one-time password (OTP),
 /// and the last gets the encoded token. The first holder then decodes it with --decode.
+///
+/// The ceremony is shown before the prompt. Flags that differ from a pending one are refused.
 #[derive(Args)]
 pub(crate) struct GenerateRoot {
     /// Key share, or `-` for standard input. Prompted for if omitted.
     share: Option<String>,
-    /// TTL of the token, at most 24h. Set by the first holder.
-    #[arg(long, default_value = "1h", value_name = "DURATION")]
-    ttl: String,
+    /// TTL of the token, at most 24h; 1h by default.
+    #[arg(long, value_name = "DURATION")]
+    ttl: Option<String>,
     /// Only show the progress.
     #[arg(long, conflicts_with_all = ["share", "cancel", "decode"])]
     status: bool,
@@ -35,19 +39,14 @@ pub(crate) struct GenerateRoot {
     /// Decode this encoded token offline. The OTP is prompted for, or read from standard input.
     #[arg(long, value_name = "ENCODED", conflicts_with = "share")]
     decode: Option<String>,
-    /// One-time password for --decode or --init. Other local users can see arguments.
+    /// One-time password that encodes the token. Other local users can see arguments.
     #[arg(long, value_name = "OTP")]
     otp: Option<String>,
     /// Start the generation with a token that has `sudo`, without submitting a share.
     #[arg(long, conflicts_with_all = ["share", "status", "cancel", "decode"])]
     init: bool,
-    /// With --init: PGP public key, age recipient, or file with one, to encrypt the token to.
-    #[arg(
-        long,
-        value_name = "FILE_OR_KEY",
-        requires = "init",
-        conflicts_with = "otp"
-    )]
+    /// PGP public key, age recipient, or file with one, to encrypt the token to.
+    #[arg(long, value_name = "FILE_OR_KEY", conflicts_with = "otp")]
     pgp_key: Option<String>,
     /// Submit the share only to the generation with this nonce.
     #[arg(long, value_name = "NONCE")]
@@ -61,7 +60,21 @@ const ATTEMPT: &str = "sys/generate-root/attempt";
 
 impl GenerateRoot {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let holder = self.pgp_key.as_deref().map(Holder::read).transpose()?;
+        let (key, recipient) = holder
+            .map(|holder| (holder.key, holder.fingerprint))
+            .unzip();
+        let ttl = self.ttl.as_deref().unwrap_or("1h");
+        let ttl_s = holdfast_types::parse_duration(ttl)
+            .map_err(|why| Failure::new(EXIT_REFUSED, format!("--ttl: {why}")))?
+            .as_secs();
+        let nonce = self.nonce.as_deref().filter(|nonce| !nonce.is_empty());
+        let typed = TypedFlags::default()
+            .with("--ttl", "ttl", self.ttl.is_some().then_some(ttl_s))
+            .with("--pgp-key", "recipient", recipient.clone())
+            .with("--nonce", "id", nonce);
         if let Some(encoded) = &self.decode {
+            typed.warn_unused("--decode");
             let encoded = input::secret(Some(encoded), "Encoded token (hidden): ")?;
             let piped = (!std::io::stdin().is_terminal()).then_some("-");
             let otp = input::secret(
@@ -74,40 +87,74 @@ impl GenerateRoot {
             }
             return session.out.value(&token);
         }
+        let typed = typed.with(
+            "--otp",
+            "recipient",
+            self.otp.is_some().then_some(Json::Null),
+        );
+        let body = without_nulls(&json!({ "otp": self.otp, "pgp_key": key, "ttl": ttl })).into();
         if self.init {
-            let holder = self.pgp_key.as_deref().map(Holder::read).transpose()?;
-            let key = holder.map(|holder| holder.key);
-            let body = without_nulls(&json!({ "otp": self.otp, "pgp_key": key, "ttl": self.ttl }));
-            return send(session, Request::post(ATTEMPT, body.into())).await;
+            TypedFlags::default()
+                .with("--nonce", "id", nonce)
+                .warn_unused("--init");
+            return send(session, Request::post(ATTEMPT, body)).await;
         }
         if self.cancel && self.share.is_none() && session.is_vault() {
+            typed.warn_unused("--cancel");
             session.call(Request::delete(ATTEMPT)).await?;
             return session
                 .out
                 .success("", "Root token generation canceled (if it was started)");
         }
-        let status = session.get(ATTEMPT).await?;
         if self.generate_otp {
-            return print_new_otp(session, &status);
+            typed.warn_unused("--generate-otp");
+            return print_new_otp(session, &session.get(ATTEMPT).await?);
         }
         if self.status {
-            return show_progress(session, &status);
+            typed.warn_unused("--status");
+            return show_progress(session, &session.get(ATTEMPT).await?);
         }
-        let share = input::secret(self.share.as_deref(), "Share (hidden): ")?;
-        let share = share.as_str();
+        let plan = json!({ "kind": "generate-root", "ttl": ttl_s, "recipient": recipient });
+        self.submit(session, &typed, plan, body).await
+    }
+
+    /// Sends a share. If nothing is pending, it starts the ceremony `plan` with the request `body`.
+    async fn submit(
+        &self,
+        session: &Session,
+        typed: &TypedFlags,
+        plan: Json,
+        mut body: Json,
+    ) -> Result<(), Failure> {
+        let given = self.share.as_deref();
+        let status = consent::status(session, ATTEMPT, self.nonce.as_deref()).await?;
+        let recipient = status["pgp_fingerprint"]
+            .as_str()
+            .filter(|name| !name.is_empty());
+        let pending = json!({ "required": status["required"], "ceremony": {
+            "kind": "generate-root", "recipient": recipient, "id": status["nonce"],
+        } });
+        let pending = consent::completed(session, pending).await;
+        let is_started = status["started"] == true;
         if self.cancel {
-            let cancel = Request::delete(ATTEMPT).with_body(json!({ "key": share }));
-            session.call(cancel).await?;
+            typed
+                .cancel(session, ATTEMPT, is_started.then_some(&pending), given)
+                .await?;
             return session.out.done("Canceled.");
         }
-        if status["started"] == true || self.nonce.is_some() {
-            let nonce = self
-                .nonce
-                .map_or_else(|| status["nonce"].clone(), Json::from);
-            return contribute(session, &nonce, share).await;
+        if is_started {
+            let share = typed.share_for(&pending, given)?;
+            return contribute(session, &status["nonce"], self.otp.as_deref(), &share).await;
         }
-        let body = without_nulls(&json!({ "key": share, "otp": self.otp, "ttl": self.ttl }));
-        send(session, Request::post(ATTEMPT, body.into())).await
+        if self.nonce.is_some() {
+            return Err(Failure::new(
+                EXIT_REFUSED,
+                "no root token generation is in progress",
+            ));
+        }
+        let plan = json!({ "required": status["required"], "ceremony": plan });
+        body["key"] = typed.share_for(&plan, given)?.as_str().into();
+        send(session, Request::post(ATTEMPT, body)).await
     }
 }
 
@@ -129,13 +176,14 @@ fn print_new_otp(session: &Session, status: &Json) -> Result<(), Failure> {
     session.out.value(&otp)
 }
 
-/// Submits a share for the attempt with this nonce.
+/// Submits a share for the attempt with this nonce. Only the server can compare the OTP.
 pub(crate) async fn contribute(
     session: &Session,
     nonce: &Json,
+    otp: Option<&str>,
     share: &str,
 ) -> Result<(), Failure> {
-    let body = json!({ "key": share, "nonce": nonce });
+    let body = without_nulls(&json!({ "key": share, "nonce": nonce, "otp": otp })).into();
     send(session, Request::post("sys/generate-root/update", body)).await
 }
 
@@ -164,6 +212,10 @@ fn show(session: &Session, answer: &Json) -> Result<(), Failure> {
             )?;
             show_progress(session, answer)
         }
+        (_, encrypted) if !text("pgp_fingerprint").is_empty() => session.out.line(&format!(
+            "Encoded root token: {encrypted}\nSend it to {}, who decrypts it with `holdfast ceremony open --key KEY_FILE` or `base64 -d | gpg -d`.",
+            text("pgp_fingerprint")
+        )),
         (_, encoded) => {
             session
                 .out

@@ -1,6 +1,6 @@
 //! `holdfast operator init`.
 
-use super::shamir::{Recovery, Shamir};
+use super::shamir::{Recovery, Shamir, warn_of_repeats};
 use super::share_number;
 use crate::cli::{EXIT_LOCAL, EXIT_REFUSED};
 use crate::failure::Failure;
@@ -75,6 +75,7 @@ impl Init {
             session.is_vault() && session.get("sys/seal-status").await?["recovery_seal"] == true;
         let (mut body, holders) = self.shamir.with(self.recovery, is_recovery).request()?;
         let [shares, threshold] = ["secret_shares", "secret_threshold"].map(|n| body[n].clone());
+        warn_of_repeats(&holders, &threshold);
         if is_recovery {
             body = without_nulls(&json!({
                 "recovery_shares": shares,

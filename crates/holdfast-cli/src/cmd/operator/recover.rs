@@ -35,7 +35,9 @@ impl Recover {
         if self.dry_run && session.out.is_json() {
             return session.out.json(&plan);
         }
-        if !session.out.is_json() {
+        if session.out.is_json() {
+            print_stderr(&format!("Recovery plan: {plan:#}"));
+        } else {
             show(session, &plan)?;
         }
         if self.dry_run {

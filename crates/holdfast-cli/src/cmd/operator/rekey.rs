@@ -1,10 +1,12 @@
 //! `holdfast operator rekey`.
 
-use super::shamir::Shamir;
+use super::shamir::{Shamir, fingerprints, warn_of_repeats};
 use super::share_number;
+use crate::cli::EXIT_REFUSED;
+use crate::cmd::ceremony::consent::{self, TypedFlags};
 use crate::failure::Failure;
-use crate::input;
 use crate::output::plain_text;
+use crate::response::elements;
 use crate::session::Session;
 use crate::vault;
 use clap::Args;
@@ -16,6 +18,8 @@ use serde_json::{Value as Json, json};
 /// A threshold of the current holders run this command with their shares. The first sets --shares,
 /// --threshold and --recipient, and the last receives the new shares. Each new holder then runs it
 /// with --verify. The current shares stay valid until all new shares are verified.
+///
+/// The rekey is shown before the prompt. Flags that differ from a pending one are refused.
 #[derive(Args)]
 pub(crate) struct Rekey {
     /// Key share, or `-` for standard input. Prompted for if omitted.
@@ -35,8 +39,8 @@ pub(crate) struct Rekey {
     /// then need verification only if --verify is set.
     #[arg(long, conflicts_with_all = ["share", "status", "cancel"])]
     init: bool,
-    /// With --init: back up the encrypted shares at sys/rekey/backup.
-    #[arg(long, hide = true, requires = "init")]
+    /// Back up the encrypted shares at sys/rekey/backup.
+    #[arg(long, hide = true)]
     backup: bool,
     /// Submit the share only to the rekey or verification with this nonce.
     #[arg(long, value_name = "NONCE")]
@@ -47,47 +51,87 @@ pub(crate) struct Rekey {
 }
 
 const INIT: &str = "sys/rekey/init";
+const VERIFY: &str = "sys/rekey/verify";
 
 impl Rekey {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        let (mut body, holders) = self.shamir.request()?;
+        body["require_verification"] = (self.verify || !self.init).into();
+        body["backup"] = self.backup.into();
+        let (given, nonce) = (self.share.as_deref(), self.nonce.as_deref());
+        let typed =
+            self.shamir
+                .typed(&holders)
+                .with("--backup", "backup", self.backup.then_some(true));
         if self.init {
-            let (mut body, _) = self.shamir.request()?;
-            body["require_verification"] = self.verify.into();
-            body["backup"] = self.backup.into();
+            TypedFlags::default()
+                .with("--nonce", "id", nonce)
+                .warn_unused("--init");
+            warn_of_repeats(&holders, &body["secret_threshold"]);
             return send(session, Request::post(INIT, body)).await;
         }
-        if self.cancel && self.share.is_none() && session.is_vault() {
-            let body = json!({ "nonce": self.nonce.unwrap_or_default() });
+        if self.cancel && given.is_none() && session.is_vault() {
+            typed.with("--nonce", "id", nonce).warn_unused("--cancel");
+            let body = json!({ "nonce": nonce.unwrap_or_default() });
             session.call(Request::delete(INIT).with_body(body)).await?;
             return session
                 .out
                 .success("", "Canceled rekeying (if it was started)");
         }
-        let status = session.get(INIT).await?;
         if self.status {
-            return show_progress(session, &status).await;
+            typed.with("--nonce", "id", nonce).warn_unused("--status");
+            return show_progress(session, &session.get(INIT).await?).await;
         }
-        let share = input::secret(self.share.as_deref(), "Share (hidden): ")?;
-        let share = share.as_str();
+        let status =
+            consent::status(session, if self.verify { VERIFY } else { INIT }, nonce).await?;
+        let is_verifying = self.verify
+            || status["verification_nonce"]
+                .as_str()
+                .is_some_and(|id| !id.is_empty());
+        let pending = consent::completed(session, described(&status, is_verifying)).await;
+        let is_started = status["started"] == true;
         if self.cancel {
-            let cancel = Request::delete(INIT).with_body(json!({ "key": share }));
-            session.call(cancel).await?;
+            typed
+                .cancel(session, INIT, is_started.then_some(&pending), given)
+                .await?;
             return session.out.done("Canceled. The current shares stay valid.");
         }
         if self.verify {
-            return verify(session, &self.nonce.unwrap_or_default().into(), share).await;
+            let share = typed.share_for(&pending, given)?;
+            return verify(session, &status["nonce"], &share).await;
         }
-        if status["started"] == true || self.nonce.is_some() {
-            let nonce = self
-                .nonce
-                .map_or_else(|| status["nonce"].clone(), Json::from);
-            return contribute(session, &nonce, share).await;
+        if is_verifying {
+            let text = "the new shares of a rekey wait for verification; use --verify or --cancel";
+            return Err(Failure::new(EXIT_REFUSED, text));
         }
-        let (mut body, _) = self.shamir.request()?;
-        body["key"] = share.into();
-        body["require_verification"] = true.into();
+        if is_started {
+            let share = typed.share_for(&pending, given)?;
+            return contribute(session, &status["nonce"], &share).await;
+        }
+        if nonce.is_some() {
+            return Err(Failure::new(EXIT_REFUSED, "no rekey is in progress"));
+        }
+        let plan = json!({ "required": status["required"], "ceremony": {
+            "kind": "rekey", "shares": body["secret_shares"], "threshold": body["secret_threshold"],
+            "recipients": fingerprints(&holders), "backup": self.backup, "verify": true,
+        } });
+        body["key"] = typed.share_for(&plan, given)?.as_str().into();
         send(session, Request::post(INIT, body)).await
     }
+}
+
+/// The ceremony for the status of a rekey or of its verification.
+fn described(status: &Json, is_verifying: bool) -> Json {
+    let ceremony = if is_verifying {
+        json!({ "kind": "verify-shares", "shares": status["n"], "id": status["nonce"] })
+    } else {
+        json!({
+            "kind": "rekey", "shares": status["n"], "threshold": status["t"],
+            "recipients": elements(&status["pgp_fingerprints"]), "backup": status["backup"],
+            "verify": status["verification_required"], "id": status["nonce"],
+        })
+    };
+    json!({ "ceremony": ceremony, "required": status["required"] })
 }
 
 /// Submits a share for the rekey with this nonce.
@@ -114,10 +158,10 @@ async fn send(session: &Session, request: Request) -> Result<(), Failure> {
     show_shares(session, &answer)
 }
 
-/// Shows a new share to the cluster. An empty nonce stands for the verification in progress.
+/// Shows a new share to the cluster.
 pub(crate) async fn verify(session: &Session, nonce: &Json, share: &str) -> Result<(), Failure> {
     let body = json!({ "key": share, "nonce": nonce });
-    let request = Request::post("sys/rekey/verify", body);
+    let request = Request::post(VERIFY, body);
     let answer = session.call(request).await?.body.unwrap_or_default();
     show_verification(session, &answer)
 }
@@ -154,7 +198,7 @@ async fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> 
     }
     let has = |name: &str| status.get(name).is_some_and(|value| !value.is_null());
     if has("verification_nonce") {
-        let status = session.call(Request::get("sys/rekey/verify")).await?.body;
+        let status = session.call(Request::get(VERIFY)).await?.body;
         return show_verification(session, &status.unwrap_or_default());
     }
     if session.out.is_json() {

@@ -1,6 +1,9 @@
 //! The Shamir parameters that `operator init` and `operator rekey` have in common.
 
+use crate::cmd::ceremony::consent::TypedFlags;
+use crate::cmd::ceremony::describe::repeated_recipients;
 use crate::failure::Failure;
+use crate::output::print_stderr;
 use crate::recipient::Holder;
 use clap::Args;
 use serde_json::{Value as Json, json};
@@ -64,6 +67,15 @@ impl Shamir {
         self
     }
 
+    /// The flags that were given. `holders` are those of [`Self::request`].
+    pub(super) fn typed(&self, holders: &[Holder]) -> TypedFlags {
+        let recipients = (!holders.is_empty()).then(|| fingerprints(holders));
+        TypedFlags::default()
+            .with("--shares", "shares", self.shares)
+            .with("--threshold", "threshold", self.threshold)
+            .with("--recipient", "recipients", recipients)
+    }
+
     /// The body of the request, and the holders to whom the shares are encrypted.
     pub(super) fn request(&self) -> Result<(Json, Vec<Holder>), Failure> {
         let holders = self
@@ -80,5 +92,20 @@ impl Shamir {
             body["pgp_keys"] = holders.iter().map(|holder| holder.key.as_str()).collect();
         }
         Ok((body, holders))
+    }
+}
+
+pub(super) fn fingerprints(holders: &[Holder]) -> Json {
+    holders
+        .iter()
+        .map(|holder| holder.fingerprint.as_str())
+        .collect()
+}
+
+/// Vault accepts a recipient twice, and some teams want it, so it is not refused.
+pub(super) fn warn_of_repeats(holders: &[Holder], threshold: &Json) {
+    let plan = json!({ "recipients": fingerprints(holders), "threshold": threshold });
+    for warning in repeated_recipients(&plan) {
+        print_stderr(&warning);
     }
 }

@@ -1,0 +1,158 @@
+//! Ensures that a share approves only what its holder has typed and seen.
+//!
+//! A command shows the ceremony, compares its flags with it, and only then asks for the share, which
+//! it sends with that ceremony's nonce. Ceremonies have the form that `sys/ceremonies` gives them.
+
+use super::describe::{explain, fingerprint, title};
+use super::join::STATE;
+use crate::cli::EXIT_REFUSED;
+use crate::failure::Failure;
+use crate::input;
+use crate::output::{plain_text, print_stderr};
+use crate::response::elements;
+use crate::session::Session;
+use holdfast_client::Request;
+use serde_json::{Value as Json, json};
+use std::time::Duration;
+use zeroize::Zeroizing;
+
+/// How often, and at which interval, a node is asked again that does not know a nonce yet.
+const LAG_RETRIES: usize = 5;
+const LAG_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The flags that the holder has typed, each with the parameter of the ceremony and its value.
+#[derive(Default)]
+pub(crate) struct TypedFlags(Vec<(&'static str, &'static str, Json)>);
+
+impl TypedFlags {
+    pub(crate) fn with(
+        mut self,
+        flag: &'static str,
+        parameter: &'static str,
+        value: Option<impl Into<Json>>,
+    ) -> Self {
+        self.0
+            .extend(value.map(|value| (flag, parameter, value.into())));
+        self
+    }
+
+    /// Refuses flags that differ from the pending ceremony, or that it has no parameter for.
+    pub(crate) fn check(&self, pending: &Json) -> Result<(), Failure> {
+        let differing: Vec<&str> = self
+            .0
+            .iter()
+            .filter(|(_, name, typed)| {
+                let actual = pending["ceremony"].get(name);
+                unordered(typed) != unordered(actual.unwrap_or(&pending[format!("new_{name}")]))
+            })
+            .map(|(flag, ..)| *flag)
+            .collect();
+        if differing.is_empty() {
+            return Ok(());
+        }
+        let flags = differing.join(", ");
+        let text = format!(
+            "the pending ceremony does not match {flags}, so nothing was sent. If you do not agree with it, cancel it with --cancel and start another one"
+        );
+        Err(Failure::new(EXIT_REFUSED, text))
+    }
+
+    /// For modes that send no share. Scripts for Vault pass such flags, so they are not refused.
+    pub(crate) fn warn_unused(&self, mode: &str) {
+        for (flag, ..) in &self.0 {
+            print_stderr(&format!("warning: {flag} has no effect with {mode}"));
+        }
+    }
+
+    /// Shows a pending ceremony, or the one that the share starts, and then asks for the share.
+    pub(crate) fn share_for(
+        &self,
+        pending: &Json,
+        given: Option<&str>,
+    ) -> Result<Zeroizing<String>, Failure> {
+        let ceremony = &pending["ceremony"];
+        // Scripts parse standard output.
+        print_stderr(&format!(
+            "{}\n{}",
+            title(&ceremony["kind"]),
+            explain(pending)
+        ));
+        if ceremony["id"].is_null() {
+            print_stderr("Your share starts this ceremony.");
+        } else {
+            print_stderr(&format!(
+                "Fingerprint of this pending ceremony: {}",
+                fingerprint(ceremony)
+            ));
+        }
+        self.check(pending)?;
+        input::secret(given, "Share (hidden): ")
+    }
+
+    /// Cancels a ceremony with a share, unless it was replaced during the prompt.
+    pub(crate) async fn cancel(
+        &self,
+        session: &Session,
+        path: &str,
+        pending: Option<&Json>,
+        given: Option<&str>,
+    ) -> Result<(), Failure> {
+        let share = if let Some(pending) = pending {
+            print_stderr("Your share cancels this ceremony:");
+            let share = self.share_for(pending, given)?;
+            status(session, path, pending["ceremony"]["id"].as_str()).await?;
+            share
+        } else {
+            // The node may only lag behind, and then the holder must not be told that it is canceled.
+            self.warn_unused("--cancel");
+            input::secret(given, "Share (hidden): ")?
+        };
+        let request = Request::delete(path).with_body(json!({ "key": share.as_str() }));
+        session.call(request).await.map(drop)
+    }
+}
+
+/// The order of recipients does not matter.
+fn unordered(value: &Json) -> Json {
+    let mut value = value.clone();
+    if let Some(items) = value.as_array_mut() {
+        items.sort_by_key(plain_text);
+    }
+    value
+}
+
+/// Reads the status of a ceremony, which must have this nonce. A node answers from its own state,
+/// which can lag behind that of the node that started the ceremony.
+pub(crate) async fn status(
+    session: &Session,
+    path: &str,
+    nonce: Option<&str>,
+) -> Result<Json, Failure> {
+    let Some(nonce) = nonce.filter(|nonce| !nonce.is_empty()) else {
+        return session.get(path).await;
+    };
+    let mut status = session.get(path).await;
+    for _ in 0..LAG_RETRIES {
+        match &status {
+            Ok(status) if status["nonce"] == nonce => break,
+            Err(failure) if failure.code != EXIT_REFUSED => break,
+            _ => tokio::time::sleep(LAG_INTERVAL).await,
+        }
+        status = session.get(path).await;
+    }
+    let text = "the ceremony with this nonce is not pending, so nothing was sent; see --status";
+    Some(status?)
+        .filter(|status| status["nonce"] == nonce)
+        .ok_or_else(|| Failure::new(EXIT_REFUSED, text))
+}
+
+/// Adds what Vault's status of a ceremony lacks, such as the TTL. Other servers cannot tell it.
+pub(crate) async fn completed(session: &Session, pending: Json) -> Json {
+    let state = session.get(STATE).await.unwrap_or_default();
+    let is_same = |one: &&Json| one["ceremony"]["id"] == pending["ceremony"]["id"];
+    elements(&state["pending"])
+        .iter()
+        .find(is_same)
+        .cloned()
+        .unwrap_or(pending)
+}
