@@ -64,7 +64,7 @@ pub static ROUTES: &[Route] = &[
                 "type",
                 FieldKind::Text,
                 "`file`, `syslog`, `socket` or `http`.",
-            )
+            ).one_of(&["file", "syslog", "socket", "http"])
             .public(),
             Field::new("description", FieldKind::Text, "Description of the audit device.").public(),
             Field::new(

@@ -51,6 +51,7 @@ static ROUTES: &[Route] = &[
             Method::delete(delete),
         ],
     )
+    .merges()
     .exists(exists),
     Route::new(
         "users/{username}/password",

@@ -26,6 +26,8 @@ pub struct Field {
     pub support: Support,
     /// Whether a write without this secret removes the stored one. The web UI then asks for it again.
     pub resent: bool,
+    /// The values that the web UI offers for an enumeration. The handler checks the value.
+    pub choices: &'static [&'static str],
 }
 
 /// What Holdfast does with a field of Vault's API. `default` is Vault's default, as JSON.
@@ -60,6 +62,7 @@ impl Field {
             help,
             support: Support::Enforced,
             resent: false,
+            choices: &[],
         }
     }
 
@@ -111,6 +114,13 @@ impl Field {
     #[must_use]
     pub const fn resent(mut self) -> Self {
         self.resent = true;
+        self
+    }
+
+    /// Marks an enumeration: see [`Field::choices`].
+    #[must_use]
+    pub const fn one_of(mut self, choices: &'static [&'static str]) -> Self {
+        self.choices = choices;
         self
     }
 

@@ -58,7 +58,7 @@ pub use reply::{
 };
 pub use route::{
     Body, CeremonyAction, DiagnoseAction, Effect, Existence, Guard, Handler, Matched,
-    MembersAction, Method, NodeAction, Operation, Route, Run,
+    MembersAction, Method, NodeAction, Operation, Rewrite, Route, Run,
 };
 pub use routing::{WRITTEN_NAME, route_call};
 pub use settings::{Compatibility, NamespaceLimits, NodeSettings};

@@ -291,7 +291,8 @@ pub const TOKEN_FIELDS: [Field; 9] = [
         "token_type",
         FieldKind::Text,
         "Type of issued tokens: `default` (as the mount says), `service` or `batch`.",
-    ),
+    )
+    .one_of(&["default", "service", "batch"]),
 ];
 
 /// The field with the policies, for routes that change only these.

@@ -42,6 +42,17 @@ pub type Handler = fn(&mut Context<'_>, &Call) -> Result<Reply, Refusal>;
 /// Whether the target of a write exists. Policies must then grant `update`, otherwise `create`.
 pub type Existence = fn(&mut Context<'_>, &Call) -> Result<bool, Refusal>;
 
+/// What a write does to an object that exists. It decides what the web UI's edit form sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rewrite {
+    /// Fields that the write leaves out may be reset, so the form sends all.
+    Replaces,
+    /// Fields that the write leaves out keep their values, so the form sends only changes.
+    Merges,
+    /// A write cannot change the object, so there is no form.
+    CreatesOnly,
+}
+
 /// A path pattern with its operations.
 #[derive(Debug)]
 pub struct Route {
@@ -59,6 +70,8 @@ pub struct Route {
     pub guard: Guard,
     /// Distinguishes `create` from `update`. Without it, writes require `update`.
     pub exists: Option<Existence>,
+    /// What a write does to an object that exists.
+    pub rewrite: Rewrite,
     /// The supported operations.
     pub methods: &'static [Method],
     /// For routes of `sys/` that do the same in all namespaces: the namespace header is ignored, so
@@ -85,6 +98,7 @@ impl Route {
             body: Body::Declared,
             guard: Guard::Token,
             exists: None,
+            rewrite: Rewrite::Replaces,
             methods,
             ignores_namespace: false,
             pending_errors: &[],
@@ -102,6 +116,20 @@ impl Route {
     #[must_use]
     pub const fn exists(mut self, exists: Existence) -> Self {
         self.exists = Some(exists);
+        self
+    }
+
+    /// Declares [`Rewrite::Merges`].
+    #[must_use]
+    pub const fn merges(mut self) -> Self {
+        self.rewrite = Rewrite::Merges;
+        self
+    }
+
+    /// Declares [`Rewrite::CreatesOnly`].
+    #[must_use]
+    pub const fn creates_only(mut self) -> Self {
+        self.rewrite = Rewrite::CreatesOnly;
         self
     }
 

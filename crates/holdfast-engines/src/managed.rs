@@ -82,7 +82,7 @@ pub static MANAGED_KEYS: &[Route] = &[
                 "curve",
                 FieldKind::Text,
                 "For ECDSA keys: `P256`, `P384` or `P521`.",
-            ),
+            ).one_of(&["P256", "P384", "P521"]),
             flag("any_mount", "Every mount may use the key. By default only those with its name in `allowed_managed_keys`."),
             INERT[0],
             INERT[1],

@@ -14,7 +14,7 @@ const BYTES: Field = number(
     "bytes",
     "Number of random bytes, up to 131,072; 32 by default.",
 );
-const FORMAT: Field = text("format", "Encoding: `base64` or `hex`.");
+const FORMAT: Field = text("format", "Encoding: `base64` or `hex`.").one_of(&["base64", "hex"]);
 const DRBG: Field = inert(
     "drbg",
     FieldKind::Text,

@@ -62,7 +62,7 @@ static ROUTES: &[Route] = &[
                 "period",
                 "Time step: how long a code is valid; 30 seconds by default.",
             ),
-            text("algorithm", "`SHA1` (default), `SHA256` or `SHA512`."),
+            text("algorithm", "`SHA1` (default), `SHA256` or `SHA512`.").one_of(&["SHA1", "SHA256", "SHA512"]),
             number("digits", "Number of digits of a code: 6 (default) or 8."),
             number(
                 "skew",
@@ -73,7 +73,7 @@ static ROUTES: &[Route] = &[
                 "Width of the QR code in pixels; 200 by default, 0 for none.",
             ),
         ],
-    ),
+    ).creates_only(),
     Route::new(
         "code/{name}",
         "Generates the current code, or validates a code.",

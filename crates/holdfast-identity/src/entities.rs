@@ -69,7 +69,8 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_by_id::<Entity>),
             Method::delete(delete_by_id::<Entity>),
         ],
-    ),
+    )
+    .merges(),
     Route::new(
         "entity/name",
         "Lists entities by name.",
@@ -85,7 +86,8 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_by_name::<Entity>),
             Method::delete(delete_by_name::<Entity>),
         ],
-    ),
+    )
+    .merges(),
     Route::new(
         "entity/batch-delete",
         "Deletes several entities.",

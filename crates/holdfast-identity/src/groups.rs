@@ -31,7 +31,8 @@ const TYPE: Field = public(
     "type",
     FieldKind::Text,
     "`internal` (default), or `external`: the members come from an auth method.",
-);
+)
+.one_of(&["internal", "external"]);
 const ENTITIES: Field = public(
     "member_entity_ids",
     FieldKind::TextList,
@@ -77,7 +78,8 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_by_id::<Group>),
             Method::delete(delete_by_id::<Group>),
         ],
-    ),
+    )
+    .merges(),
     Route::new(
         "group/name",
         "Lists groups by name.",
@@ -93,7 +95,8 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_by_name::<Group>),
             Method::delete(delete_by_name::<Group>),
         ],
-    ),
+    )
+    .merges(),
     Route::new(
         "lookup/group",
         "Finds a group.",

@@ -82,6 +82,7 @@ const SETTINGS: [Field; TOKEN_FIELDS.len()] = {
     .formerly(TOKEN_POLICIES.older);
     // The last one is `token_type`.
     fields[fields.len() - 1].help = "Type of issued tokens: `service` or `batch`. With `default-service` (the default) or `default-batch`, the request can choose the other.";
+    fields[fields.len() - 1].choices = &["default-service", "default-batch", "service", "batch"];
     fields
 };
 static FIELDS: [Field; OWN.len() + SETTINGS.len()] = join(OWN, SETTINGS);
@@ -103,6 +104,7 @@ pub(super) static ROUTES: &[Route] = &[
             Method::delete(delete),
         ],
     )
+    .merges()
     .exists(exists),
 ];
 

@@ -185,7 +185,9 @@ const CREATE_FIELDS: [Field; 13] = [
     Field::new("ttl", FieldKind::Duration, "Initial TTL.")
         .formerly(&["lease"])
         .public(),
-    Field::new("type", FieldKind::Text, "Token type: `service` or `batch`.").public(),
+    Field::new("type", FieldKind::Text, "Token type: `service` or `batch`.")
+        .one_of(&["service", "batch"])
+        .public(),
     Field::new(
         "explicit_max_ttl",
         FieldKind::Duration,

@@ -148,6 +148,7 @@ static ROLE_ROUTES: &[Route] = &[
             Method::delete(role::delete),
         ],
     )
+    .merges()
     .exists(role::exists),
     Route::new(
         "role/{role_name}/role-id",

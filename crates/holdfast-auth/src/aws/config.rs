@@ -84,7 +84,8 @@ static IDENTITY: [Field; 2 + unused::IDENTITY.len()] = join(
         text(
             "iam_alias",
             "Name of the entity alias: `role_id`, `unique_id`, `canonical_arn` or `full_arn`.",
-        ),
+        )
+        .one_of(&["role_id", "unique_id", "canonical_arn", "full_arn"]),
         list("iam_metadata", "Metadata of issued tokens."),
     ],
     unused::IDENTITY,

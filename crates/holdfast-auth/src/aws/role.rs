@@ -51,6 +51,7 @@ pub(super) static ROUTES: &[Route] = &[
             Method::delete(delete),
         ],
     )
+    .merges()
     .exists(exists),
 ];
 

@@ -51,7 +51,12 @@ static FIELDS: [Field; 8 + UNUSED.len()] = join(
         text(
             "environment",
             "`AzurePublicCloud` (default), `AzureUSGovernmentCloud` or `AzureChinaCloud`.",
-        ),
+        )
+        .one_of(&[
+            "AzurePublicCloud",
+            "AzureUSGovernmentCloud",
+            "AzureChinaCloud",
+        ]),
         text(
             "client_id",
             "Client ID of the application that reads resources, or of one of the node's managed identities.",

@@ -62,6 +62,7 @@ pub(super) static ROUTES: &[Route] = &[
             Method::delete(delete),
         ],
     )
+    .merges()
     .exists(exists),
 ];
 

@@ -72,11 +72,13 @@ static FIELDS: [Field; 8 + SHOWN.len()] = join(
         text(
             "iam_alias",
             "Name of the entity alias for `iam` roles: `role_id` (default) or `unique_id`.",
-        ),
+        )
+        .one_of(&["role_id", "unique_id"]),
         text(
             "gce_alias",
             "Name of the entity alias for `gce` roles: `role_id` (default) or `instance_id`.",
-        ),
+        )
+        .one_of(&["role_id", "instance_id"]),
         list(
             "iam_metadata",
             "Metadata of tokens and aliases for `iam` roles.",

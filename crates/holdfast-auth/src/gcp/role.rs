@@ -34,7 +34,7 @@ const ONLY_GCE: [&str; 4] = [
 const NAME: Field = public("name", FieldKind::Name, "Name of the role.").in_path();
 const OWN: [Field; 11] = [
     NAME,
-    text("type", "`iam` for service accounts, or `gce` for instances. It cannot be changed."),
+    text("type", "`iam` for service accounts, or `gce` for instances. It cannot be changed.").one_of(&["iam", "gce"]),
     list(
         "bound_service_accounts",
         "Email addresses or IDs of the service accounts that can log in, or only `*`. Required for `iam`.",
@@ -88,6 +88,7 @@ pub(super) static ROUTES: &[Route] = &[
             Method::delete(delete),
         ],
     )
+    .merges()
     .exists(exists),
     Route::new(
         "role/{name}/service-accounts",

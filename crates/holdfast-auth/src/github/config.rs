@@ -36,7 +36,8 @@ pub(super) static ROUTES: &[Route] = &[Route::new(
     "The GitHub organization, and settings of issued tokens.",
     &FIELDS,
     &[Method::read(read), Method::write(write)],
-)];
+)
+.merges()];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Config {

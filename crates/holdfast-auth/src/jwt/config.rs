@@ -47,7 +47,7 @@ const OWN: [Field; 16] = [
         "OAuth client secret for OIDC logins.",
     )
     .resent(),
-    text("oidc_response_mode", "query (default) or form_post."),
+    text("oidc_response_mode", "query (default) or form_post.").one_of(&["query", "form_post"]),
     list("oidc_response_types", "Only code is supported."),
     text("jwks_url", "URL of a JSON Web Key Set."),
     text("jwks_ca_pem", "CA certificates for jwks_url (PEM)."),

@@ -37,7 +37,8 @@ static FIELDS: [Field; 22 + LOGIN_FIELDS.len()] = join(
         text(
             "role_type",
             "oidc (default): users log in with a browser. jwt: clients send a token.",
-        ),
+        )
+        .one_of(&["oidc", "jwt"]),
         list("bound_audiences", "Accepted audiences of tokens."),
         text("bound_subject", "Required subject."),
         public(
@@ -48,7 +49,8 @@ static FIELDS: [Field; 22 + LOGIN_FIELDS.len()] = join(
         text(
             "bound_claims_type",
             "string (default) or glob: * in bound_claims matches any characters.",
-        ),
+        )
+        .one_of(&["string", "glob"]),
         flag(
             "bound_claims_as_text",
             "Compare bound_claims without regard to JSON types, so that \"true\" matches true.",
@@ -90,7 +92,8 @@ static FIELDS: [Field; 22 + LOGIN_FIELDS.len()] = join(
         text(
             "callback_mode",
             "client (default), direct to this server, or device for a login without a callback.",
-        ),
+        )
+        .one_of(&["client", "direct", "device"]),
         public(
             "poll_interval",
             FieldKind::Duration,
@@ -122,6 +125,7 @@ pub(super) static ROUTES: &[Route] = &[
             Method::delete(delete),
         ],
     )
+    .merges()
     .exists(exists),
 ];
 

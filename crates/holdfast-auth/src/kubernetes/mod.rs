@@ -95,7 +95,8 @@ static ROLE_FIELDS: [Field; 6 + LOGIN_FIELDS.len()] = join(
         text(
             "alias_name_source",
             "Name of the entity alias: serviceaccount_uid (default) or serviceaccount_name.",
-        ),
+        )
+        .one_of(&["serviceaccount_uid", "serviceaccount_name"]),
     ],
     login_fields_with("token_num_uses", &["num_uses"]),
 );
@@ -118,6 +119,7 @@ static ROUTES: &[Route] = &[
             Method::delete(delete_role),
         ],
     )
+    .merges()
     .exists(role_exists),
     Route::new(
         "login",

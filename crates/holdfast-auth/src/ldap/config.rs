@@ -63,12 +63,14 @@ const OWN: [Field; 33] = [
     text(
         "tls_min_version",
         "`tls12` or `tls13`. Older versions are accepted, but not used.",
-    ),
-    text("tls_max_version", "`tls12` or `tls13`."),
+    )
+    .one_of(&["tls12", "tls13"]),
+    text("tls_max_version", "`tls12` or `tls13`.").one_of(&["tls12", "tls13"]),
     text(
         "dereference_aliases",
         "`never`, `finding`, `searching` or `always`.",
-    ),
+    )
+    .one_of(&["never", "finding", "searching", "always"]),
     flag("starttls", "Use StartTLS on connections to `ldap://` URLs."),
     flag(
         "insecure_tls",

@@ -48,7 +48,8 @@ static ROUTES: &[Route] = &[
         "The directory, and settings of issued tokens.",
         &config::FIELDS,
         &[Method::read(read_config), Method::write(write_config)],
-    ),
+    )
+    .merges(),
     Route::new(
         "config/rotate-root",
         "Replaces the password of `binddn` with a generated one.",

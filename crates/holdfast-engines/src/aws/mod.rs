@@ -95,7 +95,8 @@ static ROUTES: &[Route] = &[
         "roles/{name}",
         "A role for dynamic credentials.",
         &role::FIELDS,
-    ),
+    )
+    .merges(),
     Route::new(
         "creds/{name}",
         "Generates an IAM user or STS credentials.",

@@ -18,7 +18,13 @@ pub(super) static FIELDS: [Field; 16] = [
     text(
         "credential_type",
         "`iam_user`, `assumed_role`, `federation_token` or `session_token`.",
-    ),
+    )
+    .one_of(&[
+        "iam_user",
+        "assumed_role",
+        "federation_token",
+        "session_token",
+    ]),
     list(
         "policy_arns",
         "ARNs of managed policies. They are attached to IAM users and limit STS credentials.",

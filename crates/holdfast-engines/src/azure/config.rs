@@ -40,7 +40,12 @@ const OWN_FIELDS: [Field; 8] = [
     text(
         "environment",
         "`AzurePublicCloud` (default), `AzureUSGovernmentCloud` or `AzureChinaCloud`.",
-    ),
+    )
+    .one_of(&[
+        "AzurePublicCloud",
+        "AzureUSGovernmentCloud",
+        "AzureChinaCloud",
+    ]),
     duration(
         "root_password_ttl",
         "Validity of the secret that `rotate-root` creates; 4380 hours by default.",

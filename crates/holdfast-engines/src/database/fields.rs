@@ -88,7 +88,7 @@ const OWN: [Field; 26] = [
     text(
         "password_authentication",
         "For PostgreSQL: `scram-sha-256` (default) sends only hashes of new passwords, `password` the passwords.",
-    ),
+    ).one_of(&["scram-sha-256", "password"]),
     number(
         "max_open_connections",
         "Maximum number of connections of each node; 4 by default.",

@@ -71,7 +71,7 @@ static ROUTES: &[Route] = &[
             Method::write(connection::write),
             Method::delete(connection::delete),
         ],
-    )
+    ).merges()
     .exists(connection::exists)
     .payload(),
     Route::new(
@@ -97,7 +97,7 @@ static ROUTES: &[Route] = &[
         "roles/{name}",
         "A role for dynamic credentials.",
         &role::FIELDS,
-    ),
+    ).merges(),
     Route::new(
         "creds/{name}",
         "Generates dynamic credentials.",

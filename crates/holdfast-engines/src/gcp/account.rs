@@ -39,7 +39,8 @@ pub(super) static STATIC_FIELDS: [Field; 5] = [
     text(
         "secret_type",
         "`access_token` (default) or `service_account_key`.",
-    ),
+    )
+    .one_of(&["access_token", "service_account_key"]),
     SCOPES,
     text(
         "bindings",

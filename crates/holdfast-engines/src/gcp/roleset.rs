@@ -42,7 +42,8 @@ pub(super) static FIELDS: [Field; 5] = [
     text(
         "secret_type",
         "`access_token` (default) or `service_account_key`.",
-    ),
+    )
+    .one_of(&["access_token", "service_account_key"]),
     text("project", "Project of the new service account."),
     text(
         "bindings",

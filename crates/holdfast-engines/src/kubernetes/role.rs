@@ -23,7 +23,8 @@ pub(super) static ROUTES: &[Route] = &[
         "roles/{name}",
         "A role: which tokens may be requested, and with which permissions.",
         FIELDS,
-    ),
+    )
+    .merges(),
 ];
 
 static FIELDS: &[Field] = &[
@@ -55,7 +56,8 @@ static FIELDS: &[Field] = &[
         "kubernetes_role_name",
         "An existing Kubernetes role. A service account bound to it is created for each token.",
     ),
-    text("kubernetes_role_type", "`Role` (default) or `ClusterRole`."),
+    text("kubernetes_role_type", "`Role` (default) or `ClusterRole`.")
+        .one_of(&["Role", "ClusterRole"]),
     public(
         "generated_role_rules",
         FieldKind::Any,

@@ -83,7 +83,7 @@ static ROUTES: &[Route] = &[
             METADATA_CAS_REQUIRED,
         ],
         &[Method::read(config::read), Method::write(config::write)],
-    ),
+    ).merges(),
     Route::new(
         "data/{path*}",
         "Reads a version of a secret, writes a new version, or deletes the latest version.",
@@ -138,7 +138,7 @@ static ROUTES: &[Route] = &[
             Method::list(browse::list),
             Method::scan(browse::scan),
         ],
-    )
+    ).merges()
     .exists(names::exists),
     Route::new(
         "detailed-metadata/{path*}",

@@ -38,11 +38,13 @@ const OWN_FIELDS: [Field; 22] = [
     text(
         "schema",
         "How the directory stores passwords: `openldap` (default), `ad` or `racf`.",
-    ),
+    )
+    .one_of(&["openldap", "ad", "racf"]),
     text(
         "credential_type",
         "For `racf`: `password` (default) or `phrase`.",
-    ),
+    )
+    .one_of(&["password", "phrase"]),
     text("userdn", "Base DN of the search for accounts."),
     text(
         "userattr",
@@ -63,8 +65,8 @@ const OWN_FIELDS: [Field; 22] = [
     ),
     text("client_tls_cert", "TLS client certificate (PEM)."),
     secret("client_tls_key", "TLS client key. It is never returned."),
-    text("tls_min_version", "`tls12` (default) or `tls13`."),
-    text("tls_max_version", "`tls12` or `tls13` (default)."),
+    text("tls_min_version", "`tls12` (default) or `tls13`.").one_of(&["tls12", "tls13"]),
+    text("tls_max_version", "`tls12` or `tls13` (default).").one_of(&["tls12", "tls13"]),
     flag("starttls", "Use StartTLS with `ldap://` URLs."),
     flag(
         "insecure_tls",

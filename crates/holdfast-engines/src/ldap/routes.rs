@@ -45,6 +45,7 @@ pub(super) static ROUTES: &[Route] = &[
             Method::delete(config::delete),
         ],
     )
+    .merges()
     .exists(|ctx, _| config::CONFIG.exists(ctx)),
     Route::new(
         "rotate-root",

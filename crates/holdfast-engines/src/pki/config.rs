@@ -91,7 +91,7 @@ pub(super) static ROUTES: &[Route] = &[
             ),
         ],
         &[Method::read(read_urls), Method::write(write_urls)],
-    ),
+    ).merges(),
     Route::new(
         "config/cluster",
         "URLs of the mount, for templates and ACME.",
@@ -112,7 +112,7 @@ pub(super) static ROUTES: &[Route] = &[
         "Settings of CRLs and OCSP.",
         CRL_FIELDS,
         &[Method::read(read_crl), Method::write(write_crl)],
-    ),
+    ).merges(),
 ];
 
 /// All settings except those of issuers, ACME and tidying. One record, because issuing reads it.

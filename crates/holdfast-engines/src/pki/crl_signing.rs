@@ -34,7 +34,8 @@ const FIELDS: [Field; 5] = [
     text(
         "format",
         "Form of the CRL: `pem` (default), or `der` for base64.",
-    ),
+    )
+    .one_of(&["pem", "der"]),
 ];
 const CRLS: Field = list("crls", "CRLs in PEM that the issuer has signed.");
 const REVOKED: Field = public(

@@ -37,7 +37,7 @@ pub(super) static ROUTES: &[Route] = &[
             text(
                 "leaf_not_after_behavior",
                 "For certificates that would outlive the issuer: `err` (default), `truncate`, `permit`, or `always_enforce_err`, which also refuses intermediate CAs and ACME orders.",
-            ),
+            ).one_of(&["err", "truncate", "permit", "always_enforce_err"]),
             list(
                 "manual_chain",
                 "The issuers of the chain, beginning with this one or `self`.",

@@ -22,7 +22,8 @@ use zeroize::Zeroizing;
 
 /// The type and size of a key.
 pub(super) const KEY_FIELDS: [Field; 2] = [
-    text("key_type", "Type of the key: `rsa`, `ec` or `ed25519`."),
+    text("key_type", "Type of the key: `rsa`, `ec` or `ed25519`.")
+        .one_of(&["rsa", "ec", "ed25519"]),
     number(
         "key_bits",
         "Size of the key: 2048 (default), 3072 or 4096 for `rsa`; 256 (default), 384 or 521 for `ec`.",
@@ -34,11 +35,11 @@ pub(super) const FORMAT_FIELDS: [Field; 2] = [
     text(
         "format",
         "Form of the results: `pem` (default), `der` for base64, or `pem_bundle` for everything in `certificate`.",
-    ),
+    ).one_of(&["pem", "der", "pem_bundle"]),
     text(
         "private_key_format",
         "Form of the private key: `der` (default) for the traditional one, or `pkcs8`.",
-    ),
+    ).one_of(&["der", "pkcs8"]),
 ];
 
 /// The same for routes that return no private key.

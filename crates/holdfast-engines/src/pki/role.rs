@@ -106,7 +106,7 @@ static FIELDS: &[Field] = &[
     text(
         "key_type",
         "Type of the keys: `rsa` (default), `ec`, `ed25519` or `any`.",
-    ),
+    ).one_of(&["rsa", "ec", "ed25519", "any"]),
     number("key_bits", "Size of the keys; 0 for the default."),
     number(
         "signature_bits",
@@ -161,7 +161,7 @@ static FIELDS: &[Field] = &[
     text(
         "serial_number_source",
         "Where the subject's serial number comes from: `json` for the field only, or `json-csr` (default) for the CSR if the field is empty.",
-    ),
+    ).one_of(&["json", "json-csr"]),
     SUBJECT_ORDER,
     inert("backend", FieldKind::Text, "The path names the mount."),
 ];

@@ -18,7 +18,7 @@ pub(super) const LEGACY: &str = "legacy";
 pub(super) const SUBJECT_ORDER: Field = text(
     "subject_order",
     "Order of the subject: `vault` (C, ST, L, street, postal code, O, OU, CN) or `legacy` (C, O, OU, L, ST, street, postal code, CN). By default, existing roles and CAs keep theirs, and new ones get `vault`.",
-);
+).one_of(&["vault", "legacy"]);
 
 /// The parts of the subject of a CA's certificate.
 pub(super) const SUBJECT_FIELDS: [Field; 9] = [

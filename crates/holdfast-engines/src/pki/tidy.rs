@@ -137,7 +137,8 @@ pub(super) static ROUTES: &[Route] = &[
         "Settings of auto-tidy.",
         CONFIG_FIELDS,
         &[Method::read(read_config), Method::write(write_config)],
-    ),
+    )
+    .merges(),
 ];
 
 #[derive(Clone, Serialize, Deserialize)]

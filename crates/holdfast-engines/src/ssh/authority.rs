@@ -27,7 +27,7 @@ pub(super) static ROUTES: &[Route] = &[
             text(
                 "key_type",
                 "Type of a generated key: `ssh-rsa` (default), `ssh-ed25519`, `ecdsa-sha2-nistp256`, `-nistp384` or `-nistp521`; also `rsa`, `ed25519` or `ec`.",
-            ),
+            ).one_of(&["ssh-rsa", "ssh-ed25519", "ecdsa-sha2-nistp256", "ecdsa-sha2-nistp384", "ecdsa-sha2-nistp521"]),
             number(
                 "key_bits",
                 "Size of a generated key: 2048, 3072 or 4096 (default) for RSA; 256 (default), 384 or 521 for `ec`.",
@@ -50,7 +50,7 @@ pub(super) static ROUTES: &[Route] = &[
             Method::write(write),
             Method::delete(delete),
         ],
-    ),
+    ).creates_only(),
     Route::new(
         "public_key",
         "The public key as text, for `TrustedUserCAKeys` of sshd and `known_hosts` of clients.",

@@ -28,7 +28,7 @@ static COMMON: [Field; 7] = [
         "valid_principals",
         "Principals (users or hosts) of the certificate.",
     ),
-    text("cert_type", "`user` (default) or `host`."),
+    text("cert_type", "`user` (default) or `host`.").one_of(&["user", "host"]),
     duration("ttl", "TTL; the role's by default."),
     text("key_id", "The certificate's ID in the logs of sshd."),
     map(
@@ -53,7 +53,8 @@ static ISSUE: [Field; 9] = join(
         text(
             "key_type",
             "Type of the key: `rsa` (default), `ec` or `ed25519`.",
-        ),
+        )
+        .one_of(&["rsa", "ec", "ed25519"]),
         number(
             "key_bits",
             "Size of the key: 2048 (default), 3072 or 4096 for `rsa`; 256 (default), 384 or 521 for `ec`.",

@@ -46,7 +46,8 @@ static FIELDS: &[Field] = &[
     text(
         "key_type",
         "`ca` for certificates, `otp` for one-time passwords.",
-    ),
+    )
+    .one_of(&["ca", "otp"]),
     text(
         "default_user",
         "User of a request that names none. Certificates need it in `allowed_users`, too.",
@@ -115,7 +116,8 @@ static FIELDS: &[Field] = &[
     text(
         "algorithm_signer",
         "How an RSA key signs: `rsa-sha2-256` (default) or `rsa-sha2-512`.",
-    ),
+    )
+    .one_of(&["rsa-sha2-256", "rsa-sha2-512"]),
     duration(
         "not_before_duration",
         "How far certificates are backdated; 30 seconds by default.",

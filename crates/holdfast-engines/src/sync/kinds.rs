@@ -40,7 +40,7 @@ const OPTIONS: [Field; 3] = [
     text(
         "granularity",
         "`secret-path`: one copy contains all keys of a secret. `secret-key`: each key has a copy of its own.",
-    ),
+    ).one_of(&["secret-path", "secret-key"]),
     list(
         "secrets",
         "The secrets to sync, such as `secret/app/db`. Replaces the current associations.",
@@ -73,7 +73,12 @@ const AZURE: [Field; 7] = [
     text(
         "cloud",
         "`AzurePublicCloud` (default), `AzureUSGovernmentCloud` or `AzureChinaCloud`.",
-    ),
+    )
+    .one_of(&[
+        "AzurePublicCloud",
+        "AzureUSGovernmentCloud",
+        "AzureChinaCloud",
+    ]),
     text(
         "endpoint",
         "Address that issues tokens in place of the cloud's, for a proxy.",
@@ -113,7 +118,8 @@ const GITHUB: [Field; 8] = [
     text(
         "organization_visibility",
         "Repositories of the organization that see the secrets: `private` (default) or `all`.",
-    ),
+    )
+    .one_of(&["private", "all"]),
     secret(
         "access_token",
         "Token with read and write access to secrets.",
@@ -137,7 +143,7 @@ const GITLAB: [Field; 9] = [
         "allow_unmasked",
         "Sync values that GitLab cannot mask, which job logs then show: those with white space or fewer than 8 characters.",
     ),
-    text("variable_type", "`env_var` (default) or `file`."),
+    text("variable_type", "`env_var` (default) or `file`.").one_of(&["env_var", "file"]),
     secret("access_token", "Access token with the scope `api`."),
     CA_CERT,
 ];

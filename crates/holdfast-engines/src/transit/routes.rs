@@ -22,11 +22,12 @@ const NAME: Field = in_path("name", "Name of the key.");
 const TYPE: Field = text(
     "type",
     "`aes256-gcm96` (default), `aes128-gcm96`, `chacha20-poly1305`, `xchacha20-poly1305`, `ed25519`, `ecdsa-p256`, `ecdsa-p384`, `ecdsa-p521`, `rsa-2048`, `rsa-3072`, `rsa-4096`, `hmac`, `ml-dsa`, or `managed_key` for one in a hardware security module.",
-);
+).one_of(&["aes256-gcm96", "aes128-gcm96", "chacha20-poly1305", "xchacha20-poly1305", "ed25519", "ecdsa-p256", "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096", "hmac", "ml-dsa", "managed_key"]);
 const PARAMETER_SET: Field = text(
     "parameter_set",
     "Parameter set for the type `ml-dsa`: `44`, `65` (default) or `87`.",
-);
+)
+.one_of(&["44", "65", "87"]);
 const KEY_SIZE: Field = number(
     "key_size",
     "Size in bytes for the type `hmac`: 32 (default) to 512.",
@@ -73,11 +74,13 @@ const PREHASHED: Field = flag(
 const PADDING: Field = text(
     "signature_algorithm",
     "Padding for RSA: `pss` (default) or `pkcs1v15`.",
-);
+)
+.one_of(&["pss", "pkcs1v15"]);
 const ENCODING: Field = text(
     "marshaling_algorithm",
     "Encoding of the signature: `asn1` (default), or `jws` for JSON Web Tokens.",
-);
+)
+.one_of(&["asn1", "jws"]);
 const SALT: Field = text(
     "salt_length",
     "Length of the salt for RSA-PSS: `auto` (default: the longest to sign, any usual one to verify), `hash` or a number of bytes.",
@@ -95,7 +98,8 @@ const PUBLIC_KEY: Field = secret(
 const HASH_FUNCTION: Field = text(
     "hash_function",
     "Hash function of RSA-OAEP: `SHA256` (default), `SHA1`, `SHA384` or `SHA512`.",
-);
+)
+.one_of(&["SHA256", "SHA1", "SHA384", "SHA512"]);
 const EXPORT_TYPE: Field = in_path(
     "type",
     "`encryption-key`, `signing-key`, `hmac-key`, `public-key` or `certificate-chain`.",
@@ -115,12 +119,14 @@ const DESTINATION: Field = in_path(
 const EXPORT_HASH: Field = text(
     "hash",
     "Hash function of RSA-OAEP: `SHA256` (default), `SHA1`, `SHA384` or `SHA512`.",
-);
+)
+.one_of(&["SHA256", "SHA1", "SHA384", "SHA512"]);
 
 const PADDING_SCHEME: Field = text(
     "padding_scheme",
     "Padding for RSA: `oaep` (default) or `pkcs1v15`.",
-);
+)
+.one_of(&["oaep", "pkcs1v15"]);
 const NO_HYBRID: &str =
     "Hybrid keys are not available; use an `ml-dsa` key beside a classical one.";
 const NO_CMAC: &str = "CMAC is not available; use `hmac`.";
@@ -201,7 +207,8 @@ pub(super) static ROUTES: &[Route] = &[
             text(
                 "encrypt_padding_scheme",
                 "Padding of the new RSA ciphertext: `oaep` (default) or `pkcs1v15`.",
-            ),
+            )
+            .one_of(&["oaep", "pkcs1v15"]),
             encrypt::DECRYPT_PADDING,
             BATCH_INPUT,
         ],
@@ -296,7 +303,8 @@ pub(super) static ROUTES: &[Route] = &[
             Method::write(manage::create),
             Method::delete(manage::delete),
         ],
-    ),
+    )
+    .creates_only(),
     Route::new(
         "keys/{name}/config",
         "Changes the settings of a key.",

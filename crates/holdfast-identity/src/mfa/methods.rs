@@ -49,7 +49,8 @@ const SETTINGS: [Field; 10] = [
         "algorithm",
         FieldKind::Text,
         "`SHA1` (default), `SHA256` or `SHA512`.",
-    ),
+    )
+    .one_of(&["SHA1", "SHA256", "SHA512"]),
     public(
         "digits",
         FieldKind::Integer,

@@ -45,7 +45,10 @@ pub(crate) static ROUTES: &[Route] = &[
                 "algorithm",
                 FieldKind::Text,
                 "RS256 (default), RS384, RS512, ES256, ES384, ES512 or EdDSA.",
-            ),
+            )
+            .one_of(&[
+                "RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA",
+            ]),
             public(
                 "rotation_period",
                 FieldKind::Duration,
@@ -67,7 +70,8 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write),
             Method::delete(delete),
         ],
-    ),
+    )
+    .merges(),
     Route::new(
         "oidc/key/{name}/rotate",
         "Rotates a key.",

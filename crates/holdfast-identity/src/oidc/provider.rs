@@ -43,7 +43,7 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_assignment),
             Method::delete(delete_assignment),
         ],
-    ),
+    ).merges(),
     Route::new(
         "oidc/scope",
         "Lists the scopes.",
@@ -63,7 +63,7 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_scope),
             Method::delete(delete_scope),
         ],
-    ),
+    ).merges(),
     Route::new(
         "oidc/client",
         "Lists the clients.",
@@ -94,7 +94,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 "client_type",
                 FieldKind::Text,
                 "`confidential` (default), or `public` for clients without a secret; cannot be changed.",
-            ),
+            ).one_of(&["confidential", "public"]),
             public(
                 "id_token_ttl",
                 FieldKind::Duration,
@@ -111,7 +111,7 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_client),
             Method::delete(delete_client),
         ],
-    ),
+    ).merges(),
     Route::new(
         "oidc/provider",
         "Lists the providers.",
@@ -152,7 +152,7 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_provider),
             Method::delete(settings::delete::<Provider>),
         ],
-    ),
+    ).merges(),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -60,7 +60,8 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_role),
             Method::delete(settings::delete::<Role>),
         ],
-    ),
+    )
+    .merges(),
     Route::new(
         "oidc/token/{name}",
         "Creates an identity token for the caller with the settings of a role.",

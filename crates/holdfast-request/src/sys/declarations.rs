@@ -7,7 +7,8 @@ use super::visible;
 use holdfast_access::Acl;
 use holdfast_contract::{
     Body, Call, Class, Context, DiagnoseAction, Effect, Field, FieldKind, Guard, Method,
-    NodeAction, Object, Operation, Place, Refusal, Reply, Route, Run, Sensitivity, Support,
+    NodeAction, Object, Operation, Place, Refusal, Reply, Rewrite, Route, Run, Sensitivity,
+    Support,
 };
 use serde_json::{Value as Json, json};
 
@@ -122,6 +123,8 @@ fn described(route: &Route, mount: &str, acl: &Acl) -> Json {
         "summary": route.summary,
         "guard": guard,
         "payload": route.body == Body::Payload,
+        "merges": route.rewrite == Rewrite::Merges,
+        "creates_only": route.rewrite == Rewrite::CreatesOnly,
         "reachable": guard == "none" || acl.grants_below(&folder),
         "fields": fields(route),
     });
@@ -181,6 +184,7 @@ fn fields(route: &Route) -> Vec<Json> {
             "inert": field.support != Support::Enforced,
             "default": field.default(),
             "resent": field.resent,
+            "choices": field.choices,
         })
     };
     route.fields.iter().filter(is_offered).map(shown).collect()

@@ -40,6 +40,7 @@ const LEVEL: Field = Field::new(
     FieldKind::Name,
     "`trace`, `debug`, `info`, `warn` or `error`.",
 )
+.one_of(&["trace", "debug", "info", "warn", "error"])
 .public();
 const LOGGER: Field = Field::new("name", FieldKind::Text, "Name of the logger.")
     .in_path()

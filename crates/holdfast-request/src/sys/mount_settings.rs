@@ -55,12 +55,12 @@ const OWN: [Field; 12] = [
         "listing_visibility",
         FieldKind::Text,
         "`unauth` to show the mount to all tokens; otherwise only tokens with rights in the mount see it.",
-    ),
+    ).one_of(&["hidden", "unauth"]),
     field(
         "token_type",
         FieldKind::Text,
         "Type of issued tokens: `default-service`, `default-batch`, `service` or `batch`. Only for auth methods.",
-    ),
+    ).one_of(&["default-service", "default-batch", "service", "batch"]),
     field(
         "user_lockout_config",
         FieldKind::Object,

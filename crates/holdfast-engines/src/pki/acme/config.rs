@@ -41,7 +41,7 @@ pub(super) static FIELDS: &[Field] = &[
     text(
         "eab_policy",
         "Policy for external account binding (EAB): `not-required` (default), `new-account-required` or `always-required`.",
-    ),
+    ).one_of(&["not-required", "new-account-required", "always-required"]),
     duration(
         "max_ttl",
         "Maximum TTL of certificates; 90 days by default.",

@@ -93,7 +93,8 @@ pub(super) static ROUTES: &[Route] = &[
         "Settings of ACME.",
         config::FIELDS,
         &[Method::read(config::read), Method::write(config::write)],
-    ),
+    )
+    .merges(),
 ];
 
 fn records(ctx: &Context<'_>, kind: &str) -> Name {

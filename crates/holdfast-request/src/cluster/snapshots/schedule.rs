@@ -41,7 +41,8 @@ const SETTINGS: [Field; 17] = [
         "storage_type",
         FieldKind::Text,
         "`local` for the snapshot directory of the leader, or `aws-s3`.",
-    ),
+    )
+    .one_of(&["local", "aws-s3"]),
     field(
         "path_prefix",
         FieldKind::Text,

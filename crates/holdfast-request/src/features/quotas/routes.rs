@@ -73,7 +73,7 @@ const RATE: [Field; 10] = [
         "group_by",
         FieldKind::Text,
         "How requests are grouped: by `ip` (default), `none` for one group, or `entity_then_ip` and `entity_then_none` by entity with a fallback for requests without one.",
-    ),
+    ).one_of(&["ip", "none", "entity_then_ip", "entity_then_none"]),
     field(
         "secondary_rate",
         FieldKind::Any,
@@ -150,7 +150,8 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_rate),
             Method::delete(delete_rate),
         ],
-    ),
+    )
+    .merges(),
     Route::new(
         "quotas/lease-count",
         "Lists the lease count quotas.",
