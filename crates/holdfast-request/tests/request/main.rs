@@ -10,6 +10,7 @@ mod engines;
 mod features;
 mod fixture;
 mod pipeline;
+mod rewrites;
 mod sys;
 mod vault_fields;
 
