@@ -53,6 +53,16 @@ pub(crate) fn plain(value: &Json) -> String {
     }
 }
 
+/// A duration as the API takes it. Exact, unlike [`span`].
+pub(crate) fn exact_span(seconds: u64) -> String {
+    match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
+        (0, 0, 0) => "0".to_owned(),
+        (hours, 0, 0) => format!("{hours}h"),
+        (_, _, 0) => format!("{}m", seconds / 60),
+        _ => format!("{seconds}s"),
+    }
+}
+
 /// A path as one word of a shell command. Names can contain characters that would start other commands.
 pub(crate) fn shell_word(path: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./@".contains(&byte);

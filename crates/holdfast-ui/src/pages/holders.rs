@@ -2,21 +2,27 @@
 //!
 //! The page also works on a sealed node and without a leader.
 
+use super::access::texts;
 use crate::api::{Ask, Client, Failure};
-use crate::browser::Browser;
+use crate::browser::{Browser, Form};
 use crate::frame::Tab;
 use crate::reply::{self, Reply, redirect};
-use crate::text::span;
+use crate::text::{exact_span, plain};
 use askama::Template;
 use http::StatusCode;
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 
 /// Something that key holders do together.
 struct Ceremony {
     kind: String,
     title: &'static str,
     text: String,
+    /// Everything that a share approves, with labels.
+    parameters: Vec<(&'static str, String)>,
+    /// Whether somebody gets several of the new shares.
+    repeats_recipient: bool,
     id: String,
     /// For holders to compare. Empty for unsealing, which has no parameters.
     fingerprint: String,
@@ -146,6 +152,8 @@ fn ceremony(pending: &Json) -> Ceremony {
         kind: kind.to_owned(),
         title,
         text,
+        parameters: parameters(kind, pending),
+        repeats_recipient: has_repeats(&texts(&about["recipients"])),
         fingerprint: if id.is_empty() {
             String::new()
         } else {
@@ -160,7 +168,6 @@ fn ceremony(pending: &Json) -> Ceremony {
 
 /// What happens when enough holders have taken part.
 fn describe(kind: &str, pending: &Json) -> (&'static str, String) {
-    let about = &pending["ceremony"];
     let list = |items: &Json| {
         let items = items.as_array().into_iter().flatten();
         let items = items.map(|item| {
@@ -174,26 +181,69 @@ fn describe(kind: &str, pending: &Json) -> (&'static str, String) {
             let nodes = list(&pending["sealed_nodes"]);
             ("Unseal the cluster", format!("IDs of the sealed nodes: {nodes}. They store the data but cannot read it. One ceremony unseals all of them."))
         }
-        "rekey" => {
-            let recipients = list(&about["recipients"]);
-            let who = if recipients.is_empty() {
-                "They are shown to the holder who gives the last share.".to_owned()
-            } else {
-                format!("Each is encrypted to its holder: {recipients}.")
-            };
-            let text = format!("Creates {} new shares, of which {} unseal the cluster. {who}", about["shares"], about["threshold"]);
-            ("Replace the key shares", text)
-        }
+        "rekey" => ("Replace the key shares", "Your share approves these new shares.".to_owned()),
         "verify-shares" => (
             "Verify the new shares",
             "Each new holder shows that they have theirs. When all have, the former shares are no longer valid. Enter your new share.".to_owned(),
         ),
-        "generate-root" => {
-            let valid = span(about["ttl"].as_u64().unwrap_or_default());
-            ("Create a root token", format!("With it, everything can be read and changed for {valid}. Only whoever started this can decode it."))
-        }
+        "generate-root" => ("Create a root token", "With it, everything can be read and changed.".to_owned()),
         _ => ("Unknown", "This node is too old to describe it.".to_owned()),
     }
+}
+
+fn parameters(kind: &str, pending: &Json) -> Vec<(&'static str, String)> {
+    let about = &pending["ceremony"];
+    let either =
+        |name: &str, yes: &str, no: &str| if about[name] == true { yes } else { no }.to_owned();
+    let recipients = |name: &str, otherwise: &str| match plain(&about[name]) {
+        names if names.is_empty() => ("Encrypted to", format!("Nobody: {otherwise}")),
+        names => ("Encrypted to", names),
+    };
+    let shares = ("New shares", plain(&about["shares"]));
+    match kind {
+        "rekey" => vec![
+            shares,
+            ("Threshold", plain(&about["threshold"])),
+            recipients(
+                "recipients",
+                "the holder who gives the last share sees all in plaintext",
+            ),
+            ("Verification", either("verify", "Required", "Not required")),
+            (
+                "Backup",
+                either("backup", "The cluster keeps the encrypted shares", "None"),
+            ),
+        ],
+        "verify-shares" => vec![shares, ("Threshold", plain(&pending["new_threshold"]))],
+        "generate-root" => vec![
+            ("TTL", exact_span(about["ttl"].as_u64().unwrap_or_default())),
+            recipients(
+                "recipient",
+                "it is encoded with the one-time password (OTP) of whoever started this",
+            ),
+        ],
+        _ => Vec::new(),
+    }
+}
+
+fn has_repeats<T: Ord>(recipients: &[T]) -> bool {
+    recipients.iter().collect::<BTreeSet<_>>().len() < recipients.len()
+}
+
+/// The API takes a share without a nonce for any ceremony, and cancels whichever is pending.
+async fn check_shown(client: Client<'_>, form: &Form) -> Result<(), Failure> {
+    let id = form.get("id");
+    let is_shown = match form.get("do") {
+        "rekey" | "verify-shares" | "generate-root" => !id.is_empty(),
+        "cancel" => {
+            let state = client.send(Ask::new("GET", "sys/ceremonies")).await?;
+            let mut pending = state["pending"].as_array().into_iter().flatten();
+            pending.any(|one| one["ceremony"]["id"] == id)
+        }
+        _ => true,
+    };
+    let text = "The ceremony that you saw is no longer pending, so your share was not used.";
+    is_shown.then_some(()).ok_or_else(|| Failure::invalid(text))
 }
 
 /// The same as `holdfast ceremony` shows.
@@ -210,6 +260,7 @@ fn fingerprint(ceremony: &Json) -> String {
 async fn act(browser: &Browser<'_>) -> Result<Reply, Failure> {
     let form = &browser.form;
     let client = browser.anyone();
+    check_shown(client, form).await?;
     let share = form.trimmed("key");
     let body = json!({ "key": share, "nonce": form.get("id") });
     let back = |done: &str| Ok(redirect(&format!("/ui/key-holders?done={done}")));
@@ -272,6 +323,11 @@ fn sharing(browser: &Browser<'_>) -> Result<Json, Failure> {
         .map(str::trim)
         .filter(|line| !line.is_empty());
     let recipients: Vec<&str> = recipients.collect();
+    if has_repeats(&recipients) {
+        return Err(Failure::invalid(
+            "A recipient is there twice. Give each share to a different person.",
+        ));
+    }
     let mut body = json!({ "secret_shares": shares, "secret_threshold": threshold });
     if !recipients.is_empty() {
         body["pgp_keys"] = json!(recipients);
@@ -362,14 +418,19 @@ fn new_shares(browser: &Browser<'_>, answer: &Json) -> Result<Reply, Failure> {
 
 fn root_token(browser: &Browser<'_>, answer: &Json) -> Result<Reply, Failure> {
     let encoded = answer["encoded_token"].as_str().unwrap_or_default();
+    let has_otp = plain(&answer["pgp_fingerprint"]).is_empty();
     let page = Outcome {
         title: "The root token is ready",
-        text: "It is encoded. Pass it to whoever started this: only their one-time password decodes it.",
+        text: if has_otp {
+            "It is encoded. Pass it to whoever started this: only their one-time password decodes it."
+        } else {
+            "It is encrypted. Pass it to its recipient: only their private key decrypts it."
+        },
         made: vec![Made {
             label: "Encoded token".to_owned(),
             value: encoded.to_owned(),
         }],
-        encoded,
+        encoded: if has_otp { encoded } else { "" },
         form_token: browser.form_token(),
     };
     browser.page("Root token", Tab::Holders, &page)
