@@ -1,6 +1,7 @@
 //! What a request says about the browser and its user.
 
 use crate::api::{Api, Client, Failure};
+use crate::kit::Stamps;
 use crate::reply::{Reply, with_cookie};
 use crate::session::{self, Cookies, Session, Visitor, form_token, is_form_token};
 use http::header::{ACCEPT, COOKIE, HOST, ORIGIN};
@@ -11,24 +12,28 @@ use serde_json::json;
 use std::time::{SystemTime, UNIX_EPOCH};
 use url::form_urlencoded;
 
-/// Maximum number of fields per form or query in the web UI. Further fields are ignored.
-const FIELDS_MAX: usize = 4096;
+/// Maximum number of fields per form or query in the web UI. A request with more is refused.
+pub(crate) const FIELDS_MAX: usize = 16_384;
 /// The page for one-time links, below `/ui/`. It needs no session.
 pub(crate) const ONE_TIME_LINK: &str = "open";
 
 /// The fields of a form or query, in order. Has no `Debug`, because they can be secret.
-#[derive(Default)]
-pub(crate) struct Form(Vec<(String, String)>);
+pub(crate) struct Form {
+    fields: Vec<(String, String)>,
+    pub(crate) stamps: Stamps,
+}
 
 impl Form {
-    pub(crate) fn parse(text: &[u8]) -> Self {
-        let fields = form_urlencoded::parse(text).into_owned();
-        Self(fields.take(FIELDS_MAX).collect())
+    /// `None` if there are too many fields.
+    pub(crate) fn parse(text: &[u8], stamps: Stamps) -> Option<Self> {
+        let mut all = form_urlencoded::parse(text).into_owned();
+        let fields = all.by_ref().take(FIELDS_MAX).collect();
+        all.next().is_none().then_some(Self { fields, stamps })
     }
 
     /// A field; empty if it is missing.
     pub(crate) fn get(&self, name: &str) -> &str {
-        let mut fields = self.0.iter();
+        let mut fields = self.fields.iter();
         let found = fields.find(|(field, _)| field == name);
         found.map_or("", |(_, value)| value)
     }
@@ -39,18 +44,18 @@ impl Form {
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|(field, _)| field == name)
+        self.fields.iter().any(|(field, _)| field == name)
     }
 
     /// All fields with this name.
     pub(crate) fn all(&self, name: &str) -> Vec<&str> {
-        let fields = self.0.iter().filter(|(field, _)| field == name);
+        let fields = self.fields.iter().filter(|(field, _)| field == name);
         fields.map(|(_, value)| value.as_str()).collect()
     }
 
     /// All fields whose names start with a prefix, without it.
     pub(crate) fn below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
-        let fields = self.0.iter();
+        let fields = self.fields.iter();
         fields.filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
     }
 }
@@ -76,7 +81,8 @@ pub(crate) struct Browser<'a> {
 }
 
 impl<'a> Browser<'a> {
-    pub(crate) fn read(api: &'a dyn Api, parts: &Parts, path: &str, body: &[u8]) -> Self {
+    /// `None` if the form or the query has too many fields.
+    pub(crate) fn read(api: &'a dyn Api, parts: &Parts, path: &str, body: &[u8]) -> Option<Self> {
         let headers = &parts.headers;
         let secure = text(headers, "x-forwarded-proto") == "https";
         let cookies = Cookies { secure };
@@ -89,7 +95,9 @@ impl<'a> Browser<'a> {
             visitor
         });
         let path = percent_decode_str(path).decode_utf8_lossy().into_owned();
-        Self {
+        let token = session.as_ref().map_or("", |session| &session.token);
+        let stamps = Stamps::new(token, &path);
+        Some(Self {
             api,
             session,
             visitor,
@@ -101,12 +109,12 @@ impl<'a> Browser<'a> {
                 .path_and_query()
                 .map(ToString::to_string)
                 .unwrap_or_default(),
-            query: Form::parse(parts.uri.query().unwrap_or_default().as_bytes()),
-            form: Form::parse(body),
+            query: Form::parse(parts.uri.query().unwrap_or_default().as_bytes(), stamps)?,
+            form: Form::parse(body, stamps)?,
             is_script: text(headers, ACCEPT.as_str()) == "application/json",
             host: text(headers, HOST.as_str()).to_owned(),
             cookie: new,
-        }
+        })
     }
 
     /// The API with the session's token. Fails if nobody is signed in.
@@ -165,7 +173,7 @@ impl<'a> Browser<'a> {
     /// The same, and without another parameter.
     pub(crate) fn without(&self, parameter: &str) -> String {
         let mut query = form_urlencoded::Serializer::new(String::new());
-        let fields = self.query.0.iter();
+        let fields = self.query.fields.iter();
         query.extend_pairs(fields.filter(|(name, _)| name != "done" && name != parameter));
         let page = self.address.split('?').next().unwrap_or_default();
         match query.finish().as_str() {

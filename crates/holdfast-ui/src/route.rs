@@ -1,7 +1,7 @@
 //! Finds the page for a request.
 
 use crate::api::{Api, Client, Failure, status_of};
-use crate::browser::{Browser, ONE_TIME_LINK, comes_from_elsewhere};
+use crate::browser::{Browser, FIELDS_MAX, ONE_TIME_LINK, comes_from_elsewhere};
 use crate::frame::{Tab, forward, plain};
 use crate::reply::{Reply, protected, redirect, with_cookie};
 use crate::{ROOT, admin, assets, generated, pages, secrets};
@@ -38,7 +38,12 @@ async fn serve(api: &dyn Api, request: &Request<Bytes>) -> Reply {
             "",
         );
     }
-    let mut browser = Browser::read(api, &parts, path, &body);
+    let Some(mut browser) = Browser::read(api, &parts, path, &body) else {
+        let text = format!(
+            "The form has more than {FIELDS_MAX} fields, so nothing was changed. Use the CLI."
+        );
+        return plain(StatusCode::PAYLOAD_TOO_LARGE, &text, "");
+    };
     // A page in between would lose the code of a one-time link, which is after `#`.
     let needs_cookies = !browser.is_post && path != ONE_TIME_LINK;
     if needs_cookies && browser.session.is_none() && comes_from_elsewhere(&parts.headers) {

@@ -1,15 +1,17 @@
 //! A form for declared fields, and the request and the command that it stands for.
 
 use super::routes::{Field, Kind};
-use super::values::{parsed, shown, with_line_feeds};
+use super::values::{parsed, shown};
 use crate::api::Failure;
 use crate::browser::{Browser, Form};
-use crate::kit::{Command, Editor, Input, is_secret_name};
+use crate::kit::{Command, Editor, Input, edited, is_secret_name, json_object, with_line_feeds};
 use crate::text::plain;
 use serde_json::{Map, Value as Json};
 
 /// The input for members of a payload. No field has this name.
 const PAYLOAD: &str = "other-fields";
+/// What reads return in place of a password in a connection string.
+const MASK: &str = "xxxxx";
 /// Words in the names of texts that can have several lines.
 const LONG_WORDS: [&str; 12] = [
     "authorities",
@@ -78,11 +80,11 @@ impl<'a> Fields<'a> {
         let edits = !self.current.is_null();
         for field in self.all.iter().filter(|field| !field.inert) {
             let mut text = shown(field, self.stored(field));
+            if edits {
+                editor = editor.tracks(&field.name, &text);
+            }
             if field.secret && !reveals {
                 text.clear();
-            }
-            if edits && !field.secret {
-                editor = editor.hidden(&format!("was.{}", field.name), &fingerprint(&text));
             }
             let mut input = input(field, &text);
             let is_lost = self.would_lose(field);
@@ -122,8 +124,7 @@ impl<'a> Fields<'a> {
     pub(crate) fn body(&self, form: &Form) -> Result<Map<String, Json>, Failure> {
         let mut body = Map::new();
         if self.payload && !form.trimmed(PAYLOAD).is_empty() {
-            body = serde_json::from_str(form.get(PAYLOAD))
-                .map_err(|_| Failure::field(PAYLOAD, "must be a JSON object"))?;
+            body = json_object(form.get(PAYLOAD)).map_err(|why| Failure::field(PAYLOAD, &why))?;
         }
         for field in &self.all {
             let typed = with_line_feeds(form.get(&field.name));
@@ -132,9 +133,25 @@ impl<'a> Fields<'a> {
                 (_, true) => self.secret(field, &typed, form)?,
                 _ => self.public(field, &typed, form)?,
             };
+            if value.is_some() && body.contains_key(&field.name) {
+                return Err(Failure::field(
+                    &field.name,
+                    "is also among the other fields",
+                ));
+            }
             body.extend(value.map(|value| (field.name.clone(), value)));
         }
         Ok(body)
+    }
+
+    /// Whether the user has changed nothing in an edit form.
+    pub(super) fn is_untouched(&self, form: &Form) -> Result<bool, Failure> {
+        let changes = Self {
+            all: self.all.clone(),
+            echoes: false,
+            ..*self
+        };
+        Ok(changes.body(form)?.is_empty() && form.below("remove.").next().is_none())
     }
 
     /// The value for an untouched field. Never a secret: servers return those in part, such as a URL without its password.
@@ -152,18 +169,10 @@ impl<'a> Fields<'a> {
                 .then(|| parsed(field, typed, stored))
                 .transpose();
         }
-        let (was, now) = (
-            form.get(&format!("was.{}", field.name)),
-            shown(field, stored),
-        );
-        if fingerprint(typed) == was || typed == now {
-            return Ok(self.echo(field));
+        match edited(form, &field.name, &shown(field, stored))? {
+            Some(text) => parsed(field, &text, stored).map(Some),
+            None => Ok(self.echo(field)),
         }
-        if fingerprint(&now) != was {
-            let text = "was changed by somebody else meanwhile; open the page again to see how";
-            return Err(Failure::field(&field.name, text));
-        }
-        parsed(field, typed, stored).map(Some)
     }
 
     fn secret(&self, field: &Field, typed: &str, form: &Form) -> Result<Option<Json>, Failure> {
@@ -181,10 +190,21 @@ impl<'a> Fields<'a> {
             let text = "is removed unless you enter it again; do so, or choose to save without it";
             return Err(Failure::field(&field.name, text));
         }
-        let is_untouched = typed.is_empty() || (!field.resent && typed == shown(field, stored));
-        (!is_untouched)
-            .then(|| parsed(field, typed, stored))
-            .transpose()
+        if typed.is_empty() {
+            return Ok(None);
+        }
+        if self.current.is_null() {
+            return parsed(field, typed, stored).map(Some);
+        }
+        let now = shown(field, stored);
+        match edited(form, &field.name, &now)? {
+            Some(text) if text.contains(MASK) && now.contains(MASK) => {
+                let text = format!("has {MASK} in place of the password; enter the password again");
+                Err(Failure::field(&field.name, &text))
+            }
+            Some(text) => parsed(field, &text, stored).map(Some),
+            None => Ok(field.resent.then(|| stored.clone())),
+        }
     }
 
     /// What the command for a form shows: the request if the form was sent, and else what is known before.
@@ -195,7 +215,7 @@ impl<'a> Fields<'a> {
             return body;
         }
         let member = |field: &&Field| {
-            let is_needed = field.required || self.would_lose(field);
+            let is_needed = (field.required && self.echoes) || self.would_lose(field);
             let blank = is_needed.then(|| field.name.to_uppercase().into());
             Some((field.name.clone(), self.echo(field).or(blank)?))
         };
@@ -244,12 +264,6 @@ fn argument(value: &Json) -> Option<String> {
     (is_single && !is_special && !text.is_empty()).then_some(text)
 }
 
-/// Tells later what a field showed, so that only the user's own changes are saved.
-fn fingerprint(text: &str) -> String {
-    let hash = blake3::hash(text.as_bytes()).to_hex();
-    hash.chars().take(16).collect()
-}
-
 fn input(field: &Field, text: &str) -> Input {
     let name = field.name.as_str();
     let rows = u8::try_from(text.lines().count().clamp(2, 14)).unwrap_or(2);
@@ -267,6 +281,12 @@ fn input(field: &Field, text: &str) -> Input {
     let choices = [("", "default"), ("true", "true"), ("false", "false")];
     let area = Input::area(name, name, rows);
     let (input, format) = match field.kind {
+        Kind::Text if !field.choices.is_empty() => {
+            let unset = text.is_empty().then_some(("", "not set"));
+            let named = field.choices.iter().map(|one| (one.as_str(), one.as_str()));
+            let options: Vec<_> = unset.into_iter().chain(named).collect();
+            (Input::choice(name, name, &options), "")
+        }
         Kind::Text if is_password => (Input::text(name, name), ""),
         Kind::Text if is_long => (area, ""),
         Kind::Boolean if text.is_empty() => (Input::choice(name, name, &choices), ""),
@@ -278,7 +298,7 @@ fn input(field: &Field, text: &str) -> Input {
             Input::text(name, name).placeholder("such as 90s, 15m or 24h"),
             "",
         ),
-        Kind::List => (area, " One on each line."),
+        Kind::List => (area, " One on each line; commas do not separate them."),
         Kind::Statements => (area, " One entry, or a JSON array of several."),
         Kind::Map => (area, " KEY=VALUE on each line."),
         Kind::Object => (area, " A JSON object."),
@@ -311,8 +331,14 @@ mod tests {
 
     /// Sends a form that was loaded with `host` a and `ttl` 1h.
     fn sent(current: &Json, typed: &str) -> Result<Json, String> {
-        let (host, ttl) = (fingerprint("a"), fingerprint("1h"));
-        let form = Form::parse(format!("was.host={host}&was.ttl={ttl}&{typed}").as_bytes());
+        let stamps = crate::kit::Stamps::new("token", "page");
+        let (host, ttl) = (stamps.of("host", "a"), stamps.of("ttl", "1h"));
+        let url = stamps.of("check_url", "u:xxxxx@a");
+        let form = Form::parse(
+            format!("was.host={host}&was.ttl={ttl}&was.check_url={url}&{typed}").as_bytes(),
+            stamps,
+        )
+        .unwrap();
         let declared = declared();
         let body = Fields::new(&declared, current).body(&form);
         body.map(Json::Object).map_err(|failure| failure.text())
@@ -326,6 +352,18 @@ mod tests {
         assert_eq!(body, Ok(json!({ "host": "b", "ttl": "2h" })));
         let conflict = sent(&current, "host=c&ttl=1h").unwrap_err();
         assert!(conflict.starts_with("host: was changed"), "{conflict}");
+    }
+
+    #[test]
+    fn revealed_secret_is_saved_neither_stale_nor_masked() {
+        let current = |url| json!({ "check_url": url, "jwt_set": false });
+        assert_eq!(
+            sent(&current("theirs"), "check_url=u:xxxxx@a"),
+            Ok(json!({}))
+        );
+        let masked = sent(&current("u:xxxxx@a"), "check_url=u:xxxxx@b").unwrap_err();
+        assert!(masked.contains("in place of the password"), "{masked}");
+        assert!(sent(&current("u:xxxxx@a"), "check_url=u:p@b").is_ok());
     }
 
     #[test]

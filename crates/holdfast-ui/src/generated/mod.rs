@@ -36,6 +36,17 @@ pub(crate) async fn answer(browser: &Browser<'_>, path: &str) -> Result<Reply, F
         (Some(""), _) => return Ok(redirect("/ui/admin/")),
         (Some("sys"), Some("mounts")) => return Ok(redirect("/ui/admin/engines")),
         (Some("sys"), Some("auth")) => return Ok(redirect("/ui/admin/auth")),
+        // This older route does not return the version and the expiration, so an edit would lose them.
+        (Some("sys"), Some("policy")) if browser.query.has("edit") => {
+            let path = path.replacen("sys/policy", "sys/policies/acl", 1);
+            return Ok(redirect(&format!("{}?edit", generated(&path))));
+        }
+        // Only that page shows what a share approves.
+        (Some("sys"), Some("rekey" | "generate-root" | "generate-root-token"))
+            if segments.next() == Some("update") =>
+        {
+            return Ok(redirect("/ui/key-holders"));
+        }
         _ => {}
     }
     let mount = Mount::of(client, path).await?;

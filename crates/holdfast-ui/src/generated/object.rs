@@ -5,7 +5,7 @@ use super::form::Fields;
 use super::routes::{Place, Route, Target};
 use super::values::shown;
 use super::{At, action, lists, sentence, typed_name};
-use crate::api::Failure;
+use crate::api::{Ask, Failure};
 use crate::kit::{
     Action, Command, Editor, Facts, Input, Note, Page, Rights, correctable, done, is_secret_name,
 };
@@ -17,6 +17,8 @@ use serde_json::{Map, Value as Json};
 const REPLACE: &str = "replace-existing";
 /// The field for check-and-set, which the pages fill in.
 const CAS: &str = "cas";
+/// The field without which a read returns only the first value of a header.
+const MULTIVALUE: &str = "multivalue";
 static NOTHING: Json = Json::Null;
 
 enum Stored {
@@ -25,8 +27,18 @@ enum Stored {
     Denied,
 }
 
-async fn load(at: &At<'_>, rest: &str) -> Result<Stored, Failure> {
-    match at.client.read(&at.full(rest)).await {
+async fn load(at: &At<'_>, route: &Route, rest: &str) -> Result<Stored, Failure> {
+    let path = at.full(rest);
+    let mut ask = Ask::new("GET", &path);
+    if route.field(MULTIVALUE).is_some() {
+        ask = ask.query(MULTIVALUE, true);
+    }
+    match at
+        .client
+        .send(ask)
+        .await
+        .map(|mut body| body["data"].take())
+    {
         // As in Vault, some routes answer 200 without data, or 400, for what does not exist.
         Ok(Json::Null) => Ok(Stored::Missing),
         Ok(data) => Ok(Stored::Found(data)),
@@ -38,9 +50,12 @@ async fn load(at: &At<'_>, rest: &str) -> Result<Stored, Failure> {
 
 fn fields<'a>(route: &'a Route, current: &'a Json) -> Fields<'a> {
     let all = route.inputs();
-    let all = all.filter(|field| field.place == Place::Input && field.name != CAS);
+    let all = all.filter(|field| {
+        field.place == Place::Input && ![CAS, MULTIVALUE].contains(&field.name.as_str())
+    });
     Fields {
         payload: route.payload,
+        echoes: !route.merges,
         ..Fields::new(all, current)
     }
 }
@@ -50,7 +65,7 @@ pub(super) async fn answer(
     target: &Target<'_>,
     route: &Route,
 ) -> Result<Reply, Failure> {
-    let stored = load(at, at.rest).await?;
+    let stored = load(at, route, at.rest).await?;
     let outcome = match (at.browser.action(), &stored) {
         _ if at.is_preview() => None,
         ("create", _) => Some(create(at, route, at.rest, &stored).await),
@@ -72,7 +87,7 @@ pub(super) async fn answer(
     let writes = route.allows(&rights, &path, &["create", "update"]);
     let page = at.page(title(at, route)).intro(&sentence(&route.summary));
     let page = match &stored {
-        Stored::Found(current) if at.browser.query.has("edit") => {
+        Stored::Found(current) if at.browser.query.has("edit") && !route.creates_only => {
             return edit(at, page, route, current, failure.as_ref());
         }
         // Somebody else has created it meanwhile.
@@ -80,7 +95,7 @@ pub(super) async fn answer(
             page.with(&creation(at, route, at.rest, None, failure.as_ref()))
         }
         Stored::Found(current) => {
-            let edits = route.allows(&rights, &path, &["update"]);
+            let edits = !route.creates_only && route.allows(&rights, &path, &["update"]);
             let page = page.button_if(edits, "Edit", &format!("{}?edit", at.url(at.rest)));
             show(at, page, route, current)
         }
@@ -146,7 +161,7 @@ async fn add(at: &At<'_>, route: &Route, folder: &str, field: &str) -> Result<Re
         let text = "cannot be used here; choose another one, without slashes";
         return Err(Failure::field(field, text));
     }
-    let stored = load(at, &rest).await?;
+    let stored = load(at, route, &rest).await?;
     create(at, route, &rest, &stored).await
 }
 
@@ -168,7 +183,11 @@ async fn create(at: &At<'_>, route: &Route, rest: &str, stored: &Stored) -> Resu
 }
 
 async fn save(at: &At<'_>, route: &Route, rest: &str, current: &Json) -> Result<Reply, Failure> {
-    let mut body = fields(route, current).body(&at.browser.form)?;
+    let (fields, form) = (fields(route, current), &at.browser.form);
+    let mut body = fields.body(form)?;
+    if !current.is_null() && fields.is_untouched(form)? {
+        return done(&at.url(rest), "same");
+    }
     if route.inputs().any(|field| field.name == CAS) && !at.browser.form.has(REPLACE) {
         let version = current["version"].as_u64().unwrap_or_default();
         body.insert(CAS.to_owned(), version.into());

@@ -24,6 +24,12 @@ pub(crate) struct Route {
     guard: Guard,
     /// Whether the body can have other members than the fields.
     pub(super) payload: bool,
+    /// Whether a write keeps the fields that it leaves out.
+    #[serde(default)]
+    pub(super) merges: bool,
+    /// Whether a write cannot change an object that exists.
+    #[serde(default)]
+    pub(super) creates_only: bool,
     /// Whether the user may do anything on a path below the pattern's constant beginning.
     pub(super) reachable: bool,
     pub(super) read: Option<Effect>,
@@ -68,6 +74,8 @@ pub(crate) struct Field {
     pub(crate) default: Json,
     /// Whether a write without this secret removes it.
     pub(crate) resent: bool,
+    /// The values of an enumeration.
+    pub(crate) choices: Vec<String>,
 }
 
 #[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq)]

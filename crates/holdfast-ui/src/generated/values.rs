@@ -2,22 +2,20 @@
 
 use super::routes::{Field, Kind};
 use crate::api::Failure;
-use crate::kit::lines;
-use crate::text::plain;
+use crate::kit::{add_pairs, json_object, lines, strict_json};
+use crate::text::{exact_span, plain};
 use serde_json::{Map, Value as Json, json};
 
 const PEM_BEGIN: &str = "-----BEGIN ";
 
-/// Browsers send each line end as CRLF.
-pub(super) fn with_line_feeds(text: &str) -> String {
-    text.replace("\r\n", "\n").replace('\r', "\n")
-}
-
 /// The text for a value. Lists and maps have one entry on each line, or are JSON if that would change them.
 pub(super) fn shown(field: &Field, value: &Json) -> String {
-    let is_line = |text: &str| text == text.trim() && !text.contains(['\n', '\r']);
-    let text = match (field.kind, value) {
-        (Kind::Duration, Json::Number(_)) => value.as_u64().map_or_else(|| plain(value), duration),
+    let is_line =
+        |text: &str| text == text.trim() && !text.is_empty() && !text.contains(char::is_control);
+    match (field.kind, value) {
+        (Kind::Duration, Json::Number(_)) => {
+            value.as_u64().map_or_else(|| plain(value), exact_span)
+        }
         (Kind::List, Json::Array(items)) => {
             let is_entry = |text: String| is_line(&text) && !text.starts_with('[');
             if items.iter().map(plain).all(is_entry) {
@@ -26,28 +24,26 @@ pub(super) fn shown(field: &Field, value: &Json) -> String {
                 format!("{value:#}")
             }
         }
-        (Kind::Statements, Json::Array(items)) if items.len() > 1 => format!("{value:#}"),
+        // Labels are read as an object, and written as a list.
+        (Kind::List, Json::Object(labels)) => {
+            let label = |(key, value)| format!("{key}:{}", plain(value));
+            shown(field, &labels.iter().map(label).collect())
+        }
+        (Kind::Statements, Json::Array(items))
+            if items.len() > 1 || plain(value).trim_start().starts_with('[') =>
+        {
+            format!("{value:#}")
+        }
         (Kind::Any | Kind::Object, Json::Array(items)) if !items.is_empty() => format!("{value:#}"),
         (Kind::Map, Json::Object(members)) => {
             let line = |(key, value): (&String, &Json)| {
                 let line = format!("{key}={}", value.as_str()?);
-                (is_line(&line) && !key.contains(['=', '{'])).then_some(line)
+                (is_line(&line) && is_line(key) && !key.contains(['=', '{'])).then_some(line)
             };
             let all: Option<Vec<String>> = members.iter().map(line).collect();
             all.map_or_else(|| format!("{value:#}"), |all| all.join("\n"))
         }
         _ => plain(value),
-    };
-    with_line_feeds(&text)
-}
-
-/// Exact, unlike [`crate::text::span`].
-fn duration(seconds: u64) -> String {
-    match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
-        (0, 0, 0) => "0".to_owned(),
-        (hours, 0, 0) => format!("{hours}h"),
-        (_, _, 0) => format!("{}m", seconds / 60),
-        _ => format!("{seconds}s"),
     }
 }
 
@@ -74,38 +70,32 @@ pub(super) fn parsed(field: &Field, text: &str, current: &Json) -> Result<Json, 
             let block = |rest: &str| format!("{PEM_BEGIN}{}", rest.trim_end());
             Ok(blocks.map(block).collect())
         }
-        // One line can have commas, as on the command line. The server splits it.
-        (Kind::List, _) if !word.contains('\n') && !has_commas(current) => Ok(word.into()),
+        // As one name, `a,b` would neither grant nor exclude a policy.
+        (Kind::List, _) if field.name.contains("policies") && word.contains(',') => {
+            Err(wrong("needs one policy on each line, without commas"))
+        }
         (Kind::List, _) => Ok(lines(word).into()),
         (Kind::Statements, _) => Ok(json!([text])),
         (Kind::Map | Kind::Object, _) if word.is_empty() => Ok(json!({})),
-        (Kind::Map | Kind::Object, Some(object @ Json::Object(_))) => Ok(object),
         (Kind::Map, _) if !word.starts_with('{') => {
-            pairs(word).ok_or_else(|| wrong("needs KEY=VALUE on each line"))
+            let mut members = Map::new();
+            add_pairs(&mut members, text).map_err(|why| wrong(&why))?;
+            Ok(members.into())
         }
-        (Kind::Map | Kind::Object, _) => Err(wrong("must be a JSON object")),
+        (Kind::Map | Kind::Object, _) => json_object(text)
+            .map(Json::Object)
+            .map_err(|why| wrong(&why)),
         (Kind::Any, _) if word.is_empty() => Ok(match current {
             Json::Array(_) => json!([]),
             Json::Object(_) => json!({}),
             Json::Number(_) => json!(0),
             _ => json!(""),
         }),
-        (Kind::Any, Some(value)) if !current.is_string() || current == "" => Ok(value),
+        (Kind::Any, Some(_)) if !current.is_string() || current == "" => {
+            strict_json(text).map_err(|why| wrong(&why))
+        }
         (Kind::Any, _) => Ok(text.into()),
     }
-}
-
-fn has_commas(list: &Json) -> bool {
-    list.is_array() && plain(list).contains(',')
-}
-
-fn pairs(text: &str) -> Option<Json> {
-    let mut members = Map::new();
-    for line in lines(text) {
-        let (key, value) = line.split_once('=')?;
-        members.insert(key.to_owned(), value.into());
-    }
-    Some(members.into())
 }
 
 #[cfg(test)]
@@ -142,14 +132,29 @@ mod tests {
     }
 
     #[test]
+    fn each_line_is_one_entry_of_a_list() {
+        let list = field(Kind::List);
+        assert_eq!(
+            parsed(&list, "Acme, Inc.", &Json::Null).ok(),
+            Some(json!(["Acme, Inc."]))
+        );
+        assert_eq!(shown(&list, &json!({ "a": "b", "c": "d" })), "a:b\nc:d");
+    }
+
+    #[test]
     fn durations_are_exact() {
-        assert_eq!([0, 90, 5400, 7200].map(duration), ["0", "90s", "90m", "2h"]);
+        assert_eq!(
+            [0, 90, 5400, 7200].map(exact_span),
+            ["0", "90s", "90m", "2h"]
+        );
     }
 
     #[test]
     fn malformed_values_are_refused() {
         for (kind, text) in [
             (Kind::Map, "a"),
+            (Kind::Map, "a=1\na=2"),
+            (Kind::Object, r#"{"a":1,"a":2}"#),
             (Kind::Object, "{"),
             (Kind::Statements, "[\"a\","),
         ] {

@@ -1,6 +1,6 @@
 //! Forms.
 
-use super::{Command, Html};
+use super::{Command, Html, Stamps};
 use crate::api::Failure;
 use crate::browser::{Browser, Form};
 use askama::Template;
@@ -86,7 +86,14 @@ impl Input {
         Self::new(Widget::File, name, label).required()
     }
 
+    /// Adapts the widget to the value: a line would drop line ends, and a list would send another entry.
     pub(crate) fn value(mut self, value: &str) -> Self {
+        if self.widget == Widget::Line && value.contains(['\r', '\n']) {
+            (self.widget, self.rows) = (Widget::Lines, 2);
+        }
+        if self.widget == Widget::Choice && self.options.iter().all(|(known, _)| known != value) {
+            self.options.push((value.to_owned(), value.to_owned()));
+        }
         self.value = value.to_owned();
         self
     }
@@ -131,6 +138,7 @@ pub(crate) struct Editor<'a> {
     id: String,
     button: String,
     form_token: String,
+    stamps: Stamps,
     address: String,
     /// What the user has sent with this form.
     sent: Option<&'a Form>,
@@ -154,6 +162,7 @@ impl<'a> Editor<'a> {
             id: id.to_owned(),
             button: button.to_owned(),
             form_token: browser.form_token(),
+            stamps: browser.form.stamps,
             address: browser.here(),
             sent: (browser.action() == id).then_some(&browser.form),
             title: String::new(),
@@ -191,6 +200,12 @@ impl<'a> Editor<'a> {
         let value = sent.map_or(value, |sent| sent.get(name));
         self.hidden.push((name.to_owned(), value.to_owned()));
         self
+    }
+
+    /// Notes the stored text of a field, for [`super::edited`].
+    pub(crate) fn tracks(self, name: &str, stored: &str) -> Self {
+        let stamp = self.stamps.of(name, stored);
+        self.hidden(&format!("was.{name}"), &stamp)
     }
 
     pub(crate) fn input(mut self, input: Input) -> Self {
@@ -260,7 +275,8 @@ impl<'a> Editor<'a> {
     fn filled(&self, mut input: Input) -> Input {
         input.id = format!("{}-{}", self.id, input.name);
         if let Some(sent) = self.sent.filter(|_| !input.is_secret) {
-            input.value = sent.get(&input.name).to_owned();
+            let value = sent.get(&input.name);
+            input = input.value(value);
         }
         input
     }

@@ -2,17 +2,21 @@
 //!
 //! Each part is a template, and escapes the text that it is given.
 
+mod changes;
 mod command;
 mod editor;
 mod facts;
 mod list;
 mod rights;
+mod syntax;
 
+pub(crate) use changes::{Stamps, Unsaved, edited, restored, with_line_feeds};
 pub(crate) use command::Command;
 pub(crate) use editor::{Editor, Input, confirmed, lines};
 pub(crate) use facts::{Facts, is_secret_name};
 pub(crate) use list::{Action, List, Listing, Row};
 pub(crate) use rights::Rights;
+pub(crate) use syntax::{add_pairs, json_object, strict_json};
 
 use crate::api::{Failure, encoded};
 use crate::browser::Browser;
