@@ -4,7 +4,7 @@ use super::state::{allowed, may_sudo, require_root_namespace};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{Command, Editor, Facts, Input, List, Page, Rights, Row};
-use crate::kit::{confirmed, correctable, done, lines, url};
+use crate::kit::{add_pairs, confirmed, correctable, done, url};
 use crate::reply::Reply;
 use crate::text::plain;
 use serde_json::{Value as Json, json};
@@ -109,21 +109,17 @@ async fn list(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failur
 async fn enable(browser: &Browser<'_>, client: Client<'_>) -> Result<(), Failure> {
     let form = &browser.form;
     let kind = form.get("type");
-    let mut options = json!({});
-    for line in lines(form.get("more")) {
-        let wrong = || Failure::field("more", "must have one NAME=VALUE on each line");
-        let (name, value) = line.split_once('=').ok_or_else(wrong)?;
-        options[name.trim()] = value.trim().into();
-    }
+    let mut options = serde_json::Map::new();
     for (name, value) in [
         (target_option(kind), form.trimmed("options")),
         ("authorization", form.trimmed("authorization")),
         ("required", if form.has("optional") { "false" } else { "" }),
     ] {
         if !value.is_empty() {
-            options[name] = value.into();
+            options.insert(name.to_owned(), value.into());
         }
     }
+    add_pairs(&mut options, form.get("more")).map_err(|why| Failure::field("more", &why))?;
     let name = match form.trimmed("path") {
         "" => kind,
         name => name,

@@ -22,7 +22,7 @@ pub(super) fn time(value: &Json) -> Option<When> {
 }
 
 /// `None` for what does not exist, or may not be read.
-pub(super) fn optional<T>(outcome: Result<T, Failure>) -> Result<Option<T>, Failure> {
+pub(crate) fn optional<T>(outcome: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match outcome {
         Ok(found) => Ok(Some(found)),
         Err(failure) if matches!(failure.status, 400 | 403 | 404) => Ok(None),
@@ -84,15 +84,15 @@ pub(super) async fn may_create(client: Client<'_>, below: &str, names: &[String]
     paths.iter().any(|path| rights.may_write(path))
 }
 
-/// Checks that a write to the path of the form's `name` would replace nothing. The API has one route for both.
-pub(super) async fn check_new(client: Client<'_>, path: &str) -> Result<(), Failure> {
+/// Checks that a write to the path that `field` names would replace nothing. The API has one route for both.
+pub(crate) async fn check_new(client: Client<'_>, path: &str, field: &str) -> Result<(), Failure> {
     match client.read(path).await {
-        Ok(_) => Err(Failure::field("name", "is already in use")),
+        Ok(_) => Err(Failure::field(field, "is already in use")),
         Err(failure) if failure.is_missing() => Ok(()),
         Err(failure) if failure.is_denied() => {
             if Rights::ask(client, &[path]).await.may(path, "update") {
                 let text = format!("may be in use: to find out, you need \"read\" on {path}");
-                return Err(Failure::field("name", &text));
+                return Err(Failure::field(field, &text));
             }
             Ok(())
         }

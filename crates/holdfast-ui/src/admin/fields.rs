@@ -87,7 +87,10 @@ impl Field {
             Widget::Check => Input::check(self.name, self.label, false),
             Widget::Choice(options) => Input::choice(self.name, self.label, options),
         };
-        let input = input.help(self.help).value(self.value);
+        let mut input = input.help(self.help);
+        if !self.value.is_empty() {
+            input = input.value(self.value);
+        }
         if self.is_required {
             input.required()
         } else {
@@ -148,14 +151,5 @@ pub(super) fn segment<'a>(browser: &'a Browser<'_>, name: &str) -> Result<&'a st
         "" => Err(Failure::field(name, "is required")),
         value if value.contains('/') => Err(Failure::field(name, "must not contain a slash")),
         value => Ok(value),
-    }
-}
-
-/// Refuses to create what exists, because the API would change it in silence. A user who may not read it cannot be warned.
-pub(super) async fn is_new(client: Client<'_>, path: &str, name: &str) -> Result<(), Failure> {
-    match client.read(path).await {
-        Ok(_) => Err(Failure::field(name, "exists already")),
-        Err(failure) if failure.is_missing() || failure.is_denied() => Ok(()),
-        Err(failure) => Err(failure),
     }
 }

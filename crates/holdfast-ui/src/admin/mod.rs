@@ -2,7 +2,7 @@
 
 pub(crate) mod approvals;
 mod audit;
-mod calls;
+pub(crate) mod calls;
 mod checklist;
 mod credentials;
 mod fields;

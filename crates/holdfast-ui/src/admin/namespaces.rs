@@ -128,7 +128,7 @@ async fn children(
 
 async fn create(client: Client<'_>, name: &str) -> Result<Reply, Failure> {
     let path = format!("{API}/{}", segment(name)?);
-    check_new(client, &path).await?;
+    check_new(client, &path, "name").await?;
     client.write(&path, json!({})).await?;
     done(PAGE, "made")
 }

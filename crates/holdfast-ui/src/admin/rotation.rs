@@ -1,6 +1,7 @@
 //! Rotated credentials: their state, rotating now, and where to set up rotation.
 
-use super::fields::{self, Field, field, is_new};
+use super::calls::check_new;
+use super::fields::{self, Field, field};
 use super::state::{Engine, allowed, elements, paged, time, with_failure};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
@@ -110,7 +111,7 @@ async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure
                 ));
             }
             let path = engine.at(&format!("rotation/{secret}"));
-            is_new(client, &path, "path").await?;
+            check_new(client, &path, "path").await?;
             client.write(&path, fields::body(browser, WEBHOOK)).await?;
             done(HOME, "made")
         }

@@ -1,6 +1,7 @@
 //! The transit engine: keys, and encrypting, decrypting and signing with them.
 
-use super::fields::{self, Field, field, is_new, segment};
+use super::calls::optional;
+use super::fields::{self, Field, field, segment};
 use super::state::{Engine, allowed};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
@@ -207,7 +208,10 @@ async fn create_or_open(
         return Ok(redirect(&key_url(engine, name)));
     }
     let path = engine.at(&format!("keys/{name}"));
-    is_new(client, &path, "name").await?;
+    // A write never replaces a key, so users who may not read it can try.
+    if optional(client.read(&path).await)?.is_some() {
+        return Err(Failure::field("name", "exists already"));
+    }
     client.write(&path, fields::body(browser, KEY)).await?;
     done(&key_url(engine, name), "made")
 }

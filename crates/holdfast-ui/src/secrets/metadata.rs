@@ -5,7 +5,7 @@
 use super::Place;
 use crate::api::{Client, Failure};
 use crate::browser::{Browser, Form};
-use crate::kit::{Command, Editor, Input, Note, Rights, correctable, done, lines};
+use crate::kit::{Command, Editor, Input, Note, Rights, add_pairs, correctable, done, edited};
 use crate::reply::Reply;
 use crate::text::plain;
 use data_encoding::HEXLOWER;
@@ -74,9 +74,13 @@ fn editor<'a>(browser: &'a Browser<'_>, stored: &Json) -> Editor<'a> {
     let version = plain(&stored["current_metadata_version"]);
     let mut editor = Editor::new(browser, FORM, "Save")
         .intro("Metadata is not secret, and has no history. Clear a value of custom metadata to remove its key.")
-        .hidden("metadata_cas", &version);
+        .hidden("metadata_cas", &version)
+        .hidden("created", &plain(&stored["created_time"]));
     for (key, value) in &custom(stored) {
-        editor = editor.input(Input::text(&field_of(key), key).value(&plain(value)));
+        let (name, value) = (field_of(key), plain(value));
+        editor = editor
+            .tracks(&name, &value)
+            .input(Input::text(&name, key).value(&value));
     }
     let more = Input::area("custom_metadata", "Add custom metadata", 3);
     editor = editor.input(
@@ -105,8 +109,10 @@ fn command(namespace: &str, place: &Place, stored: &Json) -> Command {
     command.arg(&place.full())
 }
 
+/// A secret that was erased and created again can have the same version.
 fn is_outdated(form: &Form, stored: &Json) -> bool {
     form.get("metadata_cas") != plain(&stored["current_metadata_version"])
+        || form.get("created") != plain(&stored["created_time"])
 }
 
 /// Returns the code of the notice.
@@ -146,22 +152,16 @@ fn changes(form: &Form, stored: &Json) -> Result<Map<String, Json>, Failure> {
         }
     }
     let (before, mut after) = (custom(stored), Map::new());
-    for key in before.keys() {
-        let typed = form.get(&field_of(key));
-        if !typed.is_empty() {
-            after.insert(key.clone(), typed.into());
+    for (key, value) in &before {
+        match edited(form, &field_of(key), &plain(value))? {
+            Some(typed) if typed.is_empty() => {}
+            typed => {
+                drop(after.insert(key.clone(), typed.map_or_else(|| value.clone(), Json::from)))
+            }
         }
     }
-    for (number, line) in (1_usize..).zip(lines(form.get("custom_metadata"))) {
-        let refuse =
-            |why: &str| Failure::field("custom_metadata", &format!("entry {number} {why}"));
-        let pair = line.split_once('=');
-        let (key, value) = pair.ok_or_else(|| refuse("must be KEY=VALUE"))?;
-        let replaced = after.insert(key.trim().to_owned(), value.trim().into());
-        if replaced.is_some() {
-            return Err(refuse("has a key that exists already"));
-        }
-    }
+    add_pairs(&mut after, form.get("custom_metadata"))
+        .map_err(|why| Failure::field("custom_metadata", &why))?;
     if after != before {
         body.insert("custom_metadata".to_owned(), after.into());
     }

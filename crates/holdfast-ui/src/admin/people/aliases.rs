@@ -18,6 +18,11 @@ pub(super) fn of(record: &Json) -> Vec<&Json> {
     all.filter(|alias| alias["id"].is_string()).collect()
 }
 
+/// A second alias of a group would replace the first.
+fn has_room(record: &Json) -> bool {
+    !record["alias"]["id"].is_string()
+}
+
 fn path(kind: &Kind, alias: &Json) -> String {
     format!("identity/{}-alias/id/{}", kind.word, text(&alias["id"]))
 }
@@ -39,8 +44,13 @@ pub(super) async fn add(
     browser: &Browser<'_>,
     client: Client<'_>,
     kind: &Kind,
-    id: &str,
+    record: &Json,
 ) -> Result<(), Failure> {
+    if !has_room(record) {
+        return Err(Failure::invalid(
+            "Somebody else has added an alias meanwhile, and a group has only one.",
+        ));
+    }
     let (accessor, name) = (
         browser.form.get("mount_accessor"),
         browser.form.trimmed("name"),
@@ -57,7 +67,7 @@ pub(super) async fn add(
         );
         return Err(Failure::field("name", &text));
     }
-    let body = json!({ "name": name, "mount_accessor": accessor, "canonical_id": id });
+    let body = json!({ "name": name, "mount_accessor": accessor, "canonical_id": record["id"] });
     let path = format!("identity/{}-alias", kind.word);
     client.write(&path, body).await.map(drop)
 }
@@ -122,8 +132,9 @@ pub(super) async fn show(
         .input(Input::choice("mount_accessor", "Auth method", &options))
         .input(Input::text("name", "Name in the auth method").required())
         .failed(failure);
-    // A second alias of a group would replace the first.
-    let has_room = !record["alias"]["id"].is_string();
     let adds = rights.may_write(&creation) && rights.may_write(&lookup) && !options.is_empty();
-    Ok(page.with_if(adds && has_room, &form))
+    Ok(page.with_if(
+        adds && (has_room(record) || browser.action() == "alias"),
+        &form,
+    ))
 }

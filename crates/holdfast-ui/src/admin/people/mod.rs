@@ -8,8 +8,8 @@ mod users;
 
 use super::calls::text;
 use crate::api::{Client, Failure};
-use crate::browser::{Browser, Form};
-use crate::kit::{Page, lines, url};
+use crate::browser::Browser;
+use crate::kit::{Page, url};
 use crate::reply::Reply;
 use askama::Template;
 use records::{ENTITY, GROUP};
@@ -87,11 +87,4 @@ fn section(title: &str) -> Page {
     Page::new(title).with(&Sections {
         tabs: tabs.collect(),
     })
-}
-
-/// The lines of a field, if they differ from the hidden field `was.NAME`. What the user did not touch is not written, so
-/// that it cannot undo another person's change.
-fn edited<'a>(form: &'a Form, name: &str) -> Option<Vec<&'a str>> {
-    let now = lines(form.get(name));
-    (now != lines(form.get(&format!("was.{name}")))).then_some(now)
 }

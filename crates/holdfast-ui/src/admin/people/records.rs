@@ -1,12 +1,12 @@
 //! The pages of entities and groups.
 
 use super::grants::Grants;
-use super::{PAGE, address, aliases, edited, members, section};
+use super::{PAGE, address, aliases, members, section};
 use crate::admin::calls::{check_new, may_create, optional, segment, text, time};
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{
-    Editor, Facts, Input, Listing, Note, Page, Rights, Row, confirmed, correctable, done,
+    Editor, Facts, Input, Listing, Note, Page, Rights, Row, confirmed, correctable, done, edited,
     generated, lines,
 };
 use crate::reply::Reply;
@@ -160,7 +160,7 @@ async fn create(browser: &Browser<'_>, client: Client<'_>, kind: &Kind) -> Resul
         return Err(Failure::field("name", "is required"));
     }
     let path = kind.below(&format!("name/{name}"));
-    check_new(client, &path).await?;
+    check_new(client, &path, "name").await?;
     let mut body = json!({ "policies": lines(form.get("policies")) });
     if kind.is_group() {
         body["type"] = json!(form.get("type"));
@@ -240,8 +240,8 @@ fn with_forms(
         .link("More", "All settings", &generated(&path));
     let edit = Editor::new(browser, "edit", "Save")
         .title("Edit")
-        .hidden("was.name", name)
-        .hidden("was.policies", &policies)
+        .tracks("name", name)
+        .tracks("policies", &policies)
         .input(Input::text("name", "Name").value(name).required())
         .input(
             Input::area("policies", "Policies", 2)
@@ -306,14 +306,17 @@ async fn change(
     match (browser.action(), kind.is_group()) {
         ("edit", _) => {
             let mut body = json!({});
-            if let Some(name) = edited(form, "name") {
-                let name = name
-                    .first()
-                    .ok_or_else(|| Failure::field("name", "is required"))?;
+            if let Some(name) = edited(form, "name", text(&record["name"]))? {
+                if name.is_empty() || name != name.trim() {
+                    return Err(Failure::field(
+                        "name",
+                        "must not be empty, or begin or end with a space",
+                    ));
+                }
                 body["name"] = json!(name);
             }
-            if let Some(policies) = edited(form, "policies") {
-                body["policies"] = json!(policies);
+            if let Some(policies) = edited(form, "policies", &plain(&record["policies"]))? {
+                body["policies"] = json!(lines(&policies));
             }
             if body == json!({}) {
                 return done(&browser.here(), "same");
@@ -330,7 +333,7 @@ async fn change(
         }
         ("leave", false) => members::leave(browser, client, id).await?,
         ("add" | "remove", true) => members::change(browser, client, id).await?,
-        ("alias", _) => aliases::add(browser, client, kind, id).await?,
+        ("alias", _) => aliases::add(browser, client, kind, record).await?,
         (action, _) if action.starts_with(aliases::DELETE) => {
             aliases::delete(browser, client, kind, record).await?;
         }

@@ -2,14 +2,14 @@
 
 use super::grants::Grants;
 use super::records::{ENTITY, GROUP, find, switch};
-use super::{Method, PAGE, address, aliases, edited, members, methods, section};
+use super::{Method, PAGE, address, aliases, members, methods, section};
 use crate::admin::calls::{check_new, may_create, optional, segment, text};
 use crate::admin::leases;
 use crate::api::{Client, Failure};
 use crate::browser::Browser;
 use crate::kit::{
     Editor, Facts, Input, List, Listing, Note, Page, Rights, Row, confirmed, correctable, done,
-    generated, lines, url,
+    edited, generated, lines, url,
 };
 use crate::reply::Reply;
 use crate::text::plain;
@@ -98,7 +98,7 @@ async fn create(
     let form = &browser.form;
     let name = segment(form.trimmed("name"))?;
     let path = format!("auth/{}/users/{name}", mount.path);
-    check_new(client, &path).await?;
+    check_new(client, &path, "name").await?;
     let policies = lines(form.get("token_policies"));
     let body = json!({ "password": password(browser)?, "token_policies": policies });
     client.write(&path, body).await?;
@@ -162,6 +162,13 @@ impl User<'_> {
             .map_or("", |entity| text(&entity["id"]))
     }
 
+    /// One on each line.
+    fn policies(&self) -> String {
+        self.settings
+            .as_ref()
+            .map_or_else(String::new, |user| plain(&user["token_policies"]))
+    }
+
     fn is_disabled(&self) -> bool {
         self.entity
             .as_ref()
@@ -216,16 +223,12 @@ impl User<'_> {
             &logins_path,
         ];
         let rights = Rights::ask(client, &paths).await;
-        let policies = self
-            .settings
-            .as_ref()
-            .map(|user| plain(&user["token_policies"]));
-        let policies = policies.unwrap_or_default();
+        let policies = self.policies();
         let field = Input::area("token_policies", "Policies of the user", 2)
             .value(&policies)
             .help("One on each line. They apply from the next login.");
         let edit = Editor::new(browser, "edit", "Save")
-            .hidden("was.token_policies", &policies)
+            .tracks("token_policies", &policies)
             .input(field)
             .failed(failure);
         let password = Editor::new(browser, "password", "Set the password")
@@ -268,10 +271,10 @@ impl User<'_> {
         let form = &browser.form;
         match browser.action() {
             "edit" => {
-                let Some(policies) = edited(form, "token_policies") else {
+                let Some(policies) = edited(form, "token_policies", &self.policies())? else {
                     return done(&browser.here(), "same");
                 };
-                let body = json!({ "token_policies": policies });
+                let body = json!({ "token_policies": lines(&policies) });
                 self.write(client, "policies", body).await?;
             }
             "password" => {

@@ -5,7 +5,7 @@ use super::{API, BUILT_IN, PAGE, address};
 use crate::admin::calls::{finish, optional, text, time};
 use crate::api::{Client, Failure};
 use crate::browser::{Browser, Form};
-use crate::kit::{Command, Facts, Html, Note, Page, Rights, done, url};
+use crate::kit::{Command, Facts, Html, Note, Page, Rights, done, restored, url, with_line_feeds};
 use crate::pages::access::{OPERATIONS, on_route, policy_names, verdict};
 use crate::reply::Reply;
 use askama::Template;
@@ -24,6 +24,8 @@ struct Draft<'a> {
     text_error: String,
     /// The stored version that the draft replaces, 0 if there is none.
     version: u64,
+    /// The stamp of its text. A policy that was deleted and created again can have the same version.
+    was: String,
     /// A hash of the draft whose effect the page shows; empty if it cannot be saved.
     reviewed: String,
     /// Above the text.
@@ -114,12 +116,13 @@ impl<'a> Draft<'a> {
             name,
             name_error: String::new(),
             text: if is_sent {
-                form.get("policy").replace("\r\n", "\n")
+                with_line_feeds(form.get("policy"))
             } else {
                 text(&stored["policy"]).to_owned()
             },
             text_error: String::new(),
             version: stored["version"].as_u64().unwrap_or_default(),
+            was: form.stamps.of("policy", text(&stored["policy"])),
             reviewed: String::new(),
             notes: Vec::new(),
             results: Vec::new(),
@@ -154,11 +157,16 @@ impl<'a> Draft<'a> {
         client: Client<'_>,
         stored: &Json,
     ) -> Result<Option<Reply>, Failure> {
+        let form = &browser.form;
+        // First, because the next page has the current version, also if it shows another error.
+        let is_current = self.check_version(form, stored);
+        match restored(&self.text, text(&stored["policy"])) {
+            Ok(text) => self.text = text,
+            Err(why) => self.text_error = why.text().to_owned(),
+        }
         if !self.may_write || !self.is_complete(client).await? {
             return Ok(None);
         }
-        let form = &browser.form;
-        let is_current = self.check_version(form, stored);
         if is_current && form.get("also") == "save" {
             if form.get("reviewed") != self.hash() {
                 self.note("warn", "The text has changed since the review, so it was not saved. Look at its effect below, then save.");
@@ -208,7 +216,7 @@ impl<'a> Draft<'a> {
 
     /// Whether the stored policy is still the one that the user began with. If not, shows it, and the next save replaces it.
     fn check_version(&mut self, form: &Form, stored: &Json) -> bool {
-        if form.get("version").parse::<u64>() == Ok(self.version) {
+        if form.get("version").parse::<u64>() == Ok(self.version) && form.get("was") == self.was {
             return true;
         }
         if stored.is_null() {

@@ -2,7 +2,8 @@
 
 mod restore;
 
-use super::fields::{self, Field, field, is_new, segment};
+use super::calls::check_new;
+use super::fields::{self, Field, field, segment};
 use super::state::{AT_ONCE, may_sudo, require_root_namespace, seal_status, time, with_failure};
 use crate::api::{Ask, Client, Failure};
 use crate::browser::{Browser, now_s};
@@ -106,7 +107,7 @@ async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure
         }
         "schedule" => {
             let path = format!("{CONFIG}/{}", segment(browser, "name")?);
-            is_new(client, &path, "name").await?;
+            check_new(client, &path, "name").await?;
             client.write(&path, fields::body(browser, SCHEDULE)).await?;
             done(HOME, "made")
         }
