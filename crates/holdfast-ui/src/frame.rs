@@ -75,6 +75,10 @@ static NOTICES: &[(&str, &str)] = &[
         "Saved as a new version. The former one is kept below.",
     ),
     (
+        "merged",
+        "Saved. Somebody else has changed other keys meanwhile, and their changes are kept.",
+    ),
+    (
         "unchanged",
         "Nothing was changed, so there is no new version.",
     ),

@@ -1,6 +1,5 @@
 //! The engines, and the folders of a key-value engine.
 
-use super::values::{merged, pasted};
 use super::{Crumb, Place, edit};
 use crate::api::{Ask, Client, Failure, encoded, grants, names};
 use crate::browser::Browser;
@@ -9,7 +8,7 @@ use crate::kit::Rights;
 use crate::reply::{Reply, redirect};
 use crate::text::When;
 use askama::Template;
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 
 /// Names on one page. The API lists at most 1,024 with their metadata.
 const PAGE: usize = 500;
@@ -111,11 +110,8 @@ pub(super) async fn folder(
     client: Client<'_>,
     place: &Place,
 ) -> Result<Reply, Failure> {
-    if browser.is_post {
-        return create(browser, client, place).await;
-    }
-    if browser.query.has("new") {
-        return edit::new(browser, place, None);
+    if browser.is_post || browser.query.has("new") {
+        return Box::pin(edit::answer(browser, client, place)).await;
     }
     let known = browser.query.trimmed("open").trim_start_matches('/');
     if !known.is_empty() {
@@ -189,57 +185,5 @@ fn paged<'a>(path: &'a str, after: &str) -> Ask<'a> {
         ask
     } else {
         ask.query("after", after)
-    }
-}
-
-/// Stores a new secret. It never replaces one.
-async fn create(
-    browser: &Browser<'_>,
-    client: Client<'_>,
-    folder: &Place,
-) -> Result<Reply, Failure> {
-    let name = browser.form.trimmed("name").trim_matches('/');
-    if name.is_empty() {
-        return edit::new(browser, folder, Some("Enter a name."));
-    }
-    let place = folder.at(format!("{}{name}", folder.path));
-    let made = merged(&edit::rows(&browser.form), &Map::new());
-    let made = made.and_then(|mut made| {
-        made.extend(pasted(browser.form.get("paste"))?);
-        Ok(made)
-    });
-    let made = match made {
-        Ok(made) if made.is_empty() => {
-            return edit::new(
-                browser,
-                folder,
-                Some("Enter at least one key with its value."),
-            );
-        }
-        Ok(made) => made,
-        Err(why) => return edit::new(browser, folder, Some(&why)),
-    };
-    if !place.versioned {
-        match client.read(&place.full()).await {
-            Err(failure) if failure.is_missing() => {}
-            Err(failure) => return Err(failure),
-            Ok(_) => {
-                return edit::new(
-                    browser,
-                    folder,
-                    Some("A secret with this name exists. Open it to change it."),
-                );
-            }
-        }
-    }
-    match edit::store(client, &place, made, 0).await {
-        Ok(()) => Ok(redirect(&format!("{}?done=created", place.url()))),
-        Err(failure) if edit::is_conflict(&failure) => edit::new(
-            browser,
-            folder,
-            Some("A secret with this name exists. Open it to change it."),
-        ),
-        Err(failure) if failure.status == 400 => edit::new(browser, folder, Some(&failure.text())),
-        Err(failure) => Err(failure),
     }
 }

@@ -6,6 +6,7 @@ mod browse;
 mod compare;
 mod edit;
 mod engine;
+mod merge;
 mod metadata;
 mod show;
 mod transfer;
@@ -147,8 +148,8 @@ pub(crate) async fn answer(browser: &Browser<'_>, path: &str) -> Result<Reply, F
     if place.is_folder() {
         return browse::folder(browser, client, &place).await;
     }
-    if browser.query.has("edit") {
-        return edit::answer(browser, client, &place).await;
+    if browser.query.has("edit") || browser.query.has("json") {
+        return Box::pin(edit::answer(browser, client, &place)).await;
     }
     if browser.query.has("metadata") && place.versioned {
         return Box::pin(metadata::answer(browser, client, &place)).await;
@@ -160,6 +161,7 @@ pub(crate) async fn answer(browser: &Browser<'_>, path: &str) -> Result<Reply, F
 }
 
 /// A version of a secret, with its values.
+#[derive(Default)]
 struct Content {
     /// 0 in engines without versions.
     version: u64,
@@ -172,8 +174,9 @@ struct Content {
 async fn read(client: Client<'_>, place: &Place, version: u64) -> Result<Content, Failure> {
     let path = place.api("data");
     let object = |value: &mut Json| match value.take() {
-        Json::Object(object) => object,
-        _ => Map::new(),
+        Json::Object(object) => Ok(object),
+        // As an empty secret, it would lose its keys when it is saved.
+        _ => Err(Failure::invalid("The web UI cannot read this secret.")),
     };
     let number = |data: &Json| data["metadata"]["version"].as_u64().unwrap_or_default();
     if !place.versioned {
@@ -181,7 +184,7 @@ async fn read(client: Client<'_>, place: &Place, version: u64) -> Result<Content
         return Ok(Content {
             version: 0,
             deleted: false,
-            values: object(&mut data),
+            values: object(&mut data)?,
         });
     }
     let ask = |version| client.send(crate::api::Ask::new("GET", &path).version(version));
@@ -198,7 +201,7 @@ async fn read(client: Client<'_>, place: &Place, version: u64) -> Result<Content
         Ok(mut body) => Ok(Content {
             version: number(&body["data"]),
             deleted: false,
-            values: object(&mut body["data"]["data"]),
+            values: object(&mut body["data"]["data"])?,
         }),
         Err(failure) if failure.is_missing() && failure.data.is_object() => Ok(Content {
             version: number(&failure.data),

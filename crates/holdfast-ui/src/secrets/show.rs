@@ -5,7 +5,7 @@ use super::{Crumb, Place, read};
 use crate::api::{Ask, Client, Failure, grants};
 use crate::browser::Browser;
 use crate::frame::Tab;
-use crate::kit::{Editor, Html, confirmed};
+use crate::kit::{Editor, Html, Note, confirmed};
 use crate::pages::share;
 use crate::reply::{self, Reply, redirect};
 use crate::text::When;
@@ -31,6 +31,7 @@ struct Version {
 /// What the session may do with the secret.
 struct Rights {
     edit: bool,
+    write_only: bool,
     edit_metadata: bool,
     copy: bool,
     delete: bool,
@@ -107,6 +108,9 @@ async fn show(
             (None, failure.data)
         }
         Err(failure) if failure.is_missing() => return missing(browser, place),
+        Err(failure) if failure.is_denied() && rights.write_only => {
+            return unreadable(browser, place);
+        }
         keys => {
             let (keys, about) = keys?;
             (Some(keys), about)
@@ -179,6 +183,17 @@ fn deletions(
     forms.into_iter().map(shown).collect()
 }
 
+fn unreadable(browser: &Browser<'_>, place: &Place) -> Result<Reply, Failure> {
+    place
+        .page(place.name())
+        .button_if(true, "Edit", &format!("{}?edit", place.url()))
+        .with(&Note::new(
+            "warn",
+            "You may write this secret, but not read it.",
+        ))
+        .show(browser)
+}
+
 fn missing(browser: &Browser<'_>, place: &Place) -> Result<Reply, Failure> {
     let crumbs = place.crumbs();
     let page = Missing {
@@ -248,6 +263,7 @@ async fn rights(client: Client<'_>, place: &Place) -> Rights {
     let write = ["create", "update"];
     Rights {
         edit: may(0, &write) && may(0, &["read"]),
+        write_only: may(0, &["update", "patch"]) && !may(0, &["read"]),
         edit_metadata: place.versioned && may(4, &["read"]) && may(4, &["update"]),
         copy: place.is_shared() && may(0, &["read"]) && may(4, &["read"]),
         delete: may(1, &write),

@@ -1,6 +1,11 @@
 //! Values as text in forms, and back.
 
-use serde_json::{Map, Value as Json};
+use super::merge::{Draft, Values, unsaved};
+use crate::api::Failure;
+use crate::browser::Form;
+use crate::kit::{Stamps, Unsaved, json_object, strict_json, with_line_feeds};
+use holdfast_text::{EnvFile, parse_env};
+use serde_json::Value as Json;
 
 /// A value as text: strings as they are, everything else as JSON.
 pub(super) fn shown(value: &Json) -> String {
@@ -10,182 +15,151 @@ pub(super) fn shown(value: &Json) -> String {
     }
 }
 
-/// Undoes what browsers do to the ends of lines.
-fn unix(text: &str) -> String {
-    text.replace("\r\n", "\n")
-}
-
 /// A row of the form: a key with its value.
 #[derive(Clone, Default)]
 pub(super) struct Row {
     pub(super) key: String,
-    /// The name that the key has in the stored secret; empty for a new one.
+    /// What the form first showed as the key; empty for a new one.
     pub(super) old: String,
-    /// Whether the page showed the stored value. If it did not, an empty field keeps it.
-    pub(super) seen: bool,
+    /// The stamp of the value that the page showed. Without one, an empty field keeps the value.
+    pub(super) seen: String,
     pub(super) value: String,
 }
 
 impl Row {
-    pub(super) const fn keeps(&self) -> bool {
-        !self.old.is_empty() && !self.seen && self.value.is_empty()
+    /// A key that a line cannot carry is shown as a JSON string.
+    pub(super) fn hidden(key: &str) -> Self {
+        let is_odd = key.is_empty() || key.starts_with('"') || key.contains(char::is_control);
+        let old = if is_odd {
+            Json::from(key).to_string()
+        } else {
+            key.to_owned()
+        };
+        Self {
+            key: old.clone(),
+            old,
+            ..Self::default()
+        }
+    }
+
+    /// The rows of a form. Its fields repeat in the same order.
+    pub(super) fn all(form: &Form) -> Result<Vec<Self>, Failure> {
+        let columns = ["key", "old", "seen", "value"].map(|name| form.all(name));
+        let count = columns[0].len();
+        if columns.iter().any(|column| column.len() != count) {
+            return Err(Failure::invalid(
+                "The form is incomplete, so nothing was saved.",
+            ));
+        }
+        let row = |at: usize| {
+            let [key, old, seen, value] = columns.each_ref().map(|column| column[at].to_owned());
+            Self {
+                key,
+                old,
+                seen,
+                value,
+            }
+        };
+        Ok((0..count).map(row).collect())
+    }
+
+    pub(super) const fn is_hidden(&self) -> bool {
+        !self.old.is_empty() && self.seen.is_empty()
+    }
+
+    /// Undoes the quotes of [`Self::hidden`].
+    fn unquoted(&self, name: &str) -> String {
+        let quoted = serde_json::from_str(name)
+            .ok()
+            .filter(|_| self.old.starts_with('"'));
+        quoted.unwrap_or_else(|| name.to_owned())
+    }
+
+    /// The key and the value that the row stands for.
+    pub(super) fn stored<'a>(&self, secret: &'a Values) -> Option<(&'a String, &'a Json)> {
+        secret
+            .get_key_value(&self.unquoted(&self.old))
+            .filter(|_| !self.old.is_empty())
+    }
+
+    /// The value that the user has entered, if any.
+    fn entered(&self, stamps: Stamps, before: Option<&Json>) -> Result<Option<Json>, String> {
+        let text = if self.seen.is_empty() {
+            (self.old.is_empty() || !self.value.is_empty()).then(|| with_line_feeds(&self.value))
+        } else {
+            let now = before.map(shown).unwrap_or_default();
+            stamps
+                .edited(&self.old, &self.seen, &self.value, &now)
+                .map_err(|why| unsaved(&self.old, why))?
+        };
+        let parse = |text: String| match before {
+            None | Some(Json::String(_)) => Ok(text.into()),
+            // It stays a number, a list or whatever it was.
+            Some(_) => {
+                strict_json(&text).map_err(|why| format!("The value of “{}” {why}.", self.key))
+            }
+        };
+        text.map(parse).transpose()
     }
 }
 
-/// The secret that a form describes. Values that the page did not show, or that did not change, stay as they are stored.
-pub(super) fn merged(
+/// What the rows and the pasted text ask for, and the warnings about that text.
+pub(super) fn draft(
+    form: &Form,
     rows: &[Row],
-    stored: &Map<String, Json>,
-) -> Result<Map<String, Json>, String> {
-    let mut made = Map::new();
+    stored: &Values,
+) -> Result<(Draft, Vec<String>), String> {
+    let twice = |key: &str| format!("The key “{key}” is there twice.");
+    let mut draft = Draft::default();
     for row in rows {
-        let key = row.key.trim();
-        if key.is_empty() {
-            if row.old.is_empty() && !row.value.is_empty() {
+        if row.key.is_empty() {
+            if row.seen.is_empty() && !row.value.is_empty() {
                 return Err("A value has no name.".to_owned());
             }
             continue;
         }
-        let before = stored.get(&row.old).filter(|_| !row.old.is_empty());
-        let text = unix(&row.value);
-        let value = match before {
-            Some(before) if row.keeps() || unix(&shown(before)) == text => before.clone(),
-            None if row.keeps() => {
-                return Err(format!(
-                    "The key “{}” was removed meanwhile. Enter its value, or clear its name.",
-                    row.old
-                ));
-            }
-            None | Some(Json::String(_)) => Json::String(text),
-            // It stays a number, a list or whatever it was.
-            Some(_) => serde_json::from_str(&text)
-                .map_err(|_| format!("The value of “{key}” must be JSON, as before."))?,
-        };
-        if made.insert(key.to_owned(), value).is_some() {
-            return Err(format!("The key “{key}” is there twice."));
+        let key = row.unquoted(&row.key);
+        if row.key != row.old && row.key != row.key.trim() {
+            return Err(format!(
+                "The key “{key}” begins or ends with a space. Remove it, or use JSON."
+            ));
+        }
+        if draft.untouched.contains(&key) || draft.set.contains_key(&key) {
+            return Err(twice(&key));
+        }
+        let before = row.stored(stored).map(|(_, value)| value);
+        let entered = row.entered(form.stamps, before)?;
+        if entered.is_none() && row.key == row.old {
+            draft.untouched.insert(key);
+        } else {
+            let value = entered.or_else(|| before.cloned());
+            draft.set.insert(
+                key,
+                value.ok_or_else(|| unsaved(&row.old, Unsaved::Conflict))?,
+            );
         }
     }
-    Ok(made)
+    let pasted = pasted(form.get("paste"))?;
+    if let Some(key) = pasted
+        .values
+        .keys()
+        .find(|key| draft.set.contains_key(*key))
+    {
+        return Err(twice(key));
+    }
+    draft.set.extend(pasted.values);
+    Ok((draft, pasted.warnings))
 }
 
-/// Reads a JSON object, or lines such as `NAME=value` in a file with environment variables.
-pub(super) fn pasted(text: &str) -> Result<Map<String, Json>, String> {
-    let text = unix(text);
-    if text.trim_start().starts_with('{') {
-        let parsed = serde_json::from_str(&text);
-        // The parser's own message could quote a value.
-        return parsed.map_err(|why| {
-            format!(
-                "The text is not valid JSON: see line {}, column {}.",
-                why.line(),
-                why.column()
-            )
-        });
-    }
-    let mut made = Map::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let line = line.strip_prefix("export ").unwrap_or(line);
-        let pair = line
-            .split_once('=')
-            .filter(|(name, _)| !name.trim().is_empty());
-        let (name, value) =
-            pair.ok_or_else(|| format!("Line {number} is not of the form NAME=value."))?;
-        made.insert(name.trim().to_owned(), Json::from(unquoted(value.trim())));
-    }
-    Ok(made)
-}
-
-fn unquoted(value: &str) -> String {
-    let inside = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
-    if let Some(plain) = inside('\'') {
-        return plain.to_owned();
-    }
-    match inside('"') {
-        Some(text) => text
-            .replace("\\n", "\n")
-            .replace("\\\"", "\"")
-            .replace("\\\\", "\\"),
-        None => value.to_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    fn row(key: &str, old: &str, seen: bool, value: &str) -> Row {
-        Row {
-            key: key.to_owned(),
-            old: old.to_owned(),
-            seen,
-            value: value.to_owned(),
-        }
-    }
-
-    fn stored() -> Map<String, Json> {
-        let Json::Object(stored) = json!({ "a": "1", "port": 5432, "pem": "x\r\ny" }) else {
-            panic!()
-        };
-        stored
-    }
-
-    #[test]
-    fn hidden_values_are_kept() {
-        let rows = [
-            row("b", "a", false, ""),
-            row("port", "port", false, "5433"),
-            row("new", "", false, "x\r\ny"),
-        ];
-        let made = merged(&rows, &stored()).unwrap();
-        assert_eq!(
-            Json::Object(made),
-            json!({ "b": "1", "port": 5433, "new": "x\ny" })
-        );
-    }
-
-    #[test]
-    fn shown_values_can_be_emptied() {
-        let rows = [
-            row("a", "a", true, ""),
-            row("pem", "pem", true, "x\r\ny"),
-            row("", "port", false, ""),
-        ];
-        let made = merged(&rows, &stored()).unwrap();
-        // The line ends of an unchanged value are those that were stored.
-        assert_eq!(Json::Object(made), json!({ "a": "", "pem": "x\r\ny" }));
-    }
-
-    #[test]
-    fn unclear_forms_are_refused_without_values() {
-        for rows in [
-            vec![row("", "", false, "canary")],
-            vec![row("a", "", false, "canary"), row("a", "", false, "canary")],
-            vec![row("port", "port", true, "canary")],
-            vec![row("gone", "gone", false, "")],
-        ] {
-            let why = merged(&rows, &stored()).unwrap_err();
-            assert!(!why.contains("canary"), "{why}");
-        }
-    }
-
-    #[test]
-    fn environment_files_and_json_are_read() {
-        let made = pasted("# a comment\nexport A=1\r\nB=\"two\\nlines\"\nC='=x'\n\nD=a b").unwrap();
-        assert_eq!(
-            Json::Object(made),
-            json!({ "A": "1", "B": "two\nlines", "C": "=x", "D": "a b" })
-        );
-        assert_eq!(
-            Json::Object(pasted(" {\"a\": 1}").unwrap()),
-            json!({ "a": 1 })
-        );
-        for bad in ["canary", "=canary", "{\"canary"] {
-            assert!(!pasted(bad).unwrap_err().contains("canary"), "{bad}");
-        }
+/// Reads a JSON object, or a dotenv file as `holdfast import env` does.
+fn pasted(text: &str) -> Result<EnvFile, String> {
+    let text = with_line_feeds(text.trim_start_matches('\u{feff}'));
+    match text.trim_start().chars().next() {
+        None => Ok(EnvFile::default()),
+        Some('{') => Ok(EnvFile {
+            values: json_object(&text).map_err(|why| format!("The pasted text {why}."))?,
+            warnings: Vec::new(),
+        }),
+        Some(_) => parse_env(&text).map_err(|why| format!("In the pasted text, {why}.")),
     }
 }

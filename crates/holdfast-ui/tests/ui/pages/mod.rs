@@ -4,6 +4,8 @@
     reason = "helpers of tests fail the test that calls them"
 )]
 
+mod edits;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use holdfast_ui::{Api, answer};
@@ -212,6 +214,7 @@ async fn names_and_values_are_escaped() {
                 ("csrf", &token),
                 ("do", "reveal"),
                 ("key", "</textarea><u>"),
+                ("mode", "merge"),
                 ("old", ""),
                 ("seen", "1"),
                 ("value", "</textarea><u>"),
@@ -479,44 +482,6 @@ async fn signing_out_revokes_only_tokens_of_logins() {
             "{method}"
         );
     }
-}
-
-#[tokio::test]
-async fn hidden_values_survive_an_edit() {
-    let api = table();
-    let mut visit = Visit::new(&api);
-    visit.sign_in().await;
-    let path = format!("{SECRET}?edit");
-    let token = visit.get(&path).await.token();
-    let edit = |version| {
-        [
-            ("csrf", token.clone()),
-            ("do", "save".to_owned()),
-            ("version", version),
-            ("old", "<i>".to_owned()),
-            ("seen", "0".to_owned()),
-            ("key", "<i>".to_owned()),
-            ("value", String::new()),
-            ("old", "port".to_owned()),
-            ("seen", "0".to_owned()),
-            ("key", "port".to_owned()),
-            ("value", "2".to_owned()),
-        ]
-    };
-    for (version, status) in [("1", StatusCode::BAD_REQUEST), ("2", StatusCode::SEE_OTHER)] {
-        let fields = edit(version.to_owned());
-        let fields: Vec<(&str, &str)> = fields
-            .iter()
-            .map(|(name, value)| (*name, value.as_str()))
-            .collect();
-        let page = visit.post(&path, &fields).await;
-        assert_eq!(page.status, status, "{}", page.text);
-    }
-    let written = api.writes_to("POST kv/data/a%22%3E%3Cb%3E");
-    assert_eq!(
-        written,
-        [json!({ "data": { "<i>": "canary<u>", "port": 2 }, "options": { "cas": 2 } })]
-    );
 }
 
 #[tokio::test]

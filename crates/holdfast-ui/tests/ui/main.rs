@@ -1,0 +1,3 @@
+//! Tests of the web UI without a server.
+
+mod pages;
