@@ -139,6 +139,10 @@ async fn mounts_and_their_objects_are_managed_in_browser() {
     role_is_created_edited_and_deleted(&desk).await;
     edit_keeps_secrets(&desk).await;
     action_shows_its_response(&desk).await;
+    stale_forms_show_conflicts(&desk).await;
+    secret_is_edited_as_rows_and_as_json(&desk).await;
+    share_goes_only_to_the_ceremony_that_was_shown(&desk).await;
+    edit_sends_only_changes(&desk).await;
     user_sees_only_what_is_allowed(&desk).await;
     assert_eq!(desk.browser.complaints().await, Vec::<Value>::new());
 }
@@ -312,6 +316,90 @@ async fn action_shows_its_response(desk: &Desk) {
         )
         .await;
     assert_eq!(found["data"]["secret_id_num_uses"], 2);
+}
+
+async fn stale_forms_show_conflicts(desk: &Desk) {
+    let group = desk.write("identity/group/name/g", json!({})).await;
+    let group = format!("group?id={}", group["data"]["id"].as_str().expect("an ID"));
+    for (page, path, field) in [
+        (group.as_str(), "identity/group/name/g", "policies"),
+        (
+            "user?mount=userpass&name=anna",
+            "auth/userpass/users/anna",
+            "token_policies",
+        ),
+    ] {
+        desk.write(path, json!({ field: ["admin", "dev"] })).await;
+        desk.open(&format!("admin/people/{page}")).await;
+        desk.write(path, json!({ field: ["dev"] })).await;
+        desk.browser
+            .submit("edit", &[(field, "admin\ndev\nlogs")])
+            .await;
+        desk.browser.submit("edit", &[]).await;
+        desk.browser.wait_for(".problem", "meanwhile").await;
+        assert_eq!(desk.read(path).await[field], json!(["dev"]));
+    }
+}
+
+async fn secret_is_edited_as_rows_and_as_json(desk: &Desk) {
+    let browser = &desk.browser;
+    desk.write("sys/mounts/kv", json!({ "type": "kv" })).await;
+    let mut secret = json!({ "": "a\r\nb", "a\n": "\n\0\r", "gone": "", "port ": 12 });
+    desk.write("kv/a", secret.clone()).await;
+    desk.open("secrets/kv/a?edit").await;
+    browser.follow("[value=reveal]").await;
+    browser.screenshot("secret-rows").await;
+    browser.fill("[name=value]", "a\nc").await;
+    browser.click("[value=gone] ~ [data-remove]").await;
+    browser.follow("[value=json]").await;
+    browser.screenshot("secret-json").await;
+    browser.follow("button.primary").await;
+    secret[""] = json!("a\r\nc");
+    secret.as_object_mut().expect("keys").remove("gone");
+    assert_eq!(desk.read("kv/a").await, secret);
+}
+
+async fn share_goes_only_to_the_ceremony_that_was_shown(desk: &Desk) {
+    let (browser, path) = (&desk.browser, "sys/rekey/init");
+    let plan = json!({ "secret_shares": 1, "secret_threshold": 1 });
+    desk.write(path, plan.clone()).await;
+    desk.open("key-holders").await;
+    browser.wait_for(".ceremony dl", "plaintext").await;
+    browser.screenshot("ceremony").await;
+    assert_eq!(browser.complaints().await, Vec::<Value>::new());
+    for button in ["rekey", "cancel"] {
+        browser
+            .fill(".ceremony [name=key]", &desk.cluster.keys.shares[0])
+            .await;
+        desk.root.send("DELETE", path, None).await.expect(204);
+        let other = desk.write(path, plan.clone()).await;
+        browser.follow(&format!("button[value={button}]")).await;
+        assert_eq!(desk.root.get(path).await.body, other);
+        assert_eq!(browser.complaints().await.len(), 1, "the status 400");
+    }
+}
+
+async fn edit_sends_only_changes(desk: &Desk) {
+    for (path, field, value) in [
+        ("sys/policy/p", "policy", "# a"),
+        ("sys/config/ui/headers/x-a", "values", "a"),
+    ] {
+        desk.write(path, json!({ field: value })).await;
+        desk.open(&format!("api/{path}?edit")).await;
+        assert_eq!(desk.browser.text(&format!("[name={field}]")).await, value);
+        desk.browser.submit("edit", &[(field, "# b")]).await;
+        assert!(desk.read(path).await.to_string().contains("# b"));
+    }
+    let path = "auth/approle/role/web";
+    let rule = json!({ "capabilities": ["read", "update"], "denied_parameters": { "token_policies": [] } });
+    desk.sign_in_with(&json!({ "path": { path: rule } }).to_string())
+        .await;
+    desk.open(&format!("api/{path}?edit")).await;
+    assert!(desk.browser.has("select[name=token_type]").await);
+    desk.browser
+        .submit("edit", &[("token_type", "batch")])
+        .await;
+    assert_eq!(desk.read(path).await["token_type"], "batch");
 }
 
 async fn user_sees_only_what_is_allowed(desk: &Desk) {
