@@ -51,7 +51,7 @@ struct Queue<T, R> {
     /// `None` once nothing sends batches any more.
     waiting: Mutex<Option<VecDeque<Waiter<T, R>>>>,
     /// Notified when the waiting items may leave.
-    gathered: Notify,
+    gathered: Arc<Notify>,
 }
 
 /// The queue of items `T`, each of which gets a result `R`.
@@ -60,10 +60,10 @@ pub(crate) struct Batcher<T, R>(Arc<Queue<T, R>>);
 /// The receiving end of the queue; see [`Batches::run`].
 pub(crate) struct Batches<T, R>(Arc<Queue<T, R>>);
 
-/// Lets a batch leave when it is dropped, also if its first item is cancelled.
-struct Gathering<'a>(&'a Notify);
+/// Lets a batch leave when it is dropped, also if its runtime shuts down.
+struct Gathering(Arc<Notify>);
 
-impl Drop for Gathering<'_> {
+impl Drop for Gathering {
     fn drop(&mut self) {
         self.0.notify_one();
     }
@@ -73,7 +73,7 @@ impl<T, R> Batcher<T, R> {
     pub(crate) fn new() -> (Self, Batches<T, R>) {
         let queue = Arc::new(Queue {
             waiting: Mutex::new(Some(VecDeque::new())),
-            gathered: Notify::new(),
+            gathered: Arc::default(),
         });
         (Self(Arc::clone(&queue)), Batches(queue))
     }
@@ -102,8 +102,12 @@ impl<T, R> Batcher<T, R> {
         };
         if is_first {
             // Batches run on other threads, which would take each item as it comes.
-            let _gathering = Gathering(&self.0.gathered);
-            tokio::task::yield_now().await;
+            let gathering = Gathering(Arc::clone(&self.0.gathered));
+            // In a task, because the caller may stop polling this future while it awaits another item.
+            tokio::spawn(async move {
+                tokio::task::yield_now().await;
+                drop(gathering);
+            });
         }
         match timeout_at(until, answer).await {
             Ok(Ok(result)) => Ok(result),
@@ -306,5 +310,15 @@ mod tests {
         assert_eq!(late.await, Err(Unanswered::TimedOut));
         queue.add(3, 0).await;
         assert_eq!(queue.next().await.items, [3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn first_item_that_is_not_polled_delays_no_other() {
+        let (batcher, batches) = Batcher::new();
+        tokio::spawn(batches.run(|items: Vec<u8>, _| async { items }));
+        let until = Instant::now() + Duration::from_secs(5);
+        let mut first = pin!(batcher.join(1, 0, until));
+        assert!(futures::poll!(&mut first).is_pending());
+        assert_eq!(batcher.join(2, 0, until).await, Ok(2));
     }
 }
