@@ -91,15 +91,23 @@ impl Contained {
         if by_hand.is_empty() {
             return Ok(());
         }
-        let again = if self.is_path() {
-            String::new()
-        } else {
-            format!(
-                " Run the command again to see which are left. If you know that they are safe, run `holdfast incident close {}`.",
-                plain_text(&left["id"])
-            )
-        };
-        let text = format!("\nRotate manually: {}.{again}", by_hand.len());
+        if self.is_path() {
+            // Without the time of the leak, there is nothing to compare a secret with.
+            session.out.line(&format!(
+                "\nRotate manually: {}. With --path, no incident stays open to track this.",
+                by_hand.len()
+            ))?;
+            return print_some(
+                session,
+                &["Path"],
+                by_hand.into_iter().map(|path| vec![path]),
+            );
+        }
+        let text = format!(
+            "\nRotate manually: {}. Run the command again to see which are left. If you know that they are safe, run `holdfast incident close {}`.",
+            by_hand.len(),
+            plain_text(&left["id"])
+        );
         session.out.line(&text)?;
         let states: BTreeMap<String, String> = items(left, "by_hand")
             .iter()

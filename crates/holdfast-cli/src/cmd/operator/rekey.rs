@@ -52,6 +52,7 @@ pub(crate) struct Rekey {
 
 const INIT: &str = "sys/rekey/init";
 const VERIFY: &str = "sys/rekey/verify";
+const TWO_SETS: &str = "The last rekey has created new shares, and both sets are valid. Submit each new share with --verify to retire the previous ones, or rekey with the previous shares to discard the new ones.";
 
 impl Rekey {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
@@ -91,6 +92,13 @@ impl Rekey {
         let pending = consent::completed(session, described(&status, is_verifying)).await;
         let is_started = status["started"] == true;
         if self.cancel {
+            // The server keeps both sets, because the holders may have destroyed either.
+            if !is_started && has_two_sets(session).await? {
+                return Err(Failure::new(
+                    EXIT_REFUSED,
+                    format!("nothing was canceled. {TWO_SETS}"),
+                ));
+            }
             typed
                 .cancel(session, INIT, is_started.then_some(&pending), given)
                 .await?;
@@ -118,6 +126,10 @@ impl Rekey {
         body["key"] = typed.share_for(&plan, given)?.as_str().into();
         send(session, Request::post(INIT, body)).await
     }
+}
+
+async fn has_two_sets(session: &Session) -> Result<bool, Failure> {
+    Ok(session.get("sys/seal-status").await?["two_share_sets"] == true)
 }
 
 /// The ceremony for the status of a rekey or of its verification.
@@ -205,7 +217,11 @@ async fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> 
         return session.out.json(status);
     }
     if status["started"] != true {
-        return session.out.line("No rekey is in progress.");
+        session.out.line("No rekey is in progress.")?;
+        if has_two_sets(session).await? {
+            session.out.line(TWO_SETS)?;
+        }
+        return Ok(());
     }
     let number = |name: &str| status.get(name).map(plain_text).unwrap_or_default();
     session.out.line(&format!(

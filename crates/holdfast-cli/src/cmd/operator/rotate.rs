@@ -22,7 +22,7 @@ pub(crate) struct Rotate {
     /// Only show the keys in use and the progress of re-encryption.
     #[arg(long)]
     status: bool,
-    /// Only erase keys that rekeys have retired. This cannot be undone.
+    /// Only erase keys that rekeys have retired. Existing snapshots keep their copies.
     #[arg(long, value_name = "KEYS", conflicts_with_all = ["status", "root_key"])]
     erase_retired: Option<RetiredKeyKind>,
 }
@@ -31,7 +31,7 @@ pub(crate) struct Rotate {
 enum RetiredKeyKind {
     /// Partial restore from snapshots older than the last rekey then fails.
     RootKeys,
-    /// Revokes the batch tokens that were issued before the last rekey.
+    /// Invalidates the batch tokens from before the last rekey, but not their leases.
     BatchKeys,
 }
 
@@ -48,7 +48,7 @@ impl Rotate {
                 ),
                 RetiredKeyKind::BatchKeys => (
                     "sys/rotate/retired/batch-keys",
-                    "Erased the retired keys of batch tokens. Those from before the last rekey are revoked.",
+                    "Erased the retired keys of batch tokens. Tokens from before the last rekey no longer work.\nTheir leases stay valid; to revoke them: holdfast lease revoke --prefix PREFIX",
                 ),
             };
             session.call(Request::delete(path)).await?;
