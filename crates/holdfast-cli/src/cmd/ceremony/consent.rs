@@ -13,6 +13,7 @@ use crate::response::elements;
 use crate::session::Session;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
+use std::io::IsTerminal as _;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -67,9 +68,13 @@ impl TypedFlags {
     /// Shows a pending ceremony, or the one that the share starts, and then asks for the share.
     pub(crate) fn share_for(
         &self,
+        session: &Session,
         pending: &Json,
         given: Option<&str>,
     ) -> Result<Zeroizing<String>, Failure> {
+        if is_scripted(session, given) && self.check(pending).is_ok() {
+            return input::secret(given, "Share (hidden): ");
+        }
         let ceremony = &pending["ceremony"];
         // Scripts parse standard output.
         print_stderr(&format!(
@@ -98,8 +103,10 @@ impl TypedFlags {
         given: Option<&str>,
     ) -> Result<(), Failure> {
         let share = if let Some(pending) = pending {
-            print_stderr("Your share cancels this ceremony:");
-            let share = self.share_for(pending, given)?;
+            if !is_scripted(session, given) {
+                print_stderr("Your share cancels this ceremony:");
+            }
+            let share = self.share_for(session, pending, given)?;
             status(session, path, pending["ceremony"]["id"].as_str()).await?;
             share
         } else {
@@ -110,6 +117,12 @@ impl TypedFlags {
         let request = Request::delete(path).with_body(json!({ "key": share.as_str() }));
         session.call(request).await.map(drop)
     }
+}
+
+/// Whether a program supplies the share and wants JSON. It may read both output streams as one.
+fn is_scripted(session: &Session, given: Option<&str>) -> bool {
+    let prompts = given.is_none_or(|share| share == "-" && std::io::stdin().is_terminal());
+    session.out.is_json() && !prompts
 }
 
 /// The order of recipients does not matter.
