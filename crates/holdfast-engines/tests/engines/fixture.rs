@@ -3,7 +3,7 @@
 
 use futures::executor::block_on;
 use holdfast_barrier::{
-    Barrier, Environment, InitOptions, ScanGuard, SystemEnvironment, Txn, TxnError,
+    Barrier, Environment, Freshness, InitOptions, ScanGuard, SystemEnvironment, Txn, TxnError,
 };
 use holdfast_contract::{
     Call, Caller, Client, Context, Effect, KeyModules, Kind, Kinds, LeaseReply, Lookups, Method,
@@ -205,7 +205,8 @@ impl Mounted {
         meanwhile: impl FnOnce(),
     ) -> Result<Reply, Refusal> {
         let routed = route(self.engine, operation, path, body)?;
-        let mut txn = self.barrier.begin_local().expect("the node is open");
+        let mut txn = block_on(self.barrier.begin(Freshness::Linearizable, DEADLINE))
+            .expect("the node is open");
         let caller = caller(token_key);
         let mut lookups = Lookups::default();
         let denies = |path: &str| self.denied.contains(&path);
