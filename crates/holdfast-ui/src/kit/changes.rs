@@ -12,7 +12,7 @@ use data_encoding::BASE64URL_NOPAD;
 /// Without the key, nobody can search for a collision.
 const STAMP_BYTES: usize = 9;
 
-/// Makes stamps: hashes that are keyed with the session's token, which no page contains. Whoever
+/// Makes stamps: hashes that are keyed with the session's token, which no page contains. An attacker who
 /// sees a page can neither test guesses of a value, nor tell that two values are equal.
 #[derive(Clone, Copy)]
 pub(crate) struct Stamps([u8; 32]);

@@ -219,7 +219,7 @@ fn parameters(kind: &str, pending: &Json) -> Vec<(&'static str, String)> {
             ("TTL", exact_span(about["ttl"].as_u64().unwrap_or_default())),
             recipients(
                 "recipient",
-                "it is encoded with the one-time password (OTP) of whoever started this",
+                "it is encoded with the one-time password (OTP) of the key holder who started the ceremony",
             ),
         ],
         _ => Vec::new(),
@@ -422,7 +422,7 @@ fn root_token(browser: &Browser<'_>, answer: &Json) -> Result<Reply, Failure> {
     let page = Outcome {
         title: "The root token is ready",
         text: if has_otp {
-            "It is encoded. Pass it to whoever started this: only their one-time password decodes it."
+            "It is encoded. Pass it to the key holder who started the ceremony: only their one-time password decodes it."
         } else {
             "It is encrypted. Pass it to its recipient: only their private key decrypts it."
         },

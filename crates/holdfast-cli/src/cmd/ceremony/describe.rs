@@ -41,7 +41,7 @@ pub(super) fn explain(pending: &Json) -> String {
             let who = match ceremony["recipient"].as_str() {
                 Some(recipient) => format!("It is encrypted to {recipient}."),
                 None => {
-                    "It is encoded with the one-time password (OTP) of whoever starts the ceremony."
+                    "It is encoded with the one-time password (OTP) of the key holder who starts the ceremony."
                         .to_owned()
                 }
             };
