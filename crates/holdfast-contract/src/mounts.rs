@@ -584,7 +584,7 @@ pub fn unmark_imported(
 }
 
 /// The row that is written when a mount of the namespace is added, moved or removed. Except in the root namespace,
-/// creating a child namespace writes it too.
+/// creating the first child namespace writes it too.
 #[must_use]
 pub fn generation_name(namespace: NamespaceId) -> Name {
     Name::new(namespace, Class::Mount).with("generation")

@@ -202,12 +202,7 @@ fn create(
             format!("must be one segment; send the request for {last} to the namespace {above}/");
         return Err(Refusal::field("path", &text));
     }
-    // A new mount at this path must conflict, and so must the deletion of the parent, which the root is safe from.
-    if ctx.namespace == NamespaceId::ROOT {
-        ctx.txn.contains(&mounts::generation_name(ctx.namespace))?;
-    } else {
-        mounts::change_generation(ctx.txn, ctx.namespace)?;
-    }
+    guard_parent(ctx)?;
     let mounts = mounts::all(ctx.txn, ctx.namespace)?;
     let inside = format!("{name}/");
     if mounts.iter().any(|mount| mount.path.starts_with(&inside)) {
@@ -218,6 +213,22 @@ fn create(
     bootstrap::write(ctx.txn, namespace.id, ctx.kinds)?;
     holdfast_access::create_namespace_root(ctx.txn, namespace.id)?;
     Ok(namespace)
+}
+
+/// Makes the creation of a child conflict with a new mount of its parent, and with the parent's deletion. Only the first
+/// child writes a common row. Later ones assert a sibling, which prevents the deletion, so they do not conflict with each other.
+fn guard_parent(ctx: &mut Context<'_>) -> Result<(), Refusal> {
+    ctx.txn.contains(&mounts::generation_name(ctx.namespace))?;
+    if ctx.namespace != NamespaceId::ROOT {
+        match names(ctx)?.first() {
+            Some(sibling) => drop(namespaces::at(
+                ctx.txn,
+                &format!("{}{sibling}", ctx.namespace_path),
+            )?),
+            None => mounts::change_generation(ctx.txn, ctx.namespace)?,
+        }
+    }
+    Ok(())
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -1,7 +1,7 @@
 //! Tests of writes that scan: on a lagging node, and with a row that is added between the scan and the commit.
 
 use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts, lead_until};
-use crate::fixture::{TestCluster, Write, expect_denied, expect_ok, expect_refusal};
+use crate::fixture::{Delete, TestCluster, Write, expect_denied, expect_ok, expect_refusal};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_access::tokens;
@@ -247,4 +247,25 @@ async fn lagging_node_signs_a_crl_with_every_acknowledged_revocation() {
     let lines = crl["certificate"].as_str().unwrap().lines();
     let encoded: String = lines.filter(|line| !line.starts_with('-')).collect();
     assert!(hex::encode(STANDARD.decode(encoded).unwrap()).contains(&serial.replace(':', "")));
+}
+
+#[tokio::test]
+async fn later_child_namespace_conflicts_only_if_it_loses_its_sibling() {
+    let cluster = TestCluster::open().await;
+    cluster.post("sys/namespaces/a", json!({})).await;
+    cluster.post("a/sys/namespaces/b", json!({})).await;
+    for (operation, path, own, proposals) in [
+        (Write, "a/sys/namespaces/c", "d", 1),
+        (Delete, "a/sys/namespaces/b", "e", 2),
+    ] {
+        let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
+        cluster.replica.before_next_proposal(async move {
+            expect_ok(other.call(&root, operation, path, json!({})).await);
+        });
+        let before = cluster.replica.proposals();
+        cluster
+            .post(&format!("a/sys/namespaces/{own}"), json!({}))
+            .await;
+        assert_eq!(cluster.replica.proposals() - before, proposals);
+    }
 }
