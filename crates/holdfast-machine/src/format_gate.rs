@@ -177,4 +177,11 @@ impl FormatGate {
 
     /// Every member keeps the voters' promise that read leases rely on.
     pub const READ_LEASES: Self = Self::since(8);
+
+    /// The display name, further TLS names, trusted proxies and read leases are settings of the cluster.
+    pub const CLUSTER_SETTINGS: Self = Self::since(9);
+    /// The leader reserves a contended key for the node whose proposal asks for it.
+    pub const KEY_RESERVATIONS: Self = Self::since(9);
+    /// Logins, leases, certificate revocations and new mounts no longer write a row that all of them share.
+    pub const UNSHARED_ROWS: Self = Self::since(9);
 }
