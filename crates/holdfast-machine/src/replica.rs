@@ -5,13 +5,15 @@
 use crate::command::{Command, Key, Outcome, Transaction};
 use crate::dedupe::OutcomeIndex;
 use crate::disk::DiskSpace;
+use crate::key_queues::{KeyHash, Priority, Reservation};
 use crate::read_lease::{ReadLeaseStatus, ReadSet};
 use crate::recovery::RecoveryPlan;
 use crate::row::Row;
 use holdfast_types::NodeId;
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// A boxed future, which keeps the traits object-safe.
@@ -336,6 +338,27 @@ pub trait Replica: Send + Sync {
         command: Command,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
+
+    /// Like [`Replica::propose`], but `None` if the command was not proposed, because it writes a key that is reserved for
+    /// another node.
+    fn propose_in_turn(
+        &self,
+        command: Command,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Option<Outcome>, ProposeError>> {
+        Box::pin(async move { self.propose(command, deadline).await.map(Some) })
+    }
+
+    /// Waits until the leader has reserved these keys for this node, and this node has applied their last changes. `None`
+    /// if the leader cannot do that now.
+    fn reserve<'a>(
+        &'a self,
+        _keys: &'a BTreeSet<KeyHash>,
+        _priority: Priority,
+        _deadline: Duration,
+    ) -> BoxFuture<'a, Option<Arc<dyn Reservation>>> {
+        Box::pin(async { None })
+    }
 
     /// The current status.
     fn status(&self) -> ReplicaStatus;

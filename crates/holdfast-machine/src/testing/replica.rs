@@ -46,6 +46,7 @@ struct Node {
     /// The state that the node has applied, while it lags.
     lagging: Option<MemoryView>,
     age_ms: u64,
+    commit_time: Duration,
     full_disk: bool,
     keys_only: bool,
     changes_members: bool,
@@ -146,6 +147,11 @@ impl MemoryReplica {
     /// Sets the age that this node reports for its state, until its next read index.
     pub fn set_age_ms(&self, age_ms: u64) {
         self.own().age_ms = age_ms;
+    }
+
+    /// Delays this node's proposals, so that concurrent ones are evaluated on the same state.
+    pub fn set_commit_time(&self, time: Duration) {
+        self.own().commit_time = time;
     }
 
     /// Sets whether this node reports that its disk is full.
@@ -335,6 +341,10 @@ impl Replica for MemoryReplica {
     ) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
         Box::pin(async move {
             self.run_hook(Step::Propose).await;
+            let commit_time = self.own().commit_time;
+            if !commit_time.is_zero() {
+                tokio::time::sleep(commit_time).await;
+            }
             let Some((committed, reached)) = count(&mut self.own().crash) else {
                 return self.propose_now(command);
             };
