@@ -15,6 +15,7 @@ use crate::peers::Peers;
 use crate::propose_batch::{Attempt, Queued};
 use crate::raft_types::{Metrics, Raft};
 use crate::recovery_record::RecoveryRecord;
+use crate::reservations::Reservations;
 use crate::role_log::LastTransfer;
 use crate::timing::{Snapshots, Timing};
 use crate::trace::TraceLinks;
@@ -104,6 +105,7 @@ pub(crate) struct Inner {
     /// Reads that wait for the index that they must have applied.
     pub(crate) reads: Batcher<(), Result<u64, Unavailable>>,
     pub(crate) writes: Batcher<Queued, Attempt>,
+    pub(crate) reservations: Reservations,
     /// Limits the size of the proposals in flight.
     pub(crate) proposals: Semaphore,
     /// The warnings that hold now, with details.

@@ -61,6 +61,7 @@ mod records;
 mod recovery;
 mod recovery_record;
 mod replica;
+mod reservations;
 mod role_log;
 mod server;
 mod snapshot_in;

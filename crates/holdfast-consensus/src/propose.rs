@@ -27,6 +27,8 @@ struct Proposal<'a> {
     inner: &'a Inner,
     /// Only a transaction has an id, with which it can be proposed again.
     is_transaction: bool,
+    /// Whether the leader may turn it back because of a reservation.
+    takes_turns: bool,
     /// The command without the leader's time.
     encoded: Bytes,
     until: Instant,
@@ -37,12 +39,13 @@ struct Proposal<'a> {
     last_known: Unavailable,
 }
 
-/// See [`holdfast_machine::Replica::propose`].
+/// See [`holdfast_machine::Replica::propose_in_turn`].
 pub(crate) async fn propose(
     inner: &Inner,
     command: Command,
     deadline: Duration,
-) -> Result<Outcome, ProposeError> {
+    takes_turns: bool,
+) -> Result<Option<Outcome>, ProposeError> {
     let now = Instant::now();
     let until = now + deadline;
     let encoded = Bytes::from(command.to_bytes());
@@ -50,7 +53,7 @@ pub(crate) async fn propose(
     drop(command);
     let size = encoded.len();
     if size > TXN_BYTES_MAX {
-        return Ok(Outcome::Malformed(Malformed::Rows));
+        return Ok(Some(Outcome::Malformed(Malformed::Rows)));
     }
     let room = tokio::time::timeout_at(until, inner.proposals.acquire_many(permits(size))).await;
     let Ok(Ok(_room)) = room else {
@@ -60,6 +63,7 @@ pub(crate) async fn propose(
     let proposal = Proposal {
         inner,
         is_transaction,
+        takes_turns,
         encoded,
         until,
         leader_until: until.min(now + inner.timing.failover()),
@@ -70,7 +74,7 @@ pub(crate) async fn propose(
 }
 
 impl Proposal<'_> {
-    async fn run(mut self) -> Result<Outcome, ProposeError> {
+    async fn run(mut self) -> Result<Option<Outcome>, ProposeError> {
         let mut hint = None;
         let mut pause = RETRY_PAUSE_MIN;
         loop {
@@ -99,7 +103,8 @@ impl Proposal<'_> {
                 None => Attempt::NotLeader(None),
             };
             match attempt {
-                Attempt::Applied(answer) => return self.finish(answer).await,
+                Attempt::Applied(answer) => return self.finish(answer).await.map(Some),
+                Attempt::Reserved if self.takes_turns => return Ok(None),
                 // While leadership moves, the former leader and the next one name each other.
                 Attempt::NotLeader(next)
                     if next.is_some() && next != target && hinted.is_none() =>
@@ -108,10 +113,12 @@ impl Proposal<'_> {
                     continue;
                 }
                 Attempt::NotLeader(_) => self.last_known = Unavailable::NoLeader,
-                Attempt::Busy => self.last_known = Unavailable::NoQuorum,
+                Attempt::Busy | Attempt::Reserved => self.last_known = Unavailable::NoQuorum,
                 Attempt::Unknown => {
                     self.last_known = Unavailable::NoQuorum;
                     self.uncertain = true;
+                    // Only the log can tell whether it was applied.
+                    self.takes_turns = false;
                     if !self.is_transaction {
                         return Err(self.give_up());
                     }
@@ -139,6 +146,7 @@ impl Proposal<'_> {
         let bytes = self.encoded.len();
         let queued = Queued {
             hint,
+            takes_turns: self.takes_turns,
             command: self.encoded.clone(),
             traceparent,
         };

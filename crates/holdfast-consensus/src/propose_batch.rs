@@ -29,6 +29,8 @@ pub(crate) enum Attempt {
     NotLeader(Option<u64>),
     /// Not proposed. Another attempt may succeed.
     Busy,
+    /// Not proposed: it writes a key that is reserved for another node.
+    Reserved,
     /// It may still be applied.
     Unknown,
 }
@@ -44,6 +46,7 @@ pub(crate) struct Hint {
 /// A proposal that waits for its batch.
 pub(crate) struct Queued {
     pub(crate) hint: Option<Hint>,
+    pub(crate) takes_turns: bool,
     /// The command without the leader's time.
     pub(crate) command: Bytes,
     pub(crate) traceparent: String,
@@ -88,7 +91,8 @@ async fn to_leader(inner: &Inner, leader: u64, batch: &[Queued], time: Duration)
             .iter()
             .map(|queued| Command::borrow_from(&queued.command));
         let commands = commands.map(|command| command.expect("this node has encoded it"));
-        write(inner, commands.collect(), time).await
+        let takes_turns = batch.iter().map(|queued| queued.takes_turns);
+        write_in_turn(inner, leader, commands.zip(takes_turns).collect(), time).await
     } else if inner.peers.accepts_batches(leader) {
         forward(inner, leader, batch, time).await
     } else {
@@ -107,6 +111,38 @@ pub(crate) async fn propose_here(inner: &Inner, command: &Command, time: Duratio
     let command = Command::borrow_from(&encoded).expect("it was just encoded");
     let mut attempts = write(inner, vec![command], time).await;
     attempts.pop().unwrap_or(Attempt::Unknown)
+}
+
+/// Proposes a node's commands, except those that take turns and must wait for a reservation.
+async fn write_in_turn(
+    inner: &Inner,
+    node: u64,
+    commands: Vec<(Command<&[u8]>, bool)>,
+    time: Duration,
+) -> Vec<Attempt> {
+    let mut in_flight = inner.reservations.begin_batch();
+    let mut attempts = vec![Attempt::Reserved; commands.len()];
+    let (positions, admitted): (Vec<_>, Vec<_>) = commands
+        .into_iter()
+        .enumerate()
+        .filter(|(_, (command, takes_turns))| {
+            !takes_turns || !inner.reservations.turns_back(node, command)
+        })
+        .map(|(position, (command, _))| (position, command))
+        .unzip();
+    if admitted.is_empty() {
+        return attempts;
+    }
+    for (position, attempt) in positions
+        .into_iter()
+        .zip(write(inner, admitted, time).await)
+    {
+        if let Attempt::Applied(answer) = &attempt {
+            in_flight.applied = answer.index;
+        }
+        attempts[position] = attempt;
+    }
+    attempts
 }
 
 /// Stamps the commands with the time and proposes them, if this node is the leader.
@@ -171,6 +207,7 @@ fn request(queued: &Queued, time: Duration) -> pb::ProposeRequest {
     pb::ProposeRequest {
         command: queued.command.clone(),
         deadline_ms: millis(time),
+        takes_turns: queued.takes_turns,
         traceparent: queued.traceparent.clone(),
     }
 }
@@ -211,6 +248,7 @@ fn received(answer: pb::ProposeResponse) -> Attempt {
             Attempt::NotLeader(Some(other.leader).filter(|id| *id != 0))
         }
         Some(Answered::Busy(_)) => Attempt::Busy,
+        Some(Answered::Reserved(_)) => Attempt::Reserved,
         Some(Answered::Unknown(_)) | None => Attempt::Unknown,
     }
 }
@@ -219,11 +257,12 @@ fn received(answer: pb::ProposeResponse) -> Attempt {
 pub(crate) async fn serve(
     inner: &Inner,
     raft: &Raft,
+    from: u64,
     requests: &[pb::ProposeRequest],
 ) -> Option<Vec<pb::ProposeResponse>> {
     let commands = requests
         .iter()
-        .map(|request| Command::borrow_from(&request.command));
+        .map(|request| Some((Command::borrow_from(&request.command)?, request.takes_turns)));
     let commands: Vec<_> = commands.collect::<Option<_>>()?;
     let time = requests.iter().map(|request| request.deadline_ms).max()?;
     let bytes = requests.iter().map(|request| request.command.len()).sum();
@@ -236,7 +275,7 @@ pub(crate) async fn serve(
             };
             let _spans: Vec<_> = requests.iter().map(span).collect();
             tokio::select! {
-                attempts = write(inner, commands, Duration::from_millis(time)) => attempts,
+                attempts = write_in_turn(inner, from, commands, Duration::from_millis(time)) => attempts,
                 // The sender proposes them to the new leader. This node may be stopping and would not see them applied.
                 _ = leader_after(raft, inner.node()) => vec![Attempt::Unknown; requests.len()],
             }
@@ -260,6 +299,7 @@ fn response(attempt: Attempt) -> pb::ProposeResponse {
             leader: leader.unwrap_or(0),
         }),
         Attempt::Busy => Answered::Busy(pb::Done {}),
+        Attempt::Reserved => Answered::Reserved(pb::Done {}),
         Attempt::Applied(_) | Attempt::Unknown => Answered::Unknown(pb::Done {}),
     };
     pb::ProposeResponse {

@@ -10,13 +10,14 @@ use crate::start::Consensus;
 use crate::timing::millis;
 use crate::{lease, propose, read_index, recovery, status, step_down};
 use holdfast_machine::{
-    AppliedLog, BoxFuture, Command, DigestChecks, DiskSpace, MemberChangeError, Outcome,
-    PeerHandler, ProposeError, ReadLeaseStatus, ReadSet, RecoveryPlan, Replica, ReplicaStatus,
-    StorageFault, StoredBytes, Unavailable, View,
+    AppliedLog, BoxFuture, Command, DigestChecks, DiskSpace, KeyHash, MemberChangeError, Outcome,
+    PeerHandler, Priority, ProposeError, ReadLeaseStatus, ReadSet, RecoveryPlan, Replica,
+    ReplicaStatus, Reservation, StorageFault, StoredBytes, Unavailable, View,
 };
 use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::Channel;
 use holdfast_types::NodeId;
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -100,7 +101,27 @@ impl Replica for Consensus {
         command: Command,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
-        Box::pin(propose::propose(&self.inner, command, deadline))
+        Box::pin(async move {
+            let outcome = propose::propose(&self.inner, command, deadline, false).await?;
+            Ok(outcome.expect("only a proposal that takes turns is turned back"))
+        })
+    }
+
+    fn propose_in_turn(
+        &self,
+        command: Command,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Option<Outcome>, ProposeError>> {
+        Box::pin(propose::propose(&self.inner, command, deadline, true))
+    }
+
+    fn reserve<'a>(
+        &'a self,
+        keys: &'a BTreeSet<KeyHash>,
+        priority: Priority,
+        deadline: Duration,
+    ) -> BoxFuture<'a, Option<Arc<dyn Reservation>>> {
+        Box::pin(self.inner.reservations.reserve(keys, priority, deadline))
     }
 
     fn status(&self) -> ReplicaStatus {

@@ -7,7 +7,7 @@ use crate::link::refusal;
 use crate::raft_types::Raft;
 use crate::{
     copied_keys, disk, format, join, lease, members, propose_batch, read_index, records, recovery,
-    snapshot_in, step_down, unknown_peers, vote_guard,
+    reservations, snapshot_in, step_down, unknown_peers, vote_guard,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -125,14 +125,24 @@ impl Server {
                 transfer(&raft, &request).await
             }
             Ask::Propose(request) => {
-                let results = propose_batch::serve(inner, &raft, &[request]).await;
+                let results = propose_batch::serve(inner, &raft, from, &[request]).await;
                 let result = results.and_then(|mut results| results.pop());
                 result.map(Answer::Propose).ok_or_else(malformed_command)
             }
             Ask::ProposeBatch(request) => {
-                let results = propose_batch::serve(inner, &raft, &request.proposals).await;
+                let results = propose_batch::serve(inner, &raft, from, &request.proposals).await;
                 let results = results.ok_or_else(malformed_command)?;
                 Ok(Answer::ProposeBatch(pb::ProposeBatchResponse { results }))
+            }
+            Ask::Reserve(request) => {
+                let index = reservations::grant(inner, &raft, from, &request).await;
+                index
+                    .map(Answer::ReservedAt)
+                    .ok_or_else(|| refusal(Reason::Unavailable, "the keys are not reserved"))
+            }
+            Ask::Release(number) => {
+                inner.reservations.release(from, number);
+                Ok(Answer::Done(pb::Done {}))
             }
             Ask::ReadIndex(request) => match read_index::serve(inner, &raft, from, request).await {
                 Ok(answer) => Ok(Answer::ReadIndex(answer)),

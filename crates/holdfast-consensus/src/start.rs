@@ -23,6 +23,7 @@ use crate::propose_batch::{self, Attempt, Queued};
 use crate::quorum_gate::QuorumGate;
 use crate::raft_types::{Metrics, Raft, TypeConfig};
 use crate::reconcile::reconcile;
+use crate::reservations::{self, Reservations, WantedKeys};
 use crate::role_log::{self, LastTransfer};
 use crate::server::Server;
 use crate::state_adapter::StateAdapter;
@@ -204,6 +205,10 @@ impl Consensus {
         elect_sole_voter(&inner).await;
         tasks.spawn(on_current_host(run_reads(Arc::clone(&inner), queues.0)));
         tasks.spawn(on_current_host(run_writes(Arc::clone(&inner), queues.1)));
+        tasks.spawn(on_current_host(reservations::run(
+            Arc::clone(&inner),
+            queues.2,
+        )));
         tasks.spawn(on_current_host(disk::reclaim(Arc::clone(&inner))));
         tasks.spawn(on_current_host(election::run(Arc::clone(&inner))));
         tasks.spawn(on_current_host(lease::run(Arc::clone(&inner))));
@@ -286,8 +291,12 @@ fn check(options: &Options) -> Result<(), StartError> {
 }
 
 type Rounds = Batches<(), Result<u64, Unavailable>>;
-/// The receiving ends of [`Inner::reads`] and [`Inner::writes`].
-type Queues = (Rounds, Batches<Queued, Attempt>);
+/// The receiving ends of [`Inner::reads`], [`Inner::writes`] and [`Inner::reservations`].
+type Queues = (
+    Rounds,
+    Batches<Queued, Attempt>,
+    tokio::sync::mpsc::Receiver<WantedKeys>,
+);
 
 /// Assembles the parts and starts answering and pinging peers. Raft is not started yet.
 pub(crate) fn serve_peers(options: Options) -> (Arc<Inner>, Queues, JoinSet<()>) {
@@ -328,6 +337,7 @@ fn assemble(options: Options) -> (Arc<Inner>, Queues) {
     let own = options.members.iter().find(|member| member.id == node);
     let own_info = own.map_or_else(MemberInfo::default, |member| member.info.clone());
     let ((reads, rounds), (writes, batches)) = (Batcher::new(), Batcher::new());
+    let (reservations, wanted) = Reservations::new();
     let applied = options.stores.state.applied().position.index;
     let stored = StoredMembers::read(&options.stores);
     let last_members = stored.last(&options.members);
@@ -375,11 +385,12 @@ fn assemble(options: Options) -> (Arc<Inner>, Queues) {
         freshness: Freshness::default(),
         reads,
         writes,
+        reservations,
         proposals: Semaphore::new(IN_FLIGHT_KIB_MAX),
         warnings: Mutex::default(),
         fatal: watch::Sender::new(None),
     };
-    (Arc::new(inner), (rounds, batches))
+    (Arc::new(inner), (rounds, batches, wanted))
 }
 
 /// Starts Raft from the stored log and state. Returns `None` if that fails; then the node has failed too.

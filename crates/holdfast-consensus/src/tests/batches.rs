@@ -91,13 +91,14 @@ async fn batch_with_a_malformed_command_is_refused_as_a_whole() {
     let cluster = Cluster::memory(1).up().await;
     let inner = &cluster.node(1).inner;
     let request = |command: Bytes| pb::ProposeRequest {
+        takes_turns: false,
         command,
         deadline_ms: 10_000,
         traceparent: String::new(),
     };
     let valid = request(put("a", 1, 0).to_bytes().into());
     for batch in [vec![], vec![valid, request(Bytes::from_static(b"\x7f"))]] {
-        let served = propose_batch::serve(inner, &inner.raft().unwrap(), &batch).await;
+        let served = propose_batch::serve(inner, &inner.raft().unwrap(), 1, &batch).await;
         assert!(served.is_none());
     }
     cluster.put(1, "b", 2).await;

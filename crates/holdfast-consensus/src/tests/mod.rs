@@ -21,6 +21,7 @@ mod reconcile;
 mod records;
 mod recovery;
 mod regions;
+mod reservations;
 mod restored_disk;
 mod simulated;
 mod slow_link;

@@ -89,6 +89,7 @@ fn requests() -> Vec<(&'static str, Ask)> {
         promise: promise(),
     };
     let propose = pb::ProposeRequest {
+        takes_turns: false,
         command: Bytes::from_static(b"command"),
         deadline_ms,
         traceparent: String::new(),
