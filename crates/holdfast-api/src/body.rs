@@ -12,11 +12,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use holdfast_contract::{BINARY_BODIES, BINARY_BODY, Refusal};
-use holdfast_request::KeyedSemaphore;
 use holdfast_types::limits::{JSON_DEPTH_MAX, JSON_NODES_MAX};
 use http::HeaderMap;
 use http_body_util::BodyExt;
+use parking_lot::Mutex;
 use serde_json::{Map, Value as Json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -57,7 +58,7 @@ pub(crate) struct BodyBudget {
     small: Arc<SlotPool>,
     large: Arc<Semaphore>,
     /// The half of `large` that one source can take.
-    large_per_source: KeyedSemaphore<Source>,
+    large_per_source: Mutex<BTreeMap<Source, Arc<Semaphore>>>,
     /// Refused bodies of which the rest is read.
     refused: Semaphore,
 }
@@ -71,8 +72,19 @@ struct Units {
 /// Memory that a body uses, given back when dropped. Held until the request is answered.
 #[derive(Default)]
 pub(crate) struct BodyMemory {
-    _small: Option<InUse>,
-    _large: Option<Units>,
+    small: Option<InUse>,
+    large: Option<Units>,
+}
+
+impl BodyMemory {
+    /// How many requests its request counts as in a queue. With these weights, full queues leave room for other bodies.
+    pub(crate) fn weight(&self) -> usize {
+        match (&self.small, &self.large) {
+            (None, None) => 1,
+            (Some(_), _) => 4,
+            (_, Some(units)) => units.all.num_permits().min(64),
+        }
+    }
 }
 
 /// A body that arrived whole.
@@ -89,7 +101,7 @@ impl BodyBudget {
             reserved: SlotPool::shared(limits.reserved_bodies),
             small: SlotPool::shared(limits.small_bodies),
             large: Arc::new(Semaphore::new(units)),
-            large_per_source: KeyedSemaphore::new(units.div_ceil(2)),
+            large_per_source: Mutex::default(),
             refused: Semaphore::new(REFUSED_AT_ONCE),
         }
     }
@@ -157,10 +169,27 @@ impl BodyBudget {
             pace.received(chunk.len(), Instant::now());
             bytes.extend_from_slice(&chunk);
         }
+        let memory = if bytes.len() <= self.limits.tiny_body_bytes {
+            BodyMemory::default()
+        } else {
+            memory.keep()?
+        };
         Ok(Whole {
             bytes: bytes.freeze(),
-            memory: Arc::new(memory.keep()?),
+            memory: Arc::new(memory),
         })
+    }
+
+    /// Only the shares in use are stored.
+    fn share_of(&self, source: Source) -> Arc<Semaphore> {
+        let units = (self.limits.body_bytes_total / UNIT_BYTES).div_ceil(2);
+        let mut shares = self.large_per_source.lock();
+        shares.retain(|_, share| Arc::strong_count(share) > 1);
+        Arc::clone(
+            shares
+                .entry(source)
+                .or_insert_with(|| Arc::new(Semaphore::new(units))),
+        )
     }
 
     fn length_max(&self, class: BodyClass) -> usize {
@@ -187,7 +216,7 @@ impl BodyBudget {
             taken.map_err(|_| no_memory())
         };
         let mut units = Units {
-            share: take(self.large_per_source.of(source))?,
+            share: take(self.share_of(source))?,
             all: take(Arc::clone(&self.large))?,
         };
         if let Some(held) = held {
@@ -240,12 +269,12 @@ impl Arriving {
     fn keep(self) -> Result<BodyMemory, Refusal> {
         Ok(match self {
             Self::Small(slot) => BodyMemory {
-                _small: Some(slot.in_use().ok_or_else(no_memory)?),
-                _large: None,
+                small: Some(slot.in_use().ok_or_else(no_memory)?),
+                large: None,
             },
             Self::Large(units) => BodyMemory {
-                _small: None,
-                _large: units,
+                small: None,
+                large: units,
             },
         })
     }
@@ -362,6 +391,7 @@ mod tests {
     fn limits() -> Limits {
         Limits {
             body_bytes: 100_000,
+            tiny_body_bytes: 0,
             small_body_bytes: 100,
             small_bodies: 1,
             body_bytes_total: 4 * UNIT_BYTES,
@@ -477,6 +507,17 @@ mod tests {
         drop((large, small));
         assert!(read("x", &budget).await.is_ok());
         assert!(read(chunked(2, UNIT_BYTES), &budget).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn tiny_body_frees_its_slot_when_it_has_arrived() {
+        let budget = BodyBudget::new(&Limits {
+            tiny_body_bytes: 1,
+            ..limits()
+        });
+        let tiny = read("x", &budget).await.ok().unwrap();
+        let small = read("xx", &budget).await.ok().unwrap();
+        assert_eq!((tiny.memory.weight(), small.memory.weight()), (1, 4));
     }
 
     #[tokio::test]

@@ -8,13 +8,15 @@ use crate::slots::{Slot, SlotPool, Source};
 use crate::to_its_end::ToItsEnd;
 use futures::future::BoxFuture;
 use holdfast_barrier::{CommitError, Freshness};
-use holdfast_contract::{Incoming, Operation, Refusal};
+use holdfast_contract::{
+    Effect, Incoming, Operation, Refusal, RequestSlot, is_revocation, network,
+};
 use holdfast_machine::Unavailable;
-use holdfast_request::{Answer, Core, Cors, Load, UiHeaders};
+use holdfast_request::{Answer, Core, Cors, FairQueue, LanePermits, LaneTicket, Load, UiHeaders};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 /// Answers requests: the node's core, or a substitute in tests.
@@ -138,13 +140,53 @@ impl Origin {
     }
 }
 
+/// The kinds of request slots.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum SlotLane {
+    Reserved,
+    /// Without a quorum an initialisation takes seconds, so it must not use the other reserved routes' slots.
+    Init,
+    Revocation,
+    General,
+    /// A write takes one of these before its general slot, so that reads go on while commits stall.
+    Write,
+}
+
+impl SlotLane {
+    fn of(incoming: &Incoming) -> Self {
+        match incoming.path.as_str() {
+            "sys/init" if incoming.operation == Operation::Write => Self::Init,
+            path if is_reserved(path) => Self::Reserved,
+            path if is_revocation(incoming.operation, path) => Self::Revocation,
+            _ if incoming.operation.usual_effect() == Effect::Write => Self::Write,
+            _ => Self::General,
+        }
+    }
+
+    const fn permits(self, limits: &Limits) -> LanePermits {
+        LanePermits::shared(match self {
+            Self::Reserved => limits.reserved_requests,
+            Self::Init => 1,
+            Self::Revocation => limits.requests.div_ceil(4),
+            Self::General => limits.requests,
+            Self::Write => limits.requests - limits.requests / 4,
+        })
+    }
+}
+
+/// Releases a request's slot when it is dropped. A subscription keeps a copy of the client, with the slot.
+struct SlotGuard(RequestSlot);
+
+impl Drop for SlotGuard {
+    fn drop(&mut self) {
+        self.0.release();
+    }
+}
+
 /// Passes requests to the pipeline. Shared by all connections and both protocols.
 pub(crate) struct Dispatch {
     pipeline: Arc<dyn Pipeline>,
-    general: Arc<Semaphore>,
-    reserved: Arc<Semaphore>,
-    /// Without a quorum an initialisation takes seconds, so it must not use the other reserved routes' pool.
-    init: Arc<Semaphore>,
+    queue: FairQueue<SlotLane>,
     /// Reads that wait for an index.
     waiting: Arc<SlotPool>,
     limits: Limits,
@@ -156,9 +198,7 @@ impl Dispatch {
         Self {
             load: pipeline.load(),
             pipeline,
-            general: Arc::new(Semaphore::new(limits.requests)),
-            reserved: Arc::new(Semaphore::new(limits.reserved_requests)),
-            init: Arc::new(Semaphore::new(1)),
+            queue: FairQueue::new(limits.queued_requests),
             waiting: SlotPool::shared(limits.waiting_reads),
             limits: limits.clone(),
         }
@@ -180,28 +220,27 @@ impl Dispatch {
     }
 
     async fn run(&self, mut incoming: Incoming, origin: &Origin) -> Result<Answer, Refusal> {
-        let pool = match incoming.path.as_str() {
-            "sys/init" if incoming.operation == Operation::Write => &self.init,
-            path if is_reserved(path) => &self.reserved,
-            _ => {
-                self.wait_for_index(&mut incoming, origin).await?;
-                &self.general
-            }
-        };
+        let lane = SlotLane::of(&incoming);
+        if !matches!(lane, SlotLane::Init | SlotLane::Reserved) {
+            self.wait_for_index(&mut incoming, origin).await?;
+        }
         let busy = || {
             self.load.turn_away();
             too_many()
         };
-        let turn = timeout(self.limits.queue_time, Arc::clone(pool).acquire_owned()).await;
-        let turn = turn.map_err(|_| busy())?.map_err(|_| busy())?;
+        let slot = timeout(self.limits.queue_time, self.slot(lane, origin)).await;
+        incoming.client.slot = slot.ok().flatten().ok_or_else(busy)?;
         let connection = origin.connection.in_use().ok_or_else(busy)?;
         // Until the end of this function: the answer of a request that was carried out must not be replaced.
         let _place = match &origin.place {
             Some(place) => Some(place.in_use().ok_or_else(busy)?),
             None => None,
         };
-        let busy = self.load.request();
-        let occupied = (turn, connection, Arc::clone(&origin.body), busy);
+        let occupied = (
+            SlotGuard(incoming.client.slot.clone()),
+            connection,
+            Arc::clone(&origin.body),
+        );
         let pipeline = Arc::clone(&self.pipeline);
         let time = match incoming.client.upload {
             Some(_) => UPLOAD_TIME,
@@ -220,6 +259,27 @@ impl Dispatch {
             Ok(None) => Err(Refusal::Internal("the request's task ended early")),
             Err(_) => Err(CommitError::Unknown("the request took too long".to_owned()).into()),
         }
+    }
+
+    /// Waits for a request slot. `None` if the queue is full.
+    async fn slot(&self, lane: SlotLane, origin: &Origin) -> Option<RequestSlot> {
+        let own = self.permit(lane, origin).await?;
+        let general = match lane {
+            SlotLane::Write => Some(self.permit(SlotLane::General, origin).await?),
+            _ => None,
+        };
+        Some(RequestSlot::new(
+            (general, own, self.load.request()),
+            origin.body.weight(),
+        ))
+    }
+
+    async fn permit(&self, lane: SlotLane, origin: &Origin) -> Option<LaneTicket<SlotLane>> {
+        let (permits, source) = (lane.permits(&self.limits), network(origin.remote.ip()));
+        let mut ticket = self
+            .queue
+            .join(lane, permits, Some(source), origin.body.weight());
+        ticket.is_granted().await.then_some(ticket)
     }
 
     /// Waits until this node has applied the index that a read asks for. This needs no token, so it happens before the

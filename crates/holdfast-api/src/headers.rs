@@ -90,6 +90,7 @@ pub(crate) fn client(mut headers: HeaderMap, origin: &Origin) -> Client {
         inline_auth: InlineAuth::No,
         is_head: false,
         waits: None,
+        slot: holdfast_contract::RequestSlot::default(),
     }
 }
 

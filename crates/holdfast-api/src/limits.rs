@@ -6,6 +6,8 @@ use std::time::Duration;
 /// Limits of one listener.
 #[derive(Clone, Debug)]
 pub struct Limits {
+    /// Maximum number of connections that wait in the kernel to be accepted.
+    pub backlog: u32,
     /// Maximum number of open connections. At the limit, a new connection replaces the one that has
     /// been idle longest.
     pub connections: usize,
@@ -16,8 +18,12 @@ pub struct Limits {
     /// Maximum number of requests in memory, at most half of them from one source. At the limit,
     /// the request that has waited longest, for example for its body, is rejected with 503.
     pub open_requests: usize,
-    /// Maximum number of requests evaluated concurrently.
+    /// Maximum number of requests evaluated concurrently. Writes can take three quarters of these
+    /// slots, and revocations have another quarter of their own.
     pub requests: usize,
+    /// Maximum number of requests that wait for a slot. Beyond it, the newest request of the source
+    /// with the most is rejected with 503.
+    pub queued_requests: usize,
     /// Maximum number of concurrent requests to the reserved routes, which other requests cannot
     /// block: `sys/health`, `sys/seal-status`, `sys/unseal`, `sys/init`, `sys/leader` and
     /// `sys/recover`.
@@ -33,6 +39,9 @@ pub struct Limits {
     pub body_bytes: usize,
     /// Maximum size of the body of a request without a token, in bytes.
     pub body_bytes_without_token: usize,
+    /// Maximum size in bytes of a request body that, once it has arrived, is bounded like the
+    /// headers: by the number of open requests.
+    pub tiny_body_bytes: usize,
     /// Maximum size in bytes of a small request body. Small bodies have their own memory pool, and
     /// reserved routes accept only small bodies.
     pub small_body_bytes: usize,
@@ -81,16 +90,19 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
+            backlog: 4096,
             connections: 8192,
-            connections_per_source: 1024,
-            open_requests: 6144,
+            connections_per_source: 4096,
+            open_requests: 8192,
             requests: 1024,
+            queued_requests: 1280,
             reserved_requests: 32,
             waiting_reads: 4096,
             index_time: Duration::from_secs(5),
-            queue_time: Duration::from_secs(2),
+            queue_time: Duration::from_secs(5),
             body_bytes: BODY_BYTES_MAX,
             body_bytes_without_token: 256 * 1024,
+            tiny_body_bytes: 4 * 1024,
             small_body_bytes: 64 * 1024,
             small_bodies: 2048,
             reserved_bodies: 64,

@@ -20,8 +20,6 @@ use tokio::time::{Instant, interval, sleep, timeout};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Interval at which connections are checked for responses that were not received in time.
 const UNSENT_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of connections that wait in the kernel to be accepted, as with `TcpListener::bind`.
-const BACKLOG: u32 = 128;
 /// Error numbers for too many open files, in the system and in this process.
 const ENFILE: i32 = 23;
 const EMFILE: i32 = 24;
@@ -94,7 +92,7 @@ impl Listener {
             Security::PlainLoopback => None,
         };
         let refused = |source| BindError::Address { addr, source };
-        let socket = listen(addr).map_err(refused)?;
+        let socket = listen(addr, options.limits.backlog).map_err(refused)?;
         let local_addr = socket.local_addr().map_err(refused)?;
         Ok(Self {
             socket,
@@ -180,7 +178,7 @@ impl Listener {
     }
 }
 
-fn listen(addr: SocketAddr) -> std::io::Result<TcpListener> {
+fn listen(addr: SocketAddr, backlog: u32) -> std::io::Result<TcpListener> {
     let socket = if addr.is_ipv4() {
         TcpSocket::new_v4()?
     } else {
@@ -191,5 +189,5 @@ fn listen(addr: SocketAddr) -> std::io::Result<TcpListener> {
     };
     socket.set_reuseaddr(true)?;
     socket.bind(addr)?;
-    socket.listen(BACKLOG)
+    socket.listen(backlog)
 }

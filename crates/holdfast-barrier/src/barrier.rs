@@ -11,15 +11,12 @@ use crate::seal::{SealConfig, SealStatus, seal_epoch};
 use crate::snapshot::Carry;
 use crate::tally::{Tallies, Tally};
 use crate::transcript::Completed;
-use crate::txn::{CommitError, Committed, Freshness, Txn, TxnError};
+use crate::txn::{Freshness, Txn};
 use crate::unseal::Attempt;
-use holdfast_machine::{
-    Command, Outcome, ProposeError, Replica, StorageFault, SystemKey, Unavailable,
-};
+use holdfast_machine::{Replica, StorageFault, SystemKey, Unavailable};
 use parking_lot::{Mutex, RwLock};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tracing::Instrument as _;
 
 /// Maximum number of attempts to begin a transaction while the keyring is being rotated.
 const VIEWS_MAX: usize = 8;
@@ -55,7 +52,7 @@ pub struct Barrier {
     pub(crate) automatic: Automatic,
     /// See [`Barrier::carry`].
     pub(crate) carry: OnceLock<Carry>,
-    tallies: Tallies,
+    pub(crate) tallies: Tallies,
 }
 
 impl Barrier {
@@ -156,17 +153,12 @@ impl Barrier {
         self.begin_with_log(linearizable)
     }
 
-    /// Begins the next transaction of a request that has just committed a write. That entry follows all that were
-    /// acknowledged before the request, so the view is linearizable without a read index.
+    /// Begins a further transaction of a request, after this node has applied a read index or a log entry of that request.
+    /// Both follow all that was acknowledged before the request, so the view is linearizable without another read index.
     ///
     /// # Errors
-    /// As [`Barrier::begin`].
-    pub async fn begin_after(
-        &self,
-        write: Committed,
-        deadline: Duration,
-    ) -> Result<Txn, BeginError> {
-        self.replica.wait_applied(write.index, deadline).await?;
+    /// When this node is sealed or its disk fails.
+    pub fn begin_again(&self) -> Result<Txn, BeginError> {
         self.begin_with_log(true)
     }
 
@@ -210,51 +202,6 @@ impl Barrier {
         } else {
             BeginError::Uninitialized
         })
-    }
-
-    /// Commits the transaction, if nothing that it read has changed.
-    ///
-    /// # Errors
-    /// When the transaction conflicts, cannot be proposed now, or its outcome is unknown.
-    pub fn commit(
-        &self,
-        txn: Txn,
-        deadline: Duration,
-    ) -> impl Future<Output = Result<Committed, CommitError>> {
-        let span = tracing::info_span!(target: "trace", "commit");
-        self.commit_traced(txn, deadline).instrument(span)
-    }
-
-    async fn commit_traced(
-        &self,
-        mut txn: Txn,
-        deadline: Duration,
-    ) -> Result<Committed, CommitError> {
-        if txn.writes_on_stale_scan() {
-            return Err(TxnError::Invariant("it scanned state that may be stale").into());
-        }
-        let index = txn.index();
-        let tallies = std::mem::take(&mut txn.tallies);
-        let Some(transaction) = txn.encrypt(Vec::new())? else {
-            self.tallies.add(&tallies);
-            return Ok(Committed { index });
-        };
-        // Release the view before waiting, because it keeps old versions on disk.
-        drop(txn);
-        match self
-            .replica
-            .propose(Command::Transaction(transaction), deadline)
-            .await
-        {
-            Ok(Outcome::Applied { index }) => {
-                self.tallies.add(&tallies);
-                Ok(Committed { index })
-            }
-            Ok(Outcome::Conflict { .. } | Outcome::OutsideWindow) => Err(CommitError::Conflict),
-            Ok(Outcome::Malformed(_)) => Err(CommitError::Txn(TxnError::TooLarge("transaction"))),
-            Err(ProposeError::NotProposed(why)) => Err(CommitError::Unavailable(why.to_string())),
-            Err(ProposeError::Unknown(why)) => Err(CommitError::Unknown(why.to_string())),
-        }
     }
 
     /// How often an event was committed through this node since its start.

@@ -108,7 +108,7 @@ pub(crate) struct Pending {
     class: Class,
     namespace: NamespaceId,
     /// Index at which the replaced row was written, 0 = absent.
-    replaces: u64,
+    pub(crate) replaces: u64,
     /// `None` removes.
     plaintext: Option<Zeroizing<Vec<u8>>>,
 }

@@ -1,5 +1,6 @@
 //! Requests, before and after decoding.
 
+use crate::admission::RequestSlot;
 use crate::field::Value;
 use crate::parts::Upload;
 use crate::refusal::Refusal;
@@ -63,6 +64,8 @@ pub struct Client {
     pub is_head: bool,
     /// Exists as long as the client waits for the response. `None` if this is not known.
     pub waits: Option<Weak<()>>,
+    /// What the request occupies on this node.
+    pub slot: RequestSlot,
 }
 
 /// Inline authentication: a request that contains its own login.

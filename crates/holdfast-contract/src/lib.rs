@@ -5,6 +5,7 @@
 //! functions over a transaction. They have no state and do no IO, so an evaluation can be discarded
 //! and repeated.
 
+mod admission;
 mod call;
 mod context;
 mod decode;
@@ -27,6 +28,7 @@ mod route;
 mod routing;
 mod settings;
 
+pub use admission::{RequestSlot, is_revocation};
 pub use call::{BINARY_BODIES, BINARY_BODY, Call, Client, Fields, Incoming, InlineAuth, network};
 pub use context::{Caller, Context, Object};
 pub use decode::{AUTHORIZATION, decode, ignore_refused, ignored_warning, normal_name, value_of};

@@ -20,7 +20,6 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 const PAUSE: Duration = Duration::from_millis(100);
@@ -86,7 +85,7 @@ impl Lookup for Pause {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LookupError {
     /// This node has too many lookups. The client may retry.
-    #[error("this node is busy; try again")]
+    #[error("this node is busy; try again, or raise its `[limits]`")]
     Busy,
     /// The lookup failed. The client receives the text, so it must not contain a secret.
     #[error("{0}")]
@@ -133,8 +132,8 @@ pub struct Waiting {
     pub run: BoxFuture<'static, Answered>,
     /// The question that it answers.
     pub question: Box<dyn Any + Send>,
-    /// The place that the work has among those of its system, and its deadline, if it has begun.
-    pub begun: Option<(OwnedSemaphorePermit, Instant)>,
+    /// The permit of the work, and its deadline, if it has begun.
+    pub begun: Option<(Box<dyn Send>, Instant)>,
 }
 
 impl Waiting {

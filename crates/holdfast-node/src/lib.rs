@@ -21,9 +21,9 @@ mod volume;
 pub use address::{InvalidAddress, NodeAddress};
 pub use assembly::Assembly;
 pub use config::{
-    ApiSection, AuditSection, ClusterSection, Config, ConfigError, Level, LogFormat, LogSection,
-    Member, NodeSection, PeerSection, ProxyProtocolBehavior, SnapshotSection, TelemetrySection,
-    TimingPreset, TlsChoice, TlsFiles, TlsWord,
+    ApiSection, AuditSection, ClusterSection, Config, ConfigError, Level, LimitSection, LogFormat,
+    LogSection, Member, NodeSection, PeerSection, ProxyProtocolBehavior, SnapshotSection,
+    TelemetrySection, TimingPreset, TlsChoice, TlsFiles, TlsWord,
 };
 pub use config::{key_of_variable, variables_in_use};
 pub use join::JoinOptions;

@@ -445,6 +445,7 @@ fn configuration(node: &NewNode) -> Config {
         telemetry: TelemetrySection::default(),
         outbound: Default::default(),
         plugins: Default::default(),
+        limits: Default::default(),
         namespaces: Default::default(),
         compatibility: Default::default(),
         seals: Vec::new(),

@@ -10,7 +10,7 @@ use crate::join;
 use crate::standing::Standing;
 use crate::traces::{LINKS, follow_client};
 use crate::upkeep::Upkeep;
-use holdfast_api::{BindError as ApiBindError, Limits, Listener, ListenerOptions, Security};
+use holdfast_api::{BindError as ApiBindError, Listener, ListenerOptions, Security};
 use holdfast_barrier::{Barrier, SystemEnvironment};
 use holdfast_connectors::seal::Modules;
 use holdfast_consensus::{
@@ -335,7 +335,7 @@ fn listener_options(config: &Config) -> ListenerOptions {
     ListenerOptions {
         addr: config.api.listen,
         security,
-        limits: Limits::default(),
+        limits: config.limits.of_listener(),
         proxies: config.api.proxies(),
     }
 }
@@ -362,6 +362,7 @@ async fn start_node(
         compatibility: config.compatibility,
         namespaces: config.namespaces,
     };
+    let wait_limits = config.limits.of_waiting();
     let outbound = config.outbound.clone();
     let plugin_directory = config.plugins.directory.clone();
     let audit_directories = config.audit.allowed_directories.clone();
@@ -377,6 +378,7 @@ async fn start_node(
         let core = Core::new(barrier, info).with_modules(modules);
         core.with_settings(settings, outbound)
             .with_audit_directories(audit_directories)
+            .with_wait_limits(wait_limits)
             .with_plugins(plugin_directory)
             .with_non_voters(non_voters)
             .with_process(process)
@@ -575,6 +577,7 @@ mod tests {
             telemetry: TelemetrySection::default(),
             outbound: Default::default(),
             plugins: Default::default(),
+            limits: Default::default(),
             namespaces: Default::default(),
             compatibility: Default::default(),
             seals: Vec::new(),

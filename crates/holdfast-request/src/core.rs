@@ -2,7 +2,9 @@
 
 use crate::background::read_times::ReadTimes;
 use crate::background::{failures, leader};
+use crate::base::fair_queue::FairQueue;
 use crate::base::load::Load;
+use crate::base::waiting::WaitLimits;
 use crate::base::{Base, NodeInfo};
 use crate::cluster::members::{self, Authority, Observed, authority, carried, restored_ca};
 use crate::cluster::own_state::{Certificates, ClusterSettings, OwnState};
@@ -100,6 +102,14 @@ impl Core {
     pub fn with_settings(mut self, settings: NodeSettings, outbound: Rules) -> Self {
         self.base.settings = settings;
         self.base.outbound = Arc::new(outbound);
+        self
+    }
+
+    /// Sets the limits of slow work.
+    #[must_use]
+    pub fn with_wait_limits(mut self, limits: WaitLimits) -> Self {
+        self.base.wait_limits = limits;
+        self.base.waiting = FairQueue::new(limits.requests);
         self
     }
 

@@ -27,8 +27,9 @@ mod seal;
 mod sys;
 mod telemetry;
 
+pub use base::fair_queue::{FairQueue, LanePermits, LaneTicket};
 pub use base::load::{Busy, Load};
-pub use base::lookups::KeyedSemaphore;
+pub use base::waiting::WaitLimits;
 pub use base::{NodeInfo, index};
 pub use cluster::members::{Authority, CERTIFICATE_LIFETIME, certificate_names, check_tls_names};
 pub use cluster::own_state::{Certificates, ClusterSettings};

@@ -74,6 +74,32 @@ async fn health_and_unseal_are_answered_under_load() {
 }
 
 #[tokio::test]
+async fn stalled_writes_leave_slots_to_reads_and_revocations() {
+    let limits = Limits {
+        requests: 4,
+        queued_requests: 1,
+        queue_time: PATIENCE * 2,
+        ..Limits::default()
+    };
+    let (served, pipeline) = scripted(limits).await;
+    let post = |path| send(client().post(served.url(path)).body("{}"));
+    for _ in 0..3 {
+        tokio::spawn(post("/v1/slow"));
+        tokio::time::timeout(PATIENCE, pipeline.slow_started.notified())
+            .await
+            .unwrap();
+    }
+    // One is queued, and the other is refused at once.
+    let both = futures::future::select_all(["/v1/a"; 2].map(|path| Box::pin(post(path))));
+    let ((status, headers, _), _, mut queued) = tokio::time::timeout(PATIENCE, both).await.unwrap();
+    assert!(status == 503 && headers.contains_key("retry-after"));
+    assert_eq!(send(client().get(served.url("/v1/a"))).await.0, 200);
+    assert_eq!(post("/v1/auth/token/revoke").await.0, 200);
+    pipeline.slow.notify_one();
+    assert_eq!(queued.remove(0).await.0, 200);
+}
+
+#[tokio::test]
 async fn requests_without_their_bodies_keep_nobody_out() {
     let limits = Limits {
         open_requests: 4,

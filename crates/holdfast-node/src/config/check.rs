@@ -58,6 +58,7 @@ impl Config {
             .check_peer(member)
             .and_then(|()| self.check_read_leases())
             .and_then(|()| self.api.check_proxies())
+            .and_then(|()| self.limits.check())
             .and_then(|()| self.check_telemetry());
         if let Err((key, message)) = checked {
             return refuse(key, message);

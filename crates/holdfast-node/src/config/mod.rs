@@ -5,12 +5,14 @@
 mod api;
 mod check;
 mod environment;
+mod limits;
 mod vault;
 
 pub(crate) use environment::data_dir_from_environment;
 pub use environment::{key_of_variable, variables_in_use};
 
 pub use api::{ApiSection, ProxyProtocolBehavior};
+pub use limits::LimitSection;
 
 use crate::join::JOINING_FILE;
 use environment::Environment;
@@ -66,6 +68,9 @@ pub struct Config {
     /// External database plugins.
     #[serde(default, skip_serializing_if = "is_default")]
     pub plugins: PluginSection,
+    /// How much work this node accepts at once.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub limits: LimitSection,
     /// Limits of namespaces. Use the same settings on all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub namespaces: NamespaceLimits,

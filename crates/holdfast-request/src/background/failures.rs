@@ -54,7 +54,7 @@ pub(crate) async fn revoke_or_park(
     namespace: NamespaceId,
     id: &LeaseId,
 ) -> Result<(), Refusal> {
-    let work = leases::revoke_lease(base, namespace, id);
+    let work = leases::revoke_lease(base, &base.own_client, namespace, id);
     let park = |txn: &mut Txn, why: &Refusal| {
         let lease = holdfast_lease::leases::load(txn, namespace, id)?;
         let due_ms = lease.and_then(|lease| lease.due_ms);

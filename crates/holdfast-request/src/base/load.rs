@@ -11,6 +11,7 @@ pub struct Load {
     connections_max: Gauge,
     requests: Gauge,
     requests_max: Gauge,
+    waiting: Gauge,
     turned_away: Counter,
 }
 
@@ -51,6 +52,10 @@ impl Load {
         Busy::begin(&self.requests)
     }
 
+    pub(super) fn waiting(&self) -> Busy {
+        Busy::begin(&self.waiting)
+    }
+
     /// Counts a request or connection that was rejected because of overload.
     pub fn turn_away(&self) {
         self.turned_away.inc();
@@ -76,6 +81,11 @@ impl Load {
             "requests_running_max",
             "Maximum number of requests in flight, excluding health checks and unsealing",
             self.requests_max.clone(),
+        );
+        registry.register(
+            "requests_waiting",
+            "Number of requests that wait for slow work or for a contended key",
+            self.waiting.clone(),
         );
         registry.register(
             "turned_away",

@@ -1,23 +1,28 @@
 //! What all other folders build on: the barrier, the node's settings, transactions and lookups.
 
 pub(crate) mod bootstrap;
+mod contention;
+pub(crate) mod fair_queue;
 pub mod index;
 pub(crate) mod load;
-pub(crate) mod lookups;
+mod lookups;
 pub(crate) mod metrics;
 pub(crate) mod migration;
 pub(crate) mod outbound;
 pub(crate) mod request;
 pub(crate) mod transactions;
+pub(crate) mod waiting;
 
+use fair_queue::FairQueue;
 use holdfast_barrier::Barrier;
 use holdfast_connectors::database::plugin::Plugins;
 use holdfast_connectors::outbound::Rules;
 use holdfast_contract::{Client, KeyModules, Kinds, NoModules, NodeSettings};
-use lookups::Workers;
+use holdfast_machine::KeyQueues;
 use metrics::Metrics;
 use std::path::PathBuf;
 use std::sync::Arc;
+use waiting::{WaitLane, WaitLimits};
 
 /// Information about the node for clients.
 #[derive(Clone, Debug)]
@@ -42,13 +47,16 @@ pub(crate) struct Base {
     pub(crate) settings: NodeSettings,
     pub(crate) outbound: Arc<Rules>,
     pub(crate) plugins: Arc<Plugins>,
-    workers: Workers,
+    pub(crate) wait_limits: WaitLimits,
+    pub(crate) waiting: FairQueue<WaitLane>,
+    key_queues: KeyQueues,
     /// The client of background work.
-    own_client: Client,
+    pub(crate) own_client: Client,
 }
 
 impl Base {
     pub(crate) fn new(barrier: Arc<Barrier>, info: NodeInfo, kinds: Kinds) -> Self {
+        let wait_limits = WaitLimits::default();
         Self {
             plugins: outbound::plugins(&barrier, None),
             barrier,
@@ -58,7 +66,9 @@ impl Base {
             modules: Arc::new(NoModules),
             settings: NodeSettings::DEFAULT,
             outbound: Arc::default(),
-            workers: Workers::new(),
+            wait_limits,
+            waiting: FairQueue::new(wait_limits.requests),
+            key_queues: KeyQueues::default(),
             own_client: Client::default(),
         }
     }

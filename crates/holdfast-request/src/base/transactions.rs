@@ -1,29 +1,28 @@
-//! Begins transactions, runs their lookups, and retries them after conflicts.
+//! Begins transactions, and repeats them until they are committed.
 
+use super::contention::Contention;
 use super::{Base, migration, outbound};
 use futures::TryFutureExt as _;
-use holdfast_barrier::{BeginError, CommitError, Committed, Freshness, Txn};
-use holdfast_contract::{Context, Lookups, MountEntry, Purpose, Refusal, Work, mounts, namespaces};
-use holdfast_machine::{Role, StorageFault, Unavailable};
-use holdfast_types::limits::TXN_ATTEMPTS_MAX;
+use holdfast_barrier::{BeginError, CommitError, Committed, Contended, Freshness, Txn};
+use holdfast_contract::{
+    Client, Context, Lookups, MountEntry, Purpose, Refusal, Work, mounts, namespaces,
+};
+use holdfast_machine::{Priority, Role, StorageFault, Unavailable};
 use holdfast_types::{MountId, NamespaceId};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Timeout of reads and commits. After it, the client receives an error and should retry.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
-/// Minimum time that must be left of the timeout of a commit to evaluate a request again after a write
-/// conflict. A commit that runs out of time has an unknown outcome, but a refusal can be retried.
-const RETRY_TIME_MIN: Duration = Duration::from_secs(1);
+/// Maximum staleness in milliseconds of the local state on which a write is evaluated. The commit
+/// verifies all reads except the clock, so an expired token whose records still exist can write for
+/// that long.
+pub(crate) const WRITE_AGE_MS_MAX: u64 = 2_000;
 /// How long a response waits for the deletion of the tokens that it has revoked.
 const DELETION_TIME: Duration = Duration::from_secs(2);
 /// Maximum backoff in milliseconds after a write conflict, multiplied by the number of attempts.
 const BACKOFF_MS_MAX: u64 = 4;
-/// Maximum number of calls to external systems and slow computations per request. One request can
-/// sign the CRLs of all issuers of a mount.
-const LOOKUPS_MAX: usize = 80;
 /// Maximum staleness in milliseconds of the state for any read. It also limits how long a revoked
 /// token can read from a node that is partitioned from the cluster.
 pub(crate) const STALE_MS_MAX: u64 = 60 * 60 * 1000;
@@ -33,17 +32,42 @@ pub(crate) struct Attempts {
     pub(crate) lookups: Lookups,
     /// Freshness of the next attempt.
     pub(crate) fresh: Freshness,
-    pub(crate) conflicts: u32,
+    /// Whether the read index of an earlier attempt serves for the next one, if that is linearizable.
+    pub(super) has_read_index: bool,
+    /// When the cluster must have answered.
     pub(crate) deadline: Instant,
+    /// See [`Base::wait_until`].
+    pub(super) wait_until: Option<Instant>,
+    /// It waits only until the log has this index, after which its `Idempotency-Key` is too old.
+    pub(crate) last_index: u64,
+    pub(super) priority: Priority,
+    /// Whether it has done or learned something that must be recorded even if its client leaves.
+    pub(crate) has_effect: bool,
+    pub(super) contention: Option<Box<Contention>>,
 }
 
 impl Attempts {
-    pub(crate) fn new(fresh: Freshness) -> Self {
+    pub(crate) fn new(fresh: Freshness, priority: Priority) -> Self {
         Self {
             lookups: Lookups::default(),
             fresh,
-            conflicts: 0,
+            has_read_index: false,
             deadline: Instant::now() + DEADLINE,
+            wait_until: None,
+            last_index: u64::MAX,
+            priority,
+            has_effect: false,
+            contention: None,
+        }
+    }
+
+    /// For revocations and expiry that the leader repeats if they take longer than `time`.
+    fn brief(fresh: Freshness, time: Duration) -> Self {
+        let deadline = Instant::now() + time;
+        Self {
+            deadline,
+            wait_until: Some(deadline),
+            ..Self::new(fresh, Priority::Revocation)
         }
     }
 
@@ -51,17 +75,26 @@ impl Attempts {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Whether no further attempt may begin.
-    pub(crate) fn are_used_up(&self) -> bool {
-        let needed = match self.conflicts {
-            0 => Duration::ZERO,
-            _ => RETRY_TIME_MIN,
-        };
-        self.conflicts == TXN_ATTEMPTS_MAX || self.left() <= needed
+    /// Frees the keys of a transaction that has ended.
+    pub(crate) fn end(&mut self) {
+        self.contention = None;
     }
 }
 
 impl Base {
+    /// Begins the transaction of the next attempt.
+    pub(crate) async fn begin_attempt(&self, attempts: &mut Attempts) -> Result<Txn, Refusal> {
+        let is_recent = |age_ms| age_ms <= WRITE_AGE_MS_MAX;
+        if std::mem::take(&mut attempts.has_read_index)
+            && attempts.fresh == Freshness::Linearizable
+            && self.barrier.replica().staleness_ms().is_some_and(is_recent)
+        {
+            let begun = self.barrier.begin_again();
+            return begun.map_err(|why| self.not_begun(why, attempts.fresh));
+        }
+        self.begin(attempts.fresh, attempts.left()).await
+    }
+
     /// Begins a transaction with the given freshness.
     pub(crate) async fn begin(
         &self,
@@ -135,46 +168,6 @@ impl Base {
         tokio::time::sleep(Duration::from_millis(wait)).await;
     }
 
-    /// Runs the lookup that the last evaluation requested, without holding a transaction.
-    pub(crate) async fn look_up(
-        &self,
-        attempts: &mut Attempts,
-        namespace: NamespaceId,
-        mount: Option<&MountEntry>,
-        client: Option<IpAddr>,
-    ) -> Result<(), Refusal> {
-        let waiting = attempts.lookups.take_waiting();
-        let mut waiting = waiting.ok_or(Refusal::Internal(
-            "evaluation waits, but there is no lookup",
-        ))?;
-        let mount = mount.ok_or(Refusal::Internal("lookup without a mount"))?;
-        if attempts.lookups.count() >= LOOKUPS_MAX {
-            return Err(Refusal::Internal("too many lookups"));
-        }
-        // Work that has begun keeps its scope.
-        if waiting.work != Work::Cpu && waiting.begun.is_none() {
-            let asker = attempts.lookups.asker.unwrap_or(namespace);
-            waiting.run = self.with_plugins(asker, waiting.run);
-            let asker = self.asker(asker, attempts.lookups.purpose);
-            waiting.run = Box::pin(asker.scope(waiting.run));
-        }
-        let place = (namespace, mount.id);
-        let done = if waiting.work == Work::Change && attempts.lookups.pauses {
-            self.workers.change(place, waiting).await
-        } else {
-            Ok(self.workers.answer(place, client, waiting).await)
-        };
-        match done {
-            Ok(answered) => attempts.lookups.answer(answered),
-            Err(paused) => {
-                attempts.lookups.pause(paused);
-                attempts.fresh = Freshness::Linearizable;
-            }
-        }
-        attempts.deadline = Instant::now() + DEADLINE;
-        Ok(())
-    }
-
     /// The context for lease functions and jobs.
     pub(crate) fn context<'a>(
         &'a self,
@@ -205,11 +198,24 @@ impl Base {
         &self,
         namespace: NamespaceId,
         mount: MountId,
+        work: impl FnMut(&mut Txn, &mut Lookups) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        self.until_committed_for(&self.own_client, Priority::Normal, namespace, mount, work)
+            .await
+    }
+
+    /// Like [`Base::until_committed`], as a part of a client's request.
+    pub(crate) async fn until_committed_for(
+        &self,
+        client: &Client,
+        priority: Priority,
+        namespace: NamespaceId,
+        mount: MountId,
         mut work: impl FnMut(&mut Txn, &mut Lookups) -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
-        let mut attempts = Attempts::new(Freshness::Linearizable);
-        while attempts.conflicts < TXN_ATTEMPTS_MAX {
-            let mut txn = self.begin(attempts.fresh, attempts.left()).await?;
+        let mut attempts = Attempts::new(Freshness::Linearizable, priority);
+        loop {
+            let mut txn = self.begin_attempt(&mut attempts).await?;
             let done = work(&mut txn, &mut attempts.lookups);
             if attempts.lookups.is_waiting() {
                 outbound::check(&mut txn, &attempts.lookups)?;
@@ -220,75 +226,71 @@ impl Base {
                 let mount = mounts::by_id(&mut txn, namespace, mount)?;
                 drop(txn);
                 let mount = mount.as_ref().map(|(mount, _)| &**mount);
-                self.look_up(&mut attempts, namespace, mount, None).await?;
+                self.look_up(&mut attempts, namespace, mount, client)
+                    .await?;
                 continue;
             }
             done?;
-            match self.commit(txn, attempts.left()).await {
-                Err(CommitError::Conflict) => attempts.conflicts += 1,
-                done => return Ok(done.map(drop)?),
+            match self.commit(txn, &attempts).await? {
+                Ok(_) => return Ok(()),
+                Err(contended) => self.wait_for_keys(contended, &mut attempts, client).await?,
             }
-            self.back_off(attempts.conflicts).await;
         }
-        Err(CommitError::Conflict.into())
     }
 
-    /// Commits a transaction. If it has revoked tokens, a second one ends their leases and deletes their records.
-    pub(crate) fn commit(
-        &self,
+    /// Commits a transaction in its turn. If it has revoked tokens, a second one ends their leases and deletes their
+    /// records.
+    pub(crate) fn commit<'a>(
+        &'a self,
         mut txn: Txn,
-        deadline: Duration,
-    ) -> impl Future<Output = Result<Committed, CommitError>> {
+        attempts: &'a Attempts,
+    ) -> impl Future<Output = Result<Result<Committed, Contended>, CommitError>> {
         let marked = txn.take_marked_tokens();
         // An `async fn` would hold another copy of the transaction in the future of every request.
-        self.barrier
-            .commit(txn, deadline)
-            .and_then(move |committed| async move {
-                if !marked.is_empty()
-                    && let Err(error) = Box::pin(self.delete_tokens(&marked, committed)).await
+        self.commit_in_turn(txn, attempts)
+            .and_then(move |done| async move {
+                if done.is_ok()
+                    && !marked.is_empty()
+                    && let Err(error) = Box::pin(self.delete_tokens(&marked)).await
                 {
                     // The tokens are invalid, and due in the expiry index.
                     tracing::debug!(%error, "deletion of revoked tokens is left to the leader");
                 }
-                Ok(committed)
+                Ok(done)
             })
     }
 
-    async fn delete_tokens(
-        &self,
-        keys: &BTreeSet<String>,
-        marked: Committed,
-    ) -> Result<(), Refusal> {
-        let mut attempts = Attempts::new(Freshness::Linearizable);
-        attempts.deadline = Instant::now() + DELETION_TIME;
-        while !attempts.are_used_up() {
-            let begun = self.barrier.begin_after(marked, attempts.left()).await;
-            let mut txn = begun.map_err(|why| self.not_begun(why, attempts.fresh))?;
+    async fn delete_tokens(&self, keys: &BTreeSet<String>) -> Result<(), Refusal> {
+        let mut attempts = Attempts::brief(Freshness::Linearizable, DELETION_TIME);
+        // This node has applied the marks.
+        attempts.has_read_index = true;
+        loop {
+            let mut txn = self.begin_attempt(&mut attempts).await?;
             holdfast_access::delete_marked_tokens(&mut txn, keys)?;
-            match self.barrier.commit(txn, attempts.left()).await {
-                Err(CommitError::Conflict) => attempts.conflicts += 1,
-                done => return Ok(done.map(drop)?),
-            }
-            self.back_off(attempts.conflicts).await;
+            let Err(contended) = self.commit_in_turn(txn, &attempts).await? else {
+                return Ok(());
+            };
+            self.wait_for_keys(contended, &mut attempts, &self.own_client)
+                .await?;
         }
-        Err(CommitError::Conflict.into())
     }
 
     /// Runs one step of background work from a position, and commits it. The local state serves, unless the step writes
-    /// after a scan. A conflict is no error, because a later step repeats the work. Returns what the step returned.
+    /// after a scan. Lasting contention is no error, because a later step repeats the work. Returns what the step returned.
     pub(crate) async fn commit_step<P: Clone + Send>(
         &self,
         position: &mut P,
         step: impl Fn(&mut Txn, &mut P) -> Result<bool, Refusal> + Send,
     ) -> Result<bool, Refusal> {
-        let mut freshness = Freshness::Stale;
+        let mut attempts = Attempts::brief(Freshness::Stale, DEADLINE);
+        let start = position.clone();
         loop {
-            let begun = self.barrier.begin(freshness, DEADLINE).await;
+            let begun = self.barrier.begin(attempts.fresh, DEADLINE).await;
             let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
-            let mut next = position.clone();
+            let mut next = start.clone();
             let progress = step(&mut txn, &mut next);
             if progress.is_ok() && txn.writes_on_stale_scan() {
-                freshness = Freshness::Linearizable;
+                attempts.fresh = Freshness::Linearizable;
                 continue;
             }
             // Also after an error, so that one entry cannot block those after it.
@@ -297,10 +299,13 @@ impl Base {
             if !txn.has_writes() {
                 return Ok(progress);
             }
-            return match self.commit(txn, DEADLINE).await {
-                Ok(_) | Err(CommitError::Conflict) => Ok(progress),
-                Err(other) => Err(other.into()),
+            let Err(contended) = self.commit(txn, &attempts).await? else {
+                return Ok(progress);
             };
+            let turn = self.wait_for_keys(contended, &mut attempts, &self.own_client);
+            if turn.await.is_err() {
+                return Ok(progress);
+            }
         }
     }
 

@@ -27,6 +27,9 @@ const HEADER: &str = "idempotency-key";
 const KEY_LENGTHS: std::ops::RangeInclusive<usize> = 16..=128;
 /// Maximum number of evaluations of a request with an `Idempotency-Key`, across all nodes.
 const EVALUATIONS_MAX: u32 = 64;
+/// Maximum age of an `Idempotency-Key` in log entries. Half of the state machine's window is left
+/// for the time until the last attempt.
+const KEY_ENTRIES_MAX: u64 = DEDUPE_ENTRIES / 2;
 
 /// The identity of a write that can be repeated.
 pub(crate) struct Idempotent {
@@ -73,8 +76,7 @@ impl Idempotent {
         if seen > txn.index() {
             return Err(Refusal::Behind);
         }
-        // Half of the window is left for the time until the last attempt.
-        if txn.index() - seen > DEDUPE_ENTRIES / 2 {
+        if txn.index() - seen > KEY_ENTRIES_MAX {
             return Err(unknown("the index in the Idempotency-Key is too old"));
         }
         let body = serde_json::to_string(&(&request.body, &request.query))
@@ -92,6 +94,11 @@ impl Idempotent {
             request: txn.token_hmac(&Zeroizing::new(message)),
             events,
         })
+    }
+
+    /// The last log index at which the write can be evaluated.
+    pub(crate) const fn last_index(&self) -> u64 {
+        self.seen + KEY_ENTRIES_MAX
     }
 
     fn id(&self, txn: &Txn, number: u32) -> TxnId {

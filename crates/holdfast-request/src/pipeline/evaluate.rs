@@ -3,6 +3,7 @@
 use super::authorize::{authorize, capabilities};
 use super::steps::{self, Access};
 use crate::base::request::{Request, authenticate};
+use crate::base::transactions::WRITE_AGE_MS_MAX;
 use crate::base::{migration, outbound};
 use crate::core::Core;
 use crate::sys;
@@ -66,11 +67,6 @@ impl<T: Into<Refusal>> From<T> for Stop {
         Self::Refused(refusal.into())
     }
 }
-
-/// Maximum staleness in milliseconds of the local state on which a write is first evaluated. The
-/// commit verifies all reads except the clock, so an expired token whose records still exist can
-/// write for that long.
-const WRITE_AGE_MS_MAX: u64 = 2_000;
 
 /// What an evaluation found out about a request, also if it was refused.
 pub(super) struct Seen<'a> {

@@ -3,7 +3,7 @@
 //! ```text
 //! run    before_routing → step → after_commit → audit the response → after_audit
 //!                          ↑ │
-//!                          └─┘ Retry: needs fresher state, needs a lookup, or conflicted
+//!                          └─┘ Retry: needs fresher state, needs a lookup, or waits for contended keys
 //!
 //! step   begin → evaluate → before_commit → audit the request → (after_refusal) → commit
 //!                └ route → authenticate → authorize → after_authorization → handler → after_handler
@@ -42,8 +42,9 @@ use audit::{Recorded, Trail};
 use evaluate::{Evaluated, Evaluation, Next, Seen, Stop, first_freshness};
 use freshness::{lookup_needs_linearizable, may_send};
 use holdfast_audit::Settings;
-use holdfast_barrier::{CommitError, Freshness, Txn};
-use holdfast_contract::{Incoming, Kind, MountEntry, Refusal, Reply};
+use holdfast_barrier::{Contended, Freshness, Txn};
+use holdfast_contract::{Incoming, Kind, MountEntry, Refusal, Reply, is_revocation};
+use holdfast_machine::Priority;
 use holdfast_types::{NamespaceId, hyphenated};
 use std::sync::Arc;
 use steps::{Disclosed, RateState, Then, Totals};
@@ -109,8 +110,8 @@ enum Retry {
     Stale(Freshness),
     /// The handler waits for a lookup, which must not run inside a transaction.
     Lookup(NamespaceId, Option<Arc<MountEntry>>),
-    /// A concurrent write changed what the request has read.
-    Conflict,
+    /// Concurrent writes change what the request has read.
+    Contended(Contended),
 }
 
 impl Core {
@@ -161,6 +162,7 @@ impl Core {
         let now_ms = self.barrier().environment().wall_ms();
         let listed = self.in_flight.add(&request_id, &request, now_ms);
         let result = self.run(&request, &mut state).await;
+        state.attempts.end();
         let result = self.audit_response(state.trail, result).await;
         if result.is_ok() {
             steps::after_audit(self, state.disclosed);
@@ -204,9 +206,10 @@ impl Core {
         state.may_use_lease = node_route.is_none() && request.approved.is_none();
         state.works_without_leader = node_route.is_some_and(|route| route.shows_the_node());
         let mut totals = Totals::default();
-        let mut progress = None;
+        let (mut progress, mut has_effect) = (None, false);
         loop {
             state.attempts = first_attempt(request);
+            state.attempts.has_effect = std::mem::replace(&mut has_effect, true);
             if progress.is_some() {
                 state.attempts.fresh = Freshness::Linearizable;
                 state.attempts.lookups.progress = progress;
@@ -287,9 +290,14 @@ impl Core {
                 return retry(Retry::Stale(Freshness::Linearizable));
             }
         }
-        let index = match self.base.commit(txn, state.attempts.left()).await {
-            Err(CommitError::Conflict) => return retry(Retry::Conflict),
-            committed => committed?.index,
+        let index = match self.base.commit(txn, &state.attempts).await? {
+            Ok(committed) => committed.index,
+            Err(contended) => {
+                // A client must not avoid the count of its failed logins by leaving.
+                state.attempts.has_effect |= result.is_err();
+                state.attempts.last_index = idempotent.map_or(u64::MAX, |write| write.last_index());
+                return retry(Retry::Contended(contended));
+            }
         };
         // Errors such as 404 also report the index they were read at. Node actions have none.
         let acts = |done: &Evaluated| matches!(done.next, Next::Act(..));
@@ -304,11 +312,7 @@ impl Core {
     /// Begins the transaction of an attempt. The flag is false if there is no leader, and the local
     /// state stands in.
     async fn begin(&self, state: &mut State) -> Result<(Txn, bool), Refusal> {
-        let attempts = &state.attempts;
-        if attempts.are_used_up() {
-            let text = "too many conflicts with concurrent writes; try again";
-            return Err(Refusal::Unavailable(text.to_owned()));
-        }
+        let attempts = &mut state.attempts;
         if attempts.fresh == Freshness::Linearizable
             && std::mem::take(&mut state.may_use_lease)
             && let Some(txn) = self.base.begin_leased()?
@@ -316,7 +320,7 @@ impl Core {
             return Ok((txn, true));
         }
         let left = attempts.left();
-        let (txn, has_leader) = match self.base.begin(attempts.fresh, left).await {
+        let (txn, has_leader) = match self.base.begin_attempt(attempts).await {
             Err(Refusal::Unavailable(_)) if state.works_without_leader => {
                 (self.base.begin(Freshness::Stale, left).await?, false)
             }
@@ -336,16 +340,14 @@ impl Core {
         match why {
             Retry::Stale(needed) => attempts.fresh = needed,
             Retry::Lookup(namespace, mount) => {
-                let (mount, client) = (mount.as_deref(), request.client.ip());
                 self.base
-                    .look_up(attempts, namespace, mount, client)
+                    .look_up(attempts, namespace, mount.as_deref(), &request.client)
                     .await?;
             }
-            Retry::Conflict => {
-                self.base.metrics.conflict();
-                attempts.fresh = Freshness::Linearizable;
-                attempts.conflicts += 1;
-                self.base.back_off(attempts.conflicts).await;
+            Retry::Contended(contended) => {
+                self.base
+                    .wait_for_keys(contended, attempts, &request.client)
+                    .await?;
             }
         }
         Ok(())
@@ -363,7 +365,12 @@ impl Core {
 }
 
 fn first_attempt(request: &Request) -> Attempts {
-    let mut attempts = Attempts::new(first_freshness(request));
+    let priority = if is_revocation(request.operation, request.path.as_str()) {
+        Priority::Revocation
+    } else {
+        Priority::Normal
+    };
+    let mut attempts = Attempts::new(first_freshness(request), priority);
     attempts.lookups.pauses = true;
     attempts
 }

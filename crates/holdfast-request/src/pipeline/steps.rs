@@ -260,9 +260,14 @@ pub(super) async fn after_commit(
     let (mut reply, namespace) = (evaluated.reply, evaluated.namespace);
     match evaluated.next {
         Next::RevokeLeases(revoked) if totals.failure.is_none() => {
-            totals.failure = Box::pin(leases::revoke_now(&core.base, namespace.id, revoked))
-                .await
-                .err();
+            totals.failure = Box::pin(leases::revoke_now(
+                &core.base,
+                &request.client,
+                namespace.id,
+                revoked,
+            ))
+            .await
+            .err();
         }
         // After a failure, the leader removes the secrets of the other parts.
         Next::Nothing | Next::RevokeLeases(_) => {}

@@ -25,9 +25,11 @@ use crate::base::transactions::DEADLINE;
 use holdfast_access::tokens::is_valid;
 use holdfast_barrier::{Freshness, ScanGuard, Tally, Txn};
 use holdfast_contract::{
-    Lease, LeaseHandlers, LeaseState, Lookups, MountEntry, Namespace, Refusal, Reply, mounts,
+    Client, Lease, LeaseHandlers, LeaseState, Lookups, MountEntry, Namespace, Refusal, Reply,
+    mounts,
 };
 use holdfast_lease::{LeaseId, leases};
+use holdfast_machine::Priority;
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use std::sync::Arc;
 
@@ -56,31 +58,38 @@ pub(crate) async fn create_lease(
     let mut done = Reply::none();
     let mut answers = 0;
     let mut new_data = None;
-    let created = base.until_committed(namespace, id.mount, |txn, lookups| {
-        done = Reply::none();
-        answers = lookups.count();
-        new_data = lookups.lease_data();
-        if request.client.has_left() {
-            let text = "the client has left, so it gets no secret with a lease";
-            return Err(Refusal::Unavailable(text.to_owned()));
-        }
-        try_create(base, txn, lookups, namespace, &id, &mut done)?;
-        if lookups.is_waiting() {
-            return Ok(());
-        }
-        let mut data = reply.data.clone().unwrap_or_default();
-        data.extend(done.data.take().unwrap_or_default());
-        done.data = Some(data);
-        done.warnings.clone_from(&reply.warnings);
-        done.mount_type.clone_from(&reply.mount_type);
-        match request.client.wrap_ttl {
-            Some(ttl) => {
-                let (client, path) = (&request.client, request.path.as_str());
-                crate::features::wrapping::wrap(txn, home, client, ttl, path, &mut done)
+    let client = &request.client;
+    let created = base.until_committed_for(
+        client,
+        Priority::Normal,
+        namespace,
+        id.mount,
+        |txn, lookups| {
+            done = Reply::none();
+            answers = lookups.count();
+            new_data = lookups.lease_data();
+            if request.client.has_left() {
+                let text = "the client has left, so it gets no secret with a lease";
+                return Err(Refusal::Unavailable(text.to_owned()));
             }
-            None => Ok(()),
-        }
-    });
+            try_create(base, txn, lookups, namespace, &id, &mut done)?;
+            if lookups.is_waiting() {
+                return Ok(());
+            }
+            let mut data = reply.data.clone().unwrap_or_default();
+            data.extend(done.data.take().unwrap_or_default());
+            done.data = Some(data);
+            done.warnings.clone_from(&reply.warnings);
+            done.mount_type.clone_from(&reply.mount_type);
+            match request.client.wrap_ttl {
+                Some(ttl) => {
+                    let path = request.path.as_str();
+                    crate::features::wrapping::wrap(txn, home, client, ttl, path, &mut done)
+                }
+                None => Ok(()),
+            }
+        },
+    );
     let refusal = match created.await {
         Ok(()) => {
             *reply = done;
@@ -103,7 +112,7 @@ pub(crate) async fn create_lease(
         tracing::warn!("cannot revoke a pending lease, will revoke it on expiry");
     } else if answers > 0 && matches!(refusal, Refusal::Denied | Refusal::Commit(_)) {
         // The other system has the secret. After its own errors the leader does this, so that the client need not wait.
-        let removed = Box::pin(revoke_lease(base, namespace, &id)).await;
+        let removed = Box::pin(revoke_lease(base, client, namespace, &id)).await;
         if let Err(error) = removed {
             tracing::warn!(%error, "cannot revoke a failed lease, will retry");
         }
@@ -159,11 +168,12 @@ fn try_create(
 /// not answer, the client should not wait for each of them.
 pub(crate) async fn revoke_now(
     base: &Base,
+    client: &Client,
     namespace: NamespaceId,
     ended: Vec<(MountId, String)>,
 ) -> Result<(), Refusal> {
     for (mount, path) in ended {
-        match revoke_lease(base, namespace, &LeaseId { mount, path }).await {
+        match revoke_lease(base, client, namespace, &LeaseId { mount, path }).await {
             Err(Refusal::Upstream(why)) => {
                 return Err(not_removed(base, namespace, mount, &why).await);
             }
@@ -193,7 +203,7 @@ pub(crate) async fn revoke_by_id(
     })
     .await?;
     match ended {
-        Some(id) => revoke_lease(base, namespace, &id).await,
+        Some(id) => revoke_lease(base, &base.own_client, namespace, &id).await,
         None => Ok(()),
     }
 }
@@ -233,26 +243,34 @@ async fn left_by_removed(
 /// later.
 pub(crate) async fn revoke_lease(
     base: &Base,
+    client: &Client,
     namespace: NamespaceId,
     id: &LeaseId,
 ) -> Result<(), Refusal> {
     let mut failure = None;
     let mut revocation = None;
-    base.until_committed(namespace, id.mount, |txn, lookups| {
-        failure = None;
-        revocation = ended_since(txn, namespace, id)?.map(Revocation::Done);
-        match try_revoke(base, txn, lookups, namespace, id) {
-            Err(
-                refusal @ (Refusal::Upstream(_) | Refusal::Unavailable(_) | Refusal::Invalid(_)),
-            ) => {
-                txn.discard_writes();
-                revocation = Some(postpone(txn, namespace, id, &refusal)?);
-                failure = Some(refusal);
-                Ok(())
+    base.until_committed_for(
+        client,
+        Priority::Revocation,
+        namespace,
+        id.mount,
+        |txn, lookups| {
+            failure = None;
+            revocation = ended_since(txn, namespace, id)?.map(Revocation::Done);
+            match try_revoke(base, txn, lookups, namespace, id) {
+                Err(
+                    refusal
+                    @ (Refusal::Upstream(_) | Refusal::Unavailable(_) | Refusal::Invalid(_)),
+                ) => {
+                    txn.discard_writes();
+                    revocation = Some(postpone(txn, namespace, id, &refusal)?);
+                    failure = Some(refusal);
+                    Ok(())
+                }
+                other => other,
             }
-            other => other,
-        }
-    })
+        },
+    )
     .await?;
     if let Some(revocation) = revocation {
         base.metrics.revocation(revocation);

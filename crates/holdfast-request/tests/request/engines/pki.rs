@@ -278,10 +278,16 @@ async fn revocation_is_published_by_the_other_node() {
     );
 }
 
-/// RSA signatures are computed on the pool for computations, where each client has a limited share.
+/// RSA signatures are computed on the pool for computations, whose queue is bounded.
 #[tokio::test]
 async fn ocsp_requests_of_one_client_are_limited() {
-    let (cluster, root) = with_root("rsa", 2048).await;
+    let (mut cluster, root) = with_root("rsa", 2048).await;
+    let limits = holdfast_request::WaitLimits {
+        requests: 8,
+        computations: 1,
+        ..Default::default()
+    };
+    cluster.node.0 = cluster.node.0.with_wait_limits(limits);
     let pem = text(&root, "certificate").as_bytes();
     let (_, pem) = x509_parser::pem::parse_x509_pem(pem).unwrap();
     let issuer = pem.parse_x509().unwrap();

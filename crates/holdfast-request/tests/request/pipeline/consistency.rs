@@ -404,17 +404,13 @@ fn future_of_a_request_is_small() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_that_conflicts_late_is_refused_instead_of_timing_out() {
-    for (conflict_after_s, is_written) in [(3.5, true), (4.5, false)] {
-        let cluster = TestCluster::open().await;
-        let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
-        cluster.replica.before_next_proposal(async move {
-            other.post(&root, "kv/a", json!({ "by": "other" })).await;
-            tokio::time::advance(Duration::from_secs_f64(conflict_after_s)).await;
-        });
-        let result = cluster.write("kv/a", json!({ "by": "slow" })).await;
-        let is_refused = matches!(result, Err(Refusal::Unavailable(_)));
-        assert_eq!((result.is_ok(), is_refused), (is_written, !is_written));
-        assert_eq!(cluster.data("kv/a").await["by"] == "slow", is_written);
-    }
+async fn write_that_conflicts_late_gets_more_time() {
+    let cluster = TestCluster::open().await;
+    let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
+    cluster.replica.before_next_proposal(async move {
+        other.post(&root, "kv/a", json!({ "by": "other" })).await;
+        tokio::time::advance(Duration::from_millis(4500)).await;
+    });
+    cluster.post("kv/a", json!({ "by": "slow" })).await;
+    assert_eq!(cluster.data("kv/a").await["by"], "slow");
 }

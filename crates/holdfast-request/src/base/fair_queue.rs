@@ -1,0 +1,321 @@
+//! A bounded queue for permits that is fair between sources.
+//!
+//! Each lane has its own permits, and serves its sources in rounds: one request of each per round. All lanes share one
+//! capacity. When it is exceeded, the last request of the longest lane is refused, which is the newest one of the source
+//! that has queued most. So a flood displaces only itself.
+
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+/// A client's network; `None` for the node's own work.
+type Source = Option<IpAddr>;
+/// A place in a lane: the round, and the number of the arrival.
+type LanePosition = (u64, u64);
+
+/// The permits of a lane.
+#[derive(Clone, Copy, Debug)]
+pub struct LanePermits {
+    /// How many requests run at once.
+    pub total: usize,
+    /// How many of them can be from one source.
+    pub per_source: usize,
+}
+
+impl LanePermits {
+    /// Permits that one source can take all of while nobody else wants them.
+    #[must_use]
+    pub const fn shared(total: usize) -> Self {
+        Self {
+            total,
+            per_source: total,
+        }
+    }
+}
+
+/// The queue, with lanes that are named by `L`. Only lanes in use are stored.
+pub struct FairQueue<L>(Arc<Mutex<LaneTable<L>>>);
+
+struct LaneTable<L> {
+    capacity: usize,
+    /// The weight of waiting requests and of seats.
+    used: usize,
+    arrivals: u64,
+    lanes: BTreeMap<L, LaneState>,
+}
+
+#[derive(Default)]
+struct LaneState {
+    running: usize,
+    /// Only in lanes with a limit per source.
+    running_by_source: BTreeMap<Source, usize>,
+    round: u64,
+    waiting: BTreeMap<LanePosition, LaneWaiter>,
+    rounds_by_source: BTreeSet<(Source, u64)>,
+}
+
+struct LaneWaiter {
+    source: Source,
+    weight: usize,
+    granted: oneshot::Sender<()>,
+}
+
+impl LaneState {
+    fn may_run(&self, source: Source, permits: LanePermits) -> bool {
+        let own = self.running_by_source.get(&source);
+        self.running < permits.total && own.is_none_or(|own| *own < permits.per_source)
+    }
+
+    fn start(&mut self, source: Source, permits: LanePermits) {
+        self.running += 1;
+        if permits.per_source < permits.total {
+            *self.running_by_source.entry(source).or_default() += 1;
+        }
+    }
+
+    /// Passes a permit on. Returns the weight of the request that gets it.
+    fn finish(&mut self, source: Source, permits: LanePermits) -> Option<usize> {
+        self.running -= 1;
+        if let Some(own @ 2..) = self.running_by_source.remove(&source) {
+            self.running_by_source.insert(source, own - 1);
+        }
+        let mut waiting = self.waiting.iter();
+        let (&position, _) = waiting.find(|(_, next)| self.may_run(next.source, permits))?;
+        let next = self.remove(position)?;
+        self.round = self.round.max(position.0);
+        self.start(next.source, permits);
+        next.granted
+            .send(())
+            .expect("a ticket leaves its lane before it is dropped");
+        Some(next.weight)
+    }
+
+    fn add(&mut self, waiter: LaneWaiter, arrival: u64) -> LanePosition {
+        let source = waiter.source;
+        let mut own = self
+            .rounds_by_source
+            .range((source, 0)..=(source, u64::MAX));
+        let round = own.next_back().map_or(0, |own| own.1).max(self.round) + 1;
+        self.rounds_by_source.insert((source, round));
+        self.waiting.insert((round, arrival), waiter);
+        (round, arrival)
+    }
+
+    fn remove(&mut self, position: LanePosition) -> Option<LaneWaiter> {
+        let waiter = self.waiting.remove(&position)?;
+        self.rounds_by_source.remove(&(waiter.source, position.0));
+        Some(waiter)
+    }
+}
+
+impl<L> LaneTable<L> {
+    /// Refuses waiting requests until there is room for this weight. False if seats leave none.
+    fn make_room(&mut self, weight: usize) -> bool {
+        while self.used + weight > self.capacity {
+            let longest = self
+                .lanes
+                .values_mut()
+                .max_by_key(|lane| lane.waiting.len());
+            let last = longest.and_then(|lane| lane.remove(*lane.waiting.last_key_value()?.0));
+            let Some(last) = last else {
+                return false;
+            };
+            self.used -= last.weight;
+        }
+        true
+    }
+}
+
+impl<L: Ord + Copy> FairQueue<L> {
+    /// A queue for requests of this total weight.
+    #[must_use]
+    pub fn new(capacity: usize) -> Self {
+        Self(Arc::new(Mutex::new(LaneTable {
+            capacity,
+            used: 0,
+            arrivals: 0,
+            lanes: BTreeMap::new(),
+        })))
+    }
+
+    /// Asks for a permit. A lane must always be given the same `permits`.
+    pub fn join(
+        &self,
+        name: L,
+        permits: LanePermits,
+        source: Source,
+        weight: usize,
+    ) -> LaneTicket<L> {
+        let table = &mut *self.0.lock();
+        let lane = table.lanes.entry(name).or_default();
+        let state = if lane.may_run(source, permits) {
+            lane.start(source, permits);
+            LaneTicketState::Running
+        } else {
+            let (granted, grant) = oneshot::channel();
+            table.arrivals += 1;
+            let position = lane.add(
+                LaneWaiter {
+                    source,
+                    weight,
+                    granted,
+                },
+                table.arrivals,
+            );
+            table.used += weight;
+            table.make_room(0);
+            LaneTicketState::Waiting(position, grant)
+        };
+        LaneTicket {
+            table: Arc::clone(&self.0),
+            name,
+            permits,
+            source,
+            state,
+        }
+    }
+
+    /// Takes capacity for a request that can no longer be displaced. `None` if such requests have all of it.
+    pub(crate) fn seat(&self, weight: usize) -> Option<QueueSeat<L>> {
+        let mut table = self.0.lock();
+        table.make_room(weight).then(|| {
+            table.used += weight;
+            QueueSeat(Arc::clone(&self.0), weight)
+        })
+    }
+}
+
+/// Capacity that is given back when this is dropped.
+pub(crate) struct QueueSeat<L>(Arc<Mutex<LaneTable<L>>>, usize);
+
+impl<L> Drop for QueueSeat<L> {
+    fn drop(&mut self) {
+        self.0.lock().used -= self.1;
+    }
+}
+
+/// A place in a lane, and then a permit, until it is dropped.
+#[must_use]
+pub struct LaneTicket<L: Ord> {
+    table: Arc<Mutex<LaneTable<L>>>,
+    name: L,
+    permits: LanePermits,
+    source: Source,
+    state: LaneTicketState,
+}
+
+enum LaneTicketState {
+    Waiting(LanePosition, oneshot::Receiver<()>),
+    Running,
+    Refused,
+}
+
+impl<L: Ord> LaneTicket<L> {
+    /// Waits for the permit. False if the queue is full.
+    pub async fn is_granted(&mut self) -> bool {
+        if let LaneTicketState::Waiting(_, grant) = &mut self.state {
+            self.state = match grant.await {
+                Ok(()) => LaneTicketState::Running,
+                Err(_) => LaneTicketState::Refused,
+            };
+        }
+        matches!(self.state, LaneTicketState::Running)
+    }
+}
+
+impl<L: Ord> Drop for LaneTicket<L> {
+    fn drop(&mut self) {
+        let table = &mut *self.table.lock();
+        let Some(lane) = table.lanes.get_mut(&self.name) else {
+            return;
+        };
+        let freed = match &mut self.state {
+            LaneTicketState::Running => lane.finish(self.source, self.permits),
+            LaneTicketState::Waiting(position, grant) => match grant.try_recv() {
+                Ok(()) => lane.finish(self.source, self.permits),
+                Err(_) => lane.remove(*position).map(|waiter| waiter.weight),
+            },
+            LaneTicketState::Refused => None,
+        };
+        table.used -= freed.unwrap_or(0);
+        if lane.running == 0 && lane.waiting.is_empty() {
+            table.lanes.remove(&self.name);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt as _;
+
+    const ONE: LanePermits = LanePermits::shared(1);
+
+    fn join(
+        queue: &FairQueue<char>,
+        lane: char,
+        permits: LanePermits,
+        source: u8,
+    ) -> LaneTicket<char> {
+        queue.join(lane, permits, Some([10, 0, 0, source].into()), 1)
+    }
+
+    /// A letter for each: granted, waiting or refused.
+    fn states(tickets: &mut [LaneTicket<char>]) -> String {
+        let state = |ticket: &mut LaneTicket<_>| match ticket.is_granted().now_or_never() {
+            Some(true) => 'g',
+            None => 'w',
+            Some(false) => 'r',
+        };
+        tickets.iter_mut().map(state).collect()
+    }
+
+    #[test]
+    fn sources_take_turns() {
+        let queue = FairQueue::new(10);
+        let mut tickets = Vec::from([1, 1, 1, 1, 2, 2].map(|from| join(&queue, 'a', ONE, from)));
+        for expected in ["gwwwww", "gwwww", "wwgw", "gww", "wg", "g"] {
+            assert_eq!(states(&mut tickets), expected);
+            drop(tickets.remove(expected.find('g').unwrap()));
+        }
+    }
+
+    #[test]
+    fn full_queue_refuses_the_flood_and_not_other_sources_or_lanes() {
+        let queue = FairQueue::new(4);
+        let mut flood = [1; 6].map(|from| join(&queue, 'a', ONE, from));
+        assert_eq!(states(&mut flood), "gwwwwr");
+        let others = [('a', 2), ('b', 1), ('b', 1)];
+        let mut others = others.map(|(lane, from)| join(&queue, lane, ONE, from));
+        assert_eq!(states(&mut others), "wgw");
+        assert_eq!(states(&mut flood), "gwwrrr");
+        // Some are dropped before they notice their permits.
+        drop((flood, others));
+        let table = queue.0.lock();
+        assert!(table.used == 0 && table.lanes.is_empty());
+    }
+
+    #[test]
+    fn source_at_its_limit_leaves_permits_to_others() {
+        let queue = FairQueue::new(10);
+        let permits = LanePermits {
+            total: 2,
+            per_source: 1,
+        };
+        let mut tickets = Vec::from([1, 1, 2, 3].map(|from| join(&queue, 'a', permits, from)));
+        assert_eq!(states(&mut tickets), "gwgw");
+        drop(tickets.remove(2));
+        assert_eq!(states(&mut tickets), "gwg");
+    }
+
+    #[test]
+    fn seats_count_toward_the_capacity() {
+        let queue = FairQueue::<char>::new(4);
+        let seat = queue.seat(4).unwrap();
+        assert!(queue.seat(1).is_none());
+        drop(seat);
+        assert!(queue.seat(1).is_some());
+    }
+}
