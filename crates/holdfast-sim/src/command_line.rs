@@ -72,6 +72,8 @@ pub(crate) enum Measurement {
     Failover,
     /// The messages at the leader of 31 nodes in five regions, with the first seed.
     Scale,
+    /// Writes of one secret from all nodes, in five regions.
+    HotSecret,
 }
 
 /// Exit codes, the same as those of `holdfast-chaos`.

@@ -2,7 +2,7 @@
 
 use crate::command_line::{Args, Exit, Measurement};
 use anyhow::{Result, anyhow};
-use holdfast_sim::{Load, Loss, Traffic, measure_failover, measure_scale};
+use holdfast_sim::{Load, Loss, Traffic, measure_failover, measure_hot_secret, measure_scale};
 use serde_json::{Value, json};
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -20,6 +20,7 @@ pub(crate) fn measure(what: Measurement, args: &Args) -> Result<Exit> {
     match what {
         Measurement::Failover => failover(args)?,
         Measurement::Scale => scale(args)?,
+        Measurement::HotSecret => hot_secret(args)?,
     }
     Ok(Exit::Passed)
 }
@@ -85,6 +86,30 @@ fn scale(args: &Args) -> Result<()> {
                     "{writes:>8} {reads:>7} {leases:<6} {sent:>24} {received:>24} {others:>24} {write:>13} {read:>12} {slow_read:>12}"
                 );
             }
+        }
+    }
+    Ok(())
+}
+
+fn hot_secret(args: &Args) -> Result<()> {
+    if !args.json {
+        println!("nodes clients/node writes/s median ms worst ms");
+    }
+    for (nodes, clients) in [(5, 1), (5, 7), (31, 1)] {
+        show_progress(&format!("{nodes} nodes with {clients} clients each"));
+        let result = measure_hot_secret(args.seeds.start, nodes - 5, clients);
+        let (took, writes) = result.map_err(|why| anyhow!("{nodes} nodes: {why}"))?;
+        show_progress("");
+        let rate = f64::from(u32::try_from(writes.len())?) / took.as_secs_f64();
+        let [median, worst] = [50, 100].map(|percent| percentile_ms(&writes, percent));
+        if args.json {
+            let row = json!({
+                "nodes": nodes, "clients_per_node": clients, "writes_per_s": rate, "median_ms": median, "worst_ms": worst,
+            });
+            println!("{row}");
+        } else {
+            let (median, worst) = (cell(median), cell(worst));
+            println!("{nodes:>5} {clients:>12} {rate:>8.1} {median:>9} {worst:>8}");
         }
     }
     Ok(())

@@ -45,7 +45,7 @@ mod trace;
 mod unsealing;
 
 pub use invariants::InvariantViolation;
-pub use measure::{Load, Loss, ScaleResult, measure_failover, measure_scale};
+pub use measure::{Load, Loss, ScaleResult, measure_failover, measure_hot_secret, measure_scale};
 pub use network::Traffic;
 pub use panics::catch_panic;
 pub use run::{Failure, Options, Outcome, run};

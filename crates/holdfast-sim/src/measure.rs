@@ -6,7 +6,7 @@ use crate::network::Traffic;
 use crate::read_leases;
 use crate::run::on_virtual_time;
 use crate::trace::{Detail, Trace};
-use futures::future::select_ok;
+use futures::future::{select_ok, try_join_all};
 use holdfast_consensus::ReadLeases;
 use holdfast_workload::{Exchange, Nodes as _, Request, Rng, Verb, insist};
 use serde_json::json;
@@ -17,6 +17,8 @@ use tokio::time::{Instant, sleep};
 
 /// How long the load on the large cluster lasts, in seconds.
 const LOAD_S: u32 = 10;
+/// How long one secret is written. It is longer than a starved write would wait.
+const HOT_SECRET_TIME: Duration = Duration::from_secs(40);
 /// The size of a secret, in bytes.
 const VALUE_BYTES: usize = 256;
 
@@ -83,6 +85,53 @@ pub fn measure_scale(seed: u64, load: Load, read_leases: bool) -> Result<ScaleRe
         cluster.kill_all();
         result
     })
+}
+
+/// Lets `clients` on each node write one secret again and again, with five voters and these non-voters in five regions.
+/// Returns how long that took, and the latencies of all writes.
+///
+/// # Errors
+/// If the cluster does not start, or a write fails.
+pub fn measure_hot_secret(
+    seed: u64,
+    non_voters: u64,
+    clients: usize,
+) -> Result<(Duration, Vec<Duration>), String> {
+    on_virtual_time(seed, async {
+        let cluster = stopped_cluster(seed, (5, non_voters), Geography::FiveRegions, false);
+        let result = Box::pin(hot_secret(&cluster, clients)).await;
+        cluster.kill_all();
+        result
+    })
+}
+
+async fn hot_secret(
+    cluster: &Cluster,
+    clients: usize,
+) -> Result<(Duration, Vec<Duration>), String> {
+    prepare(cluster).await?;
+    let began = Instant::now();
+    let client = async |node| {
+        let mut latencies = Vec::new();
+        while began.elapsed() < HOT_SECRET_TIME {
+            let sent = Instant::now();
+            match cluster
+                .exchange_within(HOT_SECRET_TIME, node, write(cluster, 0))
+                .await
+            {
+                Exchange::Answered(response) if response.is_ok() => latencies.push(sent.elapsed()),
+                _ => {
+                    return Err(format!(
+                        "a write on node {node} failed after {:?}",
+                        sent.elapsed()
+                    ));
+                }
+            }
+        }
+        Ok(latencies)
+    };
+    let latencies = try_join_all(cluster.ids().repeat(clients).into_iter().map(client)).await?;
+    Ok((began.elapsed(), latencies.concat()))
 }
 
 fn stopped_cluster(

@@ -27,24 +27,36 @@ impl Nodes for Cluster {
     }
 
     fn exchange(&self, node: u64, request: Request) -> BoxFuture<'_, Exchange> {
-        Box::pin(async move {
-            let (Some(handle), Some(incoming)) = (self.handle(node), incoming(request)) else {
-                return Exchange::NotSent;
-            };
-            let core = Arc::clone(&handle.core);
-            let answer = run_on(&handle, async move { core.handle(incoming).await });
-            let Ok(Some(answer)) = tokio::time::timeout(TIMEOUT, answer).await else {
-                return Exchange::Lost;
-            };
-            if let Err(refusal) = &answer.result
-                && is_internal_error(refusal)
-            {
-                self.report("answers", format!("node {node} returned {refusal:?}"));
-            }
-            let response = holdfast_api::response(answer);
-            let status = response.status().as_u16();
-            Exchange::Answered(Response::new(status, response.headers(), response.body()))
-        })
+        Box::pin(self.exchange_within(TIMEOUT, node, request))
+    }
+}
+
+impl Cluster {
+    /// Sends a request for a client that leaves after `time`.
+    pub(crate) async fn exchange_within(
+        &self,
+        time: Duration,
+        node: u64,
+        request: Request,
+    ) -> Exchange {
+        let (Some(handle), Some(mut incoming)) = (self.handle(node), incoming(request)) else {
+            return Exchange::NotSent;
+        };
+        let waits = Arc::new(());
+        incoming.client.waits = Some(Arc::downgrade(&waits));
+        let core = Arc::clone(&handle.core);
+        let answer = run_on(&handle, async move { core.handle(incoming).await });
+        let Ok(Some(answer)) = tokio::time::timeout(time, answer).await else {
+            return Exchange::Lost;
+        };
+        if let Err(refusal) = &answer.result
+            && is_internal_error(refusal)
+        {
+            self.report("answers", format!("node {node} returned {refusal:?}"));
+        }
+        let response = holdfast_api::response(answer);
+        let status = response.status().as_u16();
+        Exchange::Answered(Response::new(status, response.headers(), response.body()))
     }
 }
 

@@ -1,6 +1,8 @@
 //! Tests of the simulator itself: runs are deterministic, correct clusters pass, and the controls fail.
 
-use holdfast_sim::{Detail, Load, Loss, Options, Outcome, measure_failover, measure_scale, run};
+use holdfast_sim::{
+    Detail, Load, Loss, Options, Outcome, measure_failover, measure_hot_secret, measure_scale, run,
+};
 use std::time::Duration;
 
 fn short(seed: u64, lying_disks: bool) -> Outcome {
@@ -89,4 +91,11 @@ fn thirty_one_holders_read_without_a_round_trip() {
     let local = result.reads.iter().filter(is_local).count();
     assert!(100 * local >= 95 * result.reads.len(), "{local}");
     assert!(result.sent.messages > result.sent_by_others.messages);
+}
+
+#[test]
+fn no_region_starves_while_all_write_one_secret() {
+    let (_, latencies) = measure_hot_secret(1, 0, 2).unwrap();
+    let worst = latencies.iter().max().unwrap();
+    assert!(*worst < Duration::from_secs(8), "{worst:?}");
 }

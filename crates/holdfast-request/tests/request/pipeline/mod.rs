@@ -2,6 +2,7 @@
 
 mod authorization;
 pub(crate) mod consistency;
+mod crowds;
 mod full_disks;
 mod idempotency;
 mod read_leases;
