@@ -47,8 +47,8 @@ fn generate(ctx: &mut Context<'_>, name: &str, key: &Key) -> Result<Material, Re
         Algorithm::Symmetric(cipher) => cipher.key_bytes(),
         Algorithm::Hmac => usize::try_from(key.key_size).unwrap_or_default(),
         Algorithm::Asymmetric(key_type) if key_type.rsa_bits().is_some() => {
-            let purpose = format!("{name}/{}", key.latest + 1);
-            return Material::pair(new_key::rsa(ctx, key_type, purpose)?);
+            // Without the version, or each concurrent rotation would make this one generate another key.
+            return Material::pair(new_key::rsa(ctx, key_type, name.to_owned())?);
         }
         Algorithm::Asymmetric(key_type) => {
             return Material::pair(PrivateKey::generate(key_type, &mut random).map_err(failed)?);
