@@ -518,7 +518,7 @@ fn build(settings: &Settings, host: &str) -> Result<reqwest::Client, Error> {
         .redirect(Policy::none())
         .no_proxy()
         .connect_timeout(CONNECT_TIMEOUT)
-        .pool_max_idle_per_host(8)
+        .pool_max_idle_per_host(64)
         .pool_idle_timeout(Duration::from_secs(60))
         .user_agent(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
     builder = match &settings.proxy {
