@@ -3,7 +3,8 @@
 use crate::compare::{self, Peers};
 use crate::report::{Figures, progress};
 use crate::{
-    access, chart, disk, engines, failover, growth, migrate, read_leases, report, scale, store,
+    access, chart, disk, engines, failover, growth, migrate, read_leases, report, scale, stampede,
+    store,
 };
 use clap::{Parser, ValueEnum};
 use std::path::PathBuf;
@@ -67,6 +68,8 @@ enum Part {
     Failover,
     /// Reads and writes with and without read leases, beside etcd. Runs only if it is named.
     ReadLeases,
+    /// 10,000 workloads that start together and one hot secret, beside Vault, and overload. Runs only if it is named.
+    Stampede,
     /// What many secrets, leases, mounts and policies cost. Takes long, so it runs only if it is named.
     Growth,
     /// New nodes, restarts and snapshots with many secrets. Runs only if it is named.
@@ -114,6 +117,10 @@ pub(crate) async fn run() -> anyhow::Result<()> {
     if runs(Part::ReadLeases) {
         let etcd = (!args.without_etcd).then_some(args.etcd.as_path());
         figures.read_leases = read_leases::measure(store::phases(args.clients), etcd, span).await?;
+    }
+    if runs(Part::Stampede) {
+        let vault = (!args.without_vault).then_some(args.vault.as_path());
+        figures.stampede = Some(stampede::measure(vault, span).await?);
     }
     if runs(Part::Growth) {
         figures.growth = growth::measure(args.secrets, args.leases, args.mounts, span).await?;

@@ -55,7 +55,7 @@ pub(crate) async fn measure(
         Some(program) => Some(Vault::start(program).await?),
         None => None,
     };
-    let vault = running.as_ref().map(|vault| vault.kv.clone());
+    let vault = running.as_ref().map(|vault| vault.servers.kv.clone());
     let mut vault = vault.map(|kv| Loaded::new("Vault", kv, span, Data::FOR_VAULT));
     // In turns, because the speed of a shared machine changes from minute to minute.
     for phase in phases {

@@ -18,6 +18,7 @@ mod migrate;
 mod read_leases;
 mod report;
 mod scale;
+mod stampede;
 mod store;
 mod usage;
 mod vault;

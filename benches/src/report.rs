@@ -64,6 +64,7 @@ pub(crate) struct Figures {
     pub(crate) failover: Vec<f64>,
     pub(crate) switchovers: crate::failover::Switchovers,
     pub(crate) read_leases: Vec<Compared>,
+    pub(crate) stampede: Option<crate::stampede::Stampede>,
     pub(crate) growth: Vec<Step>,
     /// Operations on a cluster with many secrets.
     pub(crate) scale: Option<WithSecrets>,
@@ -126,6 +127,9 @@ pub(crate) fn markdown(figures: &Figures) -> String {
     }
     if !figures.read_leases.is_empty() {
         read_leases(&mut out, &figures.read_leases).expect(fault);
+    }
+    if let Some(stampede) = &figures.stampede {
+        stampede.markdown(&mut out).expect(fault);
     }
     if !figures.growth.is_empty() {
         growth(&mut out, figures).expect(fault);

@@ -2,6 +2,7 @@
 
 use crate::etcd::certificates;
 use crate::kv::Kv;
+use crate::stampede::Servers;
 use anyhow::{Context as _, ensure};
 use holdfast_tests::{Http, Process, free_port, try_until};
 use serde_json::{Value, json};
@@ -15,7 +16,7 @@ const STEP_TIME: Duration = Duration::from_secs(90);
 
 /// A running cluster. It ends when this is dropped.
 pub(crate) struct Vault {
-    pub(crate) kv: Kv,
+    pub(crate) servers: Servers,
     _processes: Vec<Process>,
     _dir: TempDir,
 }
@@ -57,7 +58,13 @@ impl Vault {
         let nodes = nodes.iter().zip(&processes);
         let nodes = nodes.map(|(node, process)| (node.with_token(token), process.0.id()));
         Ok(Self {
-            kv: Kv::log_in(nodes.collect()).await?,
+            servers: Servers {
+                kv: Kv::log_in(nodes.collect()).await?,
+                root,
+                addresses,
+                ca,
+                audit_file: dir.path().join("audit.log").display().to_string(),
+            },
             _processes: processes,
             _dir: dir,
         })

@@ -39,12 +39,23 @@ impl Http {
     /// If the certificate is invalid.
     #[must_use]
     pub fn trusting(base: &str, ca: Option<&str>) -> Self {
+        Self::with_timeouts(base, ca, Duration::from_secs(2), Duration::from_secs(30))
+    }
+
+    /// Like [`Http::trusting`], with the timeout of Vault's client, for servers under heavy load.
+    #[must_use]
+    pub fn patient(base: &str, ca: &str) -> Self {
+        let time = Duration::from_secs(60);
+        Self::with_timeouts(base, Some(ca), time, time)
+    }
+
+    fn with_timeouts(base: &str, ca: Option<&str>, connect: Duration, total: Duration) -> Self {
         let _first_wins = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let ca =
             ca.map(|pem| reqwest::Certificate::from_pem(pem.as_bytes()).expect("a certificate"));
         let builder = reqwest::Client::builder()
-            .timeout(Duration::from_secs(30))
-            .connect_timeout(Duration::from_secs(2))
+            .timeout(total)
+            .connect_timeout(connect)
             .http1_only()
             .no_proxy()
             .tls_certs_only(ca);
@@ -116,6 +127,18 @@ impl Http {
         path: &str,
         body: Option<String>,
     ) -> Result<StatusCode, reqwest::Error> {
+        Ok(self.without_body(path, body).await?.status())
+    }
+
+    /// Like [`Http::status_only`], with the headers.
+    ///
+    /// # Errors
+    /// If the connection fails or the response is incomplete.
+    pub async fn without_body(
+        &self,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<reqwest::Response, reqwest::Error> {
         let url = format!("{}/v1/{path}", self.base);
         let request = match body {
             Some(body) => self
@@ -127,7 +150,7 @@ impl Http {
         };
         let mut answer = request.headers(self.headers.clone()).send().await?;
         while answer.chunk().await?.is_some() {}
-        Ok(answer.status())
+        Ok(answer)
     }
 
     /// Sends a request to a node that must respond.
