@@ -161,6 +161,9 @@ pub enum Write<B = Vec<u8>> {
     Delete(Delete<B>),
 }
 
+/// As [`Put::replaces`], makes a blind write: the record is replaced whenever it was written. Needs format 9.
+pub const ANY_INDEX: u64 = u64::MAX;
+
 /// Creates or replaces a row.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(bound(
@@ -171,7 +174,7 @@ pub struct Put<B = Vec<u8>> {
     /// The row's key.
     #[serde(with = "serde_bytes")]
     pub key: B,
-    /// Index at which the replaced row was last written; 0 if absent.
+    /// Index at which the replaced row was last written; 0 if absent. See also [`ANY_INDEX`].
     pub replaces: u64,
     /// An encrypted record, or the plain value of a system row.
     #[serde(with = "serde_bytes")]

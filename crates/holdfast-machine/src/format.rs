@@ -86,7 +86,7 @@ pub fn cluster_format(view: &(impl View + ?Sized)) -> Result<u32, StorageFault> 
         .ok_or_else(|| StorageFault("the row with the cluster's format is corrupt".to_owned()))
 }
 
-fn parse(value: &[u8]) -> Option<u32> {
+pub(crate) fn parse(value: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(value.try_into().ok()?))
 }
 

@@ -27,7 +27,9 @@ pub mod testing;
 mod validate;
 
 pub use batch::{Batch, Table};
-pub use command::{Command, Delete, Found, Key, Malformed, Outcome, Put, Transaction, Write};
+pub use command::{
+    ANY_INDEX, Command, Delete, Found, Key, Malformed, Outcome, Put, Transaction, Write,
+};
 pub use dedupe::{OutcomeIndex, outcome_of};
 pub use digest::{Digest, recompute};
 pub use disk::{DiskRoom, DiskSpace, VoterDisk, full_disks};

@@ -9,15 +9,15 @@
 //! - A refused transaction changes nothing but the remembered outcomes.
 
 use crate::batch::{Batch, Table};
-use crate::command::{Command, Malformed, Outcome, Transaction, Write};
+use crate::command::{ANY_INDEX, Command, Malformed, Outcome, Transaction, Write};
 use crate::dedupe::{OutcomeIndex, Outcomes, Remembered};
 use crate::digest::Digest;
 use crate::format_gate::FormatGate;
 use crate::replica::StorageFault;
 use crate::revision::{REVISION, is_revised};
-use crate::row::{Row, SystemKey, earlier_seal, encode_row, split_row};
+use crate::row::{Row, Space, SystemKey, earlier_seal, encode_row, split_row};
 use crate::scalars::{CheckpointMark, Scalars};
-use crate::validate;
+use crate::{format, validate};
 use holdfast_types::TxnId;
 use holdfast_types::limits::DEDUPE_ENTRIES;
 
@@ -234,7 +234,7 @@ fn check(
     let mut replaced = Vec::with_capacity(txn.writes.len());
     for write in &txn.writes {
         let row = batch.get(table, write.key())?;
-        if written_at_of(row.as_deref())? != write.replaces() {
+        if written_at_of(row.as_deref())? != write.replaces() && !is_blind(table, batch, write)? {
             return Ok(conflict(write.key()));
         }
         if let Write::Put(put) = write
@@ -246,6 +246,24 @@ fn check(
         replaced.push(row);
     }
     Ok(Check::Passed(replaced))
+}
+
+/// Whether this is a blind write of a record. In an earlier format it conflicts, as it does on nodes of that version.
+fn is_blind(
+    table: &impl Table,
+    batch: &Batch,
+    write: &Write<impl AsRef<[u8]>>,
+) -> Result<bool, StorageFault> {
+    let is_record = write.key().first() == Some(&(Space::Record as u8));
+    if !is_record || !matches!(write, Write::Put(put) if put.replaces == ANY_INDEX) {
+        return Ok(false);
+    }
+    // The replica of tests has no such row, and the newest format.
+    let Some(row) = batch.get(table, &SystemKey::Format.to_bytes())? else {
+        return Ok(true);
+    };
+    let format = format::parse(split_row(&row)?.1);
+    Ok(format.is_some_and(|format| FormatGate::UNSHARED_ROWS.is_open_at(format)))
 }
 
 /// Whether a new value of the row [`SystemKey::SealEpoch`] names another last seal than the old row. Nodes that have not

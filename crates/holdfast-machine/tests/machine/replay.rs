@@ -197,3 +197,28 @@ fn restore_cannot_hide_its_seal() {
     let changed = node.txn(vec![system(SystemKey::SealEpoch, 2, &value)]);
     assert_eq!(node.apply(&changed), Outcome::Applied { index: 5 });
 }
+
+#[test]
+fn blind_write_needs_format_9_and_is_applied_once() {
+    let mut node = Node::new();
+    let any = holdfast_machine::ANY_INDEX;
+    let set_format = |node: &mut Node, replaces, format: u32| {
+        let (key, value) = (SystemKey::Format.to_bytes(), format.to_be_bytes().to_vec());
+        node.apply(&node.txn(vec![Write::Put(Put {
+            key,
+            replaces,
+            value,
+        })]))
+    };
+    set_format(&mut node, 0, 8);
+    assert_eq!(node.apply(&node.put(any)), Outcome::Conflict { key: key() });
+    set_format(&mut node, 1, 9);
+    let first = node.put(any);
+    assert_eq!(node.apply(&first), Outcome::Applied { index: 4 });
+    assert_eq!(node.apply(&node.put(any)), Outcome::Applied { index: 5 });
+    node.delete(5);
+    node.apply(&first);
+    assert!(!node.has_record());
+    let system = set_format(&mut node, any, 9);
+    assert!(matches!(system, Outcome::Conflict { .. }));
+}
