@@ -75,7 +75,8 @@ impl Txn {
     /// The rows that it read and does not write, in the order of their keys.
     pub(crate) fn read_set(&self, keep: impl Fn(&[u8]) -> bool) -> Vec<(Key, u64)> {
         let all = std::iter::once(&self.asserts).chain(self.derived.iter().map(|reads| &**reads));
-        let kept = all.flatten().filter(|(key, _)| keep(key));
+        let used = self.optional.iter().filter_map(|read| read.if_used());
+        let kept = all.flatten().chain(used).filter(|(key, _)| keep(key));
         let kept = kept.filter(|(key, _)| !self.writes.contains_key(*key));
         let mut rows: Vec<(Key, u64)> = kept.map(|(key, at)| (key.clone(), *at)).collect();
         rows.sort_unstable();

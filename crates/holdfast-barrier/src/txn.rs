@@ -13,10 +13,11 @@ use crate::rotate_records::place_of;
 use crate::scan_guard::ScanGuard;
 use crate::stored::{self, Stored};
 use crate::tally::Tally;
+use crate::unshared::OptionalRead;
 use holdfast_crypto::{Keyring, RecordContext};
 use holdfast_machine::{
-    Delete, FormatGate, Key, Outcome, Put, Replica, Row, StorageFault, SystemKey, Transaction,
-    View, Write,
+    ANY_INDEX, Delete, FormatGate, Key, Outcome, Put, Replica, Row, StorageFault, SystemKey,
+    Transaction, View, Write,
 };
 use holdfast_memory::SecretKey;
 use holdfast_types::limits::{
@@ -109,6 +110,8 @@ pub(crate) struct Pending {
     namespace: NamespaceId,
     /// Index at which the replaced row was written, 0 = absent.
     pub(crate) replaces: u64,
+    /// See [`Txn::overwrite`].
+    pub(crate) is_blind: bool,
     /// `None` removes.
     plaintext: Option<Zeroizing<Vec<u8>>>,
 }
@@ -126,6 +129,8 @@ pub struct Txn {
     /// The keys of namespaces that were used.
     pub(crate) namespaces: BTreeMap<NamespaceId, Arc<NamespaceKeys>>,
     pub(crate) asserts: Reads,
+    /// See [`Txn::assert_on_use`].
+    pub(crate) optional: Vec<Arc<OptionalRead>>,
     /// What the values of [`Txn::derive`] were computed from.
     pub(crate) derived: Vec<Arc<Reads>>,
     pub(crate) writes: BTreeMap<Key, Pending>,
@@ -170,6 +175,7 @@ impl Txn {
             next_keyring: None,
             namespaces: BTreeMap::new(),
             asserts: BTreeMap::new(),
+            optional: Vec::new(),
             derived: Vec::new(),
             writes: BTreeMap::new(),
             system: Vec::new(),
@@ -423,7 +429,9 @@ impl Txn {
     /// When the disk fails.
     pub fn contains(&mut self, name: &Name) -> Result<bool, TxnError> {
         let path = self.encrypt_name(name)?;
-        if let Some(pending) = self.writes.get(&path.key) {
+        if let Some(pending) = self.writes.get_mut(&path.key) {
+            // The row may guard a scan.
+            pending.is_blind = false;
             return Ok(pending.plaintext.is_some());
         }
         Ok(self.read_version(&path.key)? != 0)
@@ -597,7 +605,7 @@ impl Txn {
     ) -> Result<(), TxnError> {
         let path = self.encrypt_name(name)?;
         if let Some(pending) = self.writes.get_mut(&path.key) {
-            pending.plaintext = plaintext;
+            (pending.plaintext, pending.is_blind) = (plaintext, false);
             return Ok(());
         }
         if self.writes.len() >= TXN_WRITES_MAX {
@@ -623,6 +631,7 @@ impl Txn {
             class: name.class,
             namespace: name.namespace,
             replaces,
+            is_blind: false,
             plaintext,
         }
     }
@@ -708,7 +717,11 @@ fn write_without_value((key, pending): (&Key, &Pending)) -> Option<Write> {
     match &pending.plaintext {
         Some(_) => Some(Write::Put(Put {
             key,
-            replaces,
+            replaces: if pending.is_blind {
+                ANY_INDEX
+            } else {
+                replaces
+            },
             value: Vec::new(),
         })),
         None if replaces == 0 => None,
