@@ -109,6 +109,7 @@ impl Refusal {
                 | Self::Gone(_)
                 | Self::Misdirected(_)
                 | Self::Unsupported
+                | Self::RateLimited(_)
         )
     }
 }

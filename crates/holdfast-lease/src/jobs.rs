@@ -30,6 +30,11 @@ fn jobs(namespace: NamespaceId, mount: MountId) -> Name {
         .with(mount.to_string())
 }
 
+/// The row that requests touch when they add work for a run that may have begun.
+fn new_work(namespace: NamespaceId, mount: MountId, job: &str) -> Name {
+    jobs(namespace, mount).with(job).with("new work")
+}
+
 /// Loads the record of a job.
 ///
 /// # Errors
@@ -61,6 +66,7 @@ pub fn store(
     let old_ms = (record.due_ms > 0).then_some(record.due_ms);
     reschedule(txn, namespace, old_ms, Some(next_ms), &entry)?;
     record.due_ms = next_ms;
+    txn.delete(&new_work(namespace, mount, job))?;
     txn.store(&jobs(namespace, mount).with(job), &record)
 }
 
@@ -79,6 +85,9 @@ pub fn run_by(
         Some(record) if record.due_ms <= at_ms => {
             // That run may scan before this transaction commits, and must then conflict.
             if txn.has_passed(record.due_ms.saturating_sub(OVERLAP_MS)) {
+                if txn.has_unshared_rows()? {
+                    return txn.touch(&new_work(namespace, mount, job));
+                }
                 txn.store(&jobs(namespace, mount).with(job), &*record)?;
             }
             Ok(())
@@ -108,6 +117,7 @@ pub fn remove(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(
         };
         let due_ms = record.map(|record| record.due_ms);
         reschedule(txn, namespace, due_ms, None, &entry)?;
+        txn.delete(&new_work(namespace, mount, &job.segment))?;
         txn.delete(&name)?;
     }
     Ok(())

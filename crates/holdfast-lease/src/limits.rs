@@ -9,11 +9,11 @@
 //! Config  "lease limit"                            → LeaseLimits   for all leases of the namespace
 //! Config  "lease limit below"                      → LeaseLimits   also for those of the namespaces below it
 //! ```
-//! Such a record contains the number of leases, and a limit of each namespace that has set one. Each transaction that
-//! creates or deletes a lease changes it, so the limit is never exceeded, but such transactions conflict. Without a limit
-//! there is no record and no conflict. Logins would conflict in the whole cluster, so limits of namespaces do not count tokens.
+//! Such a record contains a limit of each namespace that has set one, and the base of a [`ShardedCounter`]. Each transaction
+//! that creates or deletes a lease changes that count, so the limit is never exceeded. Without a limit there is no record.
+//! Limits of namespaces do not count tokens.
 
-use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, ShardedCounter, Stored, Txn, TxnError};
 use holdfast_contract::{Issuer, Namespace, namespaces};
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -82,7 +82,31 @@ pub struct LeaseLimit {
 struct LeaseLimits {
     /// By the namespace in which the limit was set: a tenant cannot change the operator's.
     limits: Vec<(NamespaceId, u64)>,
+    /// See [`ShardedCounter::base`].
     used: u64,
+}
+
+impl LeaseLimits {
+    fn counter(&self, txn: &Txn, name: &Name) -> ShardedCounter {
+        let mut seed = [0; 2];
+        txn.fill_random(&mut seed);
+        ShardedCounter::new(name, self.used, seed)
+    }
+
+    fn store_base(&self, txn: &mut Txn, name: &Name, used: u64) -> Result<(), TxnError> {
+        if used == self.used {
+            return Ok(());
+        }
+        let limits = self.limits.clone();
+        txn.store(name, &Self { limits, used })
+    }
+
+    fn store_limits(mut self, txn: &mut Txn, name: &Name) -> Result<(), TxnError> {
+        let mut counter = self.counter(txn, name);
+        counter.fold(txn)?;
+        self.used = counter.base;
+        txn.store(name, &self)
+    }
 }
 
 impl Stored for LeaseLimits {
@@ -146,15 +170,14 @@ pub fn get(
     namespace: NamespaceId,
     scope: &Scope,
 ) -> Result<Option<LeaseLimit>, TxnError> {
-    let Some(found) = txn.load::<LeaseLimits>(&name(namespace, scope))? else {
+    let name = name(namespace, scope);
+    let Some(found) = txn.load::<LeaseLimits>(&name)? else {
         return Ok(None);
     };
     let mut limits = found.limits.iter();
     let own = limits.find(|(known, _)| *known == owner);
-    Ok(own.map(|(_, max)| LeaseLimit {
-        max: *max,
-        used: found.used,
-    }))
+    let used = found.counter(txn, &name).total(txn)?;
+    Ok(own.map(|(_, max)| LeaseLimit { max: *max, used }))
 }
 
 /// Sets the limit of `owner`. Existing leases are kept, even if there are more. `count` finds their number.
@@ -179,7 +202,7 @@ pub fn set(
     limits.limits.retain(|(known, _)| *known != owner);
     limits.limits.push((owner, max));
     list_path(txn, namespace, scope, true)?;
-    txn.store(&name, &limits)
+    limits.store_limits(txn, &name)
 }
 
 /// Removes the limit of `owner`.
@@ -200,9 +223,10 @@ pub fn remove(
     limits.limits.retain(|(known, _)| *known != owner);
     if limits.limits.is_empty() {
         list_path(txn, namespace, scope, false)?;
+        limits.counter(txn, &name).delete(txn)?;
         return txn.delete(&name);
     }
-    txn.store(&name, &limits)
+    limits.store_limits(txn, &name)
 }
 
 /// Adds a path to the list of those with a limit, or removes it.
@@ -324,12 +348,17 @@ fn increase(
 ) -> Result<bool, TxnError> {
     for name in covering(txn, namespace, counted)? {
         if let Some(known) = txn.load::<LeaseLimits>(&name)? {
-            if is_limited && known.limits.iter().any(|(_, max)| known.used >= *max) {
+            let max = known
+                .limits
+                .iter()
+                .fold(u64::MAX, |lowest, (_, max)| lowest.min(*max));
+            let mut counter = known.counter(txn, &name);
+            if !is_limited {
+                counter.force(txn, max)?;
+            } else if !counter.take(txn, max)? {
                 return Ok(false);
             }
-            let used = known.used + 1;
-            let limits = known.limits.clone();
-            txn.store(&name, &LeaseLimits { limits, used })?;
+            known.store_base(txn, &name, counter.base)?;
         }
     }
     Ok(true)
@@ -370,7 +399,7 @@ fn subtract(txn: &mut Txn, name: &Name, leases: u64) -> Result<(), TxnError> {
     let Some(known) = txn.load::<LeaseLimits>(name)? else {
         return Ok(());
     };
-    let used = known.used.saturating_sub(leases);
-    let limits = known.limits.clone();
-    txn.store(name, &LeaseLimits { limits, used })
+    let mut counter = known.counter(txn, name);
+    counter.subtract(txn, leases)?;
+    known.store_base(txn, name, counter.base)
 }
