@@ -4,17 +4,23 @@
 //! path/<segments>  MountEntry   the mount at this path; finding a mount reads one record per path segment
 //! id/<mount id>    Place        the mount's path; for a removed mount, its entry until its data is deleted
 //! imported/<accessor>           empty; `holdfast migrate` brought the mount with this accessor
-//! generation       Generation   written by every change of the table
+//! generation       Generation   overwritten by every change of the table
+//! count            MountCount   the base of the number of mounts, since format 9
+//! nesting/<slot>                empty; touched by a new mount for each path above it, since format 9
 //! ```
-//! Mounts cannot be nested. Two concurrent changes that would nest mounts conflict, because both write the generation.
+//! Mounts cannot be nested. Of two concurrent changes that would nest mounts, the inner one has read that the outer path is
+//! free, and the outer one has read its nesting row, so the second one conflicts. Before format 9, all changes conflict on the
+//! generation.
 
 use crate::inert::InertFields;
 use crate::kind::{Class as KindClass, Kind, Kinds};
 use crate::login::LockoutSettings;
 use crate::namespaces;
 use crate::refusal::Refusal;
-use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
-use holdfast_types::limits::{PATH_SEGMENTS_MAX, TXN_ASSERTS_MAX};
+use holdfast_barrier::{
+    Appended, FormatGate, Name, ScanGuard, ShardedCounter, Stored, Txn, TxnError,
+};
+use holdfast_types::limits::{LIST_KEYS_MAX, PATH_SEGMENTS_MAX, TXN_ASSERTS_MAX};
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -37,7 +43,9 @@ const BUILTIN: [MountId; 4] = [SYSTEM, TOKEN, CUBBYHOLE, IDENTITY];
 const MOUNT_SEGMENTS_MAX: usize = 16;
 const _: () = assert!(MOUNT_SEGMENTS_MAX < PATH_SEGMENTS_MAX);
 /// Maximum number of mounts per namespace.
-const MOUNTS_MAX: usize = 20_000;
+const MOUNTS_MAX: u64 = 20_000;
+/// Number of nesting rows per namespace. Paths share them, so that they need not be deleted.
+const NESTING_SLOTS: u32 = 4093;
 /// Number of mounts up to which a commit verifies each entry of a listing.
 const VERIFIED_MOUNTS: usize = 2_000;
 const _: () = assert!(
@@ -164,6 +172,13 @@ impl MountTokenType {
 struct Generation(u64);
 
 impl Stored for Generation {
+    const VERSION: u8 = 1;
+}
+
+#[derive(Serialize, Deserialize)]
+struct MountCount(u64);
+
+impl Stored for MountCount {
     const VERSION: u8 = 1;
 }
 
@@ -422,17 +437,87 @@ pub fn removed(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<MountEntry>,
 /// # Errors
 /// [`Refusal::Invalid`] when the path is in use, or there are too many mounts.
 pub fn add(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Result<(), Refusal> {
-    check_free(txn, namespace, entry.path.trim_end_matches('/'), None)?;
-    if txn.count_below(
-        &table(namespace),
-        MOUNTS_MAX,
-        ScanGuard::Row(&generation_name(namespace)),
-    )? >= MOUNTS_MAX
-    {
+    check_free(txn, namespace, entry.path.trim_end_matches('/'))?;
+    if !change_count(txn, namespace, entry.id, |count, txn| {
+        count.take(txn, MOUNTS_MAX)
+    })? {
         let text = format!("a namespace can have at most {MOUNTS_MAX} mounts");
         return Err(Refusal::Invalid(text));
     }
     Ok(insert(txn, namespace, entry)?)
+}
+
+/// Adds a mount at the path of one that this transaction has removed.
+///
+/// # Errors
+/// As [`find`].
+pub fn add_in_place(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    entry: &MountEntry,
+) -> Result<(), TxnError> {
+    change_count(txn, namespace, entry.id, |count, txn| {
+        count.force(txn, MOUNTS_MAX)
+    })?;
+    insert(txn, namespace, entry)
+}
+
+/// Changes the number of mounts. The first change in format 9 counts the table and stores the result.
+fn change_count<T>(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    MountId([first, second, ..]): MountId,
+    change: impl FnOnce(&mut ShardedCounter, &mut Txn) -> Result<T, TxnError>,
+) -> Result<T, TxnError> {
+    let name = Name::new(namespace, Class::Mount).with("count");
+    let stored = txn.load::<MountCount>(&name)?.map(|count| count.0);
+    let guard = ScanGuard::Row(&generation_name(namespace));
+    let base = match stored {
+        Some(base) => base,
+        None => txn.count_below(&table(namespace), LIST_KEYS_MAX, guard)? as u64,
+    };
+    let mut counter = ShardedCounter::new(&name, base, [first, second]);
+    let result = change(&mut counter, txn)?;
+    if stored != Some(counter.base) && txn.has_unshared_rows()? {
+        txn.store(&name, &MountCount(counter.base))?;
+    }
+    Ok(result)
+}
+
+/// The row that every new mount below a path writes. The hash is part of the format.
+fn nesting_guard(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<Name, TxnError> {
+    if !txn.has_unshared_rows()? {
+        return Ok(generation_name(namespace));
+    }
+    let bytes = path.bytes().filter(|byte| *byte != b'/');
+    let slot = bytes.fold(0, |hash, byte| {
+        (hash * 257 + u32::from(byte)) % NESTING_SLOTS
+    });
+    Ok(Name::new(namespace, Class::Mount)
+        .with("nesting")
+        .with(slot.to_string()))
+}
+
+/// Whether there is a mount at a path or below it. The commit verifies this.
+///
+/// # Errors
+/// As [`find`].
+pub fn any_within(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<bool, TxnError> {
+    let (name, guard) = (
+        entry_name(namespace, path),
+        nesting_guard(txn, namespace, path)?,
+    );
+    let mut cursor = Vec::new();
+    while let Some(rest) = txn
+        .next_below(&name, &mut cursor, 1, ScanGuard::Row(&guard))?
+        .pop()
+    {
+        // This transaction may have removed it.
+        if txn.contains(&name.clone().with_all(rest.iter().map(String::as_str)))? {
+            return Ok(true);
+        }
+    }
+    txn.contains(&name)
 }
 
 /// Moves a mount to another path. Its id stays, so its data, leases and tokens do too.
@@ -446,7 +531,7 @@ pub fn relocate(
     path: &str,
 ) -> Result<(), Refusal> {
     txn.delete(&entry_name(namespace, &entry.path))?;
-    check_free(txn, namespace, path, Some(&entry.path))?;
+    check_free(txn, namespace, path)?;
     let moved = MountEntry {
         path: format!("{path}/"),
         moved_from: entry.path.clone(),
@@ -455,14 +540,8 @@ pub fn relocate(
     Ok(insert(txn, namespace, &moved)?)
 }
 
-/// Checks that a new mount at a path is not nested with another one. `leaving` is the path of a mount that this
-/// transaction removed.
-fn check_free(
-    txn: &mut Txn,
-    namespace: NamespaceId,
-    path: &str,
-    leaving: Option<&str>,
-) -> Result<(), Refusal> {
+/// Checks that a new mount at a path is not nested with another one.
+fn check_free(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<(), Refusal> {
     let canon = CanonPath::parse(path).map_err(|why| Refusal::field("path", &why.to_string()))?;
     if canon.segments().count() > MOUNT_SEGMENTS_MAX {
         return Err(Refusal::field("path", "has too many segments for a mount"));
@@ -480,27 +559,28 @@ fn check_free(
         let text = format!("path is already in use by the namespace {first}/");
         return Err(Refusal::Invalid(text));
     }
-    // Counts committed records, so also the one that is being removed.
-    let leaves = leaving.is_some_and(|old| old.starts_with(&format!("{path}/")));
-    if txn.count_below(
-        &entry_name(namespace, path),
-        2,
-        ScanGuard::Row(&generation_name(namespace)),
-    )? > usize::from(leaves)
-    {
+    if any_within(txn, namespace, path)? {
         let text = format!("existing mount at {}/ or below it", canon.as_str());
         return Err(Refusal::Invalid(text));
     }
     Ok(())
 }
 
-/// Adds a mount without checks. For the initial mounts of a namespace.
+/// Adds a mount without checking or counting it. For the initial mounts of a namespace.
 ///
 /// # Errors
 /// As [`find`].
 pub fn insert(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Result<(), TxnError> {
     let path = entry.path.trim_end_matches('/').to_owned();
     change_generation(txn, namespace)?;
+    if txn.has_unshared_rows()? {
+        let mut rest = path.as_str();
+        while let Some((above, _)) = rest.rsplit_once('/') {
+            let guard = nesting_guard(txn, namespace, above)?;
+            txn.touch(&guard)?;
+            rest = above;
+        }
+    }
     txn.store(&place_name(namespace, entry.id), &Place::At(path))?;
     replace(txn, namespace, entry)
 }
@@ -518,6 +598,11 @@ pub fn replace(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Res
 /// # Errors
 /// As [`find`].
 pub fn remove(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Result<(), TxnError> {
+    if txn.has_unshared_rows()? {
+        change_count(txn, namespace, entry.id, |count, txn| {
+            count.subtract(txn, 1)
+        })?;
+    }
     change_generation(txn, namespace)?;
     txn.delete(&entry_name(namespace, &entry.path))?;
     unmark_imported(txn, namespace, &entry.accessor)?;
@@ -595,10 +680,7 @@ pub fn generation_name(namespace: NamespaceId) -> Name {
 /// # Errors
 /// As [`find`].
 pub fn change_generation(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
-    let name = generation_name(namespace);
-    let count = txn.load::<Generation>(&name)?;
-    let count = count.map_or(0, |generation| generation.0);
-    txn.store(&name, &Generation(count + 1))
+    txn.overwrite(&generation_name(namespace), &Generation(txn.index()))
 }
 
 #[cfg(test)]

@@ -231,7 +231,7 @@ fn put_mount(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusa
             return Err(Refusal::field("type", text));
         }
         removal::begin(ctx.txn, ctx.namespace, &old)?;
-        mounts::insert(ctx.txn, ctx.namespace, &entry)?;
+        mounts::add_in_place(ctx.txn, ctx.namespace, &entry)?;
     } else {
         mounts::add(ctx.txn, ctx.namespace, &entry)?;
     }

@@ -203,9 +203,7 @@ fn create(
         return Err(Refusal::field("path", &text));
     }
     guard_parent(ctx)?;
-    let mounts = mounts::all(ctx.txn, ctx.namespace)?;
-    let inside = format!("{name}/");
-    if mounts.iter().any(|mount| mount.path.starts_with(&inside)) {
+    if mounts::any_within(ctx.txn, ctx.namespace, name)? {
         let text = format!("{path}/ is in use by a mount");
         return Err(Refusal::field("path", &text));
     }
@@ -215,10 +213,9 @@ fn create(
     Ok(namespace)
 }
 
-/// Makes the creation of a child conflict with a new mount of its parent, and with the parent's deletion. Only the first
+/// Makes the creation of a child conflict with the parent's deletion. Only the first
 /// child writes a common row. Later ones assert a sibling, which prevents the deletion, so they do not conflict with each other.
 fn guard_parent(ctx: &mut Context<'_>) -> Result<(), Refusal> {
-    ctx.txn.contains(&mounts::generation_name(ctx.namespace))?;
     if ctx.namespace != NamespaceId::ROOT {
         match names(ctx)?.first() {
             Some(sibling) => drop(namespaces::at(
