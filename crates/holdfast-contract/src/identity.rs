@@ -1,5 +1,7 @@
 //! The identity of a caller: who is behind a token.
 
+use holdfast_barrier::AssertedOnUse;
+
 /// A person or service that can log in by several auth methods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
@@ -26,8 +28,8 @@ pub struct Alias {
     pub mount_accessor: String,
     /// See [`crate::Login::alias`].
     pub name: String,
-    /// Metadata from the last login.
-    pub metadata: Vec<(String, String)>,
+    /// Metadata from the last login. A write that uses it conflicts with a login that changes it.
+    pub metadata: AssertedOnUse<Vec<(String, String)>>,
     /// Metadata from an operator.
     pub custom_metadata: Vec<(String, String)>,
 }

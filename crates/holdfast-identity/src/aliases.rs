@@ -199,6 +199,7 @@ pub(crate) fn show(
     owner: &impl Record,
     alias: &StoredAlias,
 ) -> Result<Object, Refusal> {
+    let alias = Store::of(ctx).with_login_metadata(alias)?;
     let mount = mounts::by_id(ctx.txn, ctx.namespace, alias.mount)?;
     let mut data = Object::new();
     let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
@@ -271,7 +272,7 @@ pub(crate) fn remove<T: Aliased>(
     at: usize,
 ) -> Result<StoredAlias, Refusal> {
     let mut without = (**owner).clone();
-    let removed = without.subject_mut().aliases.remove(at);
+    let removed = store.with_login_metadata(&without.subject_mut().aliases.remove(at))?;
     without.aliases_changed();
     store.put(Some(&**owner), &mut without)?;
     Ok(removed)
@@ -329,7 +330,7 @@ fn write<T: Aliased>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         alias.created_ms = old.created_ms;
         inert = owner.alias_inert(&old.id).unwrap_or_default();
         alias.custom_metadata.clone_from(&old.custom_metadata);
-        if old.accessor == alias.accessor && old.name == alias.name {
+        if old.is_same(&alias) {
             alias.metadata.clone_from(&old.metadata);
         }
     }
@@ -350,7 +351,7 @@ fn replace<T: Aliased>(
     store: &mut Store<'_>,
     known: Option<(Arc<T>, usize)>,
     target: Option<Arc<T>>,
-    alias: StoredAlias,
+    mut alias: StoredAlias,
     inert: InertFields,
 ) -> Result<Reply, Refusal> {
     let stays = |owner: &Arc<T>| {
@@ -375,7 +376,10 @@ fn replace<T: Aliased>(
         }
         moved => {
             if let Some((owner, at)) = moved {
-                remove(store, &owner, at)?;
+                let removed = remove(store, &owner, at)?;
+                if removed.is_same(&alias) {
+                    alias.metadata = removed.metadata;
+                }
             }
             let mut new = match &target {
                 Some(target) => (**target).clone(),

@@ -273,8 +273,8 @@ fn merge(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             return Err(Refusal::Invalid(text.to_owned()));
         }
         mfa::follow_merge(store.txn, namespace, ids.0, ids.1)?;
+        merge_aliases(&mut store, &mut target, &source, keep)?;
         store.delete(&*source)?;
-        merge_aliases(&mut target, &source, keep)?;
         target
             .inert_of_aliases
             .extend(source.inert_of_aliases.clone());
@@ -289,7 +289,12 @@ fn merge(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Moves the aliases. An entity can have one alias on each mount.
-fn merge_aliases(target: &mut Entity, source: &Entity, keep: &[String]) -> Result<(), Refusal> {
+fn merge_aliases(
+    store: &mut Store<'_>,
+    target: &mut Entity,
+    source: &Entity,
+    keep: &[String],
+) -> Result<(), Refusal> {
     for alias in &source.subject.aliases {
         if target.conflict(alias).is_some() {
             let own = target.subject.aliases.iter();
@@ -308,7 +313,10 @@ fn merge_aliases(target: &mut Entity, source: &Entity, keep: &[String]) -> Resul
                 }
             }
         }
-        target.subject.aliases.push(alias.clone());
+        target
+            .subject
+            .aliases
+            .push(store.with_login_metadata(alias)?);
     }
     Ok(())
 }

@@ -419,6 +419,7 @@ fn put_alias<T: Importable>(ctx: &mut Context<'_>, key: &str, data: &Json) -> Re
         }
         aliases::remove(&mut store, &other, 0)?;
     }
+    store.delete_login_metadata(&alias)?;
     owner.set_alias_inert(&alias.id, inert);
     owner.subject_mut().aliases.insert(at, alias);
     store.replace(Some(&*known), &owner)

@@ -6,6 +6,7 @@ mod groups;
 mod holders;
 mod import;
 mod input;
+mod login_metadata;
 mod logins;
 mod members;
 mod mfa;

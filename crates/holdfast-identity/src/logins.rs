@@ -4,7 +4,7 @@ use crate::aliases::{Aliased, remove};
 use crate::members::{GROUPS_MAX, has_drafts};
 use crate::store::{Entity, Group, Membership, Store, StoredAlias};
 use holdfast_barrier::{ScanGuard, Txn, TxnError};
-use holdfast_contract::{Alias, AliasMetadata, Context, Identity, Login, MountEntry, Refusal};
+use holdfast_contract::{AliasMetadata, Context, Identity, Login, MountEntry, Refusal};
 use holdfast_types::NamespaceId;
 use std::sync::Arc;
 
@@ -50,10 +50,13 @@ pub fn login(ctx: &mut Context<'_>, login: &Login) -> Result<Option<Arc<Identity
     let mut aliases = entity.subject.aliases.iter_mut();
     if let Some(alias) = aliases.find(|alias| alias.accessor == mount.accessor)
         && let Some(metadata) = metadata
-        && alias.metadata != metadata
     {
-        alias.metadata = metadata;
-        alias.updated_ms = now_ms;
+        if known.is_some() && store.txn.has_unshared_rows()? {
+            store.set_login_metadata(alias, metadata)?;
+        } else if alias.metadata != metadata {
+            alias.metadata = metadata;
+            alias.updated_ms = now_ms;
+        }
     }
     follow(&mut store, &mut entity, mount, &login.groups)?;
     store.put(known.as_deref(), &mut entity)?;
@@ -170,13 +173,7 @@ fn identity(store: &mut Store<'_>, entity: &Entity) -> Result<Arc<Identity>, Ref
     policies.retain(|policy| policy != "root");
     policies.sort_unstable();
     policies.dedup();
-    let alias = |alias: &StoredAlias| Alias {
-        id: alias.id.clone(),
-        mount_accessor: alias.accessor.clone(),
-        name: alias.name.clone(),
-        metadata: alias.metadata.clone(),
-        custom_metadata: alias.custom_metadata.clone(),
-    };
+    let alias = |alias| store.alias_of_identity(alias);
     let group = |group: &Arc<Group>| holdfast_contract::Group {
         id: group.subject.id.clone(),
         name: group.subject.name.clone(),
@@ -186,7 +183,11 @@ fn identity(store: &mut Store<'_>, entity: &Entity) -> Result<Arc<Identity>, Ref
         id: subject.id.clone(),
         name: subject.name.clone(),
         metadata: subject.metadata.clone(),
-        aliases: subject.aliases.iter().map(alias).collect(),
+        aliases: subject
+            .aliases
+            .iter()
+            .map(alias)
+            .collect::<Result<_, _>>()?,
         groups: groups.values().map(group).collect(),
         policies,
     }))

@@ -6,6 +6,7 @@
 //! entity-alias/<alias id>                id of the alias's entity
 //! entity-login/<accessor>/<alias name>   id of the alias's entity
 //! group-…                                the same for groups
+//! login-metadata/<alias id>              see `login_metadata.rs`
 //! merged/<id>                            id of the entity that replaces this one
 //! member/<group>/<generation>/<entity>   direct members of groups
 //! draft/<hash of a request>              id of a large group whose members are being added
@@ -50,7 +51,7 @@ pub(crate) struct StoredAlias {
     pub(crate) accessor: String,
     /// Kind of the mount.
     pub(crate) kind: String,
-    /// From the last login.
+    /// From a login. Read it with [`Store::with_login_metadata`].
     pub(crate) metadata: Vec<(String, String)>,
     /// From an operator.
     pub(crate) custom_metadata: Vec<(String, String)>,
@@ -59,6 +60,11 @@ pub(crate) struct StoredAlias {
 }
 
 impl StoredAlias {
+    /// Whether both are one alias, for the same user of the same mount.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.id == other.id && self.accessor == other.accessor && self.name == other.name
+    }
+
     pub(crate) fn new(txn: &Txn, mount: &MountEntry, name: &str) -> Self {
         let now_ms = txn.stamp_ms();
         Self {
@@ -375,6 +381,11 @@ impl<'a> Store<'a> {
         for name in before.difference(&after) {
             self.txn.delete(name)?;
         }
+        for alias in old.iter().flat_map(|old| &old.subject().aliases) {
+            if !new.subject().aliases.iter().any(|new| new.is_same(alias)) {
+                self.delete_login_metadata(alias)?;
+            }
+        }
         let id = &new.subject().id;
         for name in after.difference(&before) {
             let taken = self.txn.load::<Id>(name)?;
@@ -396,6 +407,9 @@ impl<'a> Store<'a> {
 
     pub(crate) fn delete<T: Record>(&mut self, record: &T) -> Result<(), TxnError> {
         mfa::move_keys(self.txn, self.namespace, &record.subject().id, None)?;
+        for alias in &record.subject().aliases {
+            self.delete_login_metadata(alias)?;
+        }
         for name in self.index(record) {
             self.txn.delete(&name)?;
         }

@@ -158,12 +158,11 @@ impl Selector {
             Self::Alias(accessor, part) => {
                 let aliases = identity.aliases.iter();
                 let alias = only(aliases.filter(|alias| alias.mount_accessor == *accessor))?;
-                part.of(
-                    &alias.id,
-                    &alias.name,
-                    &alias.metadata,
-                    &alias.custom_metadata,
-                )
+                let metadata: &[_] = match part {
+                    Part::Metadata(_) => alias.metadata.get(),
+                    _ => &[],
+                };
+                part.of(&alias.id, &alias.name, metadata, &alias.custom_metadata)
             }
             Self::GroupById(id, part) => of_group(part, &|group| group.id == *id),
             Self::GroupByName(name, part) => of_group(part, &|group| group.name == *name),
@@ -225,7 +224,7 @@ mod tests {
             id: format!("id-of-{name}"),
             mount_accessor: accessor.to_owned(),
             name: name.to_owned(),
-            metadata: pairs(&[("ns", "web")]),
+            metadata: pairs(&[("ns", "web")]).into(),
             custom_metadata: pairs(&[("cost.centre", "7")]),
         }
     }

@@ -131,7 +131,7 @@ fn value(parameter: &str, identity: &Identity, now_s: u64) -> Option<Json> {
 fn of_alias(alias: Option<&Alias>, field: &str) -> Option<Json> {
     let text = |text: Option<&String>| Json::from(text.map_or("", String::as_str));
     if let Some(key) = field.strip_prefix("metadata") {
-        return of_metadata(alias.map_or(&[], |alias| &alias.metadata), key);
+        return of_metadata(alias.map_or(&[], |alias| alias.metadata.get()), key);
     }
     if let Some(key) = field.strip_prefix("custom_metadata") {
         return of_metadata(alias.map_or(&[], |alias| &alias.custom_metadata), key);

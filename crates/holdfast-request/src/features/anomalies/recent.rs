@@ -217,7 +217,11 @@ fn caller_name(caller: &Caller) -> String {
         Some(identity) => {
             // The display name of an AppRole login is only the path of the auth method.
             if let [alias] = &*identity.aliases
-                && let Some((_, role)) = alias.metadata.iter().find(|(key, _)| key == "role_name")
+                && let Some((_, role)) = alias
+                    .metadata
+                    .unverified()
+                    .iter()
+                    .find(|(key, _)| key == "role_name")
             {
                 name.push('/');
                 name.push_str(role);
