@@ -56,7 +56,7 @@ pub use parts::{Parts, Upload};
 pub use refusal::Refusal;
 pub use reply::{
     AuthReply, FollowUp, Form, Identified, LastRead, LeaseReply, MfaFactor, MfaRequirement, Reply,
-    SecretRead, WrapReply,
+    SecretRead, SharedStep, WrapReply,
 };
 pub use route::{
     Body, CeremonyAction, DiagnoseAction, Effect, Existence, Guard, Handler, Matched,

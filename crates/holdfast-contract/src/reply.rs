@@ -1,5 +1,6 @@
 //! Responses.
 
+use crate::Context;
 use crate::events::{Notices, Subscription};
 use crate::lease::NewLease;
 use crate::login::Login;
@@ -89,6 +90,8 @@ pub enum FollowUp {
     CarryOut(Zeroizing<String>),
     /// Remove the secrets of leases that this transaction revoked. Each lease is given by its mount and path.
     Revoke(Vec<(MountId, String)>),
+    /// Wait for a second transaction.
+    Share(SharedStep),
     /// Add the policies of the entity with this ID to a response about a token.
     IdentityPolicies(NamespaceId, String),
     /// Find the entity with this alias on the mount, or create it, and complete the response with its id.
@@ -98,6 +101,15 @@ pub enum FollowUp {
         /// Completes the response.
         then: Identified,
     },
+}
+
+/// A transaction between the commit and the response, which does the work of all requests that wait for it. It has no caller.
+/// After a crash, a job of the mount must do the work.
+pub struct SharedStep {
+    /// A record that exists until the work of this request is done.
+    pub pending: Name,
+    /// Does the work, and deletes the pending records that it covers. Returns a warning for the response.
+    pub run: fn(&mut Context<'_>, pending: &Name) -> Result<Option<String>, Refusal>,
 }
 
 /// Completes a response with the id of an entity.

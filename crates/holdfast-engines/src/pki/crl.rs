@@ -1,7 +1,10 @@
 //! Revocation lists.
 //!
 //! A list is stored in parts, because it can be larger than a record. Its head record contains the number of the list.
-//! Every transaction that builds a list writes the head, so that two revocations at once cannot lose one of them.
+//! Every transaction that builds a list writes the head, so that an older list cannot replace a newer one.
+//!
+//! A revocation commits with a mark, and its response waits until a build has deleted that mark. One build serves all marks in
+//! its view. After a crash between the two, the next build does that, at the latest in the mount's job.
 
 use super::authority::{self, Authority, Issuer, SIGN_CRL, signer_id};
 use super::config::{self, CrlConfig, seconds};
@@ -14,7 +17,7 @@ use super::x509::{
 use der::Sequence;
 use der::asn1::Uint;
 use holdfast_barrier::{Name, ScanGuard, Stored};
-use holdfast_contract::{Context, Refusal};
+use holdfast_contract::{Context, FollowUp, Refusal, Reply, SharedStep};
 use holdfast_types::limits::{RECORD_PLAINTEXT_BYTES_MAX, TXN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -45,6 +48,9 @@ const _: () = assert!(
 const EXPIRED_S: u64 = 7 * 24 * 3600;
 /// How much earlier than the last complete list the revocations on a delta list begin. Some are then on both.
 const DELTA_MARGIN_MS: u64 = 120_000;
+
+/// Maximum number of waiting revocations that one build of a CRL acknowledges.
+const PUBLISHED_AT_ONCE: usize = 1_000;
 
 /// The record of a revoked certificate. Its name is the signer and the serial number.
 #[derive(Clone, Serialize, Deserialize)]
@@ -154,8 +160,67 @@ pub(super) fn rebuild_deltas(ctx: &mut Context<'_>) -> Result<Vec<String>, Refus
     Ok(warnings)
 }
 
-/// Adds a certificate that this transaction revokes to the list of its signer, unless lists are built only at intervals.
-pub(super) fn publish(ctx: &mut Context<'_>, signer: &str) -> Result<Option<String>, Refusal> {
+fn unpublished(ctx: &Context<'_>, signer: &str) -> Name {
+    ctx.root().with("unpublished").with(signer)
+}
+
+/// Makes sure that a revocation is in the CRL before the response. `is_new` says whether this transaction has recorded it.
+/// Without a reply that could wait, this transaction builds the CRL.
+pub(super) fn include(
+    ctx: &mut Context<'_>,
+    signer: &str,
+    serial: &str,
+    is_new: bool,
+    reply: Option<&mut Reply>,
+) -> Result<(), Refusal> {
+    let pending = unpublished(ctx, signer).with(serial);
+    if !is_new && !ctx.txn.contains(&pending)? {
+        return Ok(());
+    }
+    match reply {
+        Some(reply) if can_share_build(ctx, signer)? => {
+            if is_new {
+                ctx.txn.put(&pending, Zeroizing::default())?;
+            }
+            let run = publish_pending;
+            reply.follow_up = Some(FollowUp::Share(SharedStep { pending, run }));
+        }
+        Some(reply) => reply.warnings.extend(publish(ctx, signer)?),
+        None => drop(publish(ctx, signer)?),
+    }
+    Ok(())
+}
+
+/// A hardware security module signs between two evaluations. Revocations that commit meanwhile would void each signature.
+fn can_share_build(ctx: &mut Context<'_>, signer: &str) -> Result<bool, Refusal> {
+    let config = config::load(ctx)?;
+    // A wrapped response is stored before the build could add its warning.
+    let is_wrapped = ctx.client.wrap_ttl.is_some();
+    if config.crl.auto_rebuild
+        || config.crl.disable
+        || is_wrapped
+        || !ctx.txn.has_unshared_rows()?
+    {
+        return Ok(false);
+    }
+    let authority = authority::load(ctx)?;
+    let mut publishers = publishers(&authority)?.into_iter();
+    let Some(publisher) = publishers.find(|publisher| publisher.signer == signer) else {
+        return Ok(false);
+    };
+    let key = SigningKey::load(ctx, &publisher.issuer.key)?;
+    Ok(matches!(key, Some(SigningKey::Here(_))))
+}
+
+fn publish_pending(ctx: &mut Context<'_>, pending: &Name) -> Result<Option<String>, Refusal> {
+    match pending.segments() {
+        [.., signer, _] => publish(ctx, signer),
+        _ => Err(Refusal::Internal("a revocation has no signer")),
+    }
+}
+
+/// Builds the list of a signer, unless lists are built only at intervals.
+fn publish(ctx: &mut Context<'_>, signer: &str) -> Result<Option<String>, Refusal> {
     let config = config::load(ctx)?;
     if config.crl.auto_rebuild || config.crl.disable {
         return Ok(None);
@@ -192,7 +257,7 @@ pub(super) fn continue_after(
 /// The revocations of a signer, including the changes of this transaction, which scans do not see yet.
 fn revocations(ctx: &mut Context<'_>, signer: &str) -> Result<Vec<(String, Revoked)>, Refusal> {
     let below = revoked(ctx, signer);
-    // A revocation writes the head, unless it leaves the CRL to the next build, as with `auto_rebuild`.
+    // A revocation writes the head or a mark, unless it leaves the CRL to the next build, as with `auto_rebuild`.
     let head = Kind::Complete.name(ctx, signer);
     let guard = ScanGuard::Row(&head);
     let mut entries =
@@ -247,6 +312,9 @@ fn build(
     if kind == Kind::Delta || warning.is_some() {
         return Ok(warning);
     }
+    let marks = unpublished(ctx, &publisher.signer);
+    ctx.txn
+        .delete_below(&marks, PUBLISHED_AT_ONCE, ScanGuard::Repeated)?;
     // A verifier that follows a certificate's delta URL must find a list, also without `enable_delta`.
     write(ctx, Kind::Delta, publisher, &[])
 }
@@ -369,7 +437,7 @@ pub(super) fn sign(
     signer.sign(ctx, &list)
 }
 
-/// Replaces one list that ends soon, or a delta list that is due. Returns whether it did.
+/// Replaces one list that ends soon or lacks a revocation, or a delta list that is due. Returns whether it did.
 pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, Refusal> {
     let authority = authority::load(ctx)?;
     let now_ms = ctx.now_ms();
@@ -379,7 +447,9 @@ pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, R
         let name = Kind::Delta.name(ctx, &publisher.signer);
         let built_ms = ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.built_ms);
         let delta_ms = built_ms + crl.delta_interval_s() * 1000;
-        let kind = if end_ms <= now_ms + crl.grace_s() * 1000 {
+        let marks = unpublished(ctx, &publisher.signer);
+        let is_incomplete = ctx.txn.count_below(&marks, 1, ScanGuard::Repeated)? > 0;
+        let kind = if is_incomplete || end_ms <= now_ms + crl.grace_s() * 1000 {
             Kind::Complete
         } else if crl.enable_delta && delta_ms <= now_ms {
             Kind::Delta

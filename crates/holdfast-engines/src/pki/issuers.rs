@@ -323,14 +323,18 @@ fn revoke_issuer(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     authority::store(ctx, &authority)?;
     let parent = issuer_of(&authority, &issuer.certificate, &certificate)?;
     let parent = parent.filter(|parent| parent.id != issuer.id);
-    let mut warning = None;
+    let revoked = authority.issuer(&issuer.id).ok_or(Refusal::NotFound)?;
+    let mut reply = shown(&authority, revoked)?;
     if let Some(parent) = parent {
         let signer = signer_id(&parent.parsed()?)?;
-        warning = revoke::add(ctx, &signer, &issuer.certificate, &certificate)?.1;
+        revoke::add(
+            ctx,
+            &signer,
+            &issuer.certificate,
+            &certificate,
+            Some(&mut reply),
+        )?;
     }
-    let issuer = authority.issuer(&issuer.id).ok_or(Refusal::NotFound)?;
-    let mut reply = shown(&authority, issuer)?;
-    reply.warnings.extend(warning);
     Ok(reply)
 }
 

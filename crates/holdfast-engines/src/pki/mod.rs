@@ -11,6 +11,7 @@
 //! | `role/{name}` | a role |
 //! | `cert/{serial}` | an issued certificate |
 //! | `revoked/{signer}/{serial}` | a revocation |
+//! | `unpublished/{signer}/{serial}` | marks a revocation that waits for its CRL |
 //! | `crl/{signer}`, `delta/{signer}` | a revocation list, with its parts below |
 //! | `imported-crl/{issuer}` | marks that the issuer's CRL numbers continue those of another server |
 //! | `tidy` | progress of a run that deletes expired records |

@@ -184,30 +184,37 @@ pub(super) fn revoke_certificate(
         let text = "no issuer of this mount has signed the certificate";
         return Err(Refusal::Invalid(text.to_owned()));
     };
-    let (at_ms, warning) = add(ctx, &signer, der, certificate)?;
-    let mut reply = Reply::json(json!({
+    let mut reply = Reply::none();
+    let at_ms = add(ctx, &signer, der, certificate, Some(&mut reply))?;
+    reply.data = Reply::json(json!({
         "revocation_time": at_ms / 1000,
         "revocation_time_rfc3339": rfc3339_sortable(at_ms),
         "state": "revoked",
-    }));
-    reply.warnings.extend(warning);
+    }))
+    .data;
     Ok(reply)
 }
 
-/// Records a revocation. Returns its time, which is an earlier one if the certificate was already revoked.
+/// Records a revocation. Returns its time, which is an earlier one if the certificate was already revoked. Adds
+/// warnings and the build of the CRL to the reply.
 pub(super) fn add(
     ctx: &mut Context<'_>,
     signer: &str,
     der: &[u8],
     certificate: &Certificate,
-) -> Result<(u64, Option<String>), Refusal> {
+    mut reply: Option<&mut Reply>,
+) -> Result<u64, Refusal> {
+    let mut warn = |text: &str| {
+        if let Some(reply) = &mut reply {
+            reply.warnings.push(text.to_owned());
+        }
+    };
     let serial = serial_of(certificate);
     let name = crl::revoked(ctx, signer).with(&serial);
     if let Some(known) = ctx.txn.load::<Revoked>(&name)? {
-        return Ok((
-            known.at_ms,
-            Some("the certificate was already revoked".to_owned()),
-        ));
+        warn("the certificate was already revoked");
+        crl::include(ctx, signer, &serial, false, reply)?;
+        return Ok(known.at_ms);
     }
     let revoked = Revoked {
         signer: signer.to_owned(),
@@ -215,8 +222,8 @@ pub(super) fn add(
         not_after_s: not_after_s(certificate),
     };
     if revoked.not_after_s <= revoked.at_ms / 1000 {
-        let text = "the certificate has expired, so it was not added to the revocation list";
-        return Ok((revoked.at_ms, Some(text.to_owned())));
+        warn("the certificate has expired, so it was not added to the revocation list");
+        return Ok(revoked.at_ms);
     }
     ctx.txn.store(&name, &revoked)?;
     if !CERTIFICATES.contains(ctx, &serial)? {
@@ -227,8 +234,8 @@ pub(super) fn add(
         };
         store(ctx, &issued)?;
     }
-    let warning = crl::publish(ctx, signer)?;
-    Ok((revoked.at_ms, warning))
+    crl::include(ctx, signer, &serial, true, reply)?;
+    Ok(revoked.at_ms)
 }
 
 fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
@@ -242,7 +249,7 @@ fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let certificate = encoded(Certificate::from_der(&stored.der))?;
     let authority = authority::load(ctx)?;
     if let Some(signer) = signer_of(ctx, &authority, &stored.der, &certificate)? {
-        add(ctx, &signer, &stored.der, &certificate)?;
+        add(ctx, &signer, &stored.der, &certificate, None)?;
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ pub(crate) mod metrics;
 pub(crate) mod migration;
 pub(crate) mod outbound;
 pub(crate) mod request;
+mod shared_step;
 pub(crate) mod transactions;
 pub(crate) mod waiting;
 
@@ -52,6 +53,7 @@ pub(crate) struct Base {
     key_queues: KeyQueues,
     /// The client of background work.
     pub(crate) own_client: Client,
+    step_locks: shared_step::StepLocks,
 }
 
 impl Base {
@@ -70,6 +72,7 @@ impl Base {
             waiting: FairQueue::new(wait_limits.requests),
             key_queues: KeyQueues::default(),
             own_client: Client::default(),
+            step_locks: shared_step::StepLocks::default(),
         }
     }
 }

@@ -12,8 +12,8 @@ use holdfast_audit::Settings;
 use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{
     Call, Caller, Class, Context, Effect, Fields, Guard, Kind, Lookups, Matched, MountEntry,
-    Namespace, NodeAction, Operation, Refusal, Reply, Route, Run, Subscription, Work, mounts,
-    namespaces, route_call,
+    Namespace, NodeAction, Operation, Refusal, Reply, Route, Run, SharedStep, Subscription, Work,
+    mounts, namespaces, route_call,
 };
 use holdfast_lease::LeaseId;
 use holdfast_types::{CanonPath, MountId, NamespaceId};
@@ -49,6 +49,8 @@ pub(super) enum Next {
     CreateLease(LeaseId),
     /// Revoke the credentials of ended leases.
     RevokeLeases(Vec<(MountId, String)>),
+    /// Wait for a second transaction on this mount.
+    Share(MountId, Box<SharedStep>),
     /// Send events.
     Subscribe(Subscription),
     /// Process an approved request in place of this one.

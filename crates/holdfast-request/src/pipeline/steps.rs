@@ -117,6 +117,7 @@ fn follow_up(
             leases::issue::lease(ctx, lease, call, reply)?.map_or(Next::Nothing, Next::CreateLease)
         }
         Some(FollowUp::Revoke(leases)) => Next::RevokeLeases(leases),
+        Some(FollowUp::Share(step)) => Next::Share(ctx.mount.id, Box::new(step)),
         Some(FollowUp::Subscribe(subscription)) => Next::Subscribe(subscription),
         Some(FollowUp::CarryOut(token)) => {
             let approved = approvals::resume(ctx, token)?;
@@ -280,6 +281,10 @@ pub(super) async fn after_commit(
                 &core.base, &namespace, id, request, &mut reply,
             ))
             .await?;
+        }
+        Next::Share(mount, step) => {
+            let warning = Box::pin(core.base.run_shared_step(namespace.id, mount, *step)).await?;
+            reply.warnings.extend(warning);
         }
         Next::CarryOut(approved) => return Ok(Then::CarryOut(approved)),
         Next::Subscribe(wanted) => {

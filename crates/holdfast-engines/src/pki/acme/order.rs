@@ -468,16 +468,19 @@ pub(super) fn revoke(
         return Err(Problem::unauthorized("the certificate belongs to another account").into());
     }
     let done = revoke_certificate(ctx, &der, &certificate)?;
-    if done
-        .warnings
-        .iter()
-        .any(|text| text.contains("already revoked"))
+    // A repeated request succeeds if the first one has not reached the CRL.
+    if done.follow_up.is_none()
+        && done
+            .warnings
+            .iter()
+            .any(|text| text.contains("already revoked"))
     {
         return Err(
             Problem::new(400, "alreadyRevoked", "the certificate is already revoked").into(),
         );
     }
     let mut reply = Reply::none();
+    reply.follow_up = done.follow_up;
     reply.status = Some(200);
     reply.form = holdfast_contract::Form::Bare;
     Ok(reply)
