@@ -21,7 +21,7 @@ mod managed_keys;
 mod pem_bundles;
 pub(crate) mod pki;
 mod pki_fields;
-mod pki_vault;
+pub(crate) mod pki_vault;
 mod rabbitmq;
 mod rotation;
 mod ssh;

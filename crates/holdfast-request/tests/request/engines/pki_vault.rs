@@ -54,7 +54,7 @@ fn crl(data: &Data) -> (String, bool, Vec<String>) {
     (list.crl_number().unwrap().to_string(), is_delta, serials)
 }
 
-pub(super) async fn set_format(cluster: &TestCluster, format: u32) {
+pub(crate) async fn set_format(cluster: &TestCluster, format: u32) {
     let key = SystemKey::Format.to_bytes();
     let replica = cluster.node.0.barrier().replica();
     let row = replica.view().unwrap().get(&key).unwrap();

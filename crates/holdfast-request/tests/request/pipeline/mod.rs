@@ -9,4 +9,5 @@ mod read_leases;
 mod revision;
 mod scans;
 pub(crate) mod tenants;
+mod unshared_rows;
 mod vault_behavior;
