@@ -202,6 +202,19 @@ tests:
         eval_time: 85m
         exp_samples:
           - { labels: '{alertname="HoldfastNodeSealed"}', value: 1 }
+  - name: HoldfastAutoUnsealFailing
+    interval: 1m
+    input_series:
+      - { series: 'up{job="holdfast", cluster="c", instance="a"}', values: '1x90' }
+      - { series: 'up{job="holdfast", cluster="c", instance="b"}', values: '1x90' }
+      - { series: 'up{job="holdfast", cluster="c", instance="c"}', values: '1x90' }
+      - { series: 'holdfast_auto_unseal_healthy{cluster="c", instance="a", seal="kms"}', values: '0x90' }
+      - { series: 'holdfast_scheduled_snapshot_age_seconds{cluster="c", instance="a"}', values: '0+60x90' }
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 85m
+        exp_samples:
+          - { labels: '{alertname="HoldfastAutoUnsealFailing"}', value: 1 }
   - name: HoldfastNodeQuarantined
     interval: 1m
     input_series:

@@ -126,6 +126,15 @@ groups:
         annotations:
           summary: "Node {{ $labels.peer }} of {{ $labels.cluster }} is sealed"
           runbook: "docs/operations/runbooks.md#holdfastnodesealed"
+      - alert: HoldfastAutoUnsealFailing
+        expr: >-
+          holdfast_auto_unseal_healthy == 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The seal {{ $labels.seal }} would not unseal {{ $labels.instance }} after a restart"
+          runbook: "docs/operations/runbooks.md#holdfastautounsealfailing"
       - alert: HoldfastNodeQuarantined
         expr: >-
           max by (cluster, peer) (holdfast_peer_quarantined) == 1

@@ -13,7 +13,7 @@ use holdfast_crypto::unwrap_bytes;
 use holdfast_machine::{Outcome, ProposeError, Put, StorageFault, SystemKey, Unavailable};
 use holdfast_memory::SecretKey;
 use holdfast_types::ClusterId;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use subtle::ConstantTimeEq;
 
@@ -178,18 +178,17 @@ impl Barrier {
     }
 
     /// Gives a new seal key to each automatic seal of this node that has had none since the last rekey. The retired root key
-    /// reveals half of what protects the present one in its entry.
+    /// reveals half of what protects the present one in its entry. Does the same if the system's key has a new version, so that
+    /// the old one can be retired.
     pub(crate) async fn renew_seals(&self, deadline: Duration) {
         let rekeyed = self.begin_local().map(|txn| txn.last_rekey_ms());
-        let (Ok(Some(rekey_ms)), Ok(Some(config))) = (rekeyed, self.config()) else {
+        let (Ok(rekey_ms), Ok(Some(config))) = (rekeyed, self.config()) else {
             // The caller's next step reports a fault of the storage.
             return;
         };
         for seal in &config.automatic {
-            if seal.created_ms <= rekey_ms
-                && let Err(error) = self.renew_seal(&config, seal, rekey_ms, deadline).await
-            {
-                tracing::warn!(%error, "cannot renew an automatic seal after a rekey, will retry");
+            if let Err(error) = self.renew_seal(&config, seal, rekey_ms, deadline).await {
+                tracing::warn!(%error, "cannot renew an automatic seal, will retry");
             }
         }
     }
@@ -198,20 +197,27 @@ impl Barrier {
         &self,
         config: &SealConfig,
         old: &AutomaticSeal,
-        rekey_ms: u64,
+        rekey_ms: Option<u64>,
         deadline: Duration,
     ) -> Result<(), AutomaticSealError> {
         let mut providers = self.automatic.providers().iter();
         let Some(provider) = providers.find(|provider| provider.name() == old.name) else {
             return Ok(());
         };
+        let failed = |error| AutomaticSealError::Provider(old.name.clone(), error);
+        if rekey_ms.is_none_or(|rekey_ms| old.created_ms > rekey_ms) {
+            let is_outdated = provider.is_outdated(config.cluster, &old.encrypted_seal_key);
+            if !answer(is_outdated).await.map_err(failed)? {
+                return Ok(());
+            }
+        }
         // A node that has another system under this name would lock the others out.
         answer(provider.decrypt(config.cluster, &old.encrypted_seal_key))
             .await
             .and_then(|key| root_key(config, &old.name, &key))
-            .map_err(|error| AutomaticSealError::Provider(old.name.clone(), error))?;
+            .map_err(failed)?;
         let prepared = self.prepare_seal(&**provider, config.cluster).await?;
-        let now_ms = self.environment().wall_ms().max(rekey_ms + 1);
+        let now_ms = self.environment().wall_ms().max(rekey_ms.unwrap_or(0) + 1);
         let changed = self.change_seals(deadline, |config, root_key| {
             let entropy = &mut Entropy(self.environment());
             let new = prepared.entry(config, root_key, now_ms, entropy);
@@ -225,7 +231,7 @@ impl Barrier {
         match changed.await {
             // Another node has renewed it, or an operator has removed it.
             Err(AutomaticSealError::Missing) => Ok(()),
-            done => done,
+            done => done.inspect(|()| tracing::info!(seal = old.name, "automatic seal renewed")),
         }
     }
 
@@ -334,23 +340,34 @@ impl Barrier {
         Ok(reports)
     }
 
+    /// Whether each seal that both the cluster and this node have worked at the last periodic check.
+    #[must_use]
+    pub fn seal_health(&self) -> BTreeMap<String, bool> {
+        self.automatic.health.lock().clone()
+    }
+
     /// Logs automatic seals that begin to fail, or to work again.
-    pub(crate) async fn check_seals(&self, failing: &mut BTreeSet<String>) {
+    pub(crate) async fn check_seals(&self) {
         // A fault of the storage is reported by the caller's next step.
-        for report in self.seal_reports().await.unwrap_or_default() {
-            match report.state {
-                SealState::Fails(error) => {
-                    let seal = report.name;
-                    let is_new = failing.insert(seal.clone());
-                    if is_new {
-                        tracing::warn!(seal, %error, "automatic seal would not unseal this node");
-                    }
+        let reports = self.seal_reports().await.unwrap_or_default();
+        let mut health = self.automatic.health.lock();
+        let before = std::mem::take(&mut *health);
+        for SealReport {
+            name: seal, state, ..
+        } in reports
+        {
+            let has_failed = before.get(&seal) == Some(&false);
+            match &state {
+                SealState::NotConfigured | SealState::NotAdded => continue,
+                SealState::Fails(error) if !has_failed => {
+                    tracing::warn!(seal, %error, "automatic seal would not unseal this node");
                 }
-                _ if failing.remove(&report.name) => {
-                    tracing::info!(seal = report.name, "automatic seal works again");
+                SealState::Works if has_failed => {
+                    tracing::info!(seal, "automatic seal works again")
                 }
                 _ => {}
             }
+            health.insert(seal, state == SealState::Works);
         }
     }
 }

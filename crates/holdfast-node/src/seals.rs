@@ -69,6 +69,19 @@ impl SealProvider for Provider {
         })
     }
 
+    fn is_outdated<'a>(
+        &'a self,
+        cluster: ClusterId,
+        encrypted: &'a [u8],
+    ) -> BoxFuture<'a, Result<bool, ProviderError>> {
+        Box::pin(async move {
+            self.0
+                .is_outdated(&cluster.to_string(), encrypted)
+                .await
+                .map_err(failed)
+        })
+    }
+
     fn renew(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
         Box::pin(async move { self.0.renew().await.map_err(failed) })
     }

@@ -150,6 +150,40 @@ async fn cluster_unseals_itself_through_another_cluster() {
     cluster.unseal(2).await;
 }
 
+pub(crate) async fn wait_for_renewal(cluster: &Cluster) {
+    eventually("the renewal of the seal", || async {
+        let log = std::fs::read_to_string(&cluster.nodes[0].log);
+        log.is_ok_and(|log| log.contains("automatic seal renewed"))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn transit_seal_follows_the_version_of_its_key() {
+    let hub = Cluster::ready(1).await;
+    let (mut cluster, root) = (Cluster::configured(1), hub.root(1));
+    configure(&cluster, &transit("hub", &hub));
+    let token = token_for_key(&root).await;
+    write_secret(&cluster.dir().join("hub.token"), &token);
+    cluster.start(1).await;
+    cluster.initialize(3, 2).await;
+    cluster.node(1).kill();
+    let path = "transit/keys/unseal/rotate";
+    root.post(path, json!({})).await.expect(200);
+    cluster.start(1).await;
+    wait_for_renewal(&cluster).await;
+    let metrics = cluster.root(1).get("sys/metrics").await.text;
+    assert!(metrics.contains(r#"holdfast_auto_unseal_healthy{seal="hub"} 1"#));
+    let (path, body) = (
+        "transit/keys/unseal/config",
+        json!({ "min_decryption_version": 2 }),
+    );
+    root.post(path, body).await.expect(200);
+    cluster.node(1).kill();
+    cluster.start(1).await;
+    wait_until_sealed_is(&cluster, 1, false).await;
+}
+
 #[tokio::test]
 async fn automatic_seal_is_replaced_while_the_cluster_runs() {
     let mut cluster = Cluster::ready(1).await;

@@ -147,6 +147,8 @@ async fn key_vault_unseals_a_node_after_its_key_is_rotated() {
         cluster.start(1).await;
         wait_until_unsealed(&cluster).await;
         assert!(azure.count(&unwrap) > before, "{kind}");
+        crate::auto_unseal::wait_for_renewal(&cluster).await;
+        assert!(azure.count("/v1/unwrapkey") > 0, "{kind}");
     }
 }
 

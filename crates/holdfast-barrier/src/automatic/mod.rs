@@ -21,8 +21,9 @@ use holdfast_machine::{
 };
 use holdfast_memory::SecretKey;
 use holdfast_types::{ClusterId, TxnId};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -96,6 +97,15 @@ pub trait SealProvider: Send + Sync {
         encrypted: &'a [u8],
     ) -> BoxFuture<'a, Result<SecretKey, ProviderError>>;
 
+    /// Whether the system now encrypts with another version of its key than it did for this ciphertext.
+    fn is_outdated<'a>(
+        &'a self,
+        _cluster: ClusterId,
+        _encrypted: &'a [u8],
+    ) -> BoxFuture<'a, Result<bool, ProviderError>> {
+        Box::pin(std::future::ready(Ok(false)))
+    }
+
     /// Renews the credentials for the system. Called every few minutes while the node is unsealed.
     fn renew(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
         Box::pin(std::future::ready(Ok(())))
@@ -108,6 +118,8 @@ pub(crate) struct Automatic {
     providers: OnceLock<Vec<Arc<dyn SealProvider>>>,
     /// An operator has sealed this node, but the cluster did not agree on it. Changed together with the keys.
     forbidden: AtomicBool,
+    /// See [`Barrier::seal_health`].
+    pub(crate) health: Mutex<BTreeMap<String, bool>>,
 }
 
 impl Automatic {
@@ -221,16 +233,16 @@ impl Barrier {
     pub async fn run_seals(&self) {
         let mut wait = ROUND;
         let mut checked_at: Option<Instant> = None;
-        let mut failing = BTreeSet::new();
         // The keys with which renewal was last tried.
         let mut renewed_with = None;
         loop {
             let done = if self.is_sealed() {
+                checked_at = None;
                 self.unseal_automatically().await
             } else {
                 if checked_at.is_none_or(|at| at.elapsed() >= CHECK_PERIOD) {
                     checked_at = Some(Instant::now());
-                    self.check_seals(&mut failing).await;
+                    self.check_seals().await;
                     renewed_with = None;
                 }
                 let keys = self.open_keys().map(|keys| keys.epoch_written_at);

@@ -6,8 +6,7 @@ use crate::environment::SystemEnvironment;
 use crate::init::{InitError, InitOptions};
 use holdfast_machine::Replica;
 use holdfast_machine::testing::MemoryReplica;
-use parking_lot::Mutex;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicU8, AtomicUsize};
 
 const SOON: Duration = Duration::from_secs(5);
 const OPTIONS: InitOptions = InitOptions {
@@ -24,6 +23,8 @@ struct Safe {
     /// Returns other keys.
     lies: AtomicBool,
     asked: AtomicUsize,
+    version: AtomicU8,
+    disabled_version: Mutex<Option<u8>>,
 }
 
 impl SealProvider for Safe {
@@ -44,10 +45,21 @@ impl SealProvider for Safe {
             let mut keys = self.keys.lock();
             keys.push(key.duplicate());
             Ok(EncryptedKey {
-                bytes: vec![u8::try_from(keys.len() - 1).unwrap()],
+                bytes: vec![
+                    u8::try_from(keys.len() - 1).unwrap(),
+                    self.version.load(Ordering::SeqCst),
+                ],
                 depends_on: "other".to_owned(),
             })
         })
+    }
+
+    fn is_outdated<'a>(
+        &'a self,
+        _: ClusterId,
+        encrypted: &'a [u8],
+    ) -> BoxFuture<'a, Result<bool, ProviderError>> {
+        Box::pin(async move { Ok(encrypted[1] != self.version.load(Ordering::SeqCst)) })
     }
 
     fn decrypt<'a>(
@@ -59,6 +71,9 @@ impl SealProvider for Safe {
             self.asked.fetch_add(1, Ordering::SeqCst);
             if self.away.load(Ordering::SeqCst) {
                 return std::future::pending().await;
+            }
+            if *self.disabled_version.lock() == Some(encrypted[1]) {
+                return Err(ProviderError("the version is disabled".to_owned()));
             }
             let key = self.keys.lock()[usize::from(encrypted[0])].duplicate();
             let lies = self.lies.load(Ordering::SeqCst);
@@ -260,4 +275,25 @@ async fn rekey_waits_for_no_system_and_seals_are_renewed_afterwards() {
     minutes(10).await;
     assert!(!restarted.is_sealed());
     assert_eq!(seal_key(), renewed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn seal_follows_a_key_version_only_if_that_decrypts() {
+    let (replica, safe, nodes, _) = cluster().await;
+    safe.version.store(1, Ordering::SeqCst);
+    for (disabled, works) in [
+        (Some(1), true),
+        (Some(0), false),
+        (None, true),
+        (Some(0), true),
+    ] {
+        *safe.disabled_version.lock() = disabled;
+        minutes(11).await;
+        assert_eq!(nodes[0].seal_health()["safe"], works, "{disabled:?}");
+    }
+    let proposals = replica.proposals();
+    let restarted = node(&replica, &safe);
+    minutes(11).await;
+    assert!(!restarted.is_sealed());
+    assert_eq!(replica.proposals(), proposals);
 }

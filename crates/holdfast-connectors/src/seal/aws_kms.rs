@@ -45,7 +45,10 @@ impl AwsKms {
     pub(super) async fn encrypt(&self, cluster: &str, key: &[u8; 32]) -> Result<Vec<u8>, Error> {
         let text = Zeroizing::new(STANDARD.encode(key));
         let body = json!({ "KeyId": self.kms_key_id, "Plaintext": text.as_str() });
-        self.call("Encrypt", cluster, body, "CiphertextBlob").await
+        bytes(
+            &self.call("Encrypt", cluster, body).await?,
+            "CiphertextBlob",
+        )
     }
 
     pub(super) async fn decrypt(
@@ -55,7 +58,7 @@ impl AwsKms {
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
         // KMS knows which key it was, also when an alias names another one now.
         let body = json!({ "CiphertextBlob": STANDARD.encode(encrypted) });
-        let key = self.call("Decrypt", cluster, body, "Plaintext").await?;
+        let key = bytes(&self.call("Decrypt", cluster, body).await?, "Plaintext")?;
         Ok(Zeroizing::new(key))
     }
 
@@ -66,8 +69,19 @@ impl AwsKms {
         encrypted: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
         let body = json!({ "CiphertextBlob": STANDARD.encode(encrypted) });
-        let plaintext = self.call_as(key, "Decrypt", body, "Plaintext").await?;
+        let plaintext = bytes(&self.call_as(key, "Decrypt", body).await?, "Plaintext")?;
         Ok(Zeroizing::new(plaintext))
+    }
+
+    /// KMS keeps all material of a key that it rotates. An operator rotates by pointing an alias to another key.
+    pub(super) async fn is_outdated(&self, cluster: &str, encrypted: &[u8]) -> Result<bool, Error> {
+        if !self.kms_key_id.contains("alias/") {
+            return Ok(false);
+        }
+        let body = json!({ "CiphertextBlob": STANDARD.encode(encrypted) });
+        let old = self.call("Decrypt", cluster, body).await?;
+        let body = json!({ "KeyId": self.kms_key_id, "Plaintext": STANDARD.encode([0; 32]) });
+        Ok(self.call("Encrypt", cluster, body).await?["KeyId"] != old["KeyId"])
     }
 
     async fn call(
@@ -75,33 +89,19 @@ impl AwsKms {
         action: &'static str,
         cluster: &str,
         mut body: Json,
-        field: &str,
-    ) -> Result<Vec<u8>, Error> {
+    ) -> Result<Json, Error> {
         body["EncryptionContext"] = json!({ "holdfast_cluster": cluster });
-        self.call_as(&self.credentials()?, action, body, field)
-            .await
+        self.call_as(&self.credentials()?, action, body).await
     }
 
-    /// Sends a request and returns the bytes in a field of the answer.
-    async fn call_as(
-        &self,
-        key: &Key,
-        action: &'static str,
-        body: Json,
-        field: &str,
-    ) -> Result<Vec<u8>, Error> {
+    async fn call_as(&self, key: &Key, action: &'static str, body: Json) -> Result<Json, Error> {
         let kms = Api {
             service: KMS,
             key,
             region: &self.region,
             endpoint: &self.endpoint,
         };
-        let answer = kms.call(action, &body).await?;
-        let bytes = STANDARD.decode(answer[field].as_str().unwrap_or_default());
-        bytes
-            .ok()
-            .filter(|bytes| !bytes.is_empty())
-            .ok_or_else(|| Error::refused("KMS answered with unexpected data"))
+        Ok(kms.call(action, &body).await?)
     }
 
     /// An empty key stands for the node's identity.
@@ -112,6 +112,14 @@ impl AwsKms {
         let text = "must contain aws_access_key_id and aws_secret_access_key";
         profile(&read_secret(path)?).ok_or_else(|| Error::File(path.clone(), text.to_owned()))
     }
+}
+
+fn bytes(answer: &Json, field: &str) -> Result<Vec<u8>, Error> {
+    STANDARD
+        .decode(answer[field].as_str().unwrap_or_default())
+        .ok()
+        .filter(|bytes| !bytes.is_empty())
+        .ok_or_else(|| Error::refused("KMS answered with unexpected data"))
 }
 
 /// The profile `default` of a file with credentials.

@@ -89,6 +89,12 @@ impl AzureKeyVault {
         Ok([version.as_bytes(), b"/", wrapped.as_slice()].concat())
     }
 
+    pub(super) async fn is_outdated(&self, encrypted: &[u8]) -> Result<bool, Error> {
+        let access = self.access()?;
+        let current = access.client().await?.key_version(&self.key_name).await?;
+        Ok(split(encrypted).is_some_and(|(version, _)| version != current))
+    }
+
     pub(super) async fn decrypt(&self, encrypted: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
         let (version, wrapped) = split(encrypted)
             .ok_or_else(|| Error::refused("the stored key was not encrypted by Key Vault"))?;

@@ -86,6 +86,12 @@ impl GcpKms {
         checked(&answer, "plaintext")
     }
 
+    pub(super) async fn is_outdated(&self, cluster: &str, encrypted: &[u8]) -> Result<bool, Error> {
+        let answer = Box::pin(self.call("decrypt", cluster, "ciphertext", encrypted)).await?;
+        // Google omits the field if it is false.
+        Ok(answer["usedPrimary"] != true)
+    }
+
     fn key_in_project(&self) -> String {
         let (region, ring, key) = (&self.region, &self.key_ring, &self.crypto_key);
         format!("locations/{region}/keyRings/{ring}/cryptoKeys/{key}")

@@ -215,6 +215,24 @@ impl Seal {
         Ok(Zeroizing::new(*key))
     }
 
+    /// Whether the system now encrypts with another version of its key than it did for this ciphertext. Needs only the
+    /// permissions to encrypt and decrypt.
+    ///
+    /// # Errors
+    /// When the system does not answer or refuses.
+    pub async fn is_outdated(&self, cluster: &str, encrypted: &[u8]) -> Result<bool, Error> {
+        let work = Box::pin(async {
+            match self {
+                Self::Transit(seal) => seal.is_outdated(encrypted).await,
+                Self::AwsKms(seal) => seal.is_outdated(cluster, encrypted).await,
+                Self::GcpKms(seal) => seal.is_outdated(cluster, encrypted).await,
+                Self::AzureKeyVault(seal) => seal.is_outdated(encrypted).await,
+                Self::Pkcs11(_) | Self::Tpm(_) | Self::KeyFile(_) => Ok(false),
+            }
+        });
+        Asker::process().scope(work).await
+    }
+
     /// Renews the credentials for the system.
     ///
     /// # Errors

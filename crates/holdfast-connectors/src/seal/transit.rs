@@ -108,6 +108,19 @@ impl Transit {
             .map_err(|_| Error::refused("it returned something that is no key"))
     }
 
+    /// A ciphertext begins with its version, as in `vault:v2:`.
+    pub(super) async fn is_outdated(&self, encrypted: &[u8]) -> Result<bool, Error> {
+        // Encrypting would create a key that was deleted, if the token may do that.
+        self.decrypt(encrypted).await?;
+        let body = json!({ "plaintext": STANDARD.encode([0; 32]) });
+        let answer = self.use_key(&self.token()?, "encrypt", body).await?;
+        let ciphertext = answer["data"]["ciphertext"].as_str().unwrap_or_default();
+        let (version, _) = ciphertext
+            .rsplit_once(':')
+            .ok_or_else(|| Error::refused("it returned no ciphertext"))?;
+        Ok(!encrypted.starts_with(format!("{version}:").as_bytes()))
+    }
+
     async fn use_key(&self, token: &str, action: &str, body: Json) -> Result<Json, Error> {
         let mount = self.mount_path.trim_matches('/');
         let path = format!("{mount}/{action}/{}", self.key_name);

@@ -70,6 +70,13 @@ fn node(sheet: &mut Sheet, base: &Base, certificates: Certificates, status: &Rep
         "1 if this node is sealed",
         base.barrier.is_sealed(),
     );
+    let seals = base.barrier.seal_health().into_iter();
+    sheet.numbers(
+        "auto_unseal_healthy",
+        "1 if the seal decrypted this node's key at the last check, which runs every five minutes",
+        None,
+        seals.map(|(seal, works)| (label("seal", &seal), u64::from(works))),
+    );
     sheet.flag(
         "warning",
         "1 if this node reports a problem in sys/health",

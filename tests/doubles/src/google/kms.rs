@@ -52,7 +52,7 @@ pub(super) fn answer(action: &str, body: &Json, damage: Option<Damage>) -> Answe
         let Some(rest) = ciphertext.strip_prefix(context.as_slice()) else {
             return error(400, "Decryption failed: the ciphertext is invalid.");
         };
-        ("plaintext", inverted(rest), json!({}))
+        ("plaintext", inverted(rest), json!({ "usedPrimary": true }))
     };
     answer[format!("{field}Crc32c")] = checksum(&bytes).into();
     bytes[0] ^= u8::from(damage == Some(Damage::Response));
