@@ -81,7 +81,7 @@ pub enum WebhookError {
     Api(#[from] ApiError),
 }
 
-/// Answers the API server until `stop` resolves.
+/// Answers the API server until `stop` resolves, and then finishes the requests in flight.
 ///
 /// # Errors
 /// When the port or the certificate cannot be used.
@@ -93,11 +93,10 @@ pub async fn serve(
 ) -> Result<(), WebhookError> {
     let mut keeper = certificate::Keeper::start(certificate).await?;
     let tls = keeper.tls();
-    let serving = server::serve(address, tls, Arc::new(defaults));
+    let serving = server::serve(address, tls, Arc::new(defaults), stop);
     tokio::select! {
-        failed = serving => failed,
+        served = serving => served,
         never = keeper.run() => match never {},
-        () = stop => Ok(()),
     }
 }
 

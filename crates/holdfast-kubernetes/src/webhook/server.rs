@@ -40,6 +40,7 @@ pub(super) async fn serve(
     address: SocketAddr,
     tls: watch::Receiver<Arc<ServerConfig>>,
     defaults: Arc<Defaults>,
+    stop: impl Future<Output = ()>,
 ) -> Result<(), WebhookError> {
     let listener = TcpListener::bind(address).await;
     let listener = listener.map_err(|source| WebhookError::Listen { address, source })?;
@@ -50,10 +51,29 @@ pub(super) async fn serve(
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(from_fn(with_valid_host));
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    tokio::select! {
+        () = accept(listener, &places, tls, router) => {}
+        () = stop => {}
+    }
+    // The listener is closed, and each connection ends within `CONNECTION_TIME`.
+    for _ in 0..CONNECTIONS_MAX {
+        if let Ok(place) = places.acquire().await {
+            place.forget();
+        }
+    }
+    Ok(())
+}
+
+async fn accept(
+    listener: TcpListener,
+    places: &Arc<Semaphore>,
+    tls: watch::Receiver<Arc<ServerConfig>>,
+    router: Router,
+) {
     let turns = Turns::default();
     loop {
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else {
-            return Ok(());
+        let Ok(place) = Arc::clone(places).acquire_owned().await else {
+            return;
         };
         let Ok((stream, source)) = listener.accept().await else {
             // Too many open files, for example.

@@ -2,8 +2,10 @@
 
 use super::Defaults;
 use super::review::{Injection, injection};
+use super::server::serve;
 use crate::connection::Connection;
 use serde_json::{Value as Json, json};
+use std::sync::Arc;
 
 fn defaults() -> Defaults {
     Defaults {
@@ -167,4 +169,44 @@ fn unsupported_annotations_can_be_ignored_with_a_warning() {
     let warnings = found.unwrap().unwrap().warnings;
     assert!(warnings.len() == 1 && warnings[0].contains("proxy-address"));
     assert!(injection(&pod("agent-run-as-user 0"), &lenient).is_err());
+}
+
+#[tokio::test]
+async fn request_in_flight_is_answered_after_the_stop() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
+
+    let _first_wins = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let own = rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap();
+    let key = own.signing_key.serialize_der().try_into().unwrap();
+    let server = rustls::ServerConfig::builder().with_no_client_auth();
+    let server = server.with_single_cert(vec![own.cert.der().clone()], key);
+    let (_keeper, tls) = tokio::sync::watch::channel(server.unwrap().into());
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(own.cert.der().clone()).unwrap();
+    let client = rustls::ClientConfig::builder().with_root_certificates(roots);
+    let client = tokio_rustls::TlsConnector::from(Arc::new(client.with_no_client_auth()));
+    let address = std::net::TcpListener::bind("127.0.0.1:0")
+        .and_then(|free| free.local_addr())
+        .unwrap();
+    let stop = Arc::new(tokio::sync::Notify::new());
+    let stopped = Arc::clone(&stop).notified_owned();
+    let serving = tokio::spawn(serve(address, tls, defaults().into(), stopped));
+    while TcpStream::connect(address).await.is_err() {
+        assert!(!serving.is_finished());
+    }
+    let stream = TcpStream::connect(address).await.unwrap();
+    let mut stream = client
+        .connect("a".try_into().unwrap(), stream)
+        .await
+        .unwrap();
+    stop.notify_one();
+    while TcpStream::connect(address).await.is_ok() {}
+    assert!(!serving.is_finished());
+    let request = b"GET /healthz HTTP/1.1\r\nhost: a\r\n\r\n";
+    stream.write_all(request).await.unwrap();
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 200");
+    serving.await.unwrap().unwrap();
 }
