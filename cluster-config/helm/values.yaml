@@ -50,6 +50,11 @@ server:
   replicas: 3
   # `required` puts each node on its own machine. With `preferred`, nodes share machines if there are too few.
   antiAffinity: required
+  # With `OnDelete`, you restart the pods after an upgrade. `RollingUpdate` does that for you, but loses the quorum if a pod is
+  # already down.
+  updateStrategy: OnDelete
+  # How long a pod keeps serving before it is stopped, so that Services and load balancers can remove it.
+  drainSeconds: 5
   # Kubernetes does not let an upgrade change these.
   storage:
     size: 10Gi
@@ -72,6 +77,10 @@ server:
   service:
     type: ClusterIP
     annotations: {}
+    # For NodePort and LoadBalancer. `Local` preserves the clients' addresses.
+    externalTrafficPolicy: ""
+    # For LoadBalancer: the CIDR blocks that may connect.
+    loadBalancerSourceRanges: []
   # For cloud workload identities, such as eks.amazonaws.com/role-arn.
   serviceAccountAnnotations: {}
   # Any configuration key can be set as HOLDFAST_SECTION_KEY.
@@ -79,6 +88,8 @@ server:
   envFrom: []
   volumes: []
   volumeMounts: []
+  # For example, to copy a plugin or a PKCS#11 library into one of `volumes`.
+  initContainers: []
   resources:
     requests:
       cpu: 250m
@@ -124,6 +135,8 @@ webhook:
   allNamespaces: false
   # While the webhook is down, `Fail` refuses pods that ask for secrets, and `Ignore` starts them without secrets.
   failurePolicy: Fail
+  # How long a pod keeps serving before it is stopped, so that Services and load balancers can remove it.
+  drainSeconds: 5
   # Image of the injected agents, with `holdfast` on its PATH. Defaults to `image`.
   agentImage: ""
   # Admits pods with unknown or unsupported annotations, with a warning.

@@ -79,6 +79,10 @@ spec:
   replicas: 3
   # After a power failure, no node is ready until a quorum is running.
   podManagementPolicy: Parallel
+  updateStrategy:
+    # A rolling update would delete a healthy pod even while another one is down.
+    type: OnDelete
+    rollingUpdate: null
   selector:
     matchLabels:
       app.kubernetes.io/name: holdfast
@@ -90,7 +94,7 @@ spec:
       serviceAccountName: holdfast
       # Variables for Services, such as HOLDFAST_PORT, would look like configuration.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 65
       securityContext:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
@@ -128,6 +132,11 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+          # The pod keeps serving until Services no longer route to it.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "5"]
           # The first node creates the cluster. The others wait for an invitation in the Secret `holdfast-invitations`.
           args:
             - server

@@ -101,6 +101,7 @@ spec:
       serviceAccountName: holdfast-webhook
       # Variables for Services, such as HOLDFAST_PORT, would look like configuration.
       enableServiceLinks: false
+      terminationGracePeriodSeconds: 35
       securityContext:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
@@ -133,6 +134,11 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
+          # The pod keeps serving until Services no longer route to it.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "5"]
           args:
             - kubernetes
             - webhook

@@ -51,6 +51,15 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
+{{/* Takes own. With --reuse-values, the value can be missing. The hook `sleep` would need Kubernetes 1.30. */}}
+{{- define "holdfast.drain" -}}
+# The pod keeps serving until Services no longer route to it.
+lifecycle:
+  preStop:
+    exec:
+      command: [sleep, {{ dig "drainSeconds" 5 . | quote }}]
+{{- end }}
+
 {{/* Takes the name of the pods. */}}
 {{- define "holdfast.spread" -}}
 podAntiAffinity:

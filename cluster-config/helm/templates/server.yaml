@@ -51,6 +51,18 @@ metadata:
   {{- end }}
 spec:
   type: {{ $own.service.type }}
+  {{- with $own.service.externalTrafficPolicy }}
+  {{- if eq $own.service.type "ClusterIP" }}
+  {{- fail "server.service.externalTrafficPolicy needs the type NodePort or LoadBalancer" }}
+  {{- end }}
+  externalTrafficPolicy: {{ . }}
+  {{- end }}
+  {{- with $own.service.loadBalancerSourceRanges }}
+  {{- if ne $own.service.type "LoadBalancer" }}
+  {{- fail "server.service.loadBalancerSourceRanges needs the type LoadBalancer" }}
+  {{- end }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   selector:
     app.kubernetes.io/name: {{ $name }}
   ports:
@@ -101,6 +113,14 @@ spec:
   replicas: {{ $own.replicas }}
   # After a power failure, no node is ready until a quorum is running.
   podManagementPolicy: Parallel
+  updateStrategy:
+    {{- if eq ($own.updateStrategy | default "OnDelete") "OnDelete" }}
+    # A rolling update would delete a healthy pod even while another one is down.
+    type: OnDelete
+    rollingUpdate: null
+    {{- else }}
+    type: RollingUpdate
+    {{- end }}
   selector:
     matchLabels:
       app.kubernetes.io/name: {{ $name }}
@@ -109,7 +129,7 @@ spec:
       {{- include "holdfast.podMetadata" $pod | nindent 6 }}
     spec:
       {{- include "holdfast.podSettings" $pod | nindent 6 }}
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ add 60 (dig "drainSeconds" 5 $own) }}
       securityContext:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
       affinity:
@@ -130,9 +150,14 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: {{ $name }}
+      {{- with $own.initContainers }}
+      initContainers:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: holdfast
           {{- include "holdfast.containerSettings" $pod | nindent 10 }}
+          {{- include "holdfast.drain" $own | nindent 10 }}
           # The first node creates the cluster. The others wait for an invitation in the Secret `{{ $name }}-invitations`.
           args:
             - server

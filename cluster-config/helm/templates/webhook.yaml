@@ -60,6 +60,7 @@ spec:
       {{- include "holdfast.podMetadata" $pod | nindent 6 }}
     spec:
       {{- include "holdfast.podSettings" $pod | nindent 6 }}
+      terminationGracePeriodSeconds: {{ add 30 (dig "drainSeconds" 5 $own) }}
       securityContext:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
       affinity:
@@ -67,6 +68,7 @@ spec:
       containers:
         - name: webhook
           {{- include "holdfast.containerSettings" $pod | nindent 10 }}
+          {{- include "holdfast.drain" $own | nindent 10 }}
           args:
             - kubernetes
             - webhook

@@ -63,11 +63,38 @@ fn wrong_values_are_refused() {
         ("--set=rbac.engine.namespaces.prod.role=a", "role"),
         // An RBAC rule without names applies to all.
         ("--set-json=controller.serviceAccounts.prod=[]", "prod"),
+        (
+            "--set=server.service.externalTrafficPolicy=Local",
+            "NodePort",
+        ),
         ("--set=ca.certificate=ca.pem", "--set-file"),
         ("--set=server.enabled=false,csi.enabled=true", "address"),
     ] {
         let error = template(&programs, &[values]).expect_err(values);
         assert!(error.contains(expected), "{values}: {error}");
+    }
+}
+
+#[test]
+fn pods_drain_and_an_upgrade_restarts_no_node() {
+    let Some(programs) = client_program("HOLDFAST_KUBERNETES") else {
+        return;
+    };
+    let args = [
+        "--set=webhook.enabled=true,webhook.drainSeconds=9,server.initContainers[0].name=copy",
+        "--set=server.service.type=LoadBalancer,server.service.externalTrafficPolicy=Local",
+        "--set=server.service.loadBalancerSourceRanges={10.0.0.0/8}",
+    ];
+    let rendered = template(&programs, &args).expect("manifests");
+    for expected in [
+        "type: OnDelete",
+        r#"[sleep, "5"]"#,
+        r#"[sleep, "9"]"#,
+        "- name: copy",
+        "Policy: Local",
+        r#"Ranges: ["10.0.0.0/8"]"#,
+    ] {
+        assert!(rendered.contains(expected), "{expected}");
     }
 }
 
