@@ -76,7 +76,8 @@ struct Sent {
     ahead: usize,
     deadline: Duration,
     at: Instant,
-    lease_clock: Duration,
+    /// `None` if the request asks for no promise.
+    lease_clock: Option<Duration>,
 }
 
 impl Appender {
@@ -198,6 +199,7 @@ impl Appender {
         let (entries, bytes) = self.fitting(&rpc.entries);
         let last = entries.len().checked_sub(1);
         let deadline = self.window.deadline(entries.len(), ahead + bytes);
+        let promise_ms = self.link.leases.promise_ms();
         let sent = Sent {
             vote: rpc.vote,
             prev: rpc.prev_log_id,
@@ -207,14 +209,14 @@ impl Appender {
             ahead,
             deadline: deadline.saturating_add(self.link.gate.patience()),
             at,
-            lease_clock: self.link.leases.now(),
+            lease_clock: (promise_ms > 0).then(|| self.link.leases.now()),
         };
         let body = Ask::Append(pb::AppendRequest {
             vote: Some(codec::vote(&rpc.vote)),
             prev: rpc.prev_log_id.as_ref().map(codec::log_id),
             entries,
             leader_commit: rpc.leader_commit.as_ref().map(codec::log_id),
-            promise_ms: self.link.leases.promise_ms(),
+            promise_ms,
         });
         Ok((sent, body))
     }

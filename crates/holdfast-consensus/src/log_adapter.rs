@@ -26,7 +26,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(crate) struct LogAdapter {
     log: Arc<LogStore>,
-    /// `None` if read leases are off.
+    /// `None` outside of a running Raft.
     leases: Option<Arc<Leases>>,
 }
 
@@ -36,7 +36,7 @@ impl LogAdapter {
     }
 
     pub(crate) fn with_leases(mut self, leases: &Arc<Leases>) -> Self {
-        self.leases = leases.is_on().then(|| Arc::clone(leases));
+        self.leases = Some(Arc::clone(leases));
         self
     }
 
@@ -46,7 +46,6 @@ impl LogAdapter {
         entries: &[Entry],
         callback: IOFlushed<TypeConfig>,
     ) -> io::Result<()> {
-        leases.note(entries);
         let last = entries.last().map_or(0, |entry| entry.log_id.index);
         let (done, durable) = tokio::sync::oneshot::channel::<Result<(), StorageFault>>();
         host::spawn(async move {
@@ -221,8 +220,10 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        if let Some(leases) = &self.leases {
-            let entries: Vec<Entry> = entries.into_iter().collect();
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        if let Some(leases) = &self.leases
+            && leases.note(&entries)
+        {
             return self.append_with_leases(Arc::clone(leases), &entries, callback);
         }
         let entries = entries

@@ -42,6 +42,29 @@ impl Consensus {
         self.inner.set_warning(Warning::Removed, remedy);
     }
 
+    /// Changes this node's setting of read leases. Any mixture of settings in a cluster is safe.
+    pub fn set_read_leases(&self, setting: Option<&lease::ReadLeases>) {
+        let inner = &self.inner;
+        inner.link.leases.configure(setting, &inner.own_info.region);
+    }
+
+    /// Whether this node's wall clock agrees with its peers'; `None` if they were not compared since the start or a jump.
+    #[must_use]
+    pub fn clock_agrees(&self) -> Option<bool> {
+        let inner = &self.inner;
+        if inner.members().len() == 1 {
+            return Some(true);
+        }
+        if inner.warnings.lock().contains_key(&Warning::Clock) {
+            return Some(false);
+        }
+        let (check, wall_ms) = (*inner.clock_check.lock(), inner.clock.now_ms());
+        let trusted_ms = check
+            .trusted
+            .time_ms(Instant::now(), wall_ms, inner.clock_skew_max);
+        (check.may_stamp(false) && trusted_ms == wall_ms).then_some(true)
+    }
+
     /// Why this node does not serve, if it does not.
     fn refusal(&self) -> Option<Unavailable> {
         match &*self.inner.phase.borrow() {

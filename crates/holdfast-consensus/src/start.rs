@@ -314,10 +314,8 @@ pub(crate) fn serve_peers(options: Options) -> (Arc<Inner>, Queues, JoinSet<()>)
 
 fn link(options: &Options, own_info: &MemberInfo) -> Link {
     let (node, timing) = (options.node, &options.timing);
-    let setting = options.read_leases.as_ref();
-    let promise = setting.map_or(Duration::ZERO, |_| timing.election_max);
-    let is_holder = setting.is_some_and(|setting| setting.includes(node, &own_info.region));
-    let leases = Leases::new(Arc::clone(&options.host), node.0, promise, is_holder);
+    let leases = Leases::new(Arc::clone(&options.host), node.0, timing.election_max);
+    leases.configure(options.read_leases.as_ref(), &own_info.region);
     Link {
         node: node.0,
         cluster: options.cluster.clone(),

@@ -85,11 +85,17 @@ impl Grants {
         self.round.filter(|round| round.leader == leader)
     }
 
-    pub(super) fn acknowledge(&mut self, leader: LeaderId, id: u64, index: u64, sent_at: Duration) {
+    pub(super) fn acknowledge(
+        &mut self,
+        leader: LeaderId,
+        id: u64,
+        index: u64,
+        sent_at: impl Into<Option<Duration>>,
+    ) {
         if self.round_of(leader).is_some() {
             let member = self.members.entry(id).or_default();
             member.received = member.received.max(index);
-            member.promised_at = member.promised_at.max(Some(sent_at));
+            member.promised_at = member.promised_at.max(sent_at.into());
         }
     }
 

@@ -28,7 +28,7 @@ use parking_lot::{Mutex, RwLock};
 use promise::Promise;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -71,10 +71,15 @@ struct Round {
 pub(crate) struct Leases {
     host: Arc<dyn Host>,
     node: u64,
-    /// The promise that this node asks for as the leader; zero if the setting is off.
+    /// The promise that this node asks for as the leader, while the setting is on.
     length: Duration,
+    is_on: AtomicBool,
     /// Whether it asks for a lease as a follower.
-    is_holder: bool,
+    is_holder: AtomicBool,
+    /// Whether the setting was ever on in this process. Leases outlast the setting, so their bookkeeping never stops.
+    is_tracking: AtomicBool,
+    /// Notified when the setting is turned on.
+    turned_on: Notify,
     promise: Mutex<Promise>,
     grants: Mutex<Grants>,
     /// Notified when a holder has received entries or has given back its lease.
@@ -85,14 +90,17 @@ pub(crate) struct Leases {
 }
 
 impl Leases {
-    pub(crate) fn new(host: Arc<dyn Host>, node: u64, length: Duration, is_holder: bool) -> Self {
+    pub(crate) fn new(host: Arc<dyn Host>, node: u64, length: Duration) -> Self {
         // Messages and the stored row have whole milliseconds.
         let length = Duration::from_millis(millis(length.min(PROMISE_MAX)));
         Self {
             host,
             node,
             length,
-            is_holder,
+            is_on: AtomicBool::new(false),
+            is_holder: AtomicBool::new(false),
+            is_tracking: AtomicBool::new(false),
+            turned_on: Notify::new(),
             promise: Mutex::default(),
             grants: Mutex::new(Grants::new(length)),
             progress: Notify::new(),
@@ -105,19 +113,38 @@ impl Leases {
     #[cfg(test)]
     pub(crate) fn off() -> Arc<Self> {
         let host = Arc::new(crate::host::SystemHost);
-        Arc::new(Self::new(host, 0, Duration::ZERO, false))
+        Arc::new(Self::new(host, 0, Duration::ZERO))
     }
 
-    pub(crate) const fn is_on(&self) -> bool {
-        !self.length.is_zero()
+    /// Changes the setting of this node, which is in `region`. Leases that were granted run out by themselves.
+    pub(crate) fn configure(&self, setting: Option<&ReadLeases>, region: &str) {
+        if setting.is_some() {
+            self.is_tracking.store(true, Ordering::SeqCst);
+            self.turned_on.notify_one();
+        }
+        let is_holder = setting.is_some_and(|setting| setting.includes(NodeId(self.node), region));
+        self.is_holder.store(is_holder, Ordering::SeqCst);
+        self.is_on.store(setting.is_some(), Ordering::SeqCst);
+    }
+
+    fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::SeqCst)
+    }
+
+    fn is_tracking(&self) -> bool {
+        self.is_tracking.load(Ordering::SeqCst)
     }
 
     pub(crate) fn now(&self) -> Duration {
         self.host.lease_clock()
     }
 
-    /// The promise that this node asks for with each append request.
+    /// The promise that this node asks for with each append request; zero if the setting is off.
     pub(crate) fn promise_ms(&self) -> u32 {
+        if self.is_on() { self.length_ms() } else { 0 }
+    }
+
+    fn length_ms(&self) -> u32 {
         u32::try_from(millis(self.length)).unwrap_or(u32::MAX)
     }
 
@@ -138,9 +165,15 @@ impl Leases {
         self.promise.lock().vote(candidate, is_transfer, self.now())
     }
 
-    /// Records that a follower has the log up to `index`, and has accepted a request that was sent at `sent_at`.
-    pub(crate) fn acknowledge(&self, leader: LeaderId, id: u64, index: u64, sent_at: Duration) {
-        if self.is_on() {
+    /// Records that a follower has the log up to `index`. `sent_at` is the time of the request, if it asked for a promise.
+    pub(crate) fn acknowledge(
+        &self,
+        leader: LeaderId,
+        id: u64,
+        index: u64,
+        sent_at: Option<Duration>,
+    ) {
+        if self.is_tracking() {
             self.grants.lock().acknowledge(leader, id, index, sent_at);
             self.progress.notify_waiters();
         }
@@ -148,7 +181,7 @@ impl Leases {
 
     /// For how long at most a holder keeps this entry from being committed; `None` if none does.
     pub(crate) fn blocked_for(&self, index: u64) -> Option<Duration> {
-        if !self.is_on() {
+        if !self.is_tracking() {
             return None;
         }
         let grants = self.grants.lock();
@@ -171,9 +204,7 @@ impl Leases {
     /// Ends the granting of this leadership for good, and returns whether no lease is left. Only then may it be
     /// transferred, because voters ignore their promises in that election.
     pub(crate) fn end_for_transfer(&self, leader: LeaderId) -> bool {
-        if !self.is_on() {
-            return true;
-        }
+        // Also with the setting off, which can be turned on before the election.
         let Some(round) = self.grants.lock().end(leader) else {
             return false;
         };
@@ -181,9 +212,17 @@ impl Leases {
         self.blocked_for(u64::MAX).is_none()
     }
 
-    /// Notes what entries change, before they are appended to this node's log.
-    pub(crate) fn note(&self, entries: &[Entry]) {
+    /// Notes what entries change, before they are appended to this node's log. Returns whether they must be
+    /// [released](Self::released).
+    pub(crate) fn note(&self, entries: &[Entry]) -> bool {
         let mut holder = self.holder.write();
+        // Decided under the lock, so that the floor of the first lease covers every entry that is not tracked.
+        if !self.is_tracking() {
+            if let Some(last) = entries.last() {
+                holder.pending.reset(last.log_id.index);
+            }
+            return false;
+        }
         for entry in entries {
             let command = match &entry.payload {
                 Payload::Normal(command) => Some(&command.0[..]),
@@ -191,6 +230,7 @@ impl Leases {
             };
             holder.pending.note(entry.log_id.index, command);
         }
+        true
     }
 
     /// Notes that the log now ends at this index.

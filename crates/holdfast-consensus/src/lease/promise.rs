@@ -77,7 +77,7 @@ pub(crate) async fn store(inner: &Inner) {
         return;
     };
     if length < leases.length {
-        let value = leases.promise_ms().to_be_bytes().to_vec();
+        let value = leases.length_ms().to_be_bytes().to_vec();
         records::put_row(inner, SystemKey::Promise, replaces, value).await;
     }
 }

@@ -26,12 +26,13 @@ const REMEMBER_TIME: Duration = Duration::from_millis(250);
 /// Maximum age of a peer's ping response by which it is listed as the holder of a read lease.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// Keeps this node's lease. Runs until aborted, unless the setting is off.
+/// Keeps this node's lease. Runs until aborted.
 pub(crate) async fn run(inner: Arc<Inner>) {
     let leases = &inner.link.leases;
+    leases.turned_on.notified().await;
     let (mut applied, mut applied_at) = (0, Instant::now());
     let mut is_first = true;
-    while leases.is_on() {
+    loop {
         let next = Instant::now() + (leases.length / 8).min(RENEW_INTERVAL_MAX);
         let asked_at = leases.now();
         if let Some(grant) = ask(&inner, is_first).await {
@@ -54,7 +55,7 @@ async fn ask(inner: &Inner, is_first: bool) -> Option<Grant> {
         return grant(inner, &raft, leader, is_first).await;
     }
     // Without the row, the leader may be of a version that does not know the request.
-    if !leases.is_holder || promise::stored(inner).ok()?.1.is_zero() {
+    if !leases.is_holder.load(Ordering::SeqCst) || promise::stored(inner).ok()?.1.is_zero() {
         return None;
     }
     let request = Ask::Lease(pb::LeaseRequest { is_first });

@@ -221,3 +221,49 @@ async fn leases_wait_for_a_format_that_all_members_support() {
     assert!(!leader.has_read_lease());
     cluster.down().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn leases_follow_the_setting_of_running_nodes_without_a_stale_read() {
+    let cluster = Cluster::memory(3).with_options(|options| options.timing = TIMING);
+    let cluster = cluster.up().await;
+    let leader = cluster.leader().await;
+    let holder = 1 + leader % 3;
+    cluster.put(leader, "a", 1).await;
+    assert_eq!(local_read(&cluster, holder, "a"), None);
+    for id in cluster.ids() {
+        cluster
+            .node(id)
+            .set_read_leases(Some(&ReadLeases::default()));
+    }
+    reads_locally(&cluster, holder, 1).await;
+
+    // The leader still waits for the lease that it has granted.
+    cluster.memory_net().isolate(NodeId(holder));
+    cluster.node(leader).set_read_leases(None);
+    cluster.put(leader, "a", 2).await;
+    assert_eq!(local_read(&cluster, holder, "a"), None);
+    assert!(!cluster.node(leader).has_read_lease());
+    cluster.down().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn acknowledgments_from_while_the_setting_was_off_are_no_promises() {
+    let cluster = leased(3).await;
+    let leader = cluster.leader().await;
+    cluster.node(leader).set_read_leases(None);
+    let stays_without_lease = async |time| {
+        let deadline = Instant::now() + time;
+        eventually("the time has passed", async || {
+            assert!(!cluster.node(leader).has_read_lease());
+            Instant::now() > deadline
+        })
+        .await;
+    };
+    stays_without_lease(TIMING.election_max * 2).await;
+    cluster.memory_net().isolate(NodeId(leader));
+    cluster
+        .node(leader)
+        .set_read_leases(Some(&ReadLeases::default()));
+    stays_without_lease(TIMING.election_min).await;
+    cluster.down().await;
+}

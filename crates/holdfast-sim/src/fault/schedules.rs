@@ -111,12 +111,16 @@ impl Faults {
         Kind::Reconfigure(id, self.rng.percent(50).then_some(setting))
     }
 
-    /// Changes a node's setting, and restarts the node unless another fault has stopped it.
+    /// Changes a node's setting, live or with a restart, unless another fault has stopped the node.
     pub(super) async fn reconfigure(&self, id: u64, setting: Option<ReadLeases>, at: usize) {
+        let is_live = self.rng.percent(50);
         if let Some(node) = self.cluster.nodes.lock().get_mut(&id) {
+            if let Some(running) = node.running.as_ref().filter(|_| is_live) {
+                running.consensus().set_read_leases(setting.as_ref());
+            }
             node.read_leases = setting;
         }
-        if self.cluster.handle(id).is_some() {
+        if !is_live && self.cluster.handle(id).is_some() {
             self.kill(&[id], at);
             self.restart(id).await;
         }
