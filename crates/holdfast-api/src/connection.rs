@@ -4,7 +4,7 @@
 use crate::dispatch::{Origin, Pipeline, too_many};
 use crate::events::Afterwards;
 use crate::limits::Limits;
-use crate::proxies::{Peer, Proxies, TrustedProxies};
+use crate::proxies::{Peer, Proxies};
 use crate::render;
 use crate::router::Router;
 use crate::slots::{Slot, SlotPool};
@@ -46,7 +46,7 @@ pub(crate) struct Shared {
     /// Places of the requests in memory.
     pub(crate) requests: Arc<SlotPool>,
     pub(crate) connections: Arc<SlotPool>,
-    pub(crate) proxies: Proxies,
+    pub(crate) proxies: Arc<Proxies>,
     pub(crate) load: Load,
     pub(crate) limits: Limits,
 }
@@ -56,7 +56,7 @@ impl Shared {
         pipeline: Arc<dyn Pipeline>,
         tls: Option<Arc<LiveTls>>,
         limits: Limits,
-        proxies: TrustedProxies,
+        proxies: Arc<Proxies>,
     ) -> Self {
         let load = pipeline.load();
         load.set_limits(limits.connections, limits.requests);
@@ -66,7 +66,7 @@ impl Shared {
             unsent: Arc::new(Unsent::new(&limits)),
             requests: SlotPool::shared(limits.open_requests),
             connections: SlotPool::new(limits.connections, limits.connections_per_source),
-            proxies: Proxies::new(proxies),
+            proxies,
             load,
             limits,
         }

@@ -49,6 +49,6 @@ mod verb;
 pub use dispatch::Pipeline;
 pub use limits::Limits;
 pub use listener::{BindError, Listener, ListenerOptions, Security};
-pub use proxies::{ForwardedFor, ProxyProtocol, TrustedProxies};
+pub use proxies::{ForwardedFor, Proxies, ProxyProtocol, TrustedProxies};
 pub use render::response;
 pub use tls::{LiveTls, TlsError, TlsFiles};

@@ -4,7 +4,7 @@ use crate::connection::{self, Client, Shared};
 use crate::dispatch::Pipeline;
 use crate::events::Afterwards;
 use crate::limits::Limits;
-use crate::proxies::{Peer, TrustedProxies};
+use crate::proxies::{Peer, Proxies, TrustedProxies};
 use crate::tls::{LiveTls, TlsError, TlsFiles};
 use std::future::Future;
 use std::net::SocketAddr;
@@ -73,7 +73,7 @@ pub struct Listener {
     local_addr: SocketAddr,
     tls: Option<Arc<LiveTls>>,
     limits: Limits,
-    proxies: TrustedProxies,
+    proxies: Arc<Proxies>,
 }
 
 impl Listener {
@@ -99,7 +99,7 @@ impl Listener {
             local_addr,
             tls,
             limits: options.limits,
-            proxies: options.proxies,
+            proxies: Arc::new(Proxies::new(options.proxies)),
         })
     }
 
@@ -113,6 +113,12 @@ impl Listener {
     #[must_use]
     pub fn tls(&self) -> Option<Arc<LiveTls>> {
         self.tls.clone()
+    }
+
+    /// The rules for proxies, with which they can be replaced.
+    #[must_use]
+    pub fn proxies(&self) -> Arc<Proxies> {
+        Arc::clone(&self.proxies)
     }
 
     /// Serves until `shutdown` completes. Then it accepts no more connections, lets requests finish for

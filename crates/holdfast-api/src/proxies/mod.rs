@@ -11,7 +11,7 @@ use crate::slots::Source;
 use holdfast_contract::Refusal;
 use http::Request;
 use ipnet::IpNet;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -63,6 +63,8 @@ pub(crate) struct Peer {
     pub(crate) address: SocketAddr,
     /// It is trusted for the PROXY protocol, but sent no header.
     lacks_header: bool,
+    /// The proxy whose PROXY header named it.
+    named_by: Option<SocketAddr>,
 }
 
 impl Peer {
@@ -70,6 +72,7 @@ impl Peer {
         Self {
             address: canonical(address),
             lacks_header: false,
+            named_by: None,
         }
     }
 
@@ -79,9 +82,9 @@ impl Peer {
     }
 }
 
-/// Applies the rules for one listener.
-pub(crate) struct Proxies {
-    trusted: TrustedProxies,
+/// Applies the rules for one listener. They can be replaced while it runs.
+pub struct Proxies {
+    trusted: RwLock<TrustedProxies>,
     /// When each warning was last logged.
     warned: Mutex<BTreeMap<&'static str, Instant>>,
 }
@@ -89,14 +92,19 @@ pub(crate) struct Proxies {
 impl Proxies {
     pub(crate) fn new(trusted: TrustedProxies) -> Self {
         Self {
-            trusted,
+            trusted: RwLock::new(trusted),
             warned: Mutex::default(),
         }
     }
 
+    /// Uses other rules, also for further requests on open connections.
+    pub fn replace(&self, trusted: TrustedProxies) {
+        *self.trusted.write() = trusted;
+    }
+
     /// Whether a new connection is served.
     pub(crate) fn accepts(&self, peer: Peer) -> bool {
-        let rules = &self.trusted.protocol;
+        let rules = &self.trusted.read().protocol;
         let is_denied = rules.deny_unauthorized && !peer.is_in(&rules.authorized);
         if is_denied {
             let message = "connection closed: only trusted proxies may connect";
@@ -107,7 +115,7 @@ impl Proxies {
 
     /// The source whose limit a connection counts toward.
     pub(crate) fn source(&self, peer: Peer) -> Source {
-        let trusted = &self.trusted;
+        let trusted = self.trusted.read();
         if peer.is_in(&trusted.protocol.authorized) || peer.is_in(&trusted.forwarded_for.authorized)
         {
             Source::PROXY
@@ -119,7 +127,7 @@ impl Proxies {
     /// Waits for the first bytes of a connection, and consumes its PROXY header if it has one. Returns the client that the
     /// header names, and otherwise the peer itself.
     pub(crate) async fn read_header(&self, stream: &mut TcpStream, peer: Peer) -> io::Result<Peer> {
-        let is_trusted = peer.is_in(&self.trusted.protocol.authorized);
+        let is_trusted = peer.is_in(&self.trusted.read().protocol.authorized);
         let Some(version) = protocol::peek(stream, is_trusted).await? else {
             return Ok(Peer {
                 lacks_header: is_trusted,
@@ -137,7 +145,10 @@ impl Proxies {
                 self.warn(peer, PROTOCOL_ADDRS, message);
             }
         })?;
-        Ok(client.map_or(peer, Peer::new))
+        Ok(client.map_or(peer, |client| Peer {
+            named_by: Some(peer.address),
+            ..Peer::new(client)
+        }))
     }
 
     /// The client that a trusted proxy names in `X-Forwarded-For`; `None` if the request is the peer's own.
@@ -146,13 +157,25 @@ impl Proxies {
         request: &Request<B>,
         peer: Peer,
     ) -> Result<Option<SocketAddr>, Refusal> {
-        let (rules, headers) = (&self.trusted.forwarded_for, request.headers());
+        let trusted = self.trusted.read();
+        let (rules, headers) = (&trusted.forwarded_for, request.headers());
         let is_health_check = || HEALTH_CHECKS.contains(&request.uri().path());
         // The texts of the errors begin with Vault's.
         let refuse = |setting: &'static str, text: &'static str| {
             self.warn(peer, setting, text);
-            Refusal::Invalid(format!("{text}; see {setting} in the node's configuration"))
+            Refusal::Invalid(format!(
+                "{text}; see {setting} in the node's configuration or the cluster settings"
+            ))
         };
+        if peer
+            .named_by
+            .is_some_and(|proxy| !Peer::new(proxy).is_in(&trusted.protocol.authorized))
+        {
+            return Err(refuse(
+                PROTOCOL_ADDRS,
+                "the proxy of this connection is no longer trusted",
+            ));
+        }
         let is_enabled = !rules.authorized.is_empty();
         if is_enabled && headers.contains_key(forwarded_for::HEADER) {
             if peer.is_in(&rules.authorized) {
@@ -205,6 +228,18 @@ fn canonical(address: SocketAddr) -> SocketAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn open_connection_is_refused_when_its_proxy_is_no_longer_trusted() {
+        let mut trusted = TrustedProxies::default();
+        trusted.protocol.authorized = vec!["10.0.0.50/32".parse().unwrap()];
+        let (proxies, request) = (Proxies::new(trusted), Request::new(()));
+        let mut peer = Peer::new("10.1.1.1:1".parse().unwrap());
+        peer.named_by = "10.0.0.50:1".parse().ok();
+        assert!(proxies.forwarded_client(&request, peer).is_ok());
+        proxies.replace(TrustedProxies::default());
+        assert!(proxies.forwarded_client(&request, peer).is_err());
+    }
 
     #[test]
     fn each_warning_is_logged_once_per_interval() {
