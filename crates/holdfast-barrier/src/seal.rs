@@ -3,6 +3,7 @@
 use crate::automatic::AutomaticSeal;
 use crate::barrier::Barrier;
 use crate::shares::SetId;
+use crate::txn::{Txn, TxnError};
 use holdfast_crypto::{ShareSet, WrapContext};
 use holdfast_machine::{Outcome, ProposeError, Put, StorageFault, SystemKey, Unavailable, View};
 use holdfast_types::{ClusterId, NodeId};
@@ -14,7 +15,7 @@ use std::time::Duration;
 pub struct SealConfig {
     /// The cluster's identity.
     pub cluster: ClusterId,
-    /// Shown name.
+    /// The display name. Nothing is bound to it.
     pub cluster_name: String,
     /// Milliseconds since the Unix epoch.
     pub created_ms: u64,
@@ -103,6 +104,28 @@ impl SealConfig {
         (*version == SEAL_CONFIG_VERSION)
             .then(|| postcard::from_bytes(rest).ok())
             .flatten()
+    }
+}
+
+impl Txn {
+    /// The cluster's display name.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn display_name(&self) -> Result<String, TxnError> {
+        let config = SealConfig::of(&*self.view)?.ok_or(TxnError::Corrupt("seal configuration"))?;
+        Ok(config.cluster_name)
+    }
+
+    /// Changes the cluster's display name.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn set_display_name(&mut self, name: &str) -> Result<(), TxnError> {
+        let mut config =
+            SealConfig::of(&*self.view)?.ok_or(TxnError::Corrupt("seal configuration"))?;
+        name.clone_into(&mut config.cluster_name);
+        self.replace_system_row(SystemKey::SealConfig, config.encode())
     }
 }
 

@@ -2,5 +2,6 @@
 
 pub(crate) mod members;
 pub(crate) mod own_state;
+pub(crate) mod settings;
 pub(crate) mod snapshots;
 pub(crate) mod status;

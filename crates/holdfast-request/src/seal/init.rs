@@ -6,6 +6,7 @@ use super::count;
 use super::recipients::{self, ShownShares};
 use crate::base::Base;
 use crate::base::bootstrap;
+use crate::cluster::settings::display_name;
 use crate::cluster::status::CLUSTER_ACTION_TIME;
 use holdfast_barrier::{CommitError, Completed, InitError, InitOptions, Share, Txn, TxnError};
 use holdfast_contract::{Fields, Refusal, Reply};
@@ -29,7 +30,9 @@ pub(crate) async fn initialize(base: &Base, fields: &Fields) -> Result<Reply, Re
     }
     let names = automatic::share_names(&base.barrier, fields)?;
     let options = InitOptions {
-        cluster_name: base.info.cluster_name.clone(),
+        cluster_name: display_name(fields)?
+            .unwrap_or(&base.info.cluster_name)
+            .to_owned(),
         shares: count(fields, names.shares)?,
         threshold: count(fields, names.threshold)?,
     };

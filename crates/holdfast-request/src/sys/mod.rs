@@ -18,7 +18,7 @@ pub(crate) mod versions;
 mod visible;
 
 use crate::background;
-use crate::cluster::{members, snapshots};
+use crate::cluster::{members, settings, snapshots};
 use crate::features::{
     anomalies, approvals, audit_search, capabilities, events, incident, leases, lockout, login,
     migration, quotas, wrapping,
@@ -48,6 +48,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         automatic::routes::ROUTES,
         members::routes::NODE_ROUTES,
         members::routes::ROUTES,
+        settings::ROUTES,
         snapshots::routes::NODE_ROUTES,
         snapshots::schedule::ROUTES,
         ceremonies::routes::ROUTES,

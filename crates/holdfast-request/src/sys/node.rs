@@ -31,6 +31,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 "Number of shares required to unseal.",
             )
             .public(),
+            crate::cluster::settings::DISPLAY_NAME,
             Field::inert("stored_shares", FieldKind::Integer, "0", "Auto-unseal uses its own key and stores no shares."),
             Field::new(
                 "pgp_keys",

@@ -49,6 +49,11 @@ pub(super) fn replace(txn: &mut Txn, authority: Option<&Authority>) -> Result<()
     }
 }
 
+/// The `cluster.name` in the certificates that the cluster issues. Fails if it cannot issue any.
+pub(crate) fn cluster_name(txn: &mut Txn) -> Result<String, Refusal> {
+    Ok(load(txn)?.ok_or_else(missing)?.cluster.clone())
+}
+
 /// The error when the key is not in the cluster.
 pub(super) fn missing() -> Refusal {
     Refusal::Invalid(
