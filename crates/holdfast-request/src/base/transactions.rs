@@ -136,6 +136,7 @@ impl Base {
                 };
                 Refusal::Unavailable(text.to_owned())
             }
+            BeginError::Sealed if self.barrier.replica().is_removed() => self.removed(),
             BeginError::Sealed => Refusal::Sealed,
             BeginError::Unavailable(Unavailable::Behind)
                 if matches!(freshness, Freshness::AtLeast(_)) =>
@@ -145,6 +146,12 @@ impl Base {
             BeginError::Unavailable(why) => Refusal::Unavailable(why.to_string()),
             BeginError::Storage(fault) => self.fault(&fault),
         }
+    }
+
+    /// The error of a removed node. It has discarded its keys, but unsealing it would not help.
+    fn removed(&self) -> Refusal {
+        let why = self.barrier.replica().status().trouble;
+        Refusal::Unavailable(why.unwrap_or_else(|| "this node was removed".to_owned()))
     }
 
     /// The error when the state cannot be read: this node is out of service, or its storage failed.
