@@ -1,4 +1,4 @@
-//! Keeps a node's certificates current: renews them, follows `peer.tls_names`, and uses changed files.
+//! Keeps a node's certificates current: renews them, follows the further TLS names, and uses changed files.
 
 use crate::address::NodeAddress;
 use crate::config::{Config, ConfigError, TlsChoice};
@@ -7,7 +7,7 @@ use crate::start::load_identity;
 use holdfast_api::{LiveTls, TlsFiles};
 use holdfast_request::{Certificates, Core, certificate_names, check_tls_names};
 use holdfast_transport::{
-    Identity, NodeKey, QuicTransport, certificate_expires_at, replace_secret_file,
+    Identity, NodeKey, QuicTransport, certificate_expires_at, normal_name, replace_secret_file,
 };
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
@@ -16,11 +16,17 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Identifies the content of a file: inode, time of the last change, size.
-type Stamp = Option<(u64, i64, i64, u64)>;
+pub(crate) type Stamp = Option<(u64, i64, i64, u64)>;
 
-fn stamp(path: &Path) -> Stamp {
+pub(crate) fn stamp(path: &Path) -> Stamp {
     let found = std::fs::metadata(path).ok()?;
     Some((found.ino(), found.mtime(), found.mtime_nsec(), found.size()))
+}
+
+/// Seconds since the Unix epoch.
+pub(crate) fn now_s() -> i64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX)
 }
 
 /// Validates `peer.tls_names`.
@@ -59,7 +65,6 @@ pub(crate) struct Renewal {
     /// The one that the transport uses.
     identity: Identity,
     files: Vec<Stamp>,
-    config_file: Stamp,
     /// It was logged that other names wait for the unseal.
     awaits_unseal: bool,
 }
@@ -79,7 +84,6 @@ impl Renewal {
             listeners,
             identity,
             files: stamps(config),
-            config_file: None,
             awaits_unseal: false,
         };
         renewal.report();
@@ -87,7 +91,12 @@ impl Renewal {
     }
 
     /// Does all that is due. Returns the result of each step.
-    pub(crate) fn round(&mut self) -> Vec<Result<(), String>> {
+    /// `clock_agrees` is [`holdfast_consensus::Consensus::clock_agrees`].
+    pub(crate) fn round(
+        &mut self,
+        tls_names: &[String],
+        clock_agrees: Option<bool>,
+    ) -> Vec<Result<(), String>> {
         let mut results = vec![self.reload_if_changed()];
         // A joining node gets its certificate from the cluster.
         let is_joining = self.config.joining.as_deref().is_some_and(Path::exists);
@@ -95,8 +104,7 @@ impl Renewal {
             && !is_joining
         {
             results.extend([
-                self.read_names(),
-                self.renew(lifetime),
+                self.renew(lifetime, tls_names, clock_agrees),
                 self.reload_if_changed(),
             ]);
         }
@@ -134,50 +142,43 @@ impl Renewal {
         let api = api.and_then(|files| holdfast_text::read_pem(&files.cert_file).ok());
         self.core.set_certificates(Certificates {
             peer: Some(self.identity.expires_at()),
+            authority: self.identity.authority_expires_at(),
             api: api.and_then(|pem| certificate_expires_at(&pem)),
         });
     }
 
-    /// Reads `peer.tls_names` again if the configuration file has changed.
-    fn read_names(&mut self) -> Result<(), String> {
-        let Some(file) = self.config.file.clone() else {
-            return Ok(());
-        };
-        let now = stamp(&file);
-        if now == self.config_file {
-            return Ok(());
+    /// The further names that the node's certificate lacks, if the API serves that certificate.
+    pub(crate) fn missing_names(&self, tls_names: &[String]) -> Vec<String> {
+        if api_files(&self.config).is_none_or(|api| api.cert_file != self.config.peer.cert_file) {
+            return Vec::new();
         }
-        self.config_file = now;
-        match Config::load(&file) {
-            Ok(config) => {
-                self.config.peer.tls_names = config.peer.tls_names;
-                Ok(())
-            }
-            Err(error @ ConfigError::Value { .. }) => {
-                Err(format!("the changed configuration is not valid: {error}"))
-            }
-            // A syntax error quotes its line, which can contain the credentials of a seal.
-            Err(_) => Err(format!("cannot read or parse {}", file.display())),
-        }
+        let present = self.identity.api_names();
+        let names = tls_names.iter().filter_map(|name| normal_name(name));
+        names.filter(|name| !present.contains(name)).collect()
     }
 
-    fn wanted_names(&self) -> Vec<String> {
+    fn wanted_names(&self, tls_names: &[String]) -> Vec<String> {
         let member = self.config.member();
         let address = member.and_then(|member| member.api_addr.parse::<NodeAddress>().ok());
         let host = address.as_ref().map_or("localhost", NodeAddress::host);
-        certificate_names(host, &self.config.peer.tls_names)
+        certificate_names(host, tls_names)
     }
 
     /// Writes a new certificate when a third of the old one's lifetime has passed, or its names or cross-certificates are
     /// outdated. Only unsealed nodes can.
-    fn renew(&mut self, lifetime: Duration) -> Result<(), String> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX);
+    fn renew(
+        &mut self,
+        lifetime: Duration,
+        tls_names: &[String],
+        clock_agrees: Option<bool>,
+    ) -> Result<(), String> {
+        let now = now_s();
         let seconds = i64::try_from(lifetime.as_secs()).unwrap_or(i64::MAX);
         let left = self.identity.expires_at().saturating_sub(now);
+        let is_valid = self.identity.is_valid_at(now);
         // A certificate that is valid for too long is from before the setting was changed.
-        let is_fresh = left > seconds / 3 * 2 && left <= seconds;
-        let names = self.wanted_names();
+        let is_fresh = is_valid && left > seconds / 3 * 2 && left <= seconds;
+        let names = self.wanted_names(tls_names);
         let has_names = self.identity.api_names() == names.iter().cloned().collect::<BTreeSet<_>>();
         let is_sealed = self.core.barrier().is_sealed();
         let awaited = std::mem::replace(&mut self.awaits_unseal, is_sealed && !has_names);
@@ -197,6 +198,12 @@ impl Renewal {
             || (is_fresh && has_names && !self.core.cross_certificates().is_ok_and(lacks_chain))
         {
             return Ok(());
+        }
+        // Peers refuse a certificate that is not valid, so its node cannot compare clocks first.
+        if !clock_agrees.unwrap_or(!is_valid) {
+            let text =
+                "the certificate is not renewed until this node's clock agrees with its peers'";
+            return Err(text.to_owned());
         }
         let text = |error: &dyn std::error::Error| format!("cannot renew the certificate: {error}");
         let key = NodeKey::generate().map_err(|error| text(&error))?;

@@ -11,6 +11,7 @@ mod preflight;
 mod process;
 mod reload;
 mod seals;
+mod settings;
 mod standing;
 mod start;
 mod telemetry;

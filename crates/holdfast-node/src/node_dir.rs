@@ -18,6 +18,7 @@ use crate::config::{
     NodeSection, PeerSection, SnapshotSection, TelemetrySection, TimingPreset, TlsChoice, TlsFiles,
     variables_in_use,
 };
+use holdfast_barrier::{Environment as _, SystemEnvironment};
 use holdfast_client::{BuildError, CallError};
 use holdfast_request::{CERTIFICATE_LIFETIME, certificate_names, check_tls_names};
 use holdfast_transport::{
@@ -323,6 +324,17 @@ impl NodeDir {
             source,
         })
     }
+}
+
+/// The display name of a cluster that this node initializes without one: `cluster.name`, made unique unless an operator
+/// has chosen it.
+pub(crate) fn first_display_name(config: &Config) -> String {
+    if config.cluster.name != CLUSTER_NAME || config.cluster.members_file.is_none() {
+        return config.cluster.name.clone();
+    }
+    let mut random = [0; 4];
+    SystemEnvironment.fill(&mut random);
+    format!("{CLUSTER_NAME}-{:08x}", u32::from_be_bytes(random))
 }
 
 /// Checks the names of `--tls-name`, before anything is created with them.

@@ -3,6 +3,7 @@
 //! It only reads: it opens no port, does not lock the data directory, and contacts no seal. So it
 //! can run beside the node.
 
+use crate::certificates::now_s;
 use crate::config::{Config, TlsChoice};
 use crate::reload::without_excerpt;
 use crate::start::load_identity;
@@ -12,7 +13,6 @@ use holdfast_transport::certificate_expires_at;
 use rustix::fs::{Access, access};
 use std::error::Error;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 use toml::Value;
 use zeroize::Zeroizing;
 
@@ -70,6 +70,10 @@ impl Preflight {
 
     fn certificates(&mut self, config: &Config) {
         match load_identity(config) {
+            Ok(identity) if identity.expires_at() > now_s() && !identity.is_valid_at(now_s()) => {
+                let text = "peer.cert_file: the certificate is not valid yet";
+                self.warnings.push(text.to_owned());
+            }
             Ok(identity) => self.expiry("peer.cert_file", identity.expires_at()),
             Err(error) => self.fail("peer", &error),
         }
@@ -90,9 +94,7 @@ impl Preflight {
     }
 
     fn expiry(&mut self, key: &str, expires_at: i64) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX);
-        let state = match expires_at.saturating_sub(now).div_euclid(86_400) {
+        let state = match expires_at.saturating_sub(now_s()).div_euclid(86_400) {
             ..0 => "has expired".to_owned(),
             EXPIRY_DAYS.. => return,
             _ => format!("expires within {EXPIRY_DAYS} days"),

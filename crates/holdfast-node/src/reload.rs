@@ -4,6 +4,15 @@ use crate::config::Config;
 use crate::telemetry::{log_variables, set_log_level};
 use std::path::Path;
 
+/// The keys that need no restart: their section, and how they begin.
+const LIVE_KEYS: [(&str, &str); 5] = [
+    ("log", "level"),
+    ("peer", "tls_names"),
+    ("api", "x_forwarded_for_"),
+    ("api", "proxy_protocol_"),
+    ("cluster", "read_lease"),
+];
+
 /// Reads the configuration file again and applies its log level. An invalid file changes nothing.
 /// Logs the sections that differ from `started`, because they need a restart.
 pub fn reload_config(file: &Path, started: &Config) {
@@ -34,15 +43,21 @@ pub(crate) fn without_excerpt(error: &str) -> String {
     lines.join(": ")
 }
 
-fn changed_sections(started: &Config, mut config: Config) -> Vec<String> {
-    config.log.level = started.log.level;
-    // The running node follows this key.
-    config.peer.tls_names.clone_from(&started.peer.tls_names);
+/// The sections with changes that need a restart.
+pub(crate) fn changed_sections(started: &Config, mut config: Config) -> Vec<String> {
     if config.cluster.members_file.is_some() {
         // The node itself keeps that file up to date.
         config.cluster.members.clone_from(&started.cluster.members);
     }
-    let sections = |config: &Config| toml::Table::try_from(config).unwrap_or_default();
+    let sections = |config: &Config| {
+        let mut all = toml::Table::try_from(config).unwrap_or_default();
+        for (section, prefix) in LIVE_KEYS {
+            if let Some(toml::Value::Table(keys)) = all.get_mut(section) {
+                keys.retain(|key, _| !key.starts_with(prefix));
+            }
+        }
+        all
+    };
     let (old, new) = (sections(started), sections(&config));
     let added = new.keys().filter(|name| !old.contains_key(*name));
     old.keys()

@@ -7,6 +7,8 @@ use crate::assembly::Assembly;
 use crate::certificates::{Renewal, api_files};
 use crate::config::{Config, ConfigError, TimingPreset};
 use crate::join;
+use crate::node_dir::first_display_name;
+use crate::settings::LiveSettings;
 use crate::standing::Standing;
 use crate::traces::{LINKS, follow_client};
 use crate::upkeep::Upkeep;
@@ -14,8 +16,8 @@ use holdfast_api::{BindError as ApiBindError, Listener, ListenerOptions, Securit
 use holdfast_barrier::{Barrier, SystemEnvironment};
 use holdfast_connectors::seal::Modules;
 use holdfast_consensus::{
-    Consensus, HomeRegion, Host, Member, MemberInfo, Options, Preset, ReadLeases,
-    StartError as ConsensusError, SystemHost, TraceLinks,
+    Consensus, HomeRegion, Host, Member, MemberInfo, Options, Preset, StartError as ConsensusError,
+    SystemHost, TraceLinks,
 };
 use holdfast_format0::NeedsMigration;
 use holdfast_machine::{Replica, Role};
@@ -229,7 +231,9 @@ async fn run_with(
         });
     }
     let tls = listeners.iter().filter_map(Listener::tls).collect();
+    let proxies = listeners.iter().map(Listener::proxies).collect();
     let upkeep = Upkeep {
+        settings: LiveSettings::new(&config, node.consensus.clone(), proxies),
         renewal: Renewal::new(&config, &node.core, &transport, tls, identity),
         standing: Standing::new(&config),
         config,
@@ -336,7 +340,8 @@ fn listener_options(config: &Config) -> ListenerOptions {
         addr: config.api.listen,
         security,
         limits: config.limits.of_listener(),
-        proxies: config.api.proxies(),
+        // `LiveSettings` replaces them before the listener serves.
+        proxies: holdfast_api::TrustedProxies::default(),
     }
 }
 
@@ -352,7 +357,7 @@ async fn start_node(
     })?;
     let info = NodeInfo {
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        cluster_name: config.cluster.name.clone(),
+        cluster_name: first_display_name(&config),
         audit_directory: Some(config.audit_directory()),
         snapshot_directory: Some(config.snapshot_directory()),
     };
@@ -429,12 +434,6 @@ async fn start_consensus(
     options.learners = learners.map(|one| NodeId(one.id)).collect();
     let home = Some(&config.cluster.home_region).filter(|name| !name.is_empty());
     options.home_region = home.map(HomeRegion::new);
-    let cluster = &config.cluster;
-    let holders = cluster.read_lease_holders.iter().copied().map(NodeId);
-    options.read_leases = cluster.read_leases.then(|| ReadLeases {
-        nodes: holders.collect(),
-        regions: cluster.read_lease_regions.iter().cloned().collect(),
-    });
     options.traces = links(&config);
     env!("CARGO_PKG_VERSION").clone_into(&mut options.version);
     config.commit.clone_into(&mut options.commit);
@@ -497,11 +496,13 @@ pub(crate) fn load_identity(config: &Config) -> Result<Identity, StartError> {
     }
     let (id, name) = (config.node_id(), &config.cluster.name);
     match Identity::load(&ca, &cert, &key, id, name) {
-        Err(IdentityError::Expired(_)) if config.certificate_lifetime().is_some() => {
+        Err(IdentityError::Expired(_) | IdentityError::NotYetValid(_))
+            if config.certificate_lifetime().is_some() =>
+        {
             tracing::error!(
-                "this node's certificate has expired, so other nodes refuse it; unseal this node to renew it"
+                "this node's certificate has expired or is not valid yet, so other nodes refuse it; check the clock, then unseal this node to renew it"
             );
-            Ok(Identity::load_expired(&ca, &cert, &key, id, name)?)
+            Ok(Identity::load_at_any_time(&ca, &cert, &key, id, name)?)
         }
         loaded => Ok(loaded?),
     }

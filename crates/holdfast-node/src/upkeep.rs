@@ -1,13 +1,14 @@
-//! What a node does for itself every second: keeps its certificates current, moves the authority's key into the cluster's
-//! state, keeps the file with the members up to date, and notices its removal.
+//! What a node does for itself every second: follows its settings, keeps its certificates current, moves the authority's key
+//! into the cluster's state, keeps the file with the members up to date, and notices its removal.
 
 use crate::certificates::Renewal;
 use crate::config::{Config, Member, TimingPreset};
 use crate::node_dir::{erase, members_text};
+use crate::settings::LiveSettings;
 use crate::standing::Standing;
 use holdfast_consensus::Consensus;
 use holdfast_machine::{Replica as _, Role};
-use holdfast_request::{Authority, ClusterSettings, Core};
+use holdfast_request::{Authority, Core, StartSettings};
 use holdfast_transport::{QuicTransport, Transport as _, replace_secret_file};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,6 +26,7 @@ pub(crate) struct Upkeep {
     pub(crate) consensus: Consensus,
     pub(crate) transport: Arc<QuicTransport>,
     pub(crate) renewal: Renewal,
+    pub(crate) settings: LiveSettings,
     pub(crate) standing: Standing,
 }
 
@@ -39,12 +41,10 @@ impl Upkeep {
     /// Tells the pipeline what it must know before the first request.
     pub(crate) async fn prepare(&self) {
         let cluster = &self.config.cluster;
-        self.core.set_cluster_settings(ClusterSettings {
+        self.core.report_settings(self.settings.report.clone());
+        self.core.set_start_settings(StartSettings {
             timing: timing_name(cluster.timing).to_owned(),
             home_region: cluster.home_region.clone(),
-            read_leases: cluster.read_leases,
-            read_lease_holders: cluster.read_lease_holders.clone(),
-            read_lease_regions: cluster.read_lease_regions.clone(),
             discard_restored_ca: self.config.peer.discard_restored_ca,
         });
         self.consensus.report_removal(self.standing.removal());
@@ -61,13 +61,20 @@ impl Upkeep {
         let mut members = self.config.cluster.members.clone();
         let mut failures = BTreeSet::new();
         loop {
-            self.wait_for_round(&reload).await;
+            let is_reload = self.wait_for_round(&reload).await;
             let mut results = vec![
+                self.settings.read_file(is_reload),
+                self.settings.read_cluster(&self.core).await,
+                self.settings.apply(),
                 self.restore_members().await,
                 self.move_authority_key().await,
                 self.record_version().await,
             ];
-            results.extend(self.renewal.round());
+            let mut report = self.settings.report.clone();
+            let names = &report.applied.tls_names;
+            results.extend(self.renewal.round(names, self.consensus.clock_agrees()));
+            report.missing_tls_names = self.renewal.missing_names(names);
+            self.core.report_settings(report);
             results.push(self.save_members(&mut members));
             results.push(self.observe_peers());
             let failed: BTreeSet<String> = results.into_iter().filter_map(Result::err).collect();
@@ -78,13 +85,14 @@ impl Upkeep {
         }
     }
 
-    /// Waits until the next round, and meanwhile reloads whenever an operator asks for it.
-    async fn wait_for_round(&mut self, reload: &Notify) {
+    /// Waits until the next round, and meanwhile reloads whenever an operator asks for it. Returns whether one has.
+    async fn wait_for_round(&mut self, reload: &Notify) -> bool {
+        let mut is_reload = false;
         let next = Instant::now() + INTERVAL;
         loop {
             tokio::select! {
-                () = sleep_until(next) => return,
-                () = reload.notified() => {}
+                () = sleep_until(next) => return is_reload,
+                () = reload.notified() => is_reload = true,
             }
             self.core.reopen_audit_files();
             if let Err(error) = self.renewal.reload() {

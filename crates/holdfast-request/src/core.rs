@@ -7,7 +7,8 @@ use crate::base::load::Load;
 use crate::base::waiting::WaitLimits;
 use crate::base::{Base, NodeInfo};
 use crate::cluster::members::{self, Authority, Observed, authority, carried, restored_ca};
-use crate::cluster::own_state::{Certificates, ClusterSettings, OwnState};
+use crate::cluster::own_state::{Certificates, OwnState, SettingsReport, StartSettings};
+use crate::cluster::settings::{self, SettingsRevision};
 use crate::cluster::snapshots::{Snapshots, restored};
 use crate::features::anomalies::Accesses;
 use crate::features::audit_search;
@@ -199,8 +200,21 @@ impl Core {
     }
 
     /// Reports the settings that new nodes inherit. Only the first call has an effect.
-    pub fn set_cluster_settings(&self, settings: ClusterSettings) {
+    pub fn set_start_settings(&self, settings: StartSettings) {
         let _already_set = self.own_state.settings.set(settings);
+    }
+
+    /// The cluster settings, on an unsealed node. `copy` is the previous result, which outlives a restore.
+    pub async fn cluster_settings(
+        &self,
+        copy: &SettingsRevision,
+    ) -> Result<SettingsRevision, Refusal> {
+        settings::follow(&self.base, copy).await
+    }
+
+    /// Reports the settings that this node applies, and the state of its configuration file.
+    pub fn report_settings(&self, report: SettingsReport) {
+        *self.own_state.report.lock() = report;
     }
 
     /// Has the cluster CA stored before any response says that this node is unsealed.
@@ -261,7 +275,7 @@ impl Core {
 
     /// Promotes and removes members.
     pub async fn run_autopilot(&self, leads: impl Fn() -> bool + Send) {
-        members::run_autopilot(self.barrier(), &self.observed, leads).await;
+        members::run_autopilot(&self.base, &self.observed, leads).await;
     }
 
     /// Probes all nodes every minute, for the metrics.

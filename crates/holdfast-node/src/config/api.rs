@@ -3,6 +3,7 @@
 use super::{TlsChoice, is_default};
 use holdfast_api::{ForwardedFor, ProxyProtocol, TrustedProxies};
 use holdfast_connectors::outbound::Network;
+use holdfast_request::ClusterSettings;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
@@ -94,22 +95,44 @@ impl ApiSection {
         Ok(())
     }
 
-    pub(crate) fn proxies(&self) -> TrustedProxies {
+    pub(crate) fn proxy_settings(&self) -> ClusterSettings {
         let networks = |list: &[Network]| list.iter().copied().map(Into::into).collect();
-        let behavior = self.proxy_protocol_behavior;
-        TrustedProxies {
-            forwarded_for: ForwardedFor {
-                authorized: networks(&self.x_forwarded_for_authorized_addrs),
-                hop_skips: self.x_forwarded_for_hop_skips,
-                reject_not_authorized: self.x_forwarded_for_reject_not_authorized,
-                reject_not_present: self.x_forwarded_for_reject_not_present,
-            },
-            protocol: ProxyProtocol {
-                authorized: networks(&self.proxy_protocol_authorized_addrs),
-                deny_unauthorized: behavior == Some(ProxyProtocolBehavior::DenyUnauthorized),
-            },
+        let behavior = match self.proxy_protocol_behavior {
+            Some(ProxyProtocolBehavior::DenyUnauthorized) => ClusterSettings::DENY_UNAUTHORIZED,
+            _ => ClusterSettings::ALLOW_AUTHORIZED,
+        };
+        ClusterSettings {
+            x_forwarded_for_authorized_addrs: networks(&self.x_forwarded_for_authorized_addrs),
+            x_forwarded_for_hop_skips: Some(self.x_forwarded_for_hop_skips as u64),
+            x_forwarded_for_reject_not_authorized: Some(self.x_forwarded_for_reject_not_authorized),
+            x_forwarded_for_reject_not_present: Some(self.x_forwarded_for_reject_not_present),
+            proxy_protocol_authorized_addrs: networks(&self.proxy_protocol_authorized_addrs),
+            proxy_protocol_behavior: Some(behavior.to_owned()),
+            ..ClusterSettings::default()
         }
     }
+}
+
+/// The rules for a listener. Fails if an address is not valid.
+pub(crate) fn trusted_proxies(settings: &ClusterSettings) -> Result<TrustedProxies, String> {
+    let networks = |list: &[String]| -> Result<Vec<_>, String> {
+        let parse = |text: &String| Network::try_from(text.clone()).map(Into::into);
+        list.iter().map(parse).collect()
+    };
+    let hop_skips = settings.x_forwarded_for_hop_skips.unwrap_or(0);
+    let behavior = settings.proxy_protocol_behavior.as_deref();
+    Ok(TrustedProxies {
+        forwarded_for: ForwardedFor {
+            authorized: networks(&settings.x_forwarded_for_authorized_addrs)?,
+            hop_skips: usize::try_from(hop_skips).unwrap_or(usize::MAX),
+            reject_not_authorized: settings.x_forwarded_for_reject_not_authorized == Some(true),
+            reject_not_present: settings.x_forwarded_for_reject_not_present == Some(true),
+        },
+        protocol: ProxyProtocol {
+            authorized: networks(&settings.proxy_protocol_authorized_addrs)?,
+            deny_unauthorized: behavior == Some(ClusterSettings::DENY_UNAUTHORIZED),
+        },
+    })
 }
 
 #[cfg(test)]
@@ -141,7 +164,7 @@ mod tests {
         let TrustedProxies {
             forwarded_for,
             protocol,
-        } = api.proxies();
+        } = trusted_proxies(&api.proxy_settings()).unwrap();
         assert_eq!(forwarded_for.authorized[0].to_string(), "10.0.0.50/32");
         assert_eq!(forwarded_for.hop_skips, 2);
         assert!(forwarded_for.reject_not_present && !forwarded_for.reject_not_authorized);

@@ -11,6 +11,7 @@ mod vault;
 pub(crate) use environment::data_dir_from_environment;
 pub use environment::{key_of_variable, variables_in_use};
 
+pub(crate) use api::trusted_proxies;
 pub use api::{ApiSection, ProxyProtocolBehavior};
 pub use limits::LimitSection;
 
@@ -35,7 +36,7 @@ pub struct Config {
     pub cluster: ClusterSection,
     /// Connections between nodes.
     pub peer: PeerSection,
-    /// The API listener.
+    /// The API listener. `holdfast cluster settings` adds to its trusted proxies, and overrides their rules.
     pub api: ApiSection,
     /// Logging.
     #[serde(default)]
@@ -112,7 +113,7 @@ pub struct NodeSection {
 #[serde(deny_unknown_fields)]
 pub struct ClusterSection {
     /// Name of the cluster: 1 to 63 characters from `a-z`, `0-9` and `-`. It is part of every
-    /// node's certificate.
+    /// node's certificate, so it cannot change. People see the cluster's display name instead.
     pub name: String,
     /// Raft heartbeat and election timeouts. Use `lan` for round trips below 10 ms. Nodes that join
     /// through this one inherit it, `home_region`, and the keys of read leases.
@@ -125,7 +126,7 @@ pub struct ClusterSection {
     /// Whether nodes answer linearizable reads from their own state, under a read lease. Every
     /// write then waits for the farthest holder, and the rates of the nodes' monotonic clocks must
     /// differ by at most 5%, which a frozen virtual machine violates. No lease is granted before
-    /// the cluster has data format 8.
+    /// the cluster has data format 8. `holdfast cluster settings` overrides this key and the next two.
     #[serde(default, skip_serializing_if = "is_default")]
     pub read_leases: bool,
     /// IDs of the nodes that hold read leases, such as `[1, 3]`, also in the variable. Non-voters
@@ -219,6 +220,7 @@ pub struct PeerSection {
     pub certificate_lifetime: Option<String>,
     /// Further DNS names and IP addresses in this node's certificate, such as a load balancer's.
     /// Requires `certificate_lifetime`. An unsealed node applies a change of the file within seconds.
+    /// The names of `holdfast cluster settings` apply in addition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tls_names: Vec<String>,
     /// Whether to discard the CA in another cluster's snapshot when it is restored. By default, it

@@ -1,6 +1,7 @@
 //! What only this node knows, and what `sys/ha-status` and the metrics show about it and about disks.
 
 use super::members::Authority;
+use super::settings::ClusterSettings;
 use holdfast_barrier::Barrier;
 use holdfast_contract::Client;
 use holdfast_machine::{DiskRoom, DiskSpace};
@@ -18,23 +19,38 @@ pub struct Certificates {
     pub peer: Option<i64>,
     /// The certificate for clients.
     pub api: Option<i64>,
+    /// The certificate of the cluster CA.
+    pub authority: Option<i64>,
 }
 
-/// The settings in a node's configuration that concern the whole cluster.
+/// The settings in a node's configuration that concern the whole cluster, and need a restart.
 #[derive(Clone, Debug, Default)]
-pub struct ClusterSettings {
+pub struct StartSettings {
     /// Name of the preset for heartbeats and elections. Nodes that join through this one inherit it.
     pub timing: String,
     /// The leader's preferred region; empty for none. It is inherited too.
     pub home_region: String,
-    /// Whether nodes hold read leases. It is inherited too, with the holders.
-    pub read_leases: bool,
-    /// The IDs of nodes that hold read leases.
-    pub read_lease_holders: Vec<u64>,
-    /// The regions whose nodes hold read leases.
-    pub read_lease_regions: Vec<String>,
     /// Whether the CA in another cluster's snapshot is discarded when the snapshot is restored.
     pub discard_restored_ca: bool,
+}
+
+/// A node's settings that need no restart, and the state of its configuration file.
+#[derive(Clone, Debug, Default, serde::Serialize)]
+pub struct SettingsReport {
+    /// What the node applies.
+    #[serde(flatten)]
+    pub applied: ClusterSettings,
+    /// The part from its file. Nodes that join through it inherit the keys of read leases.
+    #[serde(skip)]
+    pub of_file: ClusterSettings,
+    /// The further names that its certificate lacks.
+    pub missing_tls_names: Vec<String>,
+    /// What is wrong with the file. It quotes no value.
+    pub configuration_error: Option<String>,
+    /// The sections of the file with changes that need a restart.
+    pub pending_restart: Vec<String>,
+    /// Whether the file has changes that wait for SIGHUP.
+    pub pending_reload: bool,
 }
 
 /// Facts that only this node has.
@@ -44,7 +60,8 @@ pub(crate) struct OwnState {
     /// When a monitoring system last read the metrics, in milliseconds since the Unix epoch; 0 = never.
     metrics_read_ms: AtomicU64,
     /// Unset on a node without a configuration, as in the simulator.
-    pub(crate) settings: OnceLock<ClusterSettings>,
+    pub(crate) settings: OnceLock<StartSettings>,
+    pub(crate) report: Mutex<SettingsReport>,
     /// The cluster CA, while its key is still in a file of this node.
     pub(crate) offered_authority: tokio::sync::Mutex<Option<Authority>>,
 }
@@ -83,24 +100,26 @@ impl OwnState {
     /// The facts about this node for `sys/ha-status`.
     pub(crate) fn shown_own_state(&self, id: NodeId) -> Json {
         let own = self;
-        let Certificates { peer, api } = *own.certificates.lock();
+        let Certificates {
+            peer,
+            api,
+            authority,
+        } = *own.certificates.lock();
         let seconds = |at: Option<i64>| {
             let at = at.and_then(|at| u64::try_from(at).ok());
             at.map(|at| rfc3339(at.saturating_mul(1000)))
         };
         let read_ms = own.metrics_read_ms.load(Ordering::Relaxed);
         let settings = own.settings.get();
-        json!({
-            "node_id": id.0,
-            "timing": settings.map(|settings| &settings.timing),
-            "home_region": settings.map(|settings| &settings.home_region),
-            "read_leases": settings.map(|settings| settings.read_leases),
-            "read_lease_holders": settings.map(|settings| &settings.read_lease_holders),
-            "read_lease_regions": settings.map(|settings| &settings.read_lease_regions),
-            "metrics_read_time": (read_ms > 0).then(|| rfc3339(read_ms)),
-            "peer_certificate_expires": seconds(peer),
-            "api_certificate_expires": seconds(api),
-        })
+        let mut shown = json!(*own.report.lock());
+        shown["node_id"] = json!(id.0);
+        shown["timing"] = json!(settings.map(|settings| &settings.timing));
+        shown["home_region"] = json!(settings.map(|settings| &settings.home_region));
+        shown["metrics_read_time"] = json!((read_ms > 0).then(|| rfc3339(read_ms)));
+        shown["peer_certificate_expires"] = json!(seconds(peer));
+        shown["api_certificate_expires"] = json!(seconds(api));
+        shown["ca_certificate_expires"] = json!(seconds(authority));
+        shown
     }
 }
 

@@ -98,11 +98,16 @@ async fn change_member(
     if !status.members.iter().any(|member| member.id.0 == id) {
         return Err(Refusal::field("server_id", "is not a member"));
     }
-    plans::change_plans(base, |plans| plans.set(id, plan(plans.of(id)))).await?;
+    let change = change(NodeId(id));
+    plans::change_plans(base, |plans| match change {
+        MemberChange::Remove(_) => {
+            plans.0.remove(&id);
+        }
+        _ => plans.set(id, plan(plans.of(id))),
+    })
+    .await?;
     let replica = base.barrier.replica();
-    let changed = replica
-        .change_members(change(NodeId(id)), CHANGE_TIME)
-        .await;
+    let changed = replica.change_members(change, CHANGE_TIME).await;
     changed
         .map(|()| Reply::none())
         .map_err(|why| not_changed(&why))
@@ -137,6 +142,7 @@ async fn identify(
     let request = CertificateRequest::parse(request).map_err(authority::refused)?;
     let mut guest = read_guest(&request, fields)?;
     let settings = own_state.settings.get();
+    let of_file = own_state.report.lock().of_file.clone();
     for _ in 0..TXN_ATTEMPTS_MAX {
         let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
         let status = base.barrier.replica().status();
@@ -156,7 +162,7 @@ async fn identify(
             if record.map_err(|why| base.fault(&why))?.is_some() {
                 return Err(Refusal::Denied);
             }
-            plans.set(before, Plan::default());
+            plans.0.remove(&before);
         }
         drop(view);
         plans::store(&mut txn, &plans)?;
@@ -174,9 +180,9 @@ async fn identify(
             "cluster": authority.cluster,
             "timing": settings.map_or(&authority.timing, |settings| &settings.timing),
             "home_region": settings.map_or("", |settings| settings.home_region.as_str()),
-            "read_leases": settings.map(|settings| settings.read_leases),
-            "read_lease_holders": settings.map(|settings| &settings.read_lease_holders),
-            "read_lease_regions": settings.map(|settings| &settings.read_lease_regions),
+            "read_leases": of_file.read_leases,
+            "read_lease_holders": of_file.read_lease_holders,
+            "read_lease_regions": of_file.read_lease_regions,
             "tls_names": tls_names,
             "authority": authority.cert_pem,
             "certificate": certificate.map_err(authority::refused)?,
@@ -283,13 +289,18 @@ fn certify_guest(
 
 /// Observes the members, and while `leads` returns true, makes the changes that are due. Never returns.
 pub(crate) async fn run_autopilot(
-    barrier: &Barrier,
+    base: &Base,
     observed: &Observed,
     leads: impl Fn() -> bool + Send,
 ) {
+    let barrier = &base.barrier;
+    let mut has_planned = observed.non_voters.is_empty();
     let mut last_failure = String::new();
     loop {
         tokio::time::sleep(OBSERVE_INTERVAL).await;
+        if !has_planned && !barrier.is_sealed() {
+            has_planned = plan_non_voters(base, observed).await.is_ok();
+        }
         let Some(change) = due_change(barrier, observed, &leads) else {
             continue;
         };
@@ -314,6 +325,18 @@ pub(crate) async fn run_autopilot(
             }
         }
     }
+}
+
+/// Stores the role of the configured non-voters, for their replacements and for leaders with another configuration.
+async fn plan_non_voters(base: &Base, observed: &Observed) -> Result<(), Refusal> {
+    // The members are current after a linearizable read.
+    carried::check(&base.begin(Freshness::Linearizable, DEADLINE).await?)?;
+    let members = base.barrier.replica().status().members;
+    let mut nodes = observed.non_voters.clone();
+    nodes.retain(|id| members.iter().any(|one| one.id.0 == *id && !one.voter));
+    plans::change_plans(base, |plans| plans.keep_without_vote(&nodes)).await?;
+    tracing::info!(?nodes, "roles of the configured non-voters stored");
+    Ok(())
 }
 
 fn due_change(

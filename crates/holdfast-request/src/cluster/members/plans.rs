@@ -31,19 +31,18 @@ impl Plans {
         self.0.get(&node).copied().unwrap_or_default()
     }
 
-    /// Autopilot does not promote these nodes. An operator still can.
+    /// Autopilot does not promote these nodes, unless an operator has invited or promoted them as voters.
     pub(super) fn keep_without_vote(&mut self, nodes: &[u64]) {
         for node in nodes {
-            self.0.entry(*node).or_default().standby = true;
+            self.0.entry(*node).or_insert(Plan {
+                standby: true,
+                replaces: None,
+            });
         }
     }
 
     pub(super) fn set(&mut self, node: u64, plan: Plan) {
-        if plan == Plan::default() {
-            self.0.remove(&node);
-        } else {
-            self.0.insert(node, plan);
-        }
+        self.0.insert(node, plan);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal};
 use holdfast_machine::testing::MemoryReplica;
-use holdfast_request::{Authority, ClusterSettings};
+use holdfast_request::{Authority, ClusterSettings, SettingsReport, StartSettings};
 use holdfast_transport::{ClusterAuthority, Invitation, NodeKey};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -110,12 +110,20 @@ async fn joining_node_gets_only_the_names_of_its_invitation() {
 #[tokio::test]
 async fn joining_node_inherits_the_current_settings() {
     let cluster = cluster().await;
-    cluster.other.0.set_cluster_settings(ClusterSettings {
+    cluster.other.0.set_start_settings(StartSettings {
         timing: "wan".to_owned(),
         home_region: "north".to_owned(),
-        read_leases: true,
-        read_lease_regions: vec!["south".to_owned()],
+        ..StartSettings::default()
+    });
+    let of_file = ClusterSettings {
+        read_leases: Some(true),
+        read_lease_holders: Some(Vec::new()),
+        read_lease_regions: Some(vec!["south".to_owned()]),
         ..ClusterSettings::default()
+    };
+    cluster.other.0.report_settings(SettingsReport {
+        of_file,
+        ..SettingsReport::default()
     });
     let body = request(&invite(&cluster).await, &NodeKey::generate().unwrap());
     let identity = cluster.other.post("", "sys/cluster/join", body).await;

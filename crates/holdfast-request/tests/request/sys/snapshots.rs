@@ -8,7 +8,7 @@ use futures::future::{join_all, pending};
 use holdfast_barrier::snapshot::{Keep, Restorer, Snapshot};
 use holdfast_contract::{Refusal, Reply, Upload};
 use holdfast_machine::testing::MemoryReplica;
-use holdfast_request::ClusterSettings;
+use holdfast_request::StartSettings;
 use holdfast_transport::NodeKey;
 use serde_json::json;
 use std::io::{Error, Read};
@@ -243,9 +243,9 @@ async fn restored_authority_cross_signs_unless_an_operator_discards_or_replaces_
         let (replica, dir) = (Arc::new(MemoryReplica::new()), tempfile::tempdir().unwrap());
         replica.set_time_ms(2 * MINUTE_MS);
         let (new, own) = (node(&replica, &dir), members::new_authority());
-        new.0.set_cluster_settings(ClusterSettings {
+        new.0.set_start_settings(StartSettings {
             discard_restored_ca,
-            ..ClusterSettings::default()
+            ..StartSettings::default()
         });
         new.0.offer_authority(own.clone()).await;
         let restored = expect_ok(restore(&new, "", "10.0.0.1", &file, true).await);

@@ -73,7 +73,9 @@ pub enum IdentityError {
     #[error("the node certificate expired {0}; create one with `holdfast cluster certs`")]
     Expired(String),
     /// The certificate is not valid yet.
-    #[error("the node certificate is not valid before {0}; check this node's clock")]
+    #[error(
+        "the node certificate is not valid before {0}; check this node's clock, and if it is right, create one with `holdfast cluster certs`"
+    )]
     NotYetValid(String),
     /// The certificate does not allow both server and client authentication.
     #[error(
@@ -113,9 +115,9 @@ impl Identity {
         Ok(identity)
     }
 
-    /// Like [`Self::load`], for a certificate that has expired. Peers refuse it, but a node that renews its certificate itself
-    /// can start with it.
-    pub fn load_expired(
+    /// Like [`Self::load`], for a certificate that has expired or is not valid yet. Peers refuse it, but a node that renews its
+    /// certificate itself can start with it.
+    pub fn load_at_any_time(
         ca_pem: &[u8],
         cert_pem: &[u8],
         key_pem: &[u8],
@@ -178,9 +180,28 @@ impl Identity {
     /// When the node's certificate expires, in seconds since the Unix epoch.
     #[must_use]
     pub fn expires_at(&self) -> i64 {
-        let leaf = self.chain.first();
-        let parsed = leaf.and_then(|leaf| x509_parser::parse_x509_certificate(leaf).ok());
-        parsed.map_or(0, |(_, leaf)| leaf.validity().not_after.timestamp())
+        let leaf = self.chain.first().and_then(|leaf| parsed(leaf));
+        leaf.map_or(0, |leaf| leaf.validity().not_after.timestamp())
+    }
+
+    /// Whether a time, in seconds since the Unix epoch, is in the validity period of the node's certificate.
+    #[must_use]
+    pub fn is_valid_at(&self, time: i64) -> bool {
+        let leaf = self.chain.first().and_then(|leaf| parsed(leaf));
+        leaf.is_some_and(|leaf| leaf.validity().not_before.timestamp() <= time)
+            && time <= self.expires_at()
+    }
+
+    /// When the CA that issued the node's chain expires, in seconds since the Unix epoch.
+    #[must_use]
+    pub fn authority_expires_at(&self) -> Option<i64> {
+        let top = parsed(self.chain.last()?)?;
+        self.authorities
+            .iter()
+            .filter_map(|authority| parsed(authority))
+            .filter(|authority| authority.subject() == top.issuer())
+            .map(|authority| authority.validity().not_after.timestamp())
+            .max()
     }
 
     /// The DNS names and IP addresses in the node's certificate, except the name that identifies it to peers.
@@ -288,6 +309,10 @@ fn certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
         .collect::<Result<_, _>>()
         .ok()?;
     (!found.is_empty()).then_some(found)
+}
+
+fn parsed(der: &[u8]) -> Option<x509_parser::certificate::X509Certificate<'_>> {
+    Some(x509_parser::parse_x509_certificate(der).ok()?.1)
 }
 
 fn described(

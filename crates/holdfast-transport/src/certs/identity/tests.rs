@@ -149,8 +149,8 @@ fn expired_mismatched_or_malformed_files_are_rejected() {
     assert!(matches!(error, IdentityError::Expired(_)), "{error}");
     let [ca, cert, key] =
         [authority.cert_pem(), &expired.cert_pem, &expired.key_pem].map(str::as_bytes);
-    assert!(Identity::load_expired(ca, cert, key, NodeId(1), "prod").is_ok());
-    assert!(Identity::load_expired(ca, cert, key, NodeId(2), "prod").is_err());
+    assert!(Identity::load_at_any_time(ca, cert, key, NodeId(1), "prod").is_ok());
+    assert!(Identity::load_at_any_time(ca, cert, key, NodeId(2), "prod").is_err());
 
     let ca = authority.cert_pem().as_bytes();
     let cert = issued.cert_pem.as_bytes();
