@@ -5,6 +5,7 @@ pub mod majority;
 mod report;
 mod rules;
 mod rules_of_nodes;
+mod rules_of_settings;
 
 pub use facts::{Facts, Node, Part};
 pub use report::{Finding, Report, Weight};

@@ -1,7 +1,7 @@
 //! Runs all checks and collects their findings.
 
 use crate::facts::{Facts, Node, Part};
-use crate::{rules, rules_of_nodes};
+use crate::{rules, rules_of_nodes, rules_of_settings};
 
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,7 +62,7 @@ impl Checked {
 type Rule = fn(&Facts) -> Part<Checked>;
 
 /// All checks. Among findings of the same weight, the first ones are shown first.
-const RULES: [(&str, Rule); 18] = [
+const RULES: [(&str, Rule); 19] = [
     ("voters", rules_of_nodes::voters),
     ("nodes", rules_of_nodes::nodes),
     ("disks", rules_of_nodes::disks),
@@ -78,7 +78,8 @@ const RULES: [(&str, Rule); 18] = [
     ("monitoring", rules_of_nodes::monitoring),
     ("clocks", rules_of_nodes::clocks),
     ("places", rules_of_nodes::places),
-    ("cluster settings", rules_of_nodes::cluster_settings),
+    ("cluster settings", rules_of_settings::cluster_settings),
+    ("configuration files", rules_of_settings::files),
     ("read leases", rules_of_nodes::read_leases),
     ("versions", rules_of_nodes::versions),
 ];

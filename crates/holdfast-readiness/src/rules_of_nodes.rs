@@ -13,6 +13,9 @@ const LAG_MAX: u64 = 10_000;
 /// The first data format with read leases. This crate works without the server, so it cannot use `FormatGate`.
 const READ_LEASES_FORMAT: u64 = 8;
 const DAY_S: i64 = 24 * 60 * 60;
+/// Days before the expiry of the cluster CA from which it is reported, and from which that is serious.
+const CA_ADVICE_DAYS: i64 = 365;
+const CA_SERIOUS_DAYS: i64 = 30;
 /// Offsets of clocks, in milliseconds. A node that is off by more than the second one cannot lead.
 const CLOCK_ADVICE_MS: u64 = 1_000;
 const CLOCK_SERIOUS_MS: u64 = 5_000;
@@ -25,7 +28,7 @@ fn text<'a>(value: &'a Json, name: &str) -> &'a str {
     value[name].as_str().unwrap_or_default()
 }
 
-fn elements(array: &Json) -> &[Json] {
+pub(crate) fn elements(array: &Json) -> &[Json] {
     array.as_array().map_or(&[], Vec::as_slice)
 }
 
@@ -225,6 +228,22 @@ pub(crate) fn certificates(facts: &Facts) -> Part<Checked> {
             }
         }
     }
+    let known = facts.nodes.iter().filter_map(|node| node.own.as_ref().ok());
+    let expires = known
+        .filter_map(|own| seconds(&own["ca_certificate_expires"]))
+        .min();
+    if let Some(days @ ..=CA_ADVICE_DAYS) = expires.map(|at| (at - facts.now_s) / DAY_S) {
+        checked.add(
+            if days < CA_SERIOUS_DAYS {
+                Weight::Serious
+            } else {
+                Weight::Advice
+            },
+            format!("The cluster CA expires in {days} days"),
+            "clients will refuse every node",
+            "move to a new CA, as docs/operations/tls.md describes",
+        );
+    }
     facts.members.as_ref()?;
     Ok(checked)
 }
@@ -307,50 +326,6 @@ pub(crate) fn places(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
-pub(crate) fn cluster_settings(facts: &Facts) -> Part<Checked> {
-    let mut checked = Checked::default();
-    let known = facts.nodes.iter().filter_map(|node| {
-        let own = checked.known(node, &node.own)?;
-        Some((node.id, own))
-    });
-    let known: Vec<(u64, &Json)> = known.collect();
-    let holders_differ = "each node follows its own list, and so do the nodes that join through it";
-    for (key, why) in [
-        (
-            "timing",
-            "a node with shorter timeouts starts needless elections",
-        ),
-        ("home_region", "leadership moves between the regions"),
-        ("read_leases", "leases come and go with the leader"),
-        ("read_lease_holders", holders_differ),
-        ("read_lease_regions", holders_differ),
-    ] {
-        let mut values: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for (id, own) in &known {
-            // Earlier releases do not report it. The check of the versions names them.
-            if !own[key].is_null() {
-                let value = own[key].to_string();
-                values.entry(value).or_default().push(id.to_string());
-            }
-        }
-        if values.len() > 1 {
-            let shown = values.iter().map(|(value, nodes)| {
-                let nodes = nodes.join(", ");
-                format!("{value} (nodes: {nodes})")
-            });
-            let shown: Vec<String> = shown.collect();
-            checked.add(
-                Weight::Serious,
-                format!("The nodes differ in cluster.{key}: {}", shown.join("; ")),
-                why,
-                format!("set the same {key} in [cluster] of each holdfast.toml, and restart the nodes one at a time"),
-            );
-        }
-    }
-    facts.members.as_ref()?;
-    Ok(checked)
-}
-
 pub(crate) fn read_leases(facts: &Facts) -> Part<Checked> {
     let members = facts.members.as_ref()?;
     let mut checked = Checked::default();
@@ -382,13 +357,14 @@ pub(crate) fn read_leases(facts: &Facts) -> Part<Checked> {
             || (ids.is_empty() && regions.is_empty());
         if is_chosen && own["read_lease"] != true {
             let what = format!("Node {} holds no read lease", node.id);
-            let fix = "set read_leases on the leader too; otherwise check this node's disk, its load and its network to the leader";
+            let fix = "holdfast cluster settings --read-leases true, if the leader has them off; otherwise check this node's disk, its load and its network to the leader";
             checked.add(Weight::Advice, what, why, fix);
         }
     }
     for entry in unmatched {
         let what = format!("No member matches the read lease holder {entry}");
-        let fix = "correct read_lease_holders or read_lease_regions in each holdfast.toml";
+        let fix =
+            "holdfast cluster settings --read-lease-holders ID,… or --read-lease-regions NAME,…";
         checked.add(Weight::Advice, what, "a node may lack its lease", fix);
     }
     Ok(checked)

@@ -1,0 +1,121 @@
+//! Checks of the settings that the nodes apply, and of their configuration files.
+
+use crate::facts::{Facts, Part};
+use crate::report::{Checked, Weight};
+use crate::rules_of_nodes::elements;
+use serde_json::Value as Json;
+use std::collections::BTreeMap;
+
+const HOLDERS: &str = "each node follows its own list, and so do the nodes that join through it";
+const PROXIES: &str = "some nodes refuse a load balancer, or take it for the client";
+/// The keys in which nodes should agree: section, key, and the effect of a difference.
+const SHARED_KEYS: [(&str, &str, &str); 12] = [
+    (
+        "cluster",
+        "timing",
+        "a node with shorter timeouts starts needless elections",
+    ),
+    (
+        "cluster",
+        "home_region",
+        "leadership moves between the regions",
+    ),
+    (
+        "cluster",
+        "read_leases",
+        "leases come and go with the leader",
+    ),
+    ("cluster", "read_lease_holders", HOLDERS),
+    ("cluster", "read_lease_regions", HOLDERS),
+    (
+        "peer",
+        "tls_names",
+        "clients of that name refuse some nodes",
+    ),
+    ("api", "x_forwarded_for_authorized_addrs", PROXIES),
+    ("api", "x_forwarded_for_hop_skips", PROXIES),
+    ("api", "x_forwarded_for_reject_not_authorized", PROXIES),
+    ("api", "x_forwarded_for_reject_not_present", PROXIES),
+    ("api", "proxy_protocol_authorized_addrs", PROXIES),
+    ("api", "proxy_protocol_behavior", PROXIES),
+];
+
+/// What each node that has answered says about itself.
+fn answers<'a>(facts: &'a Facts, checked: &mut Checked) -> Part<Vec<(u64, &'a Json)>> {
+    facts.members.as_ref()?;
+    let nodes = facts.nodes.iter();
+    Ok(nodes
+        .filter_map(|node| Some((node.id, checked.known(node, &node.own)?)))
+        .collect())
+}
+
+pub(crate) fn cluster_settings(facts: &Facts) -> Part<Checked> {
+    let mut checked = Checked::default();
+    let known = answers(facts, &mut checked)?;
+    for (section, key, why) in SHARED_KEYS {
+        let mut values: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        // Earlier releases do not report it. The check of the versions names them.
+        for (id, own) in known.iter().filter(|(_, own)| !own[key].is_null()) {
+            let value = own[key].to_string();
+            values.entry(value).or_default().push(id.to_string());
+        }
+        if values.len() < 2 {
+            continue;
+        }
+        // Each region can have its own load balancer, but a node without any was probably forgotten.
+        let weight = if section == "cluster" || values.contains_key("[]") {
+            Weight::Serious
+        } else {
+            Weight::Advice
+        };
+        let fix = if matches!(key, "timing" | "home_region") {
+            format!(
+                "set the same {key} in [cluster] of each holdfast.toml, and restart the nodes one at a time"
+            )
+        } else {
+            format!(
+                "holdfast cluster settings --{} VALUE",
+                key.replace('_', "-")
+            )
+        };
+        let shown = values
+            .iter()
+            .map(|(value, nodes)| format!("{value} (nodes: {})", nodes.join(", ")));
+        let shown = shown.collect::<Vec<_>>().join("; ");
+        let what = format!("The nodes differ in {section}.{key}: {shown}");
+        checked.add(weight, what, why, fix);
+    }
+    for (id, own) in known {
+        let names = &own["missing_tls_names"];
+        if !elements(names).is_empty() {
+            checked.add(
+                Weight::Serious,
+                format!("The certificate of node {id} lacks the names {names}"),
+                "clients of these names refuse the node",
+                "see the log of this node; without peer.certificate_lifetime, create its certificate yourself",
+            );
+        }
+    }
+    Ok(checked)
+}
+
+pub(crate) fn files(facts: &Facts) -> Part<Checked> {
+    let mut checked = Checked::default();
+    for (id, own) in answers(facts, &mut checked)? {
+        let (sections, why) = (&own["pending_restart"], "the changes are not in effect");
+        if let Some(error) = own["configuration_error"].as_str() {
+            let what = format!("The configuration of node {id} is invalid: {error}");
+            let fix = "sudo -u holdfast holdfast server --check, on this node";
+            checked.add(Weight::Serious, what, "the node will not start again", fix);
+        } else if !elements(sections).is_empty() {
+            let what = format!("Node {id} needs a restart for changes in the sections {sections}");
+            let fix = "systemctl restart holdfast on this node, then unseal it";
+            checked.add(Weight::Advice, what, why, fix);
+        } else if own["pending_reload"] == true {
+            let what = format!("Node {id} needs a reload for changes in its configuration");
+            let fix = "systemctl reload holdfast, on this node";
+            checked.add(Weight::Advice, what, why, fix);
+        }
+    }
+    Ok(checked)
+}
