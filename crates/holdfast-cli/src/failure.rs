@@ -159,6 +159,7 @@ fn refused(refusal: ServerRefusal) -> Failure {
         503 if is_outcome_unknown(&text) => REPEATED,
         // `explain` asks the cluster for the cause.
         503 if lacks_leader(&text) => "",
+        503 if text.contains("this node was removed") => "",
         503 if text.contains("sealed") => "Key holders unseal it with `holdfast operator unseal`.",
         // The text says what to do about a quarantined node, or after a restore.
         503 if text.contains("empty its data directory") || text.contains("operator resume") => "",
@@ -194,7 +195,17 @@ pub(crate) const CA_AS_SERVER: &str = "The server presents a CA certificate as i
 
 fn connection_hint(text: &str) -> &'static str {
     if text.contains("certificate not valid for name") {
-        "Connect to a name that the certificate has, or add this one to it: `peer.tls_names` for a node's own certificate."
+        "Connect to a name that the certificate has, or add this one to it: `holdfast cluster settings --tls-names`, or `peer.tls_names` for one node."
+    } else if [
+        "certificate expired",
+        "not valid yet",
+        "Expired",
+        "NotValidYet",
+    ]
+    .iter()
+    .any(|cause| text.contains(cause))
+    {
+        "The server's certificate has expired or is not valid yet: check the clocks of both machines. A node renews its own certificate when it is unsealed: see \"Expired certificates\" in docs/operations/tls.md."
     } else if text.contains("CaUsedAsEndEntity") {
         CA_AS_SERVER
     } else if text.contains("certificate") || text.contains("UnknownIssuer") {

@@ -133,6 +133,11 @@ impl Session {
         Self::new(settings, self.out)
     }
 
+    /// Whether `--output-curl-string` prints the first request instead of sending it.
+    pub(crate) fn prints_curl(&self) -> bool {
+        self.settings.dry_run.is_some()
+    }
+
     /// With `--output-curl-string`, the request that was not sent.
     pub(crate) fn curl_command(&self) -> Option<&String> {
         self.settings.dry_run.as_ref()?.command.get()

@@ -213,7 +213,8 @@ fn show_plan(gameday: &Rehearsal, affected: &[u64], findings: &[Finding]) {
     }
     let (command, cluster) = (command_name(), &gameday.members.cluster);
     let name = &plan.name;
-    println!("\nTo begin: {command} gameday run {name} --confirm {cluster}");
+    let quote = if cluster.contains(' ') { "'" } else { "" };
+    println!("\nTo begin: {command} gameday run {name} --confirm {quote}{cluster}{quote}");
     println!("To end it at any time: Ctrl-C, or from any machine: {command} gameday abort\n");
 }
 

@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 pub(crate) enum Cluster {
     Invite(Invite),
     Certs(Certs),
+    Settings(super::cluster_settings::SettingsArgs),
 }
 
 /// Create a single-use invitation, and print the command that joins a new node with it.

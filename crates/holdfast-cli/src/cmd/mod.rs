@@ -8,6 +8,7 @@ mod audit;
 mod catalog;
 mod ceremony;
 mod cluster;
+mod cluster_settings;
 mod dashboard;
 mod debug;
 mod device;
@@ -151,7 +152,7 @@ pub(crate) enum Command {
     /// Manage audit devices, and search and verify their logs.
     #[command(subcommand)]
     Audit(audit::Audit),
-    /// Invite new nodes, or create a cluster CA and node certificates.
+    /// Invite new nodes, change cluster settings, or create certificates.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
     /// Run the Kubernetes CSI provider, agent injector or controller.
@@ -239,6 +240,7 @@ fn dispatch(cli: Cli, server: ServerCommands, hardening: &Hardening) -> Result<E
         Command::Auth(c) => client(global, async |s| c.run(s, mounts::AUTH).await),
         Command::Secrets(c) => client(global, async |s| c.run(s, mounts::SECRETS).await),
         Command::Cluster(cluster::Cluster::Invite(c)) => client(global, async |s| c.run(s).await),
+        Command::Cluster(cluster::Cluster::Settings(c)) => client(global, async |s| c.run(s).await),
         Command::VersionHistory => client(global, catalog::version_history),
         Command::Print(c) => client(global, async |s| c.run(s)),
         Command::Write(c) => client(global, async |s| c.run(s, Request::post).await),

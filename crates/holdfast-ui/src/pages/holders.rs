@@ -39,6 +39,7 @@ struct Holders<'a> {
     state: String,
     initialized: bool,
     cluster: &'a str,
+    display_name: &'a str,
     ceremonies: Vec<Ceremony>,
     /// Whether a rekey or a new root token can be started: none is open.
     can_rekey: bool,
@@ -110,6 +111,7 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
     let page = Holders {
         state: changes,
         initialized: state["initialized"] == true,
+        display_name: browser.form.trimmed("display_name"),
         cluster: state["cluster_name"].as_str().unwrap_or_default(),
         can_rekey: open && !is_open(&["rekey", "verify-shares"]),
         can_make_root: open && !is_open(&["generate-root"]),
@@ -336,7 +338,12 @@ fn sharing(browser: &Browser<'_>) -> Result<Json, Failure> {
 }
 
 async fn initialize(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
-    let answer = client.write("sys/init", sharing(browser)?).await?;
+    let mut body = sharing(browser)?;
+    let name = browser.form.trimmed("display_name");
+    if !name.is_empty() {
+        body["display_name"] = name.into();
+    }
+    let answer = client.write("sys/init", body).await?;
     let mut made = shares_in(&answer);
     made.push(Made {
         label: "Root token".to_owned(),

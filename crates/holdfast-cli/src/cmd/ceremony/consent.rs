@@ -8,7 +8,7 @@ use super::join::STATE;
 use crate::cli::EXIT_REFUSED;
 use crate::failure::Failure;
 use crate::input;
-use crate::output::{plain_text, print_stderr};
+use crate::output::{one_line, plain_text, print_stderr};
 use crate::response::elements;
 use crate::session::Session;
 use holdfast_client::Request;
@@ -66,7 +66,7 @@ impl TypedFlags {
     }
 
     /// Shows a pending ceremony, or the one that the share starts, and then asks for the share.
-    pub(crate) fn share_for(
+    pub(crate) async fn share_for(
         &self,
         session: &Session,
         pending: &Json,
@@ -75,6 +75,7 @@ impl TypedFlags {
         if is_scripted(session, given) && self.check(pending).is_ok() {
             return input::secret(given, "Share (hidden): ");
         }
+        name_cluster(session, given).await?;
         let ceremony = &pending["ceremony"];
         // Scripts parse standard output.
         print_stderr(&format!(
@@ -106,7 +107,7 @@ impl TypedFlags {
             if !is_scripted(session, given) {
                 print_stderr("Your share cancels this ceremony:");
             }
-            let share = self.share_for(session, pending, given)?;
+            let share = self.share_for(session, pending, given).await?;
             status(session, path, pending["ceremony"]["id"].as_str()).await?;
             share
         } else {
@@ -117,6 +118,18 @@ impl TypedFlags {
         let request = Request::delete(path).with_body(json!({ "key": share.as_str() }));
         session.call(request).await.map(drop)
     }
+}
+
+/// Tells the holder which cluster gets the share, before it is asked for.
+pub(crate) async fn name_cluster(session: &Session, given: Option<&str>) -> Result<(), Failure> {
+    if is_scripted(session, given) || session.prints_curl() {
+        return Ok(());
+    }
+    let seal = session.get("sys/seal-status").await?;
+    if let (Some(name), Some(id)) = (seal["cluster_name"].as_str(), seal["cluster_id"].as_str()) {
+        print_stderr(&one_line(&format!("Cluster {name} ({id})")));
+    }
+    Ok(())
 }
 
 /// Whether a program supplies the share and wants JSON. It may read both output streams as one.

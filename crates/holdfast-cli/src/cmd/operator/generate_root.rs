@@ -143,7 +143,7 @@ impl GenerateRoot {
             return session.out.done("Canceled.");
         }
         if is_started {
-            let share = typed.share_for(session, &pending, given)?;
+            let share = typed.share_for(session, &pending, given).await?;
             return contribute(session, &status["nonce"], self.otp.as_deref(), &share).await;
         }
         if self.nonce.is_some() {
@@ -153,7 +153,11 @@ impl GenerateRoot {
             ));
         }
         let plan = json!({ "required": status["required"], "ceremony": plan });
-        body["key"] = typed.share_for(session, &plan, given)?.as_str().into();
+        body["key"] = typed
+            .share_for(session, &plan, given)
+            .await?
+            .as_str()
+            .into();
         send(session, Request::post(ATTEMPT, body)).await
     }
 }

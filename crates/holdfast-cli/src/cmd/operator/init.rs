@@ -31,6 +31,9 @@ pub(crate) struct Init {
     /// Write the shares and the root token to this new file (mode 0600) instead of printing them.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Name by which key holders recognize the cluster. Defaults to a configured `cluster.name`, or a unique name.
+    #[arg(long, value_name = "NAME")]
+    display_name: Option<String>,
     /// Only show whether the cluster is initialized.
     #[arg(long)]
     status: bool,
@@ -86,6 +89,9 @@ impl Init {
         }
         if let Some(recipient) = &self.root_token_recipient {
             body["root_token_pgp_key"] = Holder::read(recipient)?.key.into();
+        }
+        if let Some(name) = self.display_name {
+            body["display_name"] = name.into();
         }
         // Create the file first: the keys are returned only once.
         let file = self.out.as_deref().map(NewFile::create).transpose()?;

@@ -1,5 +1,6 @@
 //! `holdfast operator recover`.
 
+use crate::cmd::ceremony::consent::name_cluster;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{plain_text, print_stderr};
@@ -43,6 +44,7 @@ impl Recover {
         if self.dry_run {
             return Ok(());
         }
+        name_cluster(session, self.share.as_deref()).await?;
         input::confirm(
             "Permanently remove the lost nodes and continue without them?",
             self.yes,

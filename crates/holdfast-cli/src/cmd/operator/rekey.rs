@@ -105,7 +105,7 @@ impl Rekey {
             return session.out.done("Canceled. The current shares stay valid.");
         }
         if self.verify {
-            let share = typed.share_for(session, &pending, given)?;
+            let share = typed.share_for(session, &pending, given).await?;
             return verify(session, &status["nonce"], &share).await;
         }
         if is_verifying {
@@ -113,7 +113,7 @@ impl Rekey {
             return Err(Failure::new(EXIT_REFUSED, text));
         }
         if is_started {
-            let share = typed.share_for(session, &pending, given)?;
+            let share = typed.share_for(session, &pending, given).await?;
             return contribute(session, &status["nonce"], &share).await;
         }
         if nonce.is_some() {
@@ -123,7 +123,11 @@ impl Rekey {
             "kind": "rekey", "shares": body["secret_shares"], "threshold": body["secret_threshold"],
             "recipients": fingerprints(&holders), "backup": self.backup, "verify": true,
         } });
-        body["key"] = typed.share_for(session, &plan, given)?.as_str().into();
+        body["key"] = typed
+            .share_for(session, &plan, given)
+            .await?
+            .as_str()
+            .into();
         send(session, Request::post(INIT, body)).await
     }
 }

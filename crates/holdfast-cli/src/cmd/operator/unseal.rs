@@ -1,5 +1,6 @@
 //! `holdfast operator unseal`.
 
+use crate::cmd::ceremony::consent::name_cluster;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
@@ -29,6 +30,10 @@ impl Unseal {
             let request = Request::post("sys/unseal", json!({ "reset": true }));
             let status = session.call(request).await?.body.unwrap_or_default();
             return vault::seal::status(session, &status).await;
+        }
+        // Scripts for Vault expect nothing on standard error, and its status has the name.
+        if !session.is_vault() {
+            name_cluster(session, self.share.as_deref()).await?;
         }
         let share = input::secret(self.share.as_deref(), "Share (hidden): ")?;
         submit(session, &share, self.reset).await

@@ -1,0 +1,75 @@
+//! `holdfast cluster settings`.
+
+use crate::failure::Failure;
+use crate::response::{data_of, without_nulls};
+use crate::session::Session;
+use clap::Args;
+use holdfast_client::Request;
+use serde::Serialize;
+use serde_json::json;
+
+const PATH: &str = "sys/cluster/settings";
+
+/// Show or change the display name, TLS names, trusted proxies and read leases of the cluster.
+///
+/// Unsealed nodes apply a change within seconds, without a restart. Lists are separated by commas,
+/// and replace the previous list. Names and addresses in a node's configuration file apply in
+/// addition; its other keys apply unless they are set here. Requires `sudo` on sys/cluster/settings.
+#[derive(Args, Serialize)]
+pub(crate) struct SettingsArgs {
+    /// Name by which key holders and operators recognize the cluster.
+    #[arg(long, value_name = "NAME")]
+    display_name: Option<String>,
+    /// Further DNS names and IP addresses in every node's certificate.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    tls_names: Option<Vec<String>>,
+    /// TCP proxies whose PROXY header names the client.
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    proxy_protocol_authorized_addrs: Option<Vec<String>>,
+    /// `allow_authorized`, or `deny_unauthorized` to close all other connections, also yours.
+    #[arg(long, value_name = "BEHAVIOR")]
+    proxy_protocol_behavior: Option<String>,
+    /// HTTP proxies whose X-Forwarded-For header names the client.
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    x_forwarded_for_authorized_addrs: Option<Vec<String>>,
+    /// Number of entries at the end of X-Forwarded-For that are further proxies.
+    #[arg(long, value_name = "COUNT")]
+    x_forwarded_for_hop_skips: Option<u32>,
+    /// Whether to reject X-Forwarded-For from other addresses.
+    #[arg(long, value_name = "BOOL")]
+    x_forwarded_for_reject_not_authorized: Option<bool>,
+    /// Whether to reject requests without X-Forwarded-For, also yours.
+    #[arg(long, value_name = "BOOL")]
+    x_forwarded_for_reject_not_present: Option<bool>,
+    /// Whether nodes answer linearizable reads locally, under read leases.
+    #[arg(long, value_name = "BOOL")]
+    read_leases: Option<bool>,
+    /// IDs of the nodes that hold read leases. Without IDs and regions, all do.
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
+    read_lease_holders: Option<Vec<u64>>,
+    /// Regions whose nodes hold read leases.
+    #[arg(long, value_name = "REGION", value_delimiter = ',')]
+    read_lease_regions: Option<Vec<String>>,
+    /// Settings to remove, such as `tls_names`.
+    #[arg(long, value_name = "SETTING", value_delimiter = ',')]
+    unset: Option<Vec<String>>,
+}
+
+impl SettingsArgs {
+    pub(crate) async fn run(mut self, session: &Session) -> Result<(), Failure> {
+        for name in self.unset.iter_mut().flatten() {
+            *name = name.replace('-', "_");
+        }
+        let changes = without_nulls(&json!(self));
+        let request = if changes.is_empty() {
+            Request::get(PATH)
+        } else {
+            Request::post(PATH, changes.into())
+        };
+        let settings = data_of(&session.call(request).await?);
+        if session.out.is_json() {
+            return session.out.json(&settings);
+        }
+        session.out.pairs(&without_nulls(&settings))
+    }
+}
