@@ -30,7 +30,8 @@ const STACK_BYTES: usize = 2 * 1024 * 1024;
 /// Environment variables override the keys of the configuration: HOLDFAST_LOG_LEVEL sets `level`
 /// in `[log]`. See docs/reference/configuration.md.
 ///
-/// SIGHUP reopens the audit logs, and reloads the certificates and the log level.
+/// SIGHUP reopens the audit logs, and reloads the certificates, the log level, trusted proxies and
+/// read leases.
 #[derive(Args)]
 pub(crate) struct ServerArgs {
     /// Data directory.
@@ -67,15 +68,16 @@ pub(crate) struct ServerArgs {
         long = "tls-name",
         value_name = "NAME",
         value_delimiter = ',',
-        conflicts_with_all = ["config", "check"]
+        conflicts_with = "config"
     )]
     tls_names: Vec<String>,
     /// Configuration file (TOML), for a node whose certificates you manage yourself.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["data_dir", "addr", "join", "token", "token_file", "region"])]
     config: Option<PathBuf>,
     /// Validate the configuration, its environment variables and the files that it names, then
-    /// exit. Changes nothing, and works while the node runs.
-    #[arg(long, conflicts_with_all = ["addr", "join", "token", "token_file", "region"])]
+    /// exit. Changes nothing, and works while the node runs. It accepts all flags of the service,
+    /// but uses only --config and --data-dir.
+    #[arg(long)]
     pub(super) check: bool,
     /// The flag that all commands have: who issued the certificate of the API through which this node joins.
     #[arg(skip)]
