@@ -149,6 +149,7 @@ servers | /*)
 /usr/bin/valgrind valgrind
 /usr/sbin/rsyslogd rsyslog
 /usr/sbin/haproxy haproxy
+/usr/bin/faketime faketime
 /usr/bin/curl curl
 /usr/bin/git git
 /usr/bin/pkill procps

@@ -32,12 +32,12 @@ async fn answers_at(machine: &Machine, host: &str) -> bool {
     http.try_send("GET", "sys/seal-status", None).await.is_ok()
 }
 
-fn is_valid_for(machine: &Machine, keys: &Keys, name: &str) -> bool {
+pub(crate) fn is_valid_for(machine: &Machine, keys: &Keys, name: &str) -> bool {
     let status = holdfast(machine, keys, &["status", "--tls-server-name", name]);
     String::from_utf8_lossy(&status.stdout).contains("Sealed")
 }
 
-async fn await_name(machine: &Machine, keys: &Keys, name: &str) {
+pub(crate) async fn await_name(machine: &Machine, keys: &Keys, name: &str) {
     eventually(name, || async { is_valid_for(machine, keys, name) }).await;
 }
 

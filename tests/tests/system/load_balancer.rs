@@ -75,17 +75,26 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).expect("a text file")
 }
 
-/// A cluster with an audit device, whose nodes have the key in `[api]` that the example names.
+/// A cluster with an audit device, and with the setting that the example names.
 async fn cluster_for(example: &str) -> Cluster {
     let text = read(&Path::new(EXAMPLES).join(example));
-    let key = text.lines().find_map(|line| line.strip_prefix("#   "));
-    let key = key.expect("a key").replace("10.0.0.50", BALANCER);
-    let cluster = Cluster::configured_for_load(3);
-    for node in &cluster.nodes {
-        let config = read(&node.config).replace("[api]\n", &format!("[api]\n{key}\n"));
-        fs::write(&node.config, config).expect("a file");
+    let flag = text
+        .split_whitespace()
+        .find_map(|word| word.strip_prefix("--"));
+    let key = flag.expect("a flag").replace('-', "_");
+    let cluster = Cluster::configured_for_load(3).made_ready().await;
+    let setting = json!({ &key: BALANCER });
+    cluster
+        .root(1)
+        .post("sys/cluster/settings", setting)
+        .await
+        .expect(200);
+    for id in 1..=3 {
+        eventually("the setting to apply", async || {
+            cluster.root(id).get("sys/ha-status").await.body["answered_by"][&key][0].is_string()
+        })
+        .await;
     }
-    let cluster = cluster.made_ready().await;
     let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
     cluster
         .root(1)
@@ -301,6 +310,19 @@ async fn check_example(example: &str) {
             .await
             .expect("a token");
     }
+
+    // It is the last node, and key holders reach it.
+    for id in (1..=3).filter(|id| *id != follower) {
+        cluster.node(id).kill();
+    }
+    eventually("the sealed node to answer", async || {
+        let status = client.get(format!("{}/v1/sys/seal-status", balancer.url));
+        status
+            .send()
+            .await
+            .is_ok_and(|answer| answer.status() == 200)
+    })
+    .await;
 }
 
 #[tokio::test]

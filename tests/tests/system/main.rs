@@ -14,6 +14,7 @@ mod ceremonies;
 mod cert;
 mod chart;
 mod check;
+mod cluster_settings;
 mod crash_points;
 mod curl;
 mod dev;

@@ -19,6 +19,7 @@ use tempfile::TempDir;
 pub(crate) struct Machine {
     pub(crate) dir: PathBuf,
     pub(crate) address: String,
+    pub(crate) variables: Vec<(&'static str, String)>,
     process: Option<Process>,
 }
 
@@ -28,11 +29,12 @@ impl Machine {
         Self {
             dir: parent.path().join(name),
             address: format!("127.0.0.1:{port}"),
+            variables: Vec::new(),
             process: None,
         }
     }
 
-    fn command(&self, args: &[String]) -> Command {
+    pub(crate) fn command(&self, args: &[String]) -> Command {
         let mut command = Command::new(binary());
         command
             .args([
@@ -43,6 +45,7 @@ impl Machine {
                 "--data-dir",
             ])
             .arg(&self.dir)
+            .envs(self.variables.clone())
             .args(args);
         command
     }
@@ -62,7 +65,7 @@ impl Machine {
         self.process = None;
     }
 
-    fn signal(&self, name: &str) {
+    pub(crate) fn signal(&self, name: &str) {
         self.process.as_ref().unwrap().signal(name);
     }
 
@@ -204,7 +207,7 @@ pub(crate) async fn await_voters(via: &Machine, keys: &Keys, machines: &[&Machin
     .await;
 }
 
-async fn await_write(machine: &Machine, keys: &Keys) {
+pub(crate) async fn await_write(machine: &Machine, keys: &Keys) {
     let http = machine.http().with_token(&keys.root);
     eventually("a write", || {
         let http = http.clone();
@@ -504,6 +507,12 @@ async fn joined_and_removed_node_says_what_is_next() {
     let unseal = holdfast(&two, &keys, &["operator", "unseal", "share"]);
     let refused = String::from_utf8_lossy(&unseal.stderr);
     assert!(refused.contains(&remedy), "{unseal:?}");
+    let read = holdfast(&two, &keys, &["read", "cubbyhole/a"]);
+    let refused = String::from_utf8_lossy(&read.stderr);
+    assert!(
+        refused.contains(&remedy) && !refused.contains("seal"),
+        "{read:?}"
+    );
     two.await_log("this node was removed from the cluster")
         .await;
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod background;
 mod ceremonies;
+mod cluster_settings;
 mod inventory;
 mod keyring;
 mod kv_upgrade;

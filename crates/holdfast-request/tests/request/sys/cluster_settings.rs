@@ -1,0 +1,72 @@
+//! Tests of `sys/cluster/settings`.
+
+use crate::fixture::{TestCluster, expect_denied, expect_refusal};
+use crate::sys::members::cluster;
+use crate::sys::snapshots::Saved;
+use holdfast_request::SettingsRevision;
+use serde_json::json;
+
+const PATH: &str = "sys/cluster/settings";
+
+#[tokio::test]
+async fn write_needs_sudo_and_changes_only_its_fields() {
+    let cluster = cluster().await;
+    let policy = format!(r#"path "{PATH}" {{ capabilities = ["create", "update"] }}"#);
+    let token = cluster.token_with(&policy).await;
+    let first = json!({ "tls_names": "a.example", "read_leases": true });
+    expect_denied(cluster.node.write(&token, PATH, first.clone()).await);
+    cluster.post(PATH, first).await;
+    let second = json!({ "display_name": "Zürich 2", "unset": "read_leases" });
+    cluster.post(PATH, second).await;
+    let read = cluster.data(PATH).await;
+    assert_eq!(read["tls_names"], json!(["a.example"]));
+    assert_eq!(read["read_leases"], json!(null));
+    assert_eq!(read["display_name"], "Zürich 2");
+    assert_eq!(cluster.post(PATH, json!(read)).await.data, Some(read));
+}
+
+#[tokio::test]
+async fn invalid_setting_is_refused_by_name() {
+    let cluster = cluster().await;
+    for (field, value) in [
+        ("display_name", json!("a\u{202e}b")),
+        ("tls_names", json!("node-2.tests")),
+        ("proxy_protocol_authorized_addrs", json!("lb.example")),
+        ("x_forwarded_for_authorized_addrs", json!("::ffff:0:0/96")),
+        ("proxy_protocol_behavior", json!("use_always")),
+        ("read_lease_holders", json!([-1])),
+        ("read_lease_regions", json!(vec!["a"; 65])),
+        ("unset", json!("timing")),
+    ] {
+        let refusal = expect_refusal(cluster.write(PATH, json!({ field: value })).await);
+        assert!(refusal.to_string().contains(field), "{field}: {refusal}");
+    }
+    let lockout = json!({ "proxy_protocol_behavior": "deny_unauthorized" });
+    let refusal = expect_refusal(cluster.write(PATH, lockout).await);
+    assert!(refusal.to_string().contains("must list the proxies"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_ignores_the_snapshots_settings_and_keeps_the_latest_copy() {
+    let (cluster, none) = (TestCluster::open().await, SettingsRevision::default());
+    let trust = |proxy| json!({ "proxy_protocol_authorized_addrs": proxy });
+    cluster.post(PATH, trust("10.0.0.1")).await;
+    let saved = Saved::of(&cluster).await;
+    cluster.post(PATH, trust("10.0.0.2")).await;
+    let latest = cluster.node.0.cluster_settings(&none).await.unwrap();
+    assert_eq!(latest.number, 2);
+
+    let token = saved.restore(&cluster).await;
+    let follow = async |copy| saved.node.0.cluster_settings(copy).await.unwrap();
+    assert_eq!(follow(&none).await, none, "as on the node of a new cluster");
+    assert_eq!(follow(&latest).await, latest);
+    assert_eq!(follow(&none).await, latest);
+
+    saved.node.post(&token, PATH, trust("10.0.0.3")).await;
+    let later = SettingsRevision {
+        number: 9,
+        ..latest.clone()
+    };
+    let kept = follow(&later).await.settings;
+    assert_eq!(kept.proxy_protocol_authorized_addrs, ["10.0.0.3/32"]);
+}
