@@ -3,8 +3,9 @@
 use crate::barrier::Barrier;
 use crate::derived::Reads;
 use crate::txn::{CommitError, Committed, Txn, TxnError};
+use crate::unshared::OptionalRead;
 use futures::FutureExt as _;
-use holdfast_machine::{Command, Key, KeyHash, Outcome, ProposeError, Write};
+use holdfast_machine::{Command, Key, KeyHash, Outcome, ProposeError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,14 +27,19 @@ pub enum Contended {
 struct RowVersions {
     read: Reads,
     derived: Vec<Arc<Reads>>,
-    written: Vec<(Key, u64)>,
+    optional: Vec<Arc<OptionalRead>>,
+    /// Without an index for a blind write.
+    written: Vec<(Key, Option<u64>)>,
 }
 
 impl Txn {
-    /// The stored keys of the rows that it writes.
-    pub fn written_keys(&self) -> impl Iterator<Item = &[u8]> {
-        let records = self.writes.keys().map(Vec::as_slice);
-        records.chain(self.system.iter().map(Write::key))
+    /// The stored keys of the rows that it writes, and whether each write is blind.
+    pub fn written_keys(&self) -> impl Iterator<Item = (&[u8], bool)> {
+        let records = self
+            .writes
+            .iter()
+            .map(|(key, pending)| (key.as_slice(), pending.is_blind));
+        records.chain(self.system.iter().map(|write| (write.key(), false)))
     }
 
     /// Releases the plaintext, and the view, which keeps old versions on disk.
@@ -41,14 +47,15 @@ impl Txn {
         let records = self
             .writes
             .into_iter()
-            .map(|(key, pending)| (key, pending.replaces));
+            .map(|(key, pending)| (key, (!pending.is_blind).then_some(pending.replaces)));
         let system = self
             .system
             .iter()
-            .map(|write| (write.key().to_vec(), write.replaces()));
+            .map(|write| (write.key().to_vec(), Some(write.replaces())));
         RowVersions {
             read: self.asserts,
             derived: self.derived,
+            optional: self.optional,
             written: records.chain(system).collect(),
         }
     }
@@ -128,11 +135,21 @@ impl Barrier {
             CommitError::Conflict
         })?;
         let derived = versions.derived.iter().flat_map(|reads| reads.iter());
-        let written = versions.written.iter().map(|(key, at)| (key, at));
+        let written = versions
+            .written
+            .iter()
+            .filter_map(|(key, at)| Some((key, at.as_ref()?)));
+        let used = versions.optional.iter().filter_map(|read| read.if_used());
         let mut changed = BTreeSet::new();
-        for (key, at) in versions.read.iter().chain(derived).chain(written) {
+        for (key, at) in versions
+            .read
+            .iter()
+            .chain(derived)
+            .chain(used)
+            .chain(written)
+        {
             if view.written_at(key).map_err(TxnError::from)? != *at {
-                changed.insert(KeyHash::of(key));
+                changed.extend(KeyHash::exclusive(key));
             }
         }
         Ok(changed)

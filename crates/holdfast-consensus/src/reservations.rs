@@ -8,7 +8,8 @@ use crate::raft_types::Raft;
 use crate::timing::millis;
 use futures::StreamExt as _;
 use holdfast_machine::{
-    Command, FormatGate, KeyHash, KeyQueues, Priority, Reservation, TICKET_KEYS_MAX, Write,
+    ANY_INDEX, Command, FormatGate, KeyHash, KeyQueues, Priority, Reservation, TICKET_KEYS_MAX,
+    Write,
 };
 use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::Channel;
@@ -131,8 +132,9 @@ impl Reservations {
         let Command::Transaction(txn) = command else {
             return false;
         };
+        let hash = |write: &Write<_>| KeyHash::of_write(write.key(), write.replaces() == ANY_INDEX);
         self.queues
-            .is_held_against(txn.writes.iter().map(Write::key), node)
+            .is_held_against(txn.writes.iter().map(hash), node)
     }
 
     pub(crate) fn release(&self, node: u64, number: u64) {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 /// Maximum number of keys of a ticket: those of the largest transaction.
-pub const TICKET_KEYS_MAX: usize = TXN_ASSERTS_MAX + TXN_WRITES_MAX;
+pub const TICKET_KEYS_MAX: usize = 2 * (TXN_ASSERTS_MAX + TXN_WRITES_MAX);
 
 /// Stands for a stored key in the queues. Keys with the same hash share a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +27,20 @@ impl KeyHash {
         let mut first = [0; 8];
         first.copy_from_slice(&blake3::hash(key).as_bytes()[..8]);
         Self(u64::from_be_bytes(first))
+    }
+
+    /// What must be free for a write of a stored key. Blind writes have a second hash, which only a request that has
+    /// conflicted on the key queues for. So they wait for that request, but never for each other.
+    #[must_use]
+    pub fn of_write(key: &[u8], is_blind: bool) -> Self {
+        let hash = Self::of(key);
+        if is_blind { Self(!hash.0) } else { hash }
+    }
+
+    /// What keeps all writes away from a stored key.
+    #[must_use]
+    pub fn exclusive(key: &[u8]) -> [Self; 2] {
+        [false, true].map(|is_blind| Self::of_write(key, is_blind))
     }
 }
 
@@ -81,29 +95,25 @@ impl KeyQueues {
         KeyTicket { queues, id }
     }
 
-    /// Whether a ticket other than `own` holds one of these stored keys.
-    pub fn is_held<'a>(
-        &self,
-        keys: impl Iterator<Item = &'a [u8]>,
-        own: Option<&KeyTicket>,
-    ) -> bool {
+    /// Whether a ticket other than `own` holds one of these keys.
+    pub fn is_held(&self, keys: impl Iterator<Item = KeyHash>, own: Option<&KeyTicket>) -> bool {
         self.has_holder(keys, |id, _| own.is_none_or(|own| own.id != id))
     }
 
-    /// Whether the ticket of another node holds one of these stored keys.
-    pub fn is_held_against<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, node: u64) -> bool {
+    /// Whether the ticket of another node holds one of these keys.
+    pub fn is_held_against(&self, keys: impl Iterator<Item = KeyHash>, node: u64) -> bool {
         self.has_holder(keys, |_, holder| holder.node != Some(node))
     }
 
-    fn has_holder<'a>(
+    fn has_holder(
         &self,
-        mut keys: impl Iterator<Item = &'a [u8]>,
+        mut keys: impl Iterator<Item = KeyHash>,
         counts: impl Fn(TicketId, &TicketState) -> bool,
     ) -> bool {
         let table = self.0.lock();
         !table.holders.is_empty()
             && keys.any(|key| {
-                let holder = table.holders.get(&KeyHash::of(key));
+                let holder = table.holders.get(&key);
                 holder.is_some_and(|id| counts(*id, &table.tickets[id]))
             })
     }

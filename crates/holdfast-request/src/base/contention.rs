@@ -29,6 +29,8 @@ pub(super) struct Contention {
     /// All keys that it has contended for. With only the latest, it could lose on two keys alternately.
     keys: BTreeSet<KeyHash>,
     holds_keys: bool,
+    /// How often it has conflicted although it held its keys.
+    lost_turns: u32,
 }
 
 impl Attempts {
@@ -49,13 +51,33 @@ impl Base {
         attempts: &'a Attempts,
     ) -> impl Future<Output = Result<Result<Committed, Contended>, CommitError>> {
         let ticket = attempts.contention.as_ref().map(|own| &own.ticket);
-        let written = |txn: &Txn| txn.written_keys().map(KeyHash::of).collect();
-        if txn.has_writes() && self.key_queues.is_held(txn.written_keys(), ticket) {
-            return Either::Left(ready(Ok(Err(Contended::Held(written(&txn))))));
+        let needed = txn
+            .written_keys()
+            .map(|(key, is_blind)| KeyHash::of_write(key, is_blind));
+        if txn
+            .has_writes()
+            .then_some(needed)
+            .is_some_and(|keys| self.key_queues.is_held(keys, ticket))
+        {
+            let keys = txn.written_keys().map(|(key, _)| KeyHash::of(key));
+            return Either::Left(ready(Ok(Err(Contended::Held(keys.collect())))));
         }
-        // A key that it only reads is free as soon as its proposal is ahead of the next one. Otherwise one change of a
-        // policy would make all requests in flight commit one after another.
-        let held = ticket.map(|ticket| (ticket, written(&txn)));
+        // A key that it only reads or overwrites is free as soon as its proposal is ahead of the next one. Otherwise one
+        // change of a policy would make all requests in flight commit one after another. But proposals can overtake each other,
+        // so a request that keeps losing keeps all its keys.
+        let frees_early = attempts
+            .contention
+            .as_ref()
+            .is_some_and(|own| own.lost_turns < 2);
+        let held = ticket.filter(|_| frees_early).map(|ticket| {
+            let replaced = txn.written_keys().filter(|(_, is_blind)| !is_blind);
+            (
+                ticket,
+                replaced
+                    .flat_map(|(key, _)| KeyHash::exclusive(key))
+                    .collect(),
+            )
+        });
         let free_read_keys = futures::future::lazy(move |_| {
             if let Some((ticket, written)) = held {
                 ticket.keep_only(&written);
@@ -84,6 +106,7 @@ impl Base {
                 ticket: self.key_queues.ticket(attempts.priority, None),
                 keys: BTreeSet::new(),
                 holds_keys: false,
+                lost_turns: 0,
             })
         });
         let (keys, needs_reservation) = match contended {
@@ -94,6 +117,7 @@ impl Base {
                 attempts.deadline = Instant::now() + DEADLINE;
                 // Its entry follows all that were acknowledged before the request.
                 attempts.fresh = Freshness::Linearizable;
+                own.lost_turns += u32::from(own.holds_keys);
                 (keys, own.holds_keys)
             }
         };

@@ -2,8 +2,8 @@
 
 use super::Base;
 use super::transactions::DEADLINE;
-use holdfast_barrier::Freshness;
 use holdfast_contract::{Refusal, SharedStep, mounts};
+use holdfast_machine::Priority;
 use holdfast_types::{MountId, NamespaceId};
 
 /// Mounts are spread over these locks. They only save work: steps that overlap conflict.
@@ -17,25 +17,30 @@ impl Base {
         mount: MountId,
         step: SharedStep,
     ) -> Result<Option<String>, Refusal> {
-        // From here on the local state includes the request's commit, so a missing record means that the work is done.
-        drop(self.begin(Freshness::Linearizable, DEADLINE).await?);
         let lock = &self.step_locks[usize::from(mount.0[0]) % self.step_locks.len()];
         let _turn = tokio::time::timeout(DEADLINE, lock.lock()).await;
+        // The local state includes the request's commit, so a missing record means that the work is done.
         if !self.begin_local()?.contains(&step.pending)? {
             return Ok(None);
         }
         let mut warning = None;
-        self.until_committed(namespace, mount, |txn, lookups| {
-            warning = None;
-            if txn.contains(&step.pending)?
-                && let Some((entry, false)) = mounts::by_id(txn, namespace, mount)?
-            {
-                let mut ctx = self.context(txn, lookups, namespace, &entry);
-                warning = (step.run)(&mut ctx, &step.pending)?;
-                txn.delete(&step.pending)?;
-            }
-            Ok(())
-        })
+        self.until_committed_for(
+            &self.own_client,
+            Priority::Revocation,
+            namespace,
+            mount,
+            |txn, lookups| {
+                warning = None;
+                if txn.contains(&step.pending)?
+                    && let Some((entry, false)) = mounts::by_id(txn, namespace, mount)?
+                {
+                    let mut ctx = self.context(txn, lookups, namespace, &entry);
+                    warning = (step.run)(&mut ctx, &step.pending)?;
+                    txn.delete(&step.pending)?;
+                }
+                Ok(())
+            },
+        )
         .await?;
         Ok(warning)
     }

@@ -85,6 +85,40 @@ async fn requests_that_only_read_a_changed_key_commit_together() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn change_of_a_quota_gets_through_logins_and_does_not_serialize_them() {
+    let cluster = slow_cluster(WaitLimits::default()).await;
+    let quota = async |max| {
+        let body = json!({ "path": "auth/approle/", "max_leases": max });
+        cluster.post("sys/quotas/lease-count/q", body).await;
+        Instant::now()
+    };
+    cluster
+        .post("sys/auth/approle", json!({ "type": "approle" }))
+        .await;
+    cluster
+        .post("auth/approle/role/a", json!({ "role_id": "a" }))
+        .await;
+    let secret = cluster
+        .post("auth/approle/role/a/secret-id", json!({}))
+        .await;
+    let login = json!({ "role_id": "a", "secret_id": secret.data.unwrap()["secret_id"] });
+    let began = quota(10_000).await;
+    let client = async |_| {
+        for _ in 0..20 {
+            cluster
+                .node
+                .post("", "auth/approle/login", login.clone())
+                .await;
+        }
+    };
+    let mut logins = Box::pin(join_all((0..10).map(client)));
+    assert!(timeout(COMMIT * 7 / 2, &mut logins).await.is_err());
+    let (_, changed) = tokio::join!(logins, quota(20_000));
+    let took = (changed - began, began.elapsed());
+    assert!(took.0 < COMMIT * 12 && took.1 < COMMIT * 40, "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn revocation_overtakes_renewals_even_if_its_client_has_left() {
     let cluster = slow_cluster(WaitLimits::default()).await;
     let token = cluster.token_with(WRITER).await;
