@@ -3,6 +3,7 @@
 use crate::settings::{Endpoint, Remote};
 use crate::spool::Spool;
 use crate::syslog;
+use holdfast_connectors::tcp;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -12,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpStream, UnixDatagram, UnixStream};
+use tokio::net::{UnixDatagram, UnixStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -154,7 +155,7 @@ async fn connect(to: &Remote, directory: &Path) -> Result<Link> {
     let stream: Box<dyn Stream> = match &to.endpoint {
         Endpoint::DevLog => return connect_unix(Path::new(DEV_LOG)).await,
         Endpoint::Unix(name) => return connect_unix(&directory.join(name)).await,
-        Endpoint::Tcp(address) => Box::new(TcpStream::connect(address).await?),
+        Endpoint::Tcp(address) => Box::new(tcp::connect(address).await?),
         Endpoint::Tls(address) => {
             let mut roots = RootCertStore::empty();
             for certificate in CertificateDer::pem_slice_iter(to.ca_pem.as_bytes()) {
@@ -170,7 +171,7 @@ async fn connect(to: &Remote, directory: &Path) -> Result<Link> {
             let host = address.rsplit_once(':').map_or("", |(host, _)| host);
             let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
             let name = name.map_err(Error::other)?;
-            let stream = TcpStream::connect(address).await?;
+            let stream = tcp::connect(address).await?;
             let connector = TlsConnector::from(Arc::new(config));
             Box::new(connector.connect(name, stream).await?)
         }

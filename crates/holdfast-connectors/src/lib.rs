@@ -24,5 +24,6 @@ pub mod outbound;
 pub mod rabbitmq;
 pub mod seal;
 pub mod secret_store;
+pub mod tcp;
 mod tls;
 pub mod workspace;

@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::path::Path;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
@@ -176,7 +175,7 @@ fn read(file: &Path) -> Option<Joining> {
 
 /// The address from which this machine reaches a member.
 async fn own_address(via: &NodeAddress) -> Result<NodeAddress, SetupError> {
-    let connected = TcpStream::connect((via.host(), via.port())).await;
+    let connected = holdfast_connectors::tcp::connect((via.host(), via.port())).await;
     let local = connected.and_then(|connection| connection.local_addr());
     let ip = local.map_err(|source| SetupError::File {
         path: via.to_string().into(),

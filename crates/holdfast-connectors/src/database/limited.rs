@@ -8,7 +8,7 @@ use std::path::Path;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 /// Maximum number of bytes that a database may send per connection, which serves one operation.
@@ -25,15 +25,8 @@ pub(super) struct Limited {
 impl Limited {
     /// Connects to the first address that accepts.
     pub(super) async fn tcp(addresses: &[SocketAddr]) -> io::Result<Self> {
-        let mut failed = io::Error::from(io::ErrorKind::AddrNotAvailable);
-        for address in addresses {
-            match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-                Ok(Ok(socket)) => return socket.set_nodelay(true).map(|()| Self::new(socket)),
-                Ok(Err(error)) => failed = error,
-                Err(_) => failed = io::ErrorKind::TimedOut.into(),
-            }
-        }
-        Err(failed)
+        let socket = timeout(CONNECT_TIMEOUT, crate::tcp::connect(addresses)).await??;
+        socket.set_nodelay(true).map(|()| Self::new(socket))
     }
 
     pub(super) async fn unix(path: &Path) -> io::Result<Self> {

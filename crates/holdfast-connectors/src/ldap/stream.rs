@@ -49,7 +49,7 @@ async fn connect(
 ) -> Result<Connection, Error> {
     let is_ldaps = url.scheme() == "ldaps";
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    let mut remote = TcpStream::connect(addresses).await.map_err(failed)?;
+    let mut remote = crate::tcp::connect(addresses).await.map_err(failed)?;
     remote.set_nodelay(true).map_err(failed)?;
     let (near, far) = UnixStream::pair().map_err(failed)?;
     let mut tasks = JoinSet::new();
