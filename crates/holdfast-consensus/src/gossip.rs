@@ -31,6 +31,7 @@ const ANSWER_AGE_MAX: Duration = Duration::from_secs(10);
 /// Pings `peer` until aborted.
 pub(crate) async fn ping_loop(inner: Arc<Inner>, peer: u64) {
     let mut thorough_at: Option<Instant> = None;
+    let mut was_silent = false;
     loop {
         let joining = matches!(&*inner.phase.borrow(), Phase::Joining(_));
         let thorough = joining || thorough_at.is_none_or(|at| at.elapsed() >= PING_INTERVAL);
@@ -39,9 +40,20 @@ pub(crate) async fn ping_loop(inner: Arc<Inner>, peer: u64) {
             thorough_at = Some(Instant::now());
             check_all(&inner);
         }
+        if std::mem::replace(&mut was_silent, !answered) && answered {
+            resume_replication(&inner, peer).await;
+        }
         let pause = interval(&inner, peer, answered);
         // A new leader is pinged at once: until it answers, this node does not know how old its state is.
         drop(tokio::time::timeout(pause, becomes_leader(&inner, peer)).await);
+    }
+}
+
+/// Ends Raft's backoff, which would leave a peer that is reachable again without entries for up to a second.
+async fn resume_replication(inner: &Inner, peer: u64) {
+    if let Some(raft) = inner.raft().ok().filter(|raft| leadership(raft).leads) {
+        // `watch_raft` reports a Raft that has stopped.
+        let _stopped = raft.trigger().reset_backoff([peer]).await;
     }
 }
 
@@ -98,7 +110,9 @@ pub(crate) async fn ping(inner: &Arc<Inner>, peer: u64, thorough: bool) -> bool 
             inner.freshness.record(pong.committed, as_of);
         }
     }
-    if pong.leads {
+    // The first answer after a partition has waited for its end, which says nothing about the leader's load.
+    let was_reachable = |view: PeerView| sent_at < view.answered_at + wait;
+    if pong.leads && inner.peers.get(peer).is_none_or(was_reachable) {
         let late = round_trip.saturating_sub(inner.timing.round_trip_max());
         inner.patience.observe(late, Instant::now());
     }

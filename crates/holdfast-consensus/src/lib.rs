@@ -62,6 +62,7 @@ mod recovery;
 mod recovery_record;
 mod replica;
 mod reservations;
+mod resolver;
 mod role_log;
 mod server;
 mod snapshot_in;

@@ -5,53 +5,16 @@ use crate::host;
 use crate::inner::Inner;
 use crate::records;
 use crate::recovery;
+use crate::resolver::{self, Resolver};
 use crate::unknown_peers;
 use holdfast_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::AbortHandle;
-use tokio::time::Instant;
 
 /// Interval at which the membership is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval after which a host name is resolved again.
-const RESOLVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Longest wait for the resolver. All other peers wait with it.
-const RESOLVE_WAIT: Duration = Duration::from_secs(2);
-
-/// Resolved addresses by host name.
-#[derive(Default)]
-struct Resolver {
-    names: BTreeMap<String, (Instant, SocketAddr)>,
-    /// This node's address, unless it has a name. It then reaches only addresses of the same family.
-    own: Option<SocketAddr>,
-}
-
-impl Resolver {
-    async fn resolve(&mut self, name: &str) -> Option<SocketAddr> {
-        if let Ok(address) = name.parse() {
-            return Some(address);
-        }
-        let known = self.names.get(name).copied();
-        if let Some((at, address)) = known
-            && at.elapsed() < RESOLVE_INTERVAL
-        {
-            return Some(address);
-        }
-        let found = tokio::time::timeout(RESOLVE_WAIT, tokio::net::lookup_host(name)).await;
-        let found = found.ok().and_then(Result::ok);
-        let own = self.own;
-        let differs = |other: &SocketAddr| own.is_some_and(|own| own.is_ipv4() != other.is_ipv4());
-        let found = found.and_then(|all| all.min_by_key(differs));
-        // If the name cannot be resolved now, the old address is kept.
-        let address = found.or(known.map(|(_, address)| address))?;
-        self.names
-            .insert(name.to_owned(), (Instant::now(), address));
-        Some(address)
-    }
-}
 
 /// The ping task of each peer. Aborts them when dropped.
 #[derive(Default)]
@@ -95,24 +58,23 @@ pub(crate) fn read_known_stores(inner: &Inner) -> bool {
 
 /// Runs until aborted.
 pub(crate) async fn run(inner: Arc<Inner>) {
-    let mut resolver = Resolver {
-        own: inner.own_info.peer_addr.parse().ok(),
-        ..Resolver::default()
-    };
+    let mut resolvers: BTreeMap<u64, Resolver> = BTreeMap::new();
     let mut current = None;
     let mut ping_tasks = PingTasks::default();
     let mut records_read_at = None;
     loop {
         let mut peers = BTreeMap::new();
         let names = peer_names(&inner);
-        resolver
-            .names
-            .retain(|name, _| names.values().any(|used| used == name));
+        resolvers.retain(|id, _| names.contains_key(id));
         // By id, not by address: a node whose name cannot be resolved now is still a peer.
         inner.link.durability.retain(|id| names.contains_key(&id));
         for (id, name) in names {
-            if let Some(address) = resolver.resolve(&name).await {
-                peers.insert(NodeId(id), address);
+            let addresses = resolvers
+                .entry(id)
+                .or_default()
+                .poll(&name, resolver::look_up);
+            if !addresses.is_empty() {
+                peers.insert(NodeId(id), addresses.to_vec());
             }
         }
         inner.peers.retain(|id| peers.contains_key(&NodeId(id)));

@@ -169,7 +169,7 @@ pub enum PeerState {
 pub struct PeerStatus {
     /// The peer.
     pub id: NodeId,
-    /// The address that is dialled.
+    /// The address that answered last, or the first one.
     pub address: SocketAddr,
     /// The state of the connection to it.
     pub state: PeerState,
@@ -210,8 +210,8 @@ pub trait Transport: Send + Sync + 'static {
     fn open_stream(&self, to: NodeId) -> BoxFuture<'_, Result<Frames, OpenError>>;
 
     /// Replaces the set of peers. An entry for this node is ignored. Connections to removed peers are closed, and a
-    /// peer whose address has changed is dialled again.
-    fn set_peers(&self, peers: BTreeMap<NodeId, SocketAddr>);
+    /// peer is dialled again if the address in use is no longer one of its addresses. Each peer needs at least one.
+    fn set_peers(&self, peers: BTreeMap<NodeId, Vec<SocketAddr>>);
 
     /// Smoothed round-trip time to a connected peer.
     fn rtt(&self, to: NodeId) -> Option<Duration>;

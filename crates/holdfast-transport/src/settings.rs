@@ -5,15 +5,15 @@ use std::time::Duration;
 /// Timeouts and limits of one transport. [`crate::MemoryTransport`] ignores those that concern packets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// A connection that receives nothing for this long is closed. With three seconds, a link is back 0.2–1.2 s after a
-    /// partition heals. A minute would add up to four seconds, because QUIC's retransmissions back off.
+    /// A connection that receives nothing for this long is closed. A longer time would delay the recovery from a
+    /// partition, because QUIC's retransmissions back off.
     pub idle_timeout: Duration,
     /// How often the dialling side sends a keep-alive: four times within [`Self::idle_timeout`].
     pub keep_alive: Duration,
     /// Longest time for one dial, including the handshake and admission by the peer. Also limits how long an incoming
     /// handshake is kept.
     pub dial_timeout: Duration,
-    /// Pause after the first failed dial. It doubles with each failure, with jitter.
+    /// Pause after the first failed dial. It doubles with each refusal, with jitter.
     pub backoff_min: Duration,
     /// Longest pause between dials.
     pub backoff_max: Duration,

@@ -149,7 +149,7 @@ async fn snapshot_from_unknown_peer_is_refused() {
 
     let transport = cluster.memory_net().join(NodeId(STRANGER));
     let address = "127.0.0.1:1".parse().unwrap();
-    transport.set_peers(BTreeMap::from([(NodeId(3), address)]));
+    transport.set_peers(BTreeMap::from([(NodeId(3), vec![address])]));
     let stranger = Link {
         node: STRANGER,
         cluster: CLUSTER.to_owned(),

@@ -238,7 +238,7 @@ impl MemoryTransport {
         Ok((near_sink, near_source))
     }
 
-    fn set_peers_inner(&self, peers: &BTreeMap<NodeId, SocketAddr>) {
+    fn set_peers_inner(&self, peers: &BTreeMap<NodeId, Vec<SocketAddr>>) {
         let mut known = self.node.peers.lock();
         known.retain(|id, peer| {
             let stays = peers.contains_key(id);
@@ -247,7 +247,8 @@ impl MemoryTransport {
             }
             stays
         });
-        for (&id, &address) in peers {
+        for (&id, addresses) in peers {
+            let address = *addresses.first().expect("a peer has an address");
             if id == self.node.id {
                 continue;
             }
@@ -353,7 +354,7 @@ impl Transport for MemoryTransport {
         async move { self.open(to) }.boxed()
     }
 
-    fn set_peers(&self, peers: BTreeMap<NodeId, SocketAddr>) {
+    fn set_peers(&self, peers: BTreeMap<NodeId, Vec<SocketAddr>>) {
         self.set_peers_inner(&peers);
     }
 

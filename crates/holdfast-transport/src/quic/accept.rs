@@ -180,7 +180,7 @@ impl Inbound {
         if link.boot() == Some(self.boot) {
             return true;
         }
-        match dial::dial(core, self.peer.id, link.address).await {
+        match dial::dial(core, self.peer.id, &link.addresses()).await {
             Ok(found) => {
                 found.connection.close(codes::DONE, b"checked");
                 found.boot == self.boot

@@ -114,7 +114,12 @@ impl Core {
         let peers = self.peers.lock();
         let mut peers = peers.values();
         peers
-            .find(|peer| canonical(peer.link().address) == canonical(address))
+            .find(|peer| {
+                peer.link()
+                    .addresses()
+                    .into_iter()
+                    .any(|own| canonical(own) == canonical(address))
+            })
             .map(|peer| peer.id)
     }
 
@@ -154,12 +159,12 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    pub(super) fn new(core: &Core, id: NodeId, address: SocketAddr) -> Self {
+    pub(super) fn new(core: &Core, id: NodeId, addresses: Vec<SocketAddr>) -> Self {
         let removed = core.stopped.child_token();
         Self {
             id,
             limits: InboundLimits::new(&core.settings),
-            link: Mutex::new(Arc::new(Link::new(address, removed.child_token()))),
+            link: Mutex::new(Arc::new(Link::new(addresses, removed.child_token()))),
             removed,
             inbound: Mutex::default(),
         }
@@ -169,9 +174,9 @@ impl Peer {
         self.link.lock().clone()
     }
 
-    /// Replaces the link by one to another address.
-    pub(super) fn relink(&self, address: SocketAddr) -> Arc<Link> {
-        let link = Arc::new(Link::new(address, self.removed.child_token()));
+    /// Replaces the link by one to other addresses.
+    pub(super) fn relink(&self, addresses: Vec<SocketAddr>) -> Arc<Link> {
+        let link = Arc::new(Link::new(addresses, self.removed.child_token()));
         let earlier = std::mem::replace(&mut *self.link.lock(), link.clone());
         earlier.stop.cancel();
         link

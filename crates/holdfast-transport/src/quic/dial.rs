@@ -6,14 +6,17 @@
 use super::codes;
 use super::core::Core;
 use crate::wire::{self, BOOT_LEN};
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use holdfast_types::NodeId;
 use quinn::{ConnectError, Connection, ConnectionError, ReadExactError, WriteError};
 use std::net::SocketAddr;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// A connection that the peer has admitted.
 #[derive(Clone)]
 pub(super) struct Admitted {
     pub(super) connection: Connection,
+    pub(super) address: SocketAddr,
     /// The boot id of the peer's process.
     pub(super) boot: u64,
 }
@@ -89,16 +92,54 @@ pub(super) fn describe(error: &ConnectionError) -> String {
     }
 }
 
-/// Dials a peer, within the dial timeout.
+/// Dials a peer at all its addresses, each a moment after the one before, and returns the first connection (RFC 8305).
 pub(super) async fn dial(
     core: &Core,
     to: NodeId,
-    address: SocketAddr,
+    addresses: &[SocketAddr],
 ) -> Result<Admitted, DialError> {
     let limit = core.settings.dial_timeout;
-    tokio::time::timeout(limit, dial_inner(core, to, address))
-        .await
-        .unwrap_or(Err(DialError::TimedOut(limit.as_millis())))
+    // However many addresses there are, each gets at least half of the time.
+    let stagger = limit / 2 / u32::try_from(addresses.len().max(4)).unwrap_or(u32::MAX);
+    let until = Instant::now() + limit;
+    let mut attempts = FuturesUnordered::new();
+    for (place, &address) in (0..).zip(addresses) {
+        attempts.push(timeout_at(until, async move {
+            if place > 0 {
+                sleep(stagger * place).await;
+            }
+            dial_inner(core, to, address).await
+        }));
+    }
+    let mut failure = DialError::Closed;
+    while let Some(attempt) = attempts.next().await {
+        match attempt.unwrap_or(Err(DialError::TimedOut(limit.as_millis()))) {
+            Ok(admitted) => return Ok(admitted),
+            // A peer's refusal tells operators more than another address's silence.
+            Err(error) if matches!(failure, DialError::Closed | DialError::Connect(_)) => {
+                failure = error
+            }
+            Err(_) => {}
+        }
+    }
+    Err(failure)
+}
+
+/// Like [`dial`], but starts further dials while the first is unanswered. QUIC doubles its retransmission interval, so
+/// one dial alone would notice the end of a partition up to a second late.
+pub(super) async fn dial_eagerly(
+    core: &Core,
+    to: NodeId,
+    addresses: &[SocketAddr],
+) -> Result<Admitted, DialError> {
+    let interval = core.settings.dial_timeout / 3;
+    let mut dials = FuturesUnordered::new();
+    loop {
+        dials.push(dial(core, to, addresses));
+        if let Ok(Some(result)) = timeout(interval, dials.next()).await {
+            return result;
+        }
+    }
 }
 
 async fn dial_inner(core: &Core, to: NodeId, address: SocketAddr) -> Result<Admitted, DialError> {
@@ -122,6 +163,7 @@ async fn dial_inner(core: &Core, to: NodeId, address: SocketAddr) -> Result<Admi
     recv.read_exact(&mut boot).await?;
     Ok(Admitted {
         connection,
+        address,
         boot: u64::from_be_bytes(boot),
     })
 }

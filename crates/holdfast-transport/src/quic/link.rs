@@ -23,9 +23,10 @@ enum State {
     Down,
 }
 
-/// One peer at one address.
+/// The connection to one peer.
 pub(super) struct Link {
-    pub(super) address: SocketAddr,
+    /// Never empty. The one that answered last is first.
+    addresses: Mutex<Vec<SocketAddr>>,
     /// Cancelled when the peer is removed or moves to another address.
     pub(super) stop: CancellationToken,
     state: watch::Sender<State>,
@@ -40,14 +41,35 @@ pub(super) struct History {
 }
 
 impl Link {
-    pub(super) fn new(address: SocketAddr, stop: CancellationToken) -> Self {
+    pub(super) fn new(addresses: Vec<SocketAddr>, stop: CancellationToken) -> Self {
+        assert!(!addresses.is_empty(), "a peer has an address");
         Self {
-            address,
+            addresses: Mutex::new(addresses),
             stop,
             state: watch::Sender::new(State::Dialling),
             dial_now: Notify::new(),
             history: Mutex::default(),
         }
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        self.addresses.lock()[0]
+    }
+
+    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+        self.addresses.lock().clone()
+    }
+
+    /// Replaces the addresses if the one in use is among them. Returns whether it is.
+    pub(super) fn update(&self, listed: &[SocketAddr]) -> bool {
+        let mut addresses = self.addresses.lock();
+        let used = addresses[0];
+        let is_listed = listed.contains(&used);
+        if is_listed {
+            listed.clone_into(&mut addresses);
+            addresses.sort_by_key(|address| *address != used);
+        }
+        is_listed
     }
 
     /// The connection. Waits up to `wait` for a dial in progress.
@@ -126,20 +148,54 @@ pub(super) async fn keep_connected(core: Arc<Core>, peer: Arc<Peer>, link: Arc<L
     }
 }
 
+/// Returns a new connection that the peer has admitted while the current one stayed silent. After a short partition,
+/// the current one would wait for a retransmission timer that has grown to seconds.
+async fn dial_when_silent(core: &Core, peer: &Peer, link: &Link, current: &Admitted) -> Admitted {
+    let keep_alive = core.settings.keep_alive;
+    let acks = || current.connection.stats().frame_rx.acks;
+    let (mut seen, mut seen_at) = (acks(), Instant::now());
+    loop {
+        tokio::time::sleep(keep_alive / 4).await;
+        if acks() != seen {
+            (seen, seen_at) = (acks(), Instant::now());
+        } else if seen_at.elapsed() >= keep_alive * 2
+            && let Ok(next) = dial::dial_eagerly(core, peer.id, &link.addresses()).await
+            && acks() == seen
+        {
+            return next;
+        }
+    }
+}
+
 async fn dial_repeatedly(core: &Core, peer: &Peer, link: &Link) {
     let mut pause = core.settings.backoff_min;
     let mut warned = false;
     let started = Instant::now();
+    let mut replacement = None;
     loop {
         link.state.send_replace(State::Dialling);
-        let why = match dial::dial(core, peer.id, link.address).await {
+        let dialled = match replacement.take() {
+            Some(admitted) => Ok(admitted),
+            None => dial::dial_eagerly(core, peer.id, &link.addresses()).await,
+        };
+        let why = match dialled {
             Ok(admitted) => {
                 let since = Instant::now();
+                link.addresses
+                    .lock()
+                    .sort_by_key(|address| *address != admitted.address);
                 link.history.lock().connects += 1;
-                tracing::info!(peer = %peer.id, address = %link.address, "connected to peer");
+                tracing::info!(peer = %peer.id, address = %admitted.address, "connected to peer");
                 link.state.send_replace(State::Up(admitted.clone()));
                 peer.close_other_inbound(admitted.boot);
-                let error = admitted.connection.closed().await;
+                let error = tokio::select! {
+                    error = admitted.connection.closed() => error,
+                    next = dial_when_silent(core, peer, link, &admitted) => {
+                        admitted.connection.close(codes::REPLACED, b"no packets received");
+                        replacement = Some(next);
+                        continue;
+                    }
+                };
                 warned = false;
                 // A connection that ends soon counts as a failed dial and does not reset the pause.
                 if since.elapsed() >= core.settings.backoff_max {
@@ -147,14 +203,20 @@ async fn dial_repeatedly(core: &Core, peer: &Peer, link: &Link) {
                 }
                 dial::describe(&error)
             }
-            Err(error) => error.to_string(),
+            Err(error) => {
+                // The timeout was a pause already, and a longer one would delay the recovery from a partition.
+                if matches!(error, dial::DialError::TimedOut(_)) {
+                    pause = core.settings.backoff_min;
+                }
+                error.to_string()
+            }
         };
         link.state.send_replace(State::Down);
         let may_be_joining = why == dial::NOT_A_MEMBER && started.elapsed() < JOIN_TIME;
         if warned || may_be_joining {
             tracing::debug!(peer = %peer.id, error = %why, "peer still unreachable");
         } else {
-            tracing::warn!(peer = %peer.id, address = %link.address, error = %why, "peer unreachable");
+            tracing::warn!(peer = %peer.id, address = %link.address(), error = %why, "peer unreachable");
             warned = true;
         }
         link.history.lock().last_error = Some(why);

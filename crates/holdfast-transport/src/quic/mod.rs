@@ -174,7 +174,7 @@ impl QuicTransport {
         }
         let unreachable = || OpenError::Unreachable(to);
         let peer = core.peer(to).ok_or_else(unreachable)?;
-        let dialled = dial::dial(core, to, peer.link().address).await;
+        let dialled = dial::dial(core, to, &peer.link().addresses()).await;
         let connection = dialled.map_err(|_| unreachable())?.connection;
         let (mut send, recv) = connection.open_bi().await.map_err(|_| unreachable())?;
         let kind = [Kind::Frames.to_byte()];
@@ -196,7 +196,7 @@ impl QuicTransport {
         ))
     }
 
-    fn set_peers_inner(&self, mut peers: BTreeMap<NodeId, SocketAddr>) {
+    fn set_peers_inner(&self, mut peers: BTreeMap<NodeId, Vec<SocketAddr>>) {
         let core = &self.core;
         peers.remove(&core.node);
         if peers.len() >= NODES_MAX {
@@ -213,14 +213,14 @@ impl QuicTransport {
             }
             stays
         });
-        for (id, address) in peers {
+        for (id, addresses) in peers {
             let (peer, link) = if let Some(peer) = known.get(&id) {
-                if peer.link().address == address {
+                if peer.link().update(&addresses) {
                     continue;
                 }
-                (peer.clone(), peer.relink(address))
+                (peer.clone(), peer.relink(addresses))
             } else {
-                let peer = Arc::new(Peer::new(core, id, address));
+                let peer = Arc::new(Peer::new(core, id, addresses));
                 known.insert(id, peer.clone());
                 let link = peer.link();
                 (peer, link)
@@ -304,7 +304,7 @@ impl Transport for QuicTransport {
         self.open_inner(to).boxed()
     }
 
-    fn set_peers(&self, peers: BTreeMap<NodeId, SocketAddr>) {
+    fn set_peers(&self, peers: BTreeMap<NodeId, Vec<SocketAddr>>) {
         self.set_peers_inner(peers);
     }
 
@@ -325,7 +325,7 @@ impl Transport for QuicTransport {
                 let history = link.history();
                 PeerStatus {
                     id: peer.id,
-                    address: link.address,
+                    address: link.address(),
                     state: link.state(),
                     rtt: link.rtt(),
                     connects: history.connects,

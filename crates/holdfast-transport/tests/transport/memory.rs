@@ -20,7 +20,7 @@ fn two(network: &MemoryNetwork) -> (Arc<MemoryTransport>, Arc<MemoryTransport>, 
     let anywhere = SocketAddr::from(([127, 0, 0, 1], 1));
     let handler = Arc::new(Echo::default());
     for node in [&a, &b] {
-        node.set_peers([(A, anywhere), (B, anywhere)].into());
+        node.set_peers([(A, vec![anywhere]), (B, vec![anywhere])].into());
         node.serve(handler.clone());
     }
     (a, b, handler)

@@ -126,8 +126,8 @@ fn peers(distance: Rule) -> ([Arc<QuicTransport>; 2], Relay, NamedTempFile) {
     let authority = ClusterAuthority::generate("relayed").unwrap();
     let peers = [1, 2].map(|id| start(&identity(&authority, id, "relayed")));
     let (relay, packets) = relay(peers.each_ref().map(|peer| peer.local_address()), distance);
-    peers[0].set_peers([(NodeId(2), relay.address(2).unwrap())].into());
-    peers[1].set_peers([(NodeId(1), relay.address(1).unwrap())].into());
+    peers[0].set_peers([(NodeId(2), vec![relay.address(2).unwrap()])].into());
+    peers[1].set_peers([(NodeId(1), vec![relay.address(1).unwrap()])].into());
     (peers, relay, packets)
 }
 

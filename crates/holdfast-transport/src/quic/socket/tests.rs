@@ -77,8 +77,8 @@ async fn node_reconnects_after_failed_sends() {
     let authority = ClusterAuthority::generate("test").unwrap();
     let (one, breaking) = start(&authority, 1);
     let (two, _) = start(&authority, 2);
-    one.set_peers([(NodeId(2), two.local_address())].into());
-    two.set_peers([(NodeId(1), one.local_address())].into());
+    one.set_peers([(NodeId(2), vec![two.local_address()])].into());
+    two.set_peers([(NodeId(1), vec![one.local_address()])].into());
     let connected = |a: &QuicTransport, id| a.peer_state(NodeId(id)) == Some(PeerState::Connected);
     let both = || connected(&one, 2) && connected(&two, 1);
     eventually("both are connected", both).await;

@@ -93,7 +93,7 @@ async fn messages_before_serve_are_refused<F: Fabric>() {
     let one = Node::start(&fabric, 1);
     let without_handler = fabric.start(2);
     set_peers(&fabric, &one, &[1, 2]);
-    without_handler.set_peers([(NodeId(1), fabric.address(1))].into());
+    without_handler.set_peers([(NodeId(1), vec![fabric.address(1)])].into());
     eventually("the node is reached", || {
         one.transport.rtt(NodeId(2)).is_some()
     })

@@ -184,7 +184,7 @@ pub(crate) async fn introduce(fabric: &impl Fabric, nodes: &[&Node]) {
 pub(crate) fn set_peers(fabric: &impl Fabric, node: &Node, ids: &[u64]) {
     let peers: BTreeMap<_, _> = ids
         .iter()
-        .map(|&id| (NodeId(id), fabric.address(id)))
+        .map(|&id| (NodeId(id), vec![fabric.address(id)]))
         .collect();
     node.transport.set_peers(peers);
 }

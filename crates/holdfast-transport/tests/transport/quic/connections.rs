@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 pub(crate) fn introduce(one: &QuicTransport, other: NodeId, address: SocketAddr) {
-    one.set_peers([(other, address)].into());
+    one.set_peers([(other, vec![address])].into());
 }
 
 /// Waits for the first failed dial and returns its reason.
@@ -51,6 +51,22 @@ pub(crate) async fn ping(from: &QuicTransport, to: u64) {
         .call(NodeId(to), Channel::Heartbeat, "ping".into(), DEADLINE)
         .await;
     assert_eq!(answer.unwrap(), "ping");
+}
+
+#[tokio::test]
+async fn working_address_is_found_and_kept() {
+    let authority = ClusterAuthority::generate("prod").unwrap();
+    let [one, two] = [1, 2].map(|id| start(&identity(&authority, id, "prod")));
+    let sockets = [(); 2].map(|()| std::net::UdpSocket::bind(ANY_PORT).unwrap());
+    introduce(&two, NodeId(1), one.local_address());
+    for (silent, is_connected) in sockets.iter().zip([false, true]) {
+        let addresses = vec![silent.local_addr().unwrap(), two.local_address()];
+        one.set_peers([(NodeId(2), addresses)].into());
+        let is_kept = one.peer_state(NodeId(2)) == Some(PeerState::Connected);
+        assert_eq!(is_kept, is_connected);
+        ping(&one, 2).await;
+        assert_eq!(one.status()[0].address, two.local_address());
+    }
 }
 
 #[tokio::test]
