@@ -4,11 +4,12 @@ use crate::codec;
 use crate::inner::{Inner, leadership, metrics};
 use crate::lease;
 use crate::member::{Member, MemberInfo};
+use crate::propose_batch::{Attempt, propose_here};
 use crate::raft_types::{Metrics, Raft, TypeConfig};
 use crate::read_index;
 use crate::records;
 use crate::timing::millis;
-use holdfast_machine::Unavailable;
+use holdfast_machine::{Command, Unavailable};
 use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::Channel;
 use holdfast_types::NodeId;
@@ -45,9 +46,8 @@ pub enum MembersError {
 
 /// Maximum number of log entries that a non-voter may lag when it is promoted.
 const LAG_MAX: u64 = 1_000;
-/// Maximum age of a voter's last acknowledgment for it to count toward the quorum of a membership
-/// change. Heartbeats are far more frequent.
-const ACK_AGE_MAX: Duration = Duration::from_secs(3);
+/// Time for which a membership change waits for the remaining voters to acknowledge a new log entry.
+const ACK_WAIT: Duration = Duration::from_secs(3);
 /// Maximum timeout in milliseconds of a forwarded membership change, which blocks other changes.
 const DEADLINE_MS_MAX: u64 = 60_000;
 /// Interval at which preconditions are checked again.
@@ -124,7 +124,8 @@ pub(crate) async fn on_leader(
         // The checks below must see everything that has been acknowledged so far.
         let index = read_index::round(inner, deadline).await?;
         inner.applied.reach(index, deadline).await?;
-        let timeout = (deadline / 4).min(ACK_AGE_MAX);
+        // A removal can wait twice, and each wait should outlast a lost append request.
+        let timeout = (deadline * 2 / 5).min(ACK_WAIT.max(inner.timing.election_max * 2));
         match change {
             MemberChange::Add(member) => add(inner, raft, member).await,
             MemberChange::Promote(id) => promote(inner, raft, id.0, timeout).await,
@@ -235,8 +236,8 @@ async fn promote(
     };
     let mut after: BTreeSet<u64> = seen.membership_config.voter_ids().collect();
     after.insert(id);
-    require_quorum(inner, raft, &after, timeout).await?;
     records::ensure_bound(inner, raft, id).await?;
+    require_quorum(inner, raft, &after, timeout).await?;
     let change = ChangeMembers::AddVoterIds(BTreeSet::from([id]));
     write(raft, &seen, change, true).await
 }
@@ -265,6 +266,7 @@ async fn remove(
     if membership.get_node(&id).is_none() {
         return Err(refused("there is no member with this id"));
     }
+    records::ensure_exists(inner, raft, id, timeout).await?;
     let change = if membership.voter_ids().any(|voter| voter == id) {
         let rest = voters_without(&seen, id)?;
         require_quorum(inner, raft, &rest, timeout).await?;
@@ -272,7 +274,6 @@ async fn remove(
     } else {
         ChangeMembers::RemoveNodes(BTreeSet::from([id]))
     };
-    records::ensure_exists(inner, raft, id, timeout).await?;
     // A removed holder gets no more entries, so writes would wait for its lease. And openraft transfers the leadership of
     // a removed leader.
     let _no_leases = lease::recall(inner).await;
@@ -292,16 +293,22 @@ fn voters_without(seen: &Metrics, id: u64) -> Result<BTreeSet<u64>, MembersError
 }
 
 /// Checks that a majority of the next configuration's voters is available. Otherwise the change could never complete,
-/// and nothing could be written until it did. A new leader has few acknowledgements yet, so it waits up to `timeout`
-/// for them.
+/// and nothing could be written until it did. Earlier acknowledgments prove nothing, because a voter may just have
+/// crashed or lost its disk. So call this right before the change.
 async fn require_quorum(
     inner: &Inner,
     raft: &Raft,
     voters: &BTreeSet<u64>,
     timeout: Duration,
 ) -> Result<(), MembersError> {
-    let until = Instant::now() + timeout;
-    while !has_quorum(inner, raft, voters) {
+    let since = Instant::now();
+    let until = since + timeout;
+    let index = match propose_here(inner, &Command::Tick { proposed_at_ms: 0 }, timeout).await {
+        Attempt::Applied(answer) => Some(answer.index),
+        // A leader that cannot trust its clock proposes nothing, but must be able to change the members.
+        _ => metrics(raft).last_log_index,
+    };
+    while !has_quorum(&metrics(raft), voters, index, since) {
         if !leadership(raft).leads {
             return Err(Unavailable::NoLeader.into());
         }
@@ -315,12 +322,15 @@ async fn require_quorum(
     Ok(())
 }
 
-/// Whether a majority of these voters has acknowledged something recently.
-fn has_quorum(inner: &Inner, raft: &Raft, voters: &BTreeSet<u64>) -> bool {
-    let acked_at = metrics(raft).heartbeat.unwrap_or_default();
+/// Whether a majority of these voters has synced the log up to `index`, and has acknowledged a request sent after
+/// `since`.
+fn has_quorum(seen: &Metrics, voters: &BTreeSet<u64>, index: Option<u64>, since: Instant) -> bool {
     let is_available = |voter: &&u64| {
-        let at = acked_at.get(*voter).copied().flatten();
-        **voter == inner.node() || at.is_some_and(|at| at.elapsed() < ACK_AGE_MAX)
+        let acked_at = seen.heartbeat.as_ref().and_then(|all| *all.get(*voter)?);
+        let matched = seen.replication.as_ref().and_then(|all| *all.get(*voter)?);
+        let answers =
+            **voter == seen.id || acked_at.is_some_and(|at| at.elapsed() < since.elapsed());
+        answers && matched.map(|id| id.index) >= index
     };
     voters.iter().filter(is_available).count() > voters.len() / 2
 }
