@@ -12,6 +12,7 @@ mod command;
 mod dedupe;
 mod digest;
 mod disk;
+mod disk_times;
 mod format;
 mod format_gate;
 mod key_queues;
@@ -33,6 +34,7 @@ pub use command::{
 pub use dedupe::{OutcomeIndex, outcome_of};
 pub use digest::{Digest, recompute};
 pub use disk::{DiskRoom, DiskSpace, VoterDisk, full_disks};
+pub use disk_times::{DiskTimes, SyncTimes};
 pub use format::{Formats, UnsupportedFormat, cluster_format};
 pub use format_gate::FormatGate;
 pub use key_queues::{KeyHash, KeyQueues, KeyTicket, Priority, Reservation, TICKET_KEYS_MAX};

@@ -12,6 +12,7 @@ use holdfast_types::StoreId;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Holds a lock on a directory until dropped.
 pub(crate) type Lock = Box<dyn Send + Sync>;
@@ -131,6 +132,10 @@ pub(crate) trait StateTable: Send + Sync {
     fn checkpoint(&self, dir: &Path) -> Result<(), StorageFault>;
     /// How many bytes it takes on the disk. What is still in memory does not count.
     fn disk_bytes(&self) -> u64;
+    /// The longest recent wait of a reader of [`Rows`] for the disk.
+    fn read_delay(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// An immutable snapshot of rows.

@@ -11,6 +11,7 @@
 
 #[cfg(test)]
 mod crash;
+mod delays;
 mod disk;
 mod failpoint;
 mod fault;

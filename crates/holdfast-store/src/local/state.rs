@@ -5,21 +5,26 @@
 )]
 
 use super::tuning;
+use crate::delays::{Delays, read_files};
 use crate::disk::{Fill, Rows, StateTable, Visitor};
 use crate::fault::failed;
 use crate::options::Options;
 use holdfast_machine::{DiskRoom, DiskSpace, StorageFault};
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{Cache, DB, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions};
+use rocksdb::{
+    Cache, DB, ErrorKind, ReadOptions, ReadTier, SnapshotWithThreadMode, WriteBatch, WriteOptions,
+};
 use self_cell::self_cell;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 struct RocksState {
     db: DB,
     /// Whether one flushed file starts a compaction.
     is_eager: AtomicBool,
+    reads: Delays,
 }
 
 type Snapshot<'a> = SnapshotWithThreadMode<'a, DB>;
@@ -46,6 +51,7 @@ pub(super) fn open(
     Ok(Arc::new(RocksState {
         db,
         is_eager: AtomicBool::new(false),
+        reads: Delays::default(),
     }))
 }
 
@@ -129,36 +135,76 @@ impl StateTable for RocksState {
             .map_err(|error| failed("making a checkpoint", &error))
     }
 
+    fn read_delay(&self) -> Duration {
+        self.reads.longest()
+    }
+
     fn disk_bytes(&self) -> u64 {
         let size = self.db.property_int_value("rocksdb.live-sst-files-size");
         size.ok().flatten().unwrap_or(0)
     }
 }
 
+/// Async tasks read rows, so each read first tries the caches alone. See [`read_files`].
 impl Rows for Pinned {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageFault> {
-        self.with_dependent(|_, snapshot| snapshot.get(key))
-            .map_err(|error| reading(&error))
+        let mut cached = ReadOptions::default();
+        cached.set_read_tier(ReadTier::BlockCache);
+        self.with_dependent(|state, snapshot| match snapshot.get_opt(key, cached) {
+            Err(error) if error.kind() == ErrorKind::Incomplete => read_files(|| {
+                let _wait = state.reads.begin();
+                snapshot.get(key)
+            }),
+            found => found,
+        })
+        .map_err(|error| reading(&error))
     }
 
     fn walk(&self, prefix: &[u8], from: &[u8], visit: Visitor<'_>) -> Result<(), StorageFault> {
+        let mut next = from.max(prefix).to_vec();
+        let mut walk = |tier| self.walk_in(tier, prefix, &mut next, visit);
+        match walk(ReadTier::BlockCache) {
+            Err(error) if error.kind() == ErrorKind::Incomplete => {
+                read_files(|| walk(ReadTier::All))
+            }
+            walked => walked,
+        }
+        .map_err(|error| failed("scanning the state", &error))?
+    }
+}
+
+impl Pinned {
+    /// Walks from `next`, and moves it past each visited row. The inner result is the visitor's.
+    fn walk_in(
+        &self,
+        tier: ReadTier,
+        prefix: &[u8],
+        next: &mut Vec<u8>,
+        visit: Visitor<'_>,
+    ) -> Result<Result<(), StorageFault>, rocksdb::Error> {
         let mut how = ReadOptions::default();
+        how.set_read_tier(tier);
         if let Some(upper) = end_of(prefix) {
             how.set_iterate_upper_bound(upper);
         }
-        self.with_dependent(|_, snapshot| {
+        self.with_dependent(|state, snapshot| {
+            // Each step is measured alone, because a long scan does not mean a slow disk.
+            let measure = || (tier == ReadTier::All).then(|| state.reads.begin());
+            let mut wait = measure();
             let mut cursor = snapshot.raw_iterator_opt(how);
-            cursor.seek(from.max(prefix));
+            cursor.seek(&next);
             while let Some((key, row)) = cursor.item() {
-                if !visit(key, row)? {
-                    return Ok(());
+                drop(wait);
+                match visit(key, row) {
+                    Ok(true) => key.clone_into(next),
+                    ended => return Ok(ended.map(drop)),
                 }
+                next.push(0);
+                wait = measure();
                 cursor.next();
             }
             // An iterator also stops at a damaged block; only its status shows the error.
-            cursor
-                .status()
-                .map_err(|error| failed("scanning the state", &error))
+            cursor.status().map(Ok)
         })
     }
 }
@@ -181,7 +227,36 @@ fn end_of(prefix: &[u8]) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use super::end_of;
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn partly_cached_table_returns_each_row_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let cache = Cache::new_lru_cache(32 << 20);
+        let table = open(dir.path(), &Options::default(), &cache, true).unwrap();
+        let keys: Vec<Vec<u8>> = (0..200).map(|number| vec![1, number]).collect();
+        for version in [1, 2] {
+            let fill: Fill<'_> =
+                &mut |batch| keys.iter().for_each(|key| batch.put(key, &[version; 1000]));
+            table.write(fill).unwrap();
+            table.flush().unwrap();
+            // Caches the first blocks of each file.
+            Arc::clone(&table)
+                .pin()
+                .walk(&[1], &[], &mut |key, _| Ok(key[1] < 90 / version))
+                .unwrap();
+        }
+        let rows = Arc::clone(&table).pin();
+        assert_eq!(rows.get(&[1, 70]).unwrap(), Some(vec![2; 1000]));
+        let mut found = Vec::new();
+        let visit: Visitor<'_> = &mut |key, row| {
+            found.push(key.to_vec());
+            Ok(row[0] == 2)
+        };
+        rows.walk(&[1], &[], visit).unwrap();
+        assert_eq!(found, keys);
+        assert!(table.read_delay() > Duration::ZERO);
+    }
 
     #[test]
     fn end_of_prefix() {

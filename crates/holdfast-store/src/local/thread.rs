@@ -35,7 +35,9 @@ fn run(mut committer: Committer) {
         faults: Arc::clone(committer.faults()),
     };
     while let Some(ops) = queue.take(LINGER) {
+        let wait = queue.measure(&ops);
         let written = committer.write(&ops);
+        drop(wait);
         committer.answer(ops, &written);
     }
     committer.finish();

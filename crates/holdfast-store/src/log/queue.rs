@@ -3,6 +3,7 @@
 
 use super::tail::Tail;
 use super::{DurableCallback, Purged};
+use crate::delays::{Delays, DiskWait};
 use bytes::Bytes;
 use holdfast_machine::StorageFault;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -73,13 +74,14 @@ pub(crate) struct Queue {
     bytes_max: usize,
     /// Whether a caller blocks while the queue is full. If not, it gets an error.
     can_block: bool,
+    delays: Delays,
 }
 
 /// Maximum size in bytes of a group commit to the Raft log. A larger operation is written alone.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 
 impl Queue {
-    pub(crate) const fn new(tail: Tail, bytes_max: usize, can_block: bool) -> Self {
+    pub(crate) fn new(tail: Tail, bytes_max: usize, can_block: bool) -> Self {
         Self {
             inner: Mutex::new(Inner {
                 tail,
@@ -93,7 +95,19 @@ impl Queue {
             drained: Condvar::new(),
             bytes_max,
             can_block,
+            delays: Delays::default(),
         }
+    }
+
+    pub(crate) const fn delays(&self) -> &Delays {
+        &self.delays
+    }
+
+    /// Starts to measure the write of a batch that was taken.
+    pub(crate) fn measure(&self, ops: &[Op]) -> DiskWait {
+        let mut wait = self.delays.begin();
+        wait.is_sync = ops.iter().any(Op::must_be_durable);
+        wait
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {

@@ -7,12 +7,15 @@ use super::progress::{Batches, Progress};
 use super::queue::{Op, Queue};
 use super::tail::Source;
 use super::{DurableCallback, LogBounds, Purged};
+use crate::delays::read_files;
 use crate::disk::{CommitterHandle, Disk, LogTable};
 use crate::fault::{FaultHook, Faults};
 use bytes::Bytes;
-use holdfast_machine::StorageFault;
+use holdfast_machine::{StorageFault, SyncTimes};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 /// The Raft log. One committer performs all writes, in call order.
 pub struct LogStore {
@@ -20,6 +23,7 @@ pub struct LogStore {
     queue: Arc<Queue>,
     faults: Arc<Faults>,
     progress: Arc<Progress>,
+    unsynced_votes: Arc<AtomicUsize>,
     handle: Mutex<Option<Box<dyn CommitterHandle>>>,
 }
 
@@ -39,6 +43,7 @@ impl LogStore {
             queue,
             faults,
             progress,
+            unsynced_votes: Arc::default(),
             handle: Mutex::new(handle),
         })
     }
@@ -79,11 +84,20 @@ impl LogStore {
         self.faults.check()?;
         self.queue.push(|tail| {
             tail.vote = Some(vote.clone());
-            Ok(Op::Vote {
-                vote,
-                done: on_durable,
-            })
+            let unsynced = Arc::clone(&self.unsynced_votes);
+            unsynced.fetch_add(1, Ordering::Relaxed);
+            let done = Box::new(move |result| {
+                unsynced.fetch_sub(1, Ordering::Relaxed);
+                on_durable(result);
+            });
+            Ok(Op::Vote { vote, done })
         })
+    }
+
+    /// Whether a vote is waiting for the disk.
+    #[must_use]
+    pub fn is_saving_vote(&self) -> bool {
+        self.unsynced_votes.load(Ordering::Relaxed) > 0
     }
 
     /// Removes every entry after `index`, or all entries for `None`. Ordered with appends; not synced by itself.
@@ -178,7 +192,7 @@ impl LogStore {
                     Source::End => Vec::new(),
                     Source::Memory(part) => part,
                     Source::Disk { from, upto } => {
-                        let read = self.read_disk(from, upto, left);
+                        let read = read_files(|| self.read_disk(from, upto, left));
                         let inner = self.queue.lock();
                         // Entries that were truncated or purged during the read may be missing on disk.
                         if inner.tail.epoch() != epoch || inner.tail.first() > from {
@@ -221,6 +235,7 @@ impl LogStore {
         upto: u64,
         max_bytes: usize,
     ) -> Result<Vec<(u64, Bytes)>, StorageFault> {
+        let _wait = self.queue.delays().begin();
         let missing = |index| StorageFault(format!("log entry {index} is missing"));
         let (mut next, mut bytes, mut full) = (from, 0, false);
         let mut found = Vec::new();
@@ -273,6 +288,18 @@ impl LogStore {
         let first = self.queue.lock().tail.first();
         let from = keys::entry_key(first);
         self.table.disk_bytes(&from, &keys::ENTRIES_END)
+    }
+
+    /// See [`holdfast_machine::DiskTimes::log`]. Does not block.
+    #[must_use]
+    pub fn delay(&self) -> Duration {
+        self.queue.delays().longest()
+    }
+
+    /// The times of all syncs so far. Does not block.
+    #[must_use]
+    pub fn sync_times(&self) -> SyncTimes {
+        self.queue.delays().syncs()
     }
 
     /// Batch numbers of the log.

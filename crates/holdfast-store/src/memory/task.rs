@@ -51,10 +51,12 @@ async fn run(state: Arc<Mutex<CommitterState>>, queue: Arc<Queue>, incarnation: 
             true => DiskOp::Sync { ops: ops_count },
             false => DiskOp::Write { ops: ops_count },
         });
+        let measured = queue.measure(&ops);
         state.lock().stage = Stage::Taken(ops);
         wait(took / 2).await;
         state.lock().write();
         wait(took - took / 2).await;
+        drop(measured);
         state.lock().answer();
         if incarnation.is_over() {
             // Operations of an ended incarnation are never answered.

@@ -6,6 +6,7 @@
 use super::apply::{Applied, Applier, ApplyEntry};
 use super::generation::Pinned;
 use super::view::StateView;
+use crate::delays::Delays;
 use crate::disk::Disk;
 use crate::fault::{Faults, failed};
 use crate::files;
@@ -15,6 +16,7 @@ use holdfast_machine::{CheckpointMark, Digest, DiskSpace, Outcome, StorageFault}
 use parking_lot::{Mutex, RwLock};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The state database.
 pub struct StateStore {
@@ -26,6 +28,7 @@ pub struct StateStore {
     /// Those of the published view. The applier's lock can be held while the disk is slow.
     checkpoints: Mutex<Vec<CheckpointMark>>,
     pub(super) snapshots: Arc<SnapshotDir>,
+    applies: Delays,
 }
 
 impl StateStore {
@@ -45,6 +48,7 @@ impl StateStore {
             applier: Mutex::new(applier),
             published: RwLock::new(published),
             snapshots: Arc::new(snapshots),
+            applies: Delays::default(),
         }
     }
 
@@ -55,6 +59,7 @@ impl StateStore {
     /// # Errors
     /// If the disk fails, a row is corrupt or entries are not consecutive. The store then refuses all writes.
     pub fn apply(&self, entries: Vec<ApplyEntry>) -> Result<Vec<Option<Outcome>>, StorageFault> {
+        let _wait = self.applies.begin();
         let mut applier = self.applier.lock();
         self.faults.check()?;
         let outcomes = applier
@@ -88,6 +93,13 @@ impl StateStore {
     #[must_use]
     pub fn disk_bytes(&self) -> u64 {
         self.view().pinned.generation.table.disk_bytes()
+    }
+
+    /// See [`holdfast_machine::DiskTimes::state`]. Does not block.
+    #[must_use]
+    pub fn delay(&self) -> Duration {
+        let reads = self.published.read().pinned.generation.table.read_delay();
+        reads.max(self.applies.longest())
     }
 
     /// The digest of all rows. Waits while a batch is being applied.

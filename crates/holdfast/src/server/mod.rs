@@ -96,6 +96,10 @@ impl ServerArgs {
     }
 }
 
+/// Maximum number of threads for blocking work. Each request that reads from a hung disk occupies one, and health checks
+/// need one to remain.
+const BLOCKING_THREADS_MAX: usize = 4096;
+
 /// Runs until SIGTERM, SIGINT or a storage failure.
 pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<ExitCode> {
     if args.die_with_parent {
@@ -106,6 +110,7 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_stack_size(STACK_BYTES)
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
         .build()?;
     // Before the configuration is read, so that no later change of it is missed.
     let hangups = runtime.block_on(async {
