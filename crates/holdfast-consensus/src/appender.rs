@@ -7,8 +7,10 @@
 
 use crate::append_window::AppendWindow;
 use crate::codec;
+use crate::disk_stall;
 use crate::link::{Link, LinkError};
 use crate::network::{RpcResult, check_term, malformed_answer, rpc_error};
+use crate::peers::Peers;
 use crate::raft_types::{Entry, LogId, TypeConfig, Vote};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesOrdered, FuturesUnordered};
@@ -45,6 +47,7 @@ type Called = Result<Answer, LinkError>;
 pub(crate) struct Appender {
     link: Arc<Link>,
     log: Arc<LogStore>,
+    peers: Arc<Peers>,
     target: u64,
     window: AppendWindow,
     search: Search,
@@ -85,12 +88,14 @@ impl Appender {
     pub(crate) const fn new(
         link: Arc<Link>,
         log: Arc<LogStore>,
+        peers: Arc<Peers>,
         target: u64,
         fast: Duration,
     ) -> Self {
         Self {
             link,
             log,
+            peers,
             target,
             window: AppendWindow::new(fast),
             search: Search::NotStarted,
@@ -200,6 +205,7 @@ impl Appender {
         let last = entries.len().checked_sub(1);
         let deadline = self.window.deadline(entries.len(), ahead + bytes);
         let promise_ms = self.link.leases.promise_ms();
+        let syncs = disk_stall::allowance(self.peers.disk_delay(self.target).unwrap_or_default());
         let sent = Sent {
             vote: rpc.vote,
             prev: rpc.prev_log_id,
@@ -207,7 +213,7 @@ impl Appender {
             is_whole: entries.len() == rpc.entries.len(),
             bytes,
             ahead,
-            deadline: deadline.saturating_add(self.link.gate.patience()),
+            deadline: deadline.saturating_add(self.link.gate.patience() + syncs),
             at,
             lease_clock: (promise_ms > 0).then(|| self.link.leases.now()),
         };

@@ -193,7 +193,7 @@ async fn compact(inner: &Inner, raft: &Raft, last: &mut LastSnapshot) {
     let bounds = inner.log.bounds();
     let first = bounds.purged.map_or(0, |purged| purged.index + 1);
     let middle = first + bounds.last.unwrap_or(first).saturating_sub(first) / 2;
-    let is_large = inner.log.disk_bytes() > bytes_max;
+    let is_large = inner.disks.lock().stored.log > bytes_max;
     let applied = inner.applied.now();
     let done = if is_large && index >= middle {
         raft.trigger().purge_log(middle).await

@@ -57,7 +57,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
         let Phase::Running(raft) = inner.phase.borrow().clone() else {
             continue;
         };
-        if leadership(&raft).leads {
+        if leadership(&raft).leads && !inner.log.is_saving_vote() {
             lead(&inner, &raft, &mut last).await;
         } else {
             last.records = None;
@@ -105,7 +105,7 @@ async fn lead(inner: &Inner, raft: &Raft, last: &mut LastDone) {
     }
 }
 
-async fn hand_over(inner: &Inner, raft: &Raft, to: Option<u64>) {
+pub(crate) async fn hand_over(inner: &Inner, raft: &Raft, to: Option<u64>) {
     let until = Instant::now() + inner.timing.failover();
     if let Err(error) = step_down::hand_over(inner, raft, to, until).await {
         tracing::warn!(%error, "cannot transfer leadership to a preferred node");

@@ -85,7 +85,7 @@ pub(crate) struct Inner {
     pub(crate) vote_floor: Option<Vec<u8>>,
     pub(crate) applied: Arc<AppliedIndex>,
     pub(crate) phase: watch::Sender<Phase>,
-    pub(crate) peers: Peers,
+    pub(crate) peers: Arc<Peers>,
     /// Since when a peer has been too far away for the heartbeat interval.
     pub(crate) far_since: Mutex<Option<Instant>>,
     pub(crate) leader_clock: Mutex<LeaderClock>,
@@ -129,6 +129,8 @@ pub(crate) enum Warning {
     Store,
     /// This node's disk is filling up.
     Disk,
+    /// This node's disk does not complete its operations in time.
+    DiskStall,
     /// The cluster must not store more, because disks are full.
     FullDisks,
     /// Two processes use the certificate of one node.
@@ -146,6 +148,7 @@ impl Warning {
             Self::Rows => "rows do not match the state digest",
             Self::Store => "peer changed its data directory",
             Self::Disk => "disk is filling up",
+            Self::DiskStall => "disk is stalled",
             Self::FullDisks => "disks are full, new secrets are refused",
             Self::CopiedKey => "node certificate is used by two nodes",
             Self::Removed => "this node was removed from the cluster",
@@ -160,6 +163,7 @@ impl Warning {
             Self::Rows => "rows match the state digest again",
             Self::Store => "peer is back on its data directory",
             Self::Disk => "disk space recovered",
+            Self::DiskStall => "disk responds again",
             Self::FullDisks => "disk space recovered, new secrets are accepted again",
             Self::CopiedKey => "node with a copied certificate was removed",
             Self::Removed => "peers accept this node again",

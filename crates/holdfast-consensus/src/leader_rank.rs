@@ -8,6 +8,7 @@
 //! a leader elsewhere works as well, and each loss of a region costs an election.
 
 use crate::disk;
+use crate::disk_stall;
 use crate::inner::{Inner, metrics};
 use crate::raft_types::Raft;
 use std::cmp::Reverse;
@@ -51,6 +52,8 @@ impl HomeRegion {
 pub(crate) struct Rank {
     /// A leader with a wrong clock cannot write.
     correct_clock: bool,
+    /// A leader with a stalled disk answers no write.
+    disk_responds: bool,
     /// A follower with a full disk can refuse entries and stays alive; a leader cannot.
     has_room: bool,
     /// A sealed leader cannot do the leader's work on secrets, such as ending leases.
@@ -62,7 +65,10 @@ pub(crate) struct Rank {
 impl Rank {
     /// Whether this voter could do more than the other one, wherever it is.
     fn is_abler_than(self, other: Self) -> bool {
-        let ability = |rank: Self| (rank.correct_clock, rank.has_room, rank.unsealed);
+        let ability = |rank: Self| Self {
+            at_home: false,
+            ..rank
+        };
         ability(self) > ability(other)
     }
 }
@@ -76,6 +82,7 @@ fn is_home(inner: &Inner, region: &str) -> bool {
 fn own_rank(inner: &Inner) -> Rank {
     Rank {
         correct_clock: !inner.clock_check.lock().is_wrong,
+        disk_responds: !disk_stall::is_stall(disk_stall::own_delay(inner)),
         has_room: disk::has_room(inner.disks.lock().own),
         unsealed: inner.unsealed.load(Ordering::Relaxed),
         at_home: is_home(inner, &inner.own_info.region),
@@ -94,6 +101,7 @@ fn peer_rank(inner: &Inner, id: u64) -> Rank {
     let skew = Duration::from_millis(view.skew_ms(correct_ms, now).unsigned_abs());
     Rank {
         correct_clock: skew <= tolerance,
+        disk_responds: !view.is_disk_stalled(),
         has_room: disk::has_room(view.disk),
         unsealed: view.unsealed,
         at_home: is_home(inner, &view.info.region),
@@ -142,7 +150,15 @@ pub(crate) fn competitors(inner: &Inner, voters: &[u64]) -> (u32, Duration) {
 
 /// The best voter if it ranks higher than this leader, and for how long it must do so before it gets leadership.
 pub(crate) fn higher_ranked(inner: &Inner, raft: &Raft) -> Option<(u64, Duration)> {
-    let (rank, id) = successors(inner, raft).into_iter().next()?;
+    let is_responsive = |id| {
+        inner
+            .peers
+            .disk_delay(id)
+            .is_none_or(disk_stall::is_responsive)
+    };
+    let (rank, id) = successors(inner, raft)
+        .into_iter()
+        .find(|(_, id)| is_responsive(*id))?;
     let own = own_rank(inner);
     let home = inner.home_region.as_ref();
     let wait = home

@@ -6,8 +6,10 @@
 
 use crate::appender::{Appended, Appender};
 use crate::codec;
+use crate::disk_stall::{SYNC_TIME_MAX, allowance};
 use crate::link::{Link, LinkError, malformed};
 use crate::member::MemberInfo;
+use crate::peers::Peers;
 use crate::raft_types::{TypeConfig, Vote};
 use crate::snapshot_out;
 use crate::vote_guard;
@@ -36,6 +38,7 @@ type SnapshotOf = openraft::alias::SnapshotOf<TypeConfig, SnapshotHandle>;
 pub(crate) struct Network {
     pub(crate) link: Arc<Link>,
     pub(crate) log: Arc<LogStore>,
+    pub(crate) peers: Arc<Peers>,
     /// An append request that is answered within this time is fast. Longer than a heartbeat interval, for slow links.
     pub(crate) fast_append: Duration,
     /// The interval between heartbeats.
@@ -59,7 +62,7 @@ impl Network {
             target,
             channel,
             heartbeat: self.heartbeat,
-            appender: Appender::new(link, log, target, self.fast_append),
+            appender: Appender::new(link, log, Arc::clone(&self.peers), target, self.fast_append),
         }
     }
 }
@@ -85,11 +88,9 @@ impl PeerClient {
     async fn call_vote(
         &self,
         body: Ask,
-        option: &RPCOption,
+        deadline: Duration,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        let answer = self
-            .call(Channel::Heartbeat, body, option.hard_ttl())
-            .await?;
+        let answer = self.call(Channel::Heartbeat, body, deadline).await?;
         let Answer::Vote(answer) = answer else {
             return Err(malformed_answer());
         };
@@ -149,7 +150,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         // A candidate counts its own vote.
         let leases = &self.link.leases;
@@ -157,7 +158,9 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             return Err(Unreachable::from_string("this node has promised not to vote yet").into());
         }
         let body = Ask::Vote(vote_guard::request(&self.link, self.target, &rpc));
-        self.call_vote(body, &option).await
+        // The voter syncs its vote before it answers.
+        crate::host::waive_raft_timeout();
+        self.call_vote(body, allowance(SYNC_TIME_MAX)).await
     }
 
     async fn pre_vote(
@@ -166,7 +169,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         let body = Ask::PreVote(vote_guard::request(&self.link, self.target, &rpc));
-        self.call_vote(body, &option).await
+        self.call_vote(body, option.hard_ttl()).await
     }
 
     async fn full_snapshot(

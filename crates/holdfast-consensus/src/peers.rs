@@ -1,6 +1,7 @@
 //! The last answer of each peer to a ping.
 
 use crate::codec;
+use crate::disk_stall;
 use crate::member::MemberInfo;
 use crate::raft_types::LogId;
 use crate::timing::millis;
@@ -41,6 +42,8 @@ pub(crate) struct PeerView {
     pub(crate) holds_read_lease: bool,
     /// Space of its disk; `None` for older versions.
     pub(crate) disk: Option<DiskSpace>,
+    /// See [`crate::disk_stall::own_delay`]; `None` for older versions.
+    disk_delay: Option<Duration>,
     /// Last index in its log; 0 if it does not take part in Raft.
     pub(crate) last_index: u64,
     /// The leader it follows.
@@ -66,6 +69,10 @@ pub(crate) struct PingReply {
 }
 
 impl PeerView {
+    pub(crate) fn is_disk_stalled(&self) -> bool {
+        self.disk_delay.is_some_and(disk_stall::is_stall)
+    }
+
     /// The peer's clock at `now` minus `wall_ms`, this node's clock at `now`, in milliseconds. The peer's clock is
     /// extrapolated with this node's monotonic clock, so a jump of this node's wall clock shows at once.
     pub(crate) fn skew_ms(&self, wall_ms: u64, now: Instant) -> i64 {
@@ -115,6 +122,7 @@ impl Peers {
                 free: pong.disk_free,
                 total: pong.disk_total,
             }),
+            disk_delay: pong.disk_delay_ms.map(Duration::from_millis),
             last_index: pong.last_index,
             leader: Some(pong.leader).filter(|id| *id != 0),
             does_not_know_us: pong.you_are_unknown,
@@ -139,6 +147,11 @@ impl Peers {
     pub(crate) fn accepts_batches(&self, node: u64) -> bool {
         let views = self.views.lock();
         views.get(&node).is_some_and(|view| view.accepts_batches)
+    }
+
+    /// The delay of a peer's disk, if it reports one.
+    pub(crate) fn disk_delay(&self, node: u64) -> Option<Duration> {
+        self.views.lock().get(&node)?.disk_delay
     }
 
     pub(crate) fn all(&self) -> BTreeMap<u64, PeerView> {

@@ -10,8 +10,8 @@ use crate::start::Consensus;
 use crate::timing::millis;
 use crate::{lease, propose, read_index, recovery, status, step_down};
 use holdfast_machine::{
-    AppliedLog, BoxFuture, Command, DigestChecks, DiskSpace, KeyHash, MemberChangeError, Outcome,
-    PeerHandler, Priority, ProposeError, ReadLeaseStatus, ReadSet, RecoveryPlan, Replica,
+    AppliedLog, BoxFuture, Command, DigestChecks, DiskSpace, DiskTimes, KeyHash, MemberChangeError,
+    Outcome, PeerHandler, Priority, ProposeError, ReadLeaseStatus, ReadSet, RecoveryPlan, Replica,
     ReplicaStatus, Reservation, StorageFault, StoredBytes, Unavailable, View,
 };
 use holdfast_proto::peer::v1 as pb;
@@ -184,6 +184,14 @@ impl Replica for Consensus {
         let peers = self.inner.peers.all().into_iter();
         let peers = peers.filter_map(|(id, view)| Some((NodeId(id), view.disk?)));
         own.into_iter().chain(peers).collect()
+    }
+
+    fn disk_times(&self) -> DiskTimes {
+        DiskTimes {
+            log: self.inner.log.delay(),
+            state: self.inner.state.delay(),
+            syncs: self.inner.log.sync_times(),
+        }
     }
 
     fn stored_bytes(&self) -> StoredBytes {

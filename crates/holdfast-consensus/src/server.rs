@@ -6,8 +6,8 @@ use crate::inner::{Inner, Phase, leadership, metrics};
 use crate::link::refusal;
 use crate::raft_types::Raft;
 use crate::{
-    copied_keys, disk, format, join, lease, members, propose_batch, read_index, records, recovery,
-    reservations, snapshot_in, step_down, unknown_peers, vote_guard,
+    copied_keys, disk, disk_stall, format, heartbeat, join, lease, members, propose_batch,
+    read_index, records, recovery, reservations, snapshot_in, step_down, unknown_peers, vote_guard,
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -222,7 +222,12 @@ async fn append(
     let promise_ms = request.promise_ms;
     let request = codec::append_request(request).map_err(malformed)?;
     let leader = request.vote.leader_id;
-    let response = raft.append_entries(request).await.map_err(stopped)?;
+    let response = if request.entries.is_empty() {
+        heartbeat::answer(inner, raft, request).await
+    } else {
+        raft.append_entries(request).await
+    }
+    .map_err(stopped)?;
     if matches!(response, AppendEntriesResponse::Success)
         && !inner.link.leases.promise(leader, promise_ms)
     {
@@ -257,6 +262,10 @@ async fn pre_vote(
     request: &pb::VoteRequest,
 ) -> Result<Answer, pb::Refusal> {
     let request = codec::vote_request(request).map_err(malformed)?;
+    // Raft would grant it right after the sync, and so restart the election that this node has just voted in.
+    if inner.log.is_saving_vote() {
+        return Err(refusal(Reason::Unavailable, "this node is saving a vote"));
+    }
     let mut voted = raft.pre_vote(request).await.map_err(stopped)?;
     voted.vote_granted &= inner.link.leases.promise_left().is_zero();
     Ok(Answer::Vote(codec::vote_response(&voted)))
@@ -315,6 +324,7 @@ fn pong(
         member: Some(codec::member(inner.node(), &inner.own_info)),
         left_behind: recovery::number_for(inner, from),
         accepts_batches: true,
+        disk_delay_ms: Some(crate::timing::millis(disk_stall::own_delay(inner))),
         holds_read_lease: inner.has_read_lease(),
         newest_format: inner.formats.newest,
         ..pb::PingResponse::default()
@@ -339,30 +349,35 @@ fn pong(
     if let Some(space) = inner.disks.lock().own {
         (pong.disk_free, pong.disk_total) = (space.free, space.total);
     }
-    if ping.thorough {
-        pong.cluster_format = format::of_cluster(inner).unwrap_or(0);
-        pong.checkpoints = inner
-            .state
-            .checkpoints()
-            .into_iter()
-            .map(|mark| pb::Checkpoint {
-                index: mark.index,
-                summary: Bytes::copy_from_slice(&mark.summary),
-            })
-            .collect();
-        let applied = records::are_all_applied(inner);
-        // Not cached: a joining node must learn of a record that was written a moment ago.
-        let (stores, read) = records::stores(inner).unwrap_or_default();
-        pong.known_stores_complete = applied && read;
-        pong.known_stores = stores
-            .into_iter()
-            .map(|(node, store)| pb::KnownStore {
-                node,
-                store_id: Bytes::copy_from_slice(&store.0),
-            })
-            .collect();
+    // Reading rows could hang, and the answer must report the stall.
+    if ping.thorough && !disk_stall::is_stall(inner.state.delay()) {
+        add_stored_state(inner, &mut pong);
     }
     pong
+}
+
+fn add_stored_state(inner: &Inner, pong: &mut pb::PingResponse) {
+    pong.cluster_format = format::of_cluster(inner).unwrap_or(0);
+    pong.checkpoints = inner
+        .state
+        .checkpoints()
+        .into_iter()
+        .map(|mark| pb::Checkpoint {
+            index: mark.index,
+            summary: Bytes::copy_from_slice(&mark.summary),
+        })
+        .collect();
+    let applied = records::are_all_applied(inner);
+    // Not cached: a joining node must learn of a record that was written a moment ago.
+    let (stores, read) = records::stores(inner).unwrap_or_default();
+    pong.known_stores_complete = applied && read;
+    pong.known_stores = stores
+        .into_iter()
+        .map(|(node, store)| pb::KnownStore {
+            node,
+            store_id: Bytes::copy_from_slice(&store.0),
+        })
+        .collect();
 }
 
 /// Adds term, leader and indexes. Only a leader with a committed entry in its own term reports its committed index:

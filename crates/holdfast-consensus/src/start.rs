@@ -17,7 +17,6 @@ use crate::link::{KnownStores, Link};
 use crate::log_adapter::LogAdapter;
 use crate::member::{Member, MemberInfo};
 use crate::network::Network;
-use crate::peers::Peers;
 use crate::propose::IN_FLIGHT_KIB_MAX;
 use crate::propose_batch::{self, Attempt, Queued};
 use crate::quorum_gate::QuorumGate;
@@ -31,7 +30,9 @@ use crate::stored_members::StoredMembers;
 use crate::timing::{Preset, Snapshots, Timing, TimingError};
 use crate::trace::TraceLinks;
 use crate::unknown_peers::UnknownPeers;
-use crate::{digest_check, duties, erasure, format, join, peer_sync, quarantine, read_index};
+use crate::{
+    digest_check, disk_stall, duties, erasure, format, join, peer_sync, quarantine, read_index,
+};
 use holdfast_machine::{BoxFuture, Formats, StorageFault, Unavailable};
 use holdfast_store::Stores;
 use holdfast_transport::Transport;
@@ -215,6 +216,7 @@ impl Consensus {
         tasks.spawn(on_current_host(duties::run(Arc::clone(&inner))));
         tasks.spawn(on_current_host(watch_raft(Arc::clone(&inner))));
         tasks.spawn(on_current_host(disk::run(Arc::clone(&inner))));
+        tasks.spawn(on_current_host(disk_stall::run(Arc::clone(&inner))));
         tasks.spawn(on_current_host(digest_check::run(
             Arc::clone(&inner),
             check_after,
@@ -369,7 +371,7 @@ fn assemble(options: Options) -> (Arc<Inner>, Queues) {
         vote_floor: options.stores.vote_floor,
         applied: Arc::new(AppliedIndex::new(applied)),
         phase: watch::Sender::new(Phase::Joining("starting".to_owned())),
-        peers: Peers::default(),
+        peers: Arc::default(),
         far_since: Mutex::default(),
         leader_clock: Mutex::new(LeaderClock::default()),
         clock_check: Mutex::default(),
@@ -409,6 +411,7 @@ pub(crate) async fn start_raft(inner: &Arc<Inner>) -> Option<Raft> {
     let network = Network {
         link: Arc::clone(&inner.link),
         log: Arc::clone(&inner.log),
+        peers: Arc::clone(&inner.peers),
         fast_append: inner.timing.election_max,
         heartbeat: inner.timing.heartbeat,
     };

@@ -1,6 +1,8 @@
 //! This node's status, for operators and for routing.
 
+use crate::disk_stall;
 use crate::inner::{Inner, Phase, metrics};
+use crate::peers::PeerView;
 use crate::raft_types::{Membership, Metrics};
 use crate::timing::millis;
 use crate::unknown_peers::has_no_leader_for;
@@ -154,6 +156,11 @@ fn measured(inner: &Inner, id: u64) -> MemberStatus {
             matches!(&*inner.phase.borrow(), Phase::Quarantined(_))
         } else {
             view.is_some_and(|view| view.quarantined)
+        },
+        disk_stalled: if is_self {
+            disk_stall::is_stall(disk_stall::own_delay(inner))
+        } else {
+            view.is_some_and(PeerView::is_disk_stalled)
         },
         version: if is_self {
             inner.version.clone()

@@ -3,6 +3,7 @@
 //! openraft stops taking writes when a transfer begins and cannot cancel it. So the target must have caught up, and it
 //! is pinged first. Read leases are recalled before, while writes continue.
 
+use crate::disk_stall;
 use crate::inner::{Inner, leadership};
 use crate::leader_rank;
 use crate::lease;
@@ -83,6 +84,15 @@ pub(crate) async fn hand_over(
         match tokio::time::timeout_at(until, server.changed()).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return Err(Unavailable::Stopped("Raft has stopped".to_owned())),
+            // With a stalled disk, Raft cannot save its vote, and only pings show the new leader.
+            Err(_)
+                if inner
+                    .peers
+                    .get(target)
+                    .is_some_and(|view| view.leader == Some(target)) =>
+            {
+                return Ok(());
+            }
             Err(_) => return Err(Unavailable::NoQuorum),
         }
     }
@@ -104,5 +114,8 @@ async fn is_reachable(inner: &Inner, target: u64) -> bool {
         .link
         .ping(target, request, inner.timing.heartbeat * 2)
         .await;
-    pong.is_ok_and(|(pong, _)| pong.phase() == pb::ping_response::Phase::Member)
+    pong.is_ok_and(|(pong, _)| {
+        pong.phase() == pb::ping_response::Phase::Member
+            && !disk_stall::is_stall(Duration::from_millis(pong.disk_delay_ms()))
+    })
 }

@@ -169,7 +169,7 @@ impl Timing {
     /// openraft's configuration.
     pub(crate) fn config(&self, cluster: &str, snapshots: Snapshots) -> Config {
         // Heartbeats and elections are triggered by `election.rs`. What remains of openraft's two shorter intervals is how
-        // long it waits for the answer to a heartbeat and to a vote request, so they are as long as it allows.
+        // long it waits for the answer to a heartbeat and to a pre-vote, so they are as long as it allows.
         let lease = millis(self.election_max);
         Config {
             cluster_name: cluster.to_owned(),

@@ -5,6 +5,7 @@
 use crate::command::{Command, Key, Outcome, Transaction};
 use crate::dedupe::OutcomeIndex;
 use crate::disk::DiskSpace;
+use crate::disk_times::DiskTimes;
 use crate::key_queues::{KeyHash, Priority, Reservation};
 use crate::read_lease::{ReadLeaseStatus, ReadSet};
 use crate::recovery::RecoveryPlan;
@@ -179,6 +180,8 @@ pub struct MemberStatus {
     pub sealed: Option<bool>,
     /// It reported that its data cannot be trusted. It must be replaced.
     pub quarantined: bool,
+    /// It reported that its disk does not complete operations in time.
+    pub disk_stalled: bool,
     /// Version of its software; empty if it has not answered.
     pub version: String,
     /// The commit of its software; empty if it is not known.
@@ -381,6 +384,11 @@ pub trait Replica: Send + Sync {
     /// Disk space of this node and of the members that reported theirs.
     fn disks(&self) -> Vec<(NodeId, DiskSpace)> {
         Vec::new()
+    }
+
+    /// How long this node waits for its disk.
+    fn disk_times(&self) -> DiskTimes {
+        DiskTimes::default()
     }
 
     /// How much this node stores, as measured within the last seconds.

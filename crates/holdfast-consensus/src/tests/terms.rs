@@ -70,6 +70,7 @@ async fn answer_with_a_forged_term_is_refused() {
     drop(stores);
     cluster.start(forger).await;
     let mut network = Network {
+        peers: Arc::default(),
         log: Arc::clone(&cluster.node(leader).inner.log),
         link: Arc::clone(&cluster.node(leader).inner.link),
         fast_append: SOON,

@@ -199,6 +199,7 @@ fn pong() -> pb::PingResponse {
         accepts_batches: false,
         holds_read_lease: false,
         software_commit: String::new(),
+        disk_delay_ms: None,
     }
 }
 

@@ -368,6 +368,7 @@ impl Replica for MemoryReplica {
             voter: true,
             sealed: None,
             quarantined: false,
+            disk_stalled: false,
             version: String::new(),
             commit: String::new(),
             newest_format: None,

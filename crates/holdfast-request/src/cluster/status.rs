@@ -27,7 +27,10 @@ pub(crate) fn health(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
         ("uninitcode", 501)
     } else if seal.sealed {
         ("sealedcode", 503)
-    } else if matches!(status.role, Role::Quarantined | Role::Stopped) || status.leader.is_none() {
+    } else if matches!(status.role, Role::Quarantined | Role::Stopped)
+        || status.leader.is_none()
+        || member(&status, status.node).is_some_and(|own| own.disk_stalled)
+    {
         ("haunhealthycode", 474)
     } else if standby && !standby_ok {
         ("standbycode", 429)
@@ -154,6 +157,7 @@ fn shown_member(status: &ReplicaStatus, member: &MemberStatus) -> Json {
         "region": member.region,
         "sealed": member.sealed,
         "quarantined": member.quarantined,
+        "disk_stalled": member.disk_stalled,
         "last_echo": null,
         "last_contact_ms": member.last_contact_ms,
         "matched_index": member.matched,

@@ -1,6 +1,9 @@
 //! Metrics that are measured when they are read.
 
 use crate::base::metrics::Always;
+use holdfast_machine::SyncTimes;
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -61,6 +64,11 @@ impl Sheet {
             .register_with_unit(name, help, Unit::Seconds, Always(family));
     }
 
+    pub(crate) fn sync_times(&mut self, name: &str, help: &str, times: SyncTimes) {
+        self.0
+            .register_with_unit(name, help, Unit::Seconds, SyncHistogram(times));
+    }
+
     pub(crate) fn counters(
         &mut self,
         name: &str,
@@ -72,6 +80,26 @@ impl Sheet {
             family.get_or_create(&labels).inc_by(value);
         }
         self.0.register(name, help, Always(family));
+    }
+}
+
+#[derive(Debug)]
+struct SyncHistogram(SyncTimes);
+
+impl EncodeMetric for SyncHistogram {
+    fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
+        let SyncTimes { counts, sum } = self.0;
+        let buckets: Vec<_> = SyncTimes::BOUNDS.into_iter().zip(counts).collect();
+        encoder.encode_histogram::<NoLabelSet>(
+            sum.as_secs_f64(),
+            counts.iter().sum(),
+            &buckets,
+            None,
+        )
+    }
+
+    fn metric_type(&self) -> MetricType {
+        MetricType::Histogram
     }
 }
 

@@ -180,6 +180,12 @@ fn peers(sheet: &mut Sheet, status: &ReplicaStatus) {
         None,
         peers().map(|(labels, one)| (labels, u64::from(one.quarantined))),
     );
+    sheet.numbers(
+        "peer_disk_stalled",
+        "1 if the peer reports that its disk is stalled",
+        None,
+        reachable().map(|(labels, one)| (labels, u64::from(one.disk_stalled))),
+    );
     let newest = status.members.iter().filter_map(|one| one.last_index);
     let newest = newest.max().unwrap_or(0);
     sheet.numbers(
@@ -223,6 +229,20 @@ fn storage(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
         "storing_refused",
         "1 if secrets engines refuse new data because disks are full",
         !replica.full_disks().is_empty(),
+    );
+    let times = replica.disk_times();
+    sheet.seconds(
+        "disk_delay",
+        "Duration of the slowest disk operation that is in progress or finished in the last 5 s",
+        [
+            (label("database", "log"), times.log.as_secs_f64()),
+            (label("database", "state"), times.state.as_secs_f64()),
+        ],
+    );
+    sheet.sync_times(
+        "raft_log_sync",
+        "Time to write and sync a batch of the Raft log",
+        times.syncs,
     );
     let stored = replica.stored_bytes();
     sheet.bytes("raft_log", "Size of the Raft log", Some(stored.log));

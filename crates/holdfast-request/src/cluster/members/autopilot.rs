@@ -119,6 +119,7 @@ fn is_healthy(status: &ReplicaStatus, member: &MemberStatus, settings: &Settings
     let last = member.last_index.unwrap_or(0);
     answers
         && !member.quarantined
+        && !member.disk_stalled
         && last > 0
         && last.saturating_add(settings.trailing_logs_max) >= status.committed
 }
@@ -205,6 +206,7 @@ mod tests {
             voter: id <= voters,
             sealed: Some(false),
             quarantined: false,
+            disk_stalled: false,
             version: String::new(),
             commit: String::new(),
             newest_format: None,

@@ -109,6 +109,7 @@ fn show_server(
         "last_index": member.last_index.unwrap_or(0),
         "healthy": stable_since.is_some(),
         "stable_since": stable_since.unwrap_or_else(|| "0001-01-01T00:00:00Z".to_owned()),
+        "disk_stalled": member.disk_stalled,
         "sealed": member.sealed,
         "version": member.version,
         "meta": null,
