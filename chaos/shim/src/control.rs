@@ -81,6 +81,11 @@ pub(crate) fn decide(fd: i32, call: u64) -> Decision {
         effect::TEAR => return Decision::Tear(errno),
         effect::IGNORE => return Decision::Ignore,
         effect::DELAY => std::thread::sleep(Duration::from_micros(value)),
+        effect::HANG => {
+            while get(rule::ACTIVE) != 0 {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        }
         // SAFETY: the arguments are numbers. The signal ends all threads before they go on.
         effect::KILL => _ = unsafe { libc::kill(libc::getpid(), libc::SIGKILL) },
         _ => {}

@@ -1,10 +1,10 @@
-//! Replaces writes and syncs. Unaffected calls go directly to the kernel, as in libc.
+//! Replaces reads, writes and syncs. Unaffected calls go directly to the kernel, as in libc.
 
 use crate::control::{Decision, decide};
-use crate::layout::calls::{ALLOCATE, SYNC, WRITE};
+use crate::layout::calls::{ALLOCATE, READ, SYNC, WRITE};
 use libc::{
-    SYS_fallocate, SYS_fdatasync, SYS_fsync, SYS_pwrite64, SYS_pwritev, SYS_write, SYS_writev,
-    c_int, c_long, c_void, iovec, off_t, size_t, ssize_t, syscall,
+    SYS_fallocate, SYS_fdatasync, SYS_fsync, SYS_pread64, SYS_pwrite64, SYS_pwritev, SYS_write,
+    SYS_writev, c_int, c_long, c_void, iovec, off_t, size_t, ssize_t, syscall,
 };
 
 /// Makes a call, or fails, truncates or ignores it, as the rule says.
@@ -46,6 +46,12 @@ macro_rules! replace {
 replace! {
     SYNC fsync(fd) -> c_int { syscall(SYS_fsync, fd) }
     SYNC fdatasync(fd) -> c_int { syscall(SYS_fdatasync, fd) }
+    READ pread(fd, into: *mut c_void, count: size_t, at: off_t) -> ssize_t {
+        syscall(SYS_pread64, fd, into, count, at)
+    }
+    READ pread64(fd, into: *mut c_void, count: size_t, at: off_t) -> ssize_t {
+        syscall(SYS_pread64, fd, into, count, at)
+    }
     WRITE write(fd, from: *const c_void, count: size_t) -> ssize_t {
         syscall(SYS_write, fd, from, count), syscall(SYS_write, fd, from, count / 2)
     }

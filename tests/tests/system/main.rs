@@ -29,6 +29,7 @@ mod google_identity;
 mod grpc;
 mod guidance;
 mod hsm;
+mod hung_disk;
 mod hvac;
 mod import;
 mod incident;

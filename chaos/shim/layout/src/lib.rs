@@ -61,6 +61,8 @@ pub mod calls {
     pub const WRITE: u64 = 2;
     /// `fallocate`.
     pub const ALLOCATE: u64 = 4;
+    /// `pread`.
+    pub const READ: u64 = 8;
 }
 
 /// Effects on a call.
@@ -75,4 +77,6 @@ pub mod effect {
     pub const IGNORE: u64 = 4;
     /// The process is killed before the call.
     pub const KILL: u64 = 5;
+    /// It waits until the rule is deactivated.
+    pub const HANG: u64 = 6;
 }

@@ -23,6 +23,7 @@ mod recovery;
 mod regions;
 mod reservations;
 mod restored_disk;
+mod sick_disks;
 mod simulated;
 mod slow_link;
 mod snapshots;

@@ -18,6 +18,10 @@ pub(super) enum Kind {
     Loss(u64),
     /// Syncs of a disk are slow.
     SlowDisk(u64, Duration),
+    /// A sync takes so long that the node reports a stall.
+    HungDisk(u64, Duration),
+    /// Syncs of all disks take longer than the election timeout of `lan`.
+    ThrottledDisks(Vec<u64>, Duration),
     /// A write fails. The process exits and is restarted.
     IoError(u64),
     /// A disk is full for some time.
@@ -50,13 +54,15 @@ pub(super) enum Kind {
 }
 
 /// The names of the kinds that every run draws from, as used in histories and JSON output.
-pub(crate) const KINDS: [&str; 16] = [
+pub(crate) const KINDS: [&str; 18] = [
     "kill",
     "pause",
     "partition",
     "delay",
     "loss",
     "slow-disk",
+    "hung-disk",
+    "throttled-disks",
     "io-error",
     "full-disk",
     "lying-disk",
@@ -81,6 +87,8 @@ impl Kind {
             Self::Delay(_) => "delay",
             Self::Loss(_) => "loss",
             Self::SlowDisk(..) => "slow-disk",
+            Self::HungDisk(..) => "hung-disk",
+            Self::ThrottledDisks(..) => "throttled-disks",
             Self::IoError(_) => "io-error",
             Self::FullDisk(_) => "full-disk",
             Self::LyingDisk(_) => "lying-disk",
@@ -99,9 +107,12 @@ impl Kind {
 
     pub(super) fn nodes(&self) -> Vec<u64> {
         match self {
-            Self::Kill(nodes) | Self::Restart(nodes) => nodes.clone(),
+            Self::Kill(nodes) | Self::Restart(nodes) | Self::ThrottledDisks(nodes, _) => {
+                nodes.clone()
+            }
             Self::Pause(id)
             | Self::SlowDisk(id, _)
+            | Self::HungDisk(id, _)
             | Self::IoError(id)
             | Self::FullDisk(id)
             | Self::LyingDisk(id)

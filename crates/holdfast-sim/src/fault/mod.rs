@@ -105,8 +105,10 @@ impl Faults {
             22..34 => Kind::Pause(target),
             34..60 => self.partition(&ids, target),
             60..66 => Kind::Delay(Duration::from_millis(rng.number(5..60))),
-            66..73 => Kind::Loss(rng.number(1..30)),
-            73..79 => Kind::SlowDisk(target, Duration::from_millis(rng.number(20..300))),
+            66..72 => Kind::Loss(rng.number(1..30)),
+            72..75 => Kind::SlowDisk(target, Duration::from_millis(rng.number(20..300))),
+            75..77 => Kind::HungDisk(target, Duration::from_millis(rng.number(3500..7000))),
+            77..79 => Kind::ThrottledDisks(ids, Duration::from_millis(rng.number(300..1000))),
             79..82 => Kind::IoError(target),
             82..84 => Kind::FullDisk(target),
             // The cluster time is the time on which most clocks agree, so a majority of the clocks must be right.
@@ -228,7 +230,9 @@ impl Faults {
             Kind::Partition(_, links) => self.cluster.conditions.cut(links.iter().copied()),
             Kind::Delay(longest) => self.cluster.conditions.set_delay(*longest),
             Kind::Loss(percent) => self.cluster.conditions.set_loss(*percent),
-            Kind::SlowDisk(id, by) => self.with_node(*id, |node| node.sync_delay.set(*by)),
+            Kind::SlowDisk(_, by) | Kind::HungDisk(_, by) | Kind::ThrottledDisks(_, by) => {
+                self.delay_syncs(&kind, *by)
+            }
             Kind::IoError(id) => {
                 let writes = self.rng.number(0..8);
                 self.with_node(*id, |node| node.disk.fail_write(writes));
@@ -260,6 +264,12 @@ impl Faults {
             at,
         };
         self.active.push(active);
+    }
+
+    fn delay_syncs(&self, kind: &Kind, by: Duration) {
+        for id in kind.nodes() {
+            self.with_node(id, |node| node.sync_delay.set(by));
+        }
     }
 
     fn kill(&self, nodes: &[u64], at: usize) {
@@ -294,7 +304,11 @@ impl Faults {
             Kind::Lag(..) => self.cluster.conditions.effects().lagged,
             Kind::Delay(_) => self.cluster.conditions.effects().late,
             Kind::Loss(_) => self.cluster.conditions.effects().lost,
-            Kind::SlowDisk(id, _) => of(id, |node| node.sync_delay.delayed_syncs()),
+            Kind::SlowDisk(..) | Kind::HungDisk(..) | Kind::ThrottledDisks(..) => kind
+                .nodes()
+                .iter()
+                .map(|id| of(id, |node| node.sync_delay.delayed_syncs()))
+                .sum(),
             Kind::Clock(id, _) => of(id, |node| node.clock.wrong_reads()),
             _ => 0,
         }
@@ -383,7 +397,9 @@ impl Faults {
             Kind::Partition(..) | Kind::Delay(_) | Kind::Loss(_) | Kind::Lag(..) => {
                 self.reset_network()
             }
-            Kind::SlowDisk(id, _) => self.with_node(id, |node| node.sync_delay.set(Duration::ZERO)),
+            Kind::SlowDisk(..) | Kind::HungDisk(..) | Kind::ThrottledDisks(..) => {
+                self.delay_syncs(&active.kind, Duration::ZERO)
+            }
             Kind::Clock(id, _) => self.with_node(id, |node| node.clock.set_offset_ms(0)),
             Kind::Seal(_) => {
                 let mut ids = self.cluster.ids();
