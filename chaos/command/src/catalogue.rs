@@ -48,6 +48,10 @@ pub(crate) enum Cost {
 pub(crate) enum Action {
     /// Ends the process with SIGKILL.
     Kill,
+    /// The same, and then asks the leader at once to demote another follower.
+    KillAndDemote,
+    /// See [`crate::faults::names::DeadAddress`].
+    DeadAddress,
     /// Ends the process with SIGTERM. It must exit properly.
     Stop,
     /// Changes the data of a stopped node, for good. The last argument is a random number.
@@ -149,6 +153,11 @@ pub(crate) static ALL: &[Fault] = &[
         Action::Kill,
     ),
     process(
+        "kill-and-demote",
+        "SIGKILL, followed at once by a request to demote another follower",
+        Action::KillAndDemote,
+    ),
+    process(
         "stop",
         "SIGTERM, as in a planned restart; the node is then restarted and unsealed",
         Action::Stop,
@@ -246,6 +255,13 @@ pub(crate) static ALL: &[Fault] = &[
         ),
     )
     .with(&[&DELAY, &JITTER, &LOSS, &DUPLICATE, &CORRUPT, &REORDER]),
+    fault(
+        "dead-address",
+        Group::Network,
+        Cost::Nothing,
+        "the names of the target's peers get a second address, which does not answer",
+        Action::DeadAddress,
+    ),
     disk(
         "power-cut",
         "discards unsynced data; the node is then restarted and unsealed",
@@ -264,8 +280,10 @@ pub(crate) static ALL: &[Fault] = &[
         Action::Affect(|target, _| Ok(Box::new(HangDisk::new(target.disk()?)))),
     )
     .on_image(),
-    disk(
+    fault(
         "slow-disk",
+        Group::Disk,
+        Cost::Nothing,
         "slows every sync",
         Action::Affect(|target, params| {
             let delay = SYNC_DELAY.time(params);

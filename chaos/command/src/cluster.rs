@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use holdfast_tests::{Member, Node, Settings, try_until};
 use holdfast_workload::{Secret, StartCounts, Target, TargetNode};
 use std::collections::BTreeSet;
+use std::fs;
 use std::future::ready;
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
@@ -58,6 +59,11 @@ impl Cluster {
             members: members.collect(),
         };
         let servers = holdfast_tests::Cluster::create(dir, &settings)?;
+        if shape.renews_certificates {
+            for node in &servers.nodes {
+                configure_renewal(dir, node)?;
+            }
+        }
         let mut holders = Vec::new();
         for id in &shape.read_lease_holders {
             holders.push(usize::try_from(*id)?);
@@ -113,6 +119,22 @@ impl Cluster {
             }
         }
         holders
+    }
+
+    /// Asks the leader to demote a follower that is not among these nodes. Returns the status of the response.
+    pub(crate) async fn demote_another(&self, leader: u64, nodes: &[u64]) -> anyhow::Result<u16> {
+        let other = self
+            .ids()
+            .into_iter()
+            .find(|id| *id != leader && !nodes.contains(id));
+        let other = other.context("there is no other follower")?;
+        let body = serde_json::json!({ "server_id": other.to_string() });
+        let http = self.servers.root(usize::try_from(leader)?);
+        Ok(http
+            .try_send("POST", "sys/storage/raft/demote", Some(body))
+            .await?
+            .status
+            .as_u16())
     }
 
     /// The nodes with their ids.
@@ -173,6 +195,19 @@ impl Cluster {
         }
         bad_exits
     }
+}
+
+/// Lets a node renew its certificate, which needs one file for certificate and key. Node 1 imports the CA's key.
+fn configure_renewal(dir: &Path, node: &Node) -> anyhow::Result<()> {
+    let [cert, key] = ["pem", "key"].map(|kind| format!("certs/node-{}.{kind}", node.id));
+    let both = [fs::read(dir.join(&cert))?, fs::read(dir.join(&key))?];
+    fs::write(dir.join(&key), both.concat())?;
+    let mut peer = "[peer]\ncertificate_lifetime = \"800d\"\n".to_owned();
+    if node.id == 1 {
+        peer += "ca_key_file = \"certs/ca.key\"\n";
+    }
+    let config = fs::read_to_string(&node.config)?.replace(&cert, &key);
+    Ok(fs::write(&node.config, config.replace("[peer]\n", &peer))?)
 }
 
 /// Stops a node, and kills it if that takes too long. Succeeds if it is not running.

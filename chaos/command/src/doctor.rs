@@ -208,7 +208,11 @@ fn attempt(fault: &Fault, disk: &anyhow::Result<SmallDisk>) -> anyhow::Result<St
             worker.kill();
             change(&worker.target, &params, 0)?
         }
-        Action::Kill | Action::Stop | Action::Link(..) => Evidence::new(true, "not tested"),
+        Action::Kill
+        | Action::KillAndDemote
+        | Action::DeadAddress
+        | Action::Stop
+        | Action::Link(..) => Evidence::new(true, "not tested"),
     };
     ensure!(seen.effective, "it had no effect: {}", seen.text);
     Ok(seen.text)

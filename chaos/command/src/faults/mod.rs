@@ -7,6 +7,7 @@
 
 pub(crate) mod data;
 pub(crate) mod disk;
+pub(crate) mod names;
 pub(crate) mod process;
 pub(crate) mod relay;
 pub(crate) mod shim;

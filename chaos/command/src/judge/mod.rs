@@ -1,5 +1,6 @@
 //! Selects the checkers for a run, and has those that only exist for real processes.
 
+mod deadlines;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -46,6 +47,10 @@ pub(crate) const PROCESS_CHECKERS: &[(&str, &str)] = &[
         "the loss of a lease holder delayed writes by at most one read lease, once",
     ),
     (
+        "deadlines",
+        "outages, takeovers and the first write after healing stayed within the scenario's limits",
+    ),
+    (
         "stability",
         "the cluster kept its leader and served during each fault",
     ),
@@ -85,6 +90,7 @@ pub(crate) fn judge(
         let lease = scenario.cluster.preset.read_lease_max();
         verdicts.push(service::lease_waits(history, lease));
     }
+    verdicts.extend(deadlines::check(history, &scenario.expect));
     if scenario.expect.stable {
         verdicts.push(service::stability(history));
     }

@@ -13,7 +13,7 @@ const MS: u64 = 1_000_000;
 /// How much longer than a read lease a write may wait, for scheduling on a shared machine.
 const SLACK_NS: u64 = 300 * MS;
 
-fn violation(fault: &Fault, what: &str, operations: &[&Operation]) -> Violation {
+pub(super) fn violation(fault: &Fault, what: &str, operations: &[&Operation]) -> Violation {
     Violation {
         what: format!("during {} of nodes {:?}, {what}", fault.kind, fault.nodes),
         at_ns: Some(fault.from_ns),
@@ -22,7 +22,7 @@ fn violation(fault: &Fault, what: &str, operations: &[&Operation]) -> Violation 
     }
 }
 
-fn healed_ns(fault: &Fault, history: &History) -> u64 {
+pub(super) fn healed_ns(fault: &Fault, history: &History) -> u64 {
     fault.until_ns.unwrap_or(history.ended_ns)
 }
 
@@ -266,6 +266,23 @@ mod tests {
         }
         let idle = lease_waits(&history(&[]), LEASE);
         assert_eq!(idle.ruling, Ruling::Inconclusive);
+    }
+
+    #[test]
+    fn deadlines_are_enforced() {
+        let mut history = history(&[
+            write(1, 5_000, 6_000),
+            read(1, 3_000, 3_001),
+            write(1, 9_500, 11_000),
+        ]);
+        history.faults[0].hit_leader = true;
+        for (field, seconds) in [("outage", 5), ("takeover", 5), ("resumption", 2)] {
+            for (limit, ruling) in [(seconds, Ruling::Ok), (seconds - 1, Ruling::Violation)] {
+                let expect = toml::from_str(&format!("{field} = '{limit}s'")).unwrap();
+                let verdict = crate::judge::deadlines::check(&history, &expect).unwrap();
+                assert_eq!(verdict.ruling, ruling, "{}", verdict.summary);
+            }
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::ProcessExit;
 use super::timeline::Timeline;
 use crate::catalogue::{Action, Fault, Group};
 use crate::cluster;
+use crate::faults::names::DeadAddress;
 use crate::faults::{Effect, Evidence};
 use crate::schedule::Step;
 use anyhow::{Context, anyhow, ensure};
@@ -117,6 +118,22 @@ impl Timeline<'_> {
             Action::Kill => {
                 block_in_place(|| self.testbed.kill(nodes))?;
                 Evidence::new(true, "killed")
+            }
+            Action::KillAndDemote => {
+                let leader = self.sampler.leader().context("there is no leader")?;
+                block_in_place(|| self.testbed.kill(nodes))?;
+                let status = self.testbed.cluster.demote_another(leader, nodes).await?;
+                Evidence::new(true, format!("killed; the demotion got status {status}"))
+            }
+            Action::DeadAddress => {
+                for id in nodes {
+                    effects.push((
+                        name(*id),
+                        Box::new(DeadAddress::of(self.testbed.cluster.node(*id)?)),
+                    ));
+                }
+                install(&mut effects)?;
+                verify(&mut effects)
             }
             Action::Stop => {
                 for id in nodes {

@@ -5,6 +5,7 @@ use crate::cluster::Cluster;
 use crate::evidence::{self, RecordSeen};
 use crate::faults::Target;
 use crate::faults::disk::NodeDisk;
+use crate::faults::names::DeadAddress;
 use crate::faults::process::Process;
 use crate::faults::relay::Relay;
 use crate::faults::shim::Shim;
@@ -63,6 +64,9 @@ impl Testbed {
             if shape.disk == Disk::Image {
                 let disk = NodeDisk::create(&node.disk, DISK_BYTES)?;
                 disks.insert(id, Arc::new(disk));
+            }
+            if scenario.faults().contains(&"dead-address") {
+                DeadAddress::prepare(node)?;
             }
             if needs_shim {
                 let shim = Shim::create(&dir.join(format!("shim{id}")), &node.disk)?;

@@ -36,6 +36,8 @@ shipped! {
     "bit-flip-log" "bit-flip-state" "bit-flip-manifest"
     "rolled-back-disk" "rolled-back-leader" "wiped-disk" "wiped-leader" "wiped-in-restart"
     "lying-fsync-control" "clock-jump" "clock-drift" "seal-unseal-storm" "token-storm"
+    "hung-disk-home" "slow-disk-all" "slow-disk-election" "dead-address" "demote-after-kill"
+    "partition-heal" "clock-ahead-restart"
 }
 
 /// A scenario.
@@ -99,6 +101,8 @@ pub(crate) struct ClusterShape {
     pub(crate) preset: Preset,
     /// Whether clients use TLS.
     pub(crate) tls: bool,
+    /// Whether nodes renew their own certificates.
+    pub(crate) renews_certificates: bool,
     /// Where nodes store their data.
     pub(crate) disk: Disk,
     /// The regions of the nodes.
@@ -121,6 +125,7 @@ impl Default for ClusterShape {
             nodes: 3,
             preset: Preset::Lan,
             tls: false,
+            renews_certificates: false,
             disk: Disk::Dir,
             regions: Regions::default(),
             home: None,
@@ -312,6 +317,15 @@ pub(crate) struct Expect {
     /// Each fault may delay writes by one read lease, once. This compares times, so CI's scenarios cannot use it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) one_lease_wait: bool,
+    /// Longest time without an acknowledged write during a fault.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) outage: Option<HumanDuration>,
+    /// Longest time from a fault of the leader alone until another node leads and has acknowledged a write.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) takeover: Option<HumanDuration>,
+    /// Longest time from the end of a fault to the next acknowledged write.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) resumption: Option<HumanDuration>,
     /// Faults with an observed effect, by name. Faults of the phases that are missing here count as 1.
     pub(crate) installed: BTreeMap<String, u64>,
 }
