@@ -275,6 +275,34 @@ tests:
         eval_time: 85m
         exp_samples:
           - { labels: '{alertname="HoldfastWarning"}', value: 1 }
+  - name: HoldfastDiskStalled
+    interval: 1m
+    input_series:
+      - { series: 'up{job="holdfast", cluster="c", instance="a"}', values: '1x90' }
+      - { series: 'up{job="holdfast", cluster="c", instance="b"}', values: '1x90' }
+      - { series: 'up{job="holdfast", cluster="c", instance="c"}', values: '1x90' }
+      - { series: 'holdfast_peer_disk_stalled{cluster="c", instance="a", peer="2"}', values: '1x90' }
+      - { series: 'holdfast_scheduled_snapshot_age_seconds{cluster="c", instance="a"}', values: '0+60x90' }
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 85m
+        exp_samples:
+          - { labels: '{alertname="HoldfastDiskStalled"}', value: 1 }
+  - name: HoldfastDiskSlow
+    interval: 1m
+    input_series:
+      - { series: 'up{job="holdfast", cluster="c", instance="a"}', values: '1x90' }
+      - { series: 'up{job="holdfast", cluster="c", instance="b"}', values: '1x90' }
+      - { series: 'up{job="holdfast", cluster="c", instance="c"}', values: '1x90' }
+      - { series: 'holdfast_raft_log_sync_seconds_bucket{cluster="c", instance="a", le="0.25"}', values: '0+50x90' }
+      - { series: 'holdfast_raft_log_sync_seconds_bucket{cluster="c", instance="a", le="0.5"}', values: '0+60x90' }
+      - { series: 'holdfast_raft_log_sync_seconds_bucket{cluster="c", instance="a", le="+Inf"}', values: '0+60x90' }
+      - { series: 'holdfast_scheduled_snapshot_age_seconds{cluster="c", instance="a"}', values: '0+60x90' }
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 85m
+        exp_samples:
+          - { labels: '{alertname="HoldfastDiskSlow"}', value: 1 }
   - name: HoldfastDiskFilling
     interval: 1m
     input_series:

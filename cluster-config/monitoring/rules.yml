@@ -171,6 +171,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports a warning in sys/health"
           runbook: "docs/operations/runbooks.md#holdfastwarning"
+      - alert: HoldfastDiskStalled
+        expr: >-
+          max by (cluster, peer) (holdfast_peer_disk_stalled) == 1
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The disk of node {{ $labels.peer }} of {{ $labels.cluster }} is stalled"
+          runbook: "docs/operations/runbooks.md#holdfastdiskstalled"
+      - alert: HoldfastDiskSlow
+        expr: >-
+          histogram_quantile(0.99, rate(holdfast_raft_log_sync_seconds_bucket[10m])) > 0.25
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Syncs on {{ $labels.instance }} take more than 250 ms"
+          runbook: "docs/operations/runbooks.md#holdfastdiskslow"
       - alert: HoldfastDiskFilling
         expr: >-
           holdfast_disk_free_bytes / holdfast_disk_total_bytes < 0.15
