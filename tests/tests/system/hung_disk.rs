@@ -53,6 +53,10 @@ async fn leader_that_cannot_read_reports_it_and_is_replaced() {
         })
         .await;
     }
+    eventually("another leader", || async {
+        healthy.get("sys/leader").await.body["leader_id"].as_u64() > Some(1)
+    })
+    .await;
     let health = sick.get("sys/health").await.expect(474);
     assert!(health.body["trouble"].as_str().unwrap().contains("stalled"));
     eventually("autopilot to report it", || async {
