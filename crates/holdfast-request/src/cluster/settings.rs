@@ -307,6 +307,10 @@ pub(crate) fn display_name(fields: &Fields) -> Result<Option<&str>, Refusal> {
 
 fn shown(settings: &ClusterSettings, display_name: &str) -> Reply {
     let mut shown = json!(settings);
+    // Clients write back what they have read, and a list that is null would then be set to an empty one.
+    if let Some(all) = shown.as_object_mut() {
+        all.retain(|_, value| !value.is_null());
+    }
     shown["display_name"] = display_name.into();
     Reply::json(shown)
 }

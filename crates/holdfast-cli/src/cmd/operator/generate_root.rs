@@ -153,11 +153,7 @@ impl GenerateRoot {
             ));
         }
         let plan = json!({ "required": status["required"], "ceremony": plan });
-        body["key"] = typed
-            .share_for(session, &plan, given)
-            .await?
-            .as_str()
-            .into();
+        body["key"] = json!(*typed.share_for(session, &plan, given).await?);
         send(session, Request::post(ATTEMPT, body)).await
     }
 }

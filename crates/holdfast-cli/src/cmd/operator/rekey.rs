@@ -123,11 +123,7 @@ impl Rekey {
             "kind": "rekey", "shares": body["secret_shares"], "threshold": body["secret_threshold"],
             "recipients": fingerprints(&holders), "backup": self.backup, "verify": true,
         } });
-        body["key"] = typed
-            .share_for(session, &plan, given)
-            .await?
-            .as_str()
-            .into();
+        body["key"] = json!(*typed.share_for(session, &plan, given).await?);
         send(session, Request::post(INIT, body)).await
     }
 }

@@ -20,7 +20,7 @@ async fn write_needs_sudo_and_changes_only_its_fields() {
     cluster.post(PATH, second).await;
     let read = cluster.data(PATH).await;
     assert_eq!(read["tls_names"], json!(["a.example"]));
-    assert_eq!(read["read_leases"], json!(null));
+    assert!(!read.contains_key("read_leases"));
     assert_eq!(read["display_name"], "Zürich 2");
     assert_eq!(cluster.post(PATH, json!(read)).await.data, Some(read));
 }
