@@ -38,12 +38,13 @@ Usage: cargo xtask <COMMAND>
   reference            Regenerate the pages in docs/reference
   rocksdb              Build RocksDB into the cache if needed, and print its path
   sim [ARGS]           Run deterministic simulations: --seeds A..B --jobs N, --replay SEED, --mutant all,
-                       --read-leases, --measure failover|scale
+                       --read-leases, --measure failover|scale|hot-secret
   chaos [ARGS]         Run fault-injection tests on real processes: `list` shows the scenarios; the
                        default is what CI runs
       --nightly          run everything: 20,000 seeds, all mutants, all scenarios; takes hours;
                          --seeds A..B and --minutes N (for scenarios) change the length
   bench [-- ARGS]      Build in release mode and run the benchmarks, beside etcd and Vault
+      --optimized        use the build that is quicker to make, and slower
   help                 Print this text
 
 Environment:

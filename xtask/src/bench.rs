@@ -13,10 +13,19 @@ use crate::install::install;
 use crate::places::Places;
 
 /// Builds the benchmarks and replaces this process with them.
-pub(crate) fn run(places: &Places, args: Args) -> Result<ExitCode> {
+pub(crate) fn run(places: &Places, mut args: Args) -> Result<ExitCode> {
     // Together, because linking each takes minutes on one processor.
-    let packages = "--bins --package holdfast --package holdfast-benches";
-    cargo::build(places, "server and benchmarks", packages, Profile::Release)?;
+    let (profile, packages) = match Profile::from_flags(&mut args)? {
+        Profile::Optimized => (
+            Profile::Optimized,
+            "--workspace --bin holdfast --bin holdfast-benches",
+        ),
+        Profile::Dev | Profile::Release => (
+            Profile::Release,
+            "--bins --package holdfast --package holdfast-benches",
+        ),
+    };
+    cargo::build(places, "server and benchmarks", packages, profile)?;
     let mut path = env::var("PATH").unwrap_or_default();
     for peer in ["etcd", "vault"] {
         let mut progress = Progress::start(places, format!("downloading {peer}"));
@@ -25,9 +34,9 @@ pub(crate) fn run(places: &Places, args: Args) -> Result<ExitCode> {
             Err(error) => println!("– cannot download {peer}: {error}"),
         }
     }
-    let mut benches = Command::new(places.built("holdfast-benches", Profile::Release));
+    let mut benches = Command::new(places.built("holdfast-benches", profile));
     benches.args(args.rest()).current_dir(&places.root);
     benches.env("PATH", path);
-    benches.env("HOLDFAST_BIN", places.built("holdfast", Profile::Release));
+    benches.env("HOLDFAST_BIN", places.built("holdfast", profile));
     exec(&mut benches)
 }
