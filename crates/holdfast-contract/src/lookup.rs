@@ -176,6 +176,10 @@ pub type Progress = Arc<dyn Any + Send + Sync>;
 /// The lookups of one request.
 #[derive(Default)]
 pub struct Lookups {
+    /// Whether the revocation of a lease may set [`Self::shared_step`].
+    pub may_share: bool,
+    /// Keeps the lease until this step has followed the commit. Its revocation is then evaluated again.
+    pub shared_step: Option<Box<crate::SharedStep>>,
     answered: Vec<Answered>,
     waiting: Option<Waiting>,
     /// See [`Self::pause`].

@@ -12,7 +12,7 @@ use crate::support::listing::{AFTER, LIMIT, page};
 use der::Decode;
 use holdfast_barrier::{FormatGate, ScanGuard};
 use holdfast_contract::{
-    Call, Context, Field, Lease, LeaseHandlers, Method, Refusal, Reply, Route,
+    Call, Context, Field, FollowUp, Lease, LeaseHandlers, Method, Refusal, Reply, Route,
 };
 use holdfast_types::rfc3339_sortable;
 use serde_json::json;
@@ -249,7 +249,11 @@ fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let certificate = encoded(Certificate::from_der(&stored.der))?;
     let authority = authority::load(ctx)?;
     if let Some(signer) = signer_of(ctx, &authority, &stored.der, &certificate)? {
-        add(ctx, &signer, &stored.der, &certificate, None)?;
+        let mut reply = ctx.lookups.may_share.then(Reply::none);
+        add(ctx, &signer, &stored.der, &certificate, reply.as_mut())?;
+        if let Some(FollowUp::Share(step)) = reply.and_then(|reply| reply.follow_up) {
+            ctx.lookups.shared_step = Some(Box::new(step));
+        }
     }
     Ok(())
 }

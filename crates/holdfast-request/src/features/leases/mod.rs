@@ -26,7 +26,7 @@ use holdfast_access::tokens::is_valid;
 use holdfast_barrier::{Freshness, ScanGuard, Tally, Txn};
 use holdfast_contract::{
     Client, Lease, LeaseHandlers, LeaseState, Lookups, MountEntry, Namespace, Refusal, Reply,
-    mounts,
+    SharedStep, mounts,
 };
 use holdfast_lease::{LeaseId, leases};
 use holdfast_machine::Priority;
@@ -247,36 +247,49 @@ pub(crate) async fn revoke_lease(
     namespace: NamespaceId,
     id: &LeaseId,
 ) -> Result<(), Refusal> {
+    if let Some(step) = commit_revocation(base, client, namespace, id, true).await? {
+        Box::pin(base.run_shared_step(namespace, id.mount, *step)).await?;
+        commit_revocation(base, client, namespace, id, false).await?;
+    }
+    Ok(())
+}
+
+async fn commit_revocation(
+    base: &Base,
+    client: &Client,
+    namespace: NamespaceId,
+    id: &LeaseId,
+    may_share: bool,
+) -> Result<Option<Box<SharedStep>>, Refusal> {
     let mut failure = None;
     let mut revocation = None;
-    base.until_committed_for(
-        client,
-        Priority::Revocation,
-        namespace,
-        id.mount,
-        |txn, lookups| {
-            failure = None;
-            revocation = ended_since(txn, namespace, id)?.map(Revocation::Done);
-            match try_revoke(base, txn, lookups, namespace, id) {
-                Err(
-                    refusal
-                    @ (Refusal::Upstream(_) | Refusal::Unavailable(_) | Refusal::Invalid(_)),
-                ) => {
-                    txn.discard_writes();
-                    revocation = Some(postpone(txn, namespace, id, &refusal)?);
-                    failure = Some(refusal);
-                    Ok(())
-                }
-                other => other,
+    let mut step = None;
+    let revoke = |txn: &mut Txn, lookups: &mut Lookups| {
+        failure = None;
+        revocation = ended_since(txn, namespace, id)?.map(Revocation::Done);
+        let revoked = try_revoke(base, txn, lookups, namespace, id);
+        step = lookups.shared_step.take();
+        // Sharing takes two more commits, so the first evaluation does without.
+        lookups.may_share = may_share;
+        match revoked {
+            Err(
+                refusal @ (Refusal::Upstream(_) | Refusal::Unavailable(_) | Refusal::Invalid(_)),
+            ) => {
+                txn.discard_writes();
+                revocation = Some(postpone(txn, namespace, id, &refusal)?);
+                failure = Some(refusal);
+                Ok(())
             }
-        },
-    )
-    .await?;
-    if let Some(revocation) = revocation {
+            other => other,
+        }
+    };
+    base.until_committed_for(client, Priority::Revocation, namespace, id.mount, revoke)
+        .await?;
+    if let Some(revocation) = revocation.filter(|_| step.is_none()) {
         base.metrics.revocation(revocation);
     }
     match failure {
-        None => Ok(()),
+        None => Ok(step),
         Some(why) => Err(Refusal::Upstream(why.to_string())),
     }
 }
@@ -296,6 +309,9 @@ fn try_revoke(
     if let Some((mount, handlers)) = issuer(base, txn, namespace, id.mount)? {
         lookups.purpose = outbound::revocation(txn, namespace, &lease)?;
         (handlers.revoke)(&mut base.context(txn, lookups, namespace, &mount), &lease)?;
+    }
+    if lookups.shared_step.is_some() {
+        return Ok(());
     }
     if lease.state == LeaseState::Pending {
         let mut again = (*lease).clone();

@@ -46,7 +46,7 @@ async fn commits(cluster: &TestCluster, txn: Txn) -> bool {
         .commit(txn, Duration::from_secs(5))
         .await
     {
-        Err(CommitError::Conflict { .. }) => false,
+        Err(CommitError::Conflict) => false,
         other => other.map(|_| true).unwrap(),
     }
 }
@@ -277,6 +277,21 @@ async fn revocations_share_a_crl_that_has_them_also_after_a_crash() {
     };
     tokio::join!(revoke(&all[0]), revoke(&all[1]), revoke(&all[2]));
     assert_eq!(cluster.replica.proposals() - before, 3 + 2);
+
+    // The revocation of a lease shares a build after it has lost against another one.
+    let role =
+        json!({ "allow_any_name": true, "key_type": "ec", "ttl": "9h", "generate_lease": true });
+    cluster.post("pki/roles/b", role).await;
+    let issued = cluster
+        .post("pki/issue/b", json!({ "common_name": "a" }))
+        .await;
+    let lease = json!({ "lease_id": issued.lease.unwrap().lease_id });
+    cluster.replica.before_next_proposal(async {});
+    meanwhile(&cluster, "pki/crl/rotate", json!({}));
+    let count = proposals(&cluster, &cluster.root, "sys/leases/revoke", lease.clone());
+    assert_eq!(count.await, 2 + 3);
+    assert!(is_listed(&issued.data.unwrap().into()).await);
+    expect_refusal(cluster.write("sys/leases/lookup", lease).await);
 
     for is_repeated in [true, false] {
         let body = issue().await;
