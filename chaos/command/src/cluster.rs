@@ -271,7 +271,7 @@ mod tests {
             node.start();
             let log = node.log.clone();
             eventually("the script to run", || {
-                ready(std::fs::read_to_string(&log).is_ok_and(|text| text.contains("up")))
+                ready(fs::read_to_string(&log).is_ok_and(|text| text.contains("up")))
             })
             .await;
             node.started = Instant::now().checked_sub(age).unwrap();
