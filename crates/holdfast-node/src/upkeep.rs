@@ -61,9 +61,9 @@ impl Upkeep {
         let mut members = self.config.cluster.members.clone();
         let mut failures = BTreeSet::new();
         loop {
-            let is_reload = self.wait_for_round(&reload).await;
+            self.wait_for_round(&reload).await;
             let mut results = vec![
-                self.settings.read_file(is_reload),
+                self.settings.read_file(false),
                 self.settings.read_cluster(&self.core).await,
                 self.settings.apply(),
                 self.restore_members().await,
@@ -85,15 +85,16 @@ impl Upkeep {
         }
     }
 
-    /// Waits until the next round, and meanwhile reloads whenever an operator asks for it. Returns whether one has.
-    async fn wait_for_round(&mut self, reload: &Notify) -> bool {
-        let mut is_reload = false;
+    /// Waits until the next round, and meanwhile reloads whenever an operator asks for it.
+    async fn wait_for_round(&mut self, reload: &Notify) {
         let next = Instant::now() + INTERVAL;
         loop {
             tokio::select! {
-                () = sleep_until(next) => return is_reload,
-                () = reload.notified() => is_reload = true,
+                () = sleep_until(next) => return,
+                () = reload.notified() => {}
             }
+            // Now, so that a later edit waits for its own reload. The next round reports an invalid file.
+            let _is_invalid = self.settings.read_file(true);
             self.core.reopen_audit_files();
             if let Err(error) = self.renewal.reload() {
                 tracing::error!(error, "certificates not reloaded");
