@@ -110,7 +110,9 @@ pub(crate) fn is_upload(operation: Operation, path: &str) -> bool {
 }
 
 pub(crate) fn too_many() -> Refusal {
-    Refusal::Unavailable("this node has too many requests at once".to_owned())
+    Refusal::Unavailable(
+        "this node has too many requests at once; try again, or raise its `[limits]`".to_owned(),
+    )
 }
 
 /// Where a request came from, and what it occupies until it is answered.

@@ -1,8 +1,15 @@
 //! Load metrics of a node's listener.
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Shortest time between two warnings of overload.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Gauges and counters that the listener updates. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -13,6 +20,7 @@ pub struct Load {
     requests_max: Gauge,
     waiting: Gauge,
     turned_away: Counter,
+    warned_at: Arc<Mutex<Option<Instant>>>,
 }
 
 /// Counts a connection or request until it is dropped.
@@ -58,7 +66,12 @@ impl Load {
 
     /// Counts a request or connection that was rejected because of overload.
     pub fn turn_away(&self) {
-        self.turned_away.inc();
+        let total = self.turned_away.inc() + 1;
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
+            tracing::warn!(total, "node is overloaded, refusing requests");
+        }
     }
 
     pub(super) fn register(&self, registry: &mut Registry) {

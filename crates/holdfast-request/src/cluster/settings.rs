@@ -130,8 +130,7 @@ impl ClusterSettings {
         let mut changes: Vec<(&str, _)> =
             given.map(|(name, value)| (name, value.to_json())).collect();
         for name in fields.texts("unset").unwrap_or_default() {
-            let text =
-                "must name settings, other than display_name, that this request does not set";
+            let text = "must name settings such as tls_names or read_leases, other than display_name, that this request does not set";
             let default = defaults.get(name).filter(|_| !fields.has(name));
             changes.push((
                 name,
