@@ -90,12 +90,17 @@ impl Progress {
         limit: Duration,
         command: &mut Command,
     ) -> Result<String> {
-        let out = format!("{name}.out");
+        // Concurrent commands in one checkout must not read each other's output.
+        let out = format!("{name}-{}.out", std::process::id());
         command
             .stdout(self.create(&out)?)
             .stderr(self.create(&format!("{name}.log"))?);
-        self.wait(name, limit, command)?.require_success()?;
-        fs::read_to_string(self.logs.join(&out)).with_context(|| format!("cannot read {out}"))
+        let outcome = self.wait(name, limit, command);
+        let file = self.logs.join(&out);
+        let output =
+            fs::read_to_string(&file).and_then(|text| fs::remove_file(&file).map(|()| text));
+        outcome?.require_success()?;
+        output.with_context(|| format!("cannot read {out}"))
     }
 
     /// Prints the compiler's warnings in a log.
