@@ -134,12 +134,7 @@ impl Server {
                 let results = results.ok_or_else(malformed_command)?;
                 Ok(Answer::ProposeBatch(pb::ProposeBatchResponse { results }))
             }
-            Ask::Reserve(request) => {
-                let index = reservations::grant(inner, &raft, from, &request).await;
-                index
-                    .map(Answer::ReservedAt)
-                    .ok_or_else(|| refusal(Reason::Unavailable, "the keys are not reserved"))
-            }
+            Ask::Reserve(request) => reserve(inner, &raft, from, &request).await,
             Ask::Release(number) => {
                 inner.reservations.release(from, number);
                 Ok(Answer::Done(pb::Done {}))
@@ -212,6 +207,18 @@ fn term_of(body: &Ask) -> u64 {
     };
     let leader = vote.and_then(|vote| vote.leader);
     leader.map_or(0, |leader| leader.term)
+}
+
+async fn reserve(
+    inner: &Inner,
+    raft: &Raft,
+    from: u64,
+    request: &pb::ReserveRequest,
+) -> Result<Answer, pb::Refusal> {
+    let index = reservations::grant(inner, raft, from, request).await;
+    index
+        .map(Answer::ReservedAt)
+        .ok_or_else(|| refusal(Reason::Unavailable, "the keys are not reserved"))
 }
 
 async fn append(

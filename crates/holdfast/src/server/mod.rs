@@ -142,7 +142,7 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
         config.commit = holdfast_cli::version::COMMIT;
         let ended = runtime.block_on(async {
             let shutdown = signals::shutdown()?;
-            anyhow::Ok(holdfast_node::run(config, shutdown, Arc::clone(&reload)).await?)
+            anyhow::Ok(Box::pin(holdfast_node::run(config, shutdown, Arc::clone(&reload))).await?)
         })?;
         match ended {
             Ended::Asked => return Ok(ExitCode::SUCCESS),
