@@ -5,6 +5,7 @@ use crate::connection::Running;
 use crate::events::Afterwards;
 use crate::limits::Limits;
 use crate::slots::{Slot, SlotPool, Source};
+use crate::throttle::SlotThrottle;
 use crate::to_its_end::ToItsEnd;
 use futures::future::BoxFuture;
 use holdfast_barrier::{CommitError, Freshness};
@@ -13,11 +14,12 @@ use holdfast_contract::{
 };
 use holdfast_machine::Unavailable;
 use holdfast_request::{Answer, Core, Cors, FairQueue, LanePermits, LaneTicket, Load, UiHeaders};
+use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// Answers requests: the node's core, or a substitute in tests.
 pub trait Pipeline: Send + Sync + 'static {
@@ -165,13 +167,13 @@ impl SlotLane {
         }
     }
 
-    const fn permits(self, limits: &Limits) -> LanePermits {
+    const fn permits(self, limits: &Limits, slots: usize) -> LanePermits {
         LanePermits::shared(match self {
             Self::Reserved => limits.reserved_requests,
             Self::Init => 1,
             Self::Revocation => limits.requests.div_ceil(4),
-            Self::General => limits.requests,
-            Self::Write => limits.requests - limits.requests / 4,
+            Self::General => slots,
+            Self::Write => slots - slots / 4,
         })
     }
 }
@@ -189,6 +191,7 @@ impl Drop for SlotGuard {
 pub(crate) struct Dispatch {
     pipeline: Arc<dyn Pipeline>,
     queue: FairQueue<SlotLane>,
+    throttle: Mutex<SlotThrottle>,
     /// Reads that wait for an index.
     waiting: Arc<SlotPool>,
     limits: Limits,
@@ -201,6 +204,7 @@ impl Dispatch {
             load: pipeline.load(),
             pipeline,
             queue: FairQueue::new(limits.queued_requests),
+            throttle: Mutex::new(SlotThrottle::new(limits.requests)),
             waiting: SlotPool::shared(limits.waiting_reads),
             limits: limits.clone(),
         }
@@ -276,8 +280,25 @@ impl Dispatch {
         ))
     }
 
+    /// The number of general slots now. Those that are withheld lengthen the queue, so that a burst still fits.
+    fn slots(&self) -> usize {
+        let scheduler = || {
+            let metrics = tokio::runtime::Handle::current().metrics();
+            (metrics.global_queue_depth(), metrics.num_workers())
+        };
+        let mut throttle = self.throttle.lock();
+        if throttle.adapt(Instant::now(), scheduler) {
+            self.queue
+                .set_capacity(self.limits.queued_requests + self.limits.requests - throttle.slots);
+        }
+        throttle.slots
+    }
+
     async fn permit(&self, lane: SlotLane, origin: &Origin) -> Option<LaneTicket<SlotLane>> {
-        let (permits, source) = (lane.permits(&self.limits), network(origin.remote.ip()));
+        let (permits, source) = (
+            lane.permits(&self.limits, self.slots()),
+            network(origin.remote.ip()),
+        );
         let mut ticket = self
             .queue
             .join(lane, permits, Some(source), origin.body.weight());

@@ -39,6 +39,7 @@ mod render;
 mod router;
 mod slots;
 mod status;
+mod throttle;
 mod tls;
 mod to_its_end;
 mod transfer;

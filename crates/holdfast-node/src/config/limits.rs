@@ -24,7 +24,7 @@ pub struct LimitSection {
     pub connections: usize,
     /// Maximum number of connections from one IPv4 address or IPv6 /64 network, except a trusted proxy.
     pub connections_per_source: usize,
-    /// Number of request slots. Writes can take three quarters of them, and revocations have another
+    /// Maximum number of request slots. Writes can take three quarters of them, and revocations have another
     /// quarter of their own.
     pub requests: usize,
     /// Maximum number of requests that wait for a slot, each for up to five seconds.

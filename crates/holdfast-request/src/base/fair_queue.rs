@@ -16,7 +16,7 @@ type Source = Option<IpAddr>;
 type LanePosition = (u64, u64);
 
 /// The permits of a lane.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LanePermits {
     /// How many requests run at once.
     pub total: usize,
@@ -48,6 +48,7 @@ struct LaneTable<L> {
 
 #[derive(Default)]
 struct LaneState {
+    permits: LanePermits,
     running: usize,
     /// Only in lanes with a limit per source.
     running_by_source: BTreeMap<Source, usize>,
@@ -63,33 +64,45 @@ struct LaneWaiter {
 }
 
 impl LaneState {
-    fn may_run(&self, source: Source, permits: LanePermits) -> bool {
+    fn may_run(&self, source: Source) -> bool {
         let own = self.running_by_source.get(&source);
-        self.running < permits.total && own.is_none_or(|own| *own < permits.per_source)
+        self.running < self.permits.total && own.is_none_or(|own| *own < self.permits.per_source)
     }
 
-    fn start(&mut self, source: Source, permits: LanePermits) {
+    fn start(&mut self, source: Source) {
         self.running += 1;
-        if permits.per_source < permits.total {
+        if self.permits.per_source < self.permits.total {
             *self.running_by_source.entry(source).or_default() += 1;
         }
     }
 
-    /// Passes a permit on. Returns the weight of the request that gets it.
-    fn finish(&mut self, source: Source, permits: LanePermits) -> Option<usize> {
+    /// Passes a permit on; see [`Self::serve`].
+    fn finish(&mut self, source: Source) -> usize {
         self.running -= 1;
         if let Some(own @ 2..) = self.running_by_source.remove(&source) {
             self.running_by_source.insert(source, own - 1);
         }
-        let mut waiting = self.waiting.iter();
-        let (&position, _) = waiting.find(|(_, next)| self.may_run(next.source, permits))?;
-        let next = self.remove(position)?;
-        self.round = self.round.max(position.0);
-        self.start(next.source, permits);
-        next.granted
-            .send(())
-            .expect("a ticket leaves its lane before it is dropped");
-        Some(next.weight)
+        self.serve()
+    }
+
+    /// Grants the free permits. Returns the weight of the requests that get them.
+    fn serve(&mut self) -> usize {
+        let mut weight = 0;
+        while self.running < self.permits.total
+            && let Some((&position, _)) = self
+                .waiting
+                .iter()
+                .find(|(_, next)| self.may_run(next.source))
+            && let Some(next) = self.remove(position)
+        {
+            self.round = self.round.max(position.0);
+            self.start(next.source);
+            next.granted
+                .send(())
+                .expect("a ticket leaves its lane before it is dropped");
+            weight += next.weight;
+        }
+        weight
     }
 
     fn add(&mut self, waiter: LaneWaiter, arrival: u64) -> LanePosition {
@@ -140,7 +153,12 @@ impl<L: Ord + Copy> FairQueue<L> {
         })))
     }
 
-    /// Asks for a permit. A lane must always be given the same `permits`.
+    /// Changes the capacity, from the next request on.
+    pub fn set_capacity(&self, capacity: usize) {
+        self.0.lock().capacity = capacity;
+    }
+
+    /// Asks for a permit. From now on, the lane has these `permits`.
     pub fn join(
         &self,
         name: L,
@@ -150,8 +168,11 @@ impl<L: Ord + Copy> FairQueue<L> {
     ) -> LaneTicket<L> {
         let table = &mut *self.0.lock();
         let lane = table.lanes.entry(name).or_default();
-        let state = if lane.may_run(source, permits) {
-            lane.start(source, permits);
+        if std::mem::replace(&mut lane.permits, permits) != permits {
+            table.used -= lane.serve();
+        }
+        let state = if lane.may_run(source) {
+            lane.start(source);
             LaneTicketState::Running
         } else {
             let (granted, grant) = oneshot::channel();
@@ -171,7 +192,6 @@ impl<L: Ord + Copy> FairQueue<L> {
         LaneTicket {
             table: Arc::clone(&self.0),
             name,
-            permits,
             source,
             state,
         }
@@ -201,7 +221,6 @@ impl<L> Drop for QueueSeat<L> {
 pub struct LaneTicket<L: Ord> {
     table: Arc<Mutex<LaneTable<L>>>,
     name: L,
-    permits: LanePermits,
     source: Source,
     state: LaneTicketState,
 }
@@ -232,14 +251,14 @@ impl<L: Ord> Drop for LaneTicket<L> {
             return;
         };
         let freed = match &mut self.state {
-            LaneTicketState::Running => lane.finish(self.source, self.permits),
+            LaneTicketState::Running => lane.finish(self.source),
             LaneTicketState::Waiting(position, grant) => match grant.try_recv() {
-                Ok(()) => lane.finish(self.source, self.permits),
-                Err(_) => lane.remove(*position).map(|waiter| waiter.weight),
+                Ok(()) => lane.finish(self.source),
+                Err(_) => lane.remove(*position).map_or(0, |waiter| waiter.weight),
             },
-            LaneTicketState::Refused => None,
+            LaneTicketState::Refused => 0,
         };
-        table.used -= freed.unwrap_or(0);
+        table.used -= freed;
         if lane.running == 0 && lane.waiting.is_empty() {
             table.lanes.remove(&self.name);
         }
@@ -308,6 +327,14 @@ mod tests {
         assert_eq!(states(&mut tickets), "gwgw");
         drop(tickets.remove(2));
         assert_eq!(states(&mut tickets), "gwg");
+    }
+
+    #[test]
+    fn added_permits_go_to_those_that_wait() {
+        let queue = FairQueue::new(10);
+        let mut tickets =
+            [1, 1, 1, 3].map(|total| join(&queue, 'a', LanePermits::shared(total), 1));
+        assert_eq!(states(&mut tickets), "gggw");
     }
 
     #[test]
