@@ -96,8 +96,8 @@ impl Stampede {
         writeln!(out, "\n## Stampede\n")?;
         writeln!(
             out,
-            "| System | All workloads, s | Failed | p50 ms | p99 ms | Peak MiB a node | Writes/s of one secret | Failed | p99 ms |\n\
-             |---|--:|--:|--:|--:|--:|--:|--:|--:|"
+            "| System | All workloads, s | Failed | p50 ms | CPU µs each | Generator µs | Peak MiB a node | Writes/s of one secret | Failed | p99 ms |\n\
+             |---|--:|--:|--:|--:|--:|--:|--:|--:|--:|"
         )?;
         let vault = self.vault.as_ref().map(|figures| ("Vault", figures));
         for (name, figures) in [("Holdfast", &self.holdfast)].into_iter().chain(vault) {
@@ -111,14 +111,20 @@ impl Stampede {
             ) = (&figures.workloads, &figures.hot_secret);
             writeln!(
                 out,
-                "| {name} | {seconds:.1} | {} | {:.0} | {:.0} | {peak_mib:.0} | {:.0} | {} | {:.0} |",
-                each.failed, each.p50_ms, each.p99_ms, hot.per_second, hot.failed, hot.p99_ms
+                "| {name} | {seconds:.1} | {} | {:.0} | {:.0} | {:.0} | {peak_mib:.0} | {:.0} | {} | {:.0} |",
+                each.failed,
+                each.p50_ms,
+                each.usage.cpu_us,
+                each.usage.generator_us,
+                hot.per_second,
+                hot.failed,
+                hot.p99_ms
             )?;
         }
         if let Some(vault) = &self.vault {
             let time = self.holdfast.workloads.seconds / vault.workloads.seconds;
             let rate = self.holdfast.hot_secret.per_second / vault.hot_secret.per_second;
-            writeln!(out, "| Ratio | {time:.2} | | | | | {rate:.1} | | |")?;
+            writeln!(out, "| Ratio | {time:.2} | | | | | | {rate:.1} | | |")?;
         }
         self.overload.markdown(out)
     }

@@ -1,15 +1,20 @@
 //! Open-loop writes at three times the cluster's best rate, while an operator works.
+//!
+//! The nodes get half the processors and the generator the others. If they shared them, it could not offer that load.
 
 use super::{Servers, peak_mib};
 use crate::access::post;
 use crate::load;
 use crate::report::{Latency, progress};
-use anyhow::Context as _;
+use crate::store::Store as _;
+use anyhow::{Context as _, ensure};
 use holdfast_tests::Http;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
-use std::sync::Arc;
+use std::ops::Range;
+use std::process::Command;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -46,7 +51,16 @@ async fn write(nodes: Arc<[Http]>) -> WriteResult {
     match node.without_body(&path, Some(body)).await {
         Ok(answer) if answer.status() == 200 => WriteResult::Served,
         Ok(answer) if answer.headers().contains_key("retry-after") => WriteResult::Refused,
-        _ => WriteResult::Failed,
+        other => {
+            static FIRST: Once = Once::new();
+            FIRST.call_once(|| {
+                progress(&format!(
+                    "first failure: {:?}",
+                    other.map(|answer| answer.status())
+                ))
+            });
+            WriteResult::Failed
+        }
     }
 }
 
@@ -61,6 +75,40 @@ async fn new_token(servers: &Servers) -> anyhow::Result<Value> {
 }
 
 pub(super) async fn measure(
+    servers: &Servers,
+    share: &str,
+    span: Duration,
+) -> anyhow::Result<Overload> {
+    let cores = std::thread::available_parallelism()?.get();
+    ensure!(cores > 1, "measuring overload needs two processors");
+    for node in servers.kv.processes() {
+        pin(node, 0..cores / 2)?;
+    }
+    pin(std::process::id(), cores / 2..cores)?;
+    let measured = measure_pinned(servers, share, span).await;
+    pin(std::process::id(), 0..cores)?;
+    measured
+}
+
+fn pin(process: u32, cores: Range<usize>) -> anyhow::Result<()> {
+    let mut taskset = Command::new("taskset");
+    taskset.args([
+        "-acp",
+        &format!("{}-{}", cores.start, cores.end - 1),
+        &process.to_string(),
+    ]);
+    let output = taskset
+        .output()
+        .context("cannot run taskset; install util-linux")?;
+    ensure!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(())
+}
+
+async fn measure_pinned(
     servers: &Servers,
     share: &str,
     span: Duration,

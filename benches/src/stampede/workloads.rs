@@ -5,6 +5,7 @@ use super::{Servers, peak_mib};
 use crate::access::post;
 use crate::report::{Latency, progress};
 use crate::store::Store as _;
+use crate::usage::Usage;
 use anyhow::{Context as _, ensure};
 use axum::serve::ListenerExt as _;
 use base64::Engine as _;
@@ -40,6 +41,7 @@ pub(super) struct Started {
 pub(super) async fn start(servers: &Servers) -> anyhow::Result<Started> {
     configure(servers, &serve_reviews()?).await?;
     let ca: Arc<str> = servers.ca.as_str().into();
+    let before = Usage::now(&servers.kv.processes());
     let began = Instant::now();
     let due = stream::iter(0..WORKLOADS).zip(stream::iter(servers.addresses.iter().cycle()));
     let running = due.map(|(number, address)| {
@@ -71,7 +73,10 @@ pub(super) async fn start(servers: &Servers) -> anyhow::Result<Started> {
     }
     Ok(Started {
         seconds: began.elapsed().as_secs_f64(),
-        each: Latency::of(took, began.elapsed(), failed),
+        each: Latency {
+            usage: Usage::now(&servers.kv.processes()).per_request(before, WORKLOADS.into()),
+            ..Latency::of(took, began.elapsed(), failed)
+        },
         peak_mib: peak_mib(servers)?,
     })
 }
