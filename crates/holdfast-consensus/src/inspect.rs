@@ -174,4 +174,10 @@ impl Consensus {
         let hash = state.digest().hash();
         (state.applied().position.index == before).then_some((before, hash))
     }
+
+    /// Whether this node gives out read indexes under its lease, without asking a quorum.
+    #[must_use]
+    pub fn leads_by_lease(&self) -> bool {
+        self.inner.link.leases.own_leadership().is_some()
+    }
 }

@@ -120,7 +120,7 @@ pub(crate) async fn wait_for_holders(cluster: &Cluster) -> Result<(), String> {
 /// Unlike the checkers of histories, this needs no client that reads the row at that moment.
 pub(crate) fn missed_entry(id: u64, running: &Running, log: &CommittedLog) -> Option<String> {
     let consensus = running.consensus();
-    if !consensus.has_read_lease() {
+    if !consensus.has_read_lease() && !consensus.leads_by_lease() {
         return None;
     }
     let applied = consensus.view().ok()?.position().index;

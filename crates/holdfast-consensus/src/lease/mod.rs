@@ -238,6 +238,14 @@ impl Leases {
         self.holder.write().pending.reset(last);
     }
 
+    /// This node's leadership, while its own lease confirms it.
+    pub(crate) fn own_leadership(&self) -> Option<LeaderId> {
+        let leader = self
+            .is_on()
+            .then(|| self.holder.read().leader(self.now()))?;
+        leader.filter(|leader| leader.node_id == self.node)
+    }
+
     /// See [`holdfast_machine::Replica::has_read_lease`].
     pub(crate) fn is_usable(&self, applied: impl FnOnce() -> u64) -> bool {
         if !self.is_on() {

@@ -127,12 +127,7 @@ pub(crate) async fn serve_request(
 
 /// The committed index, if this node's own lease shows that it still leads.
 pub(crate) async fn committed(inner: &Inner) -> Option<u64> {
-    let leases = &inner.link.leases;
-    if !leases.is_on() {
-        return None;
-    }
-    let leader = leases.holder.read().leader(leases.now());
-    let leader = leader.filter(|leader| leader.node_id == leases.node)?;
+    let leader = inner.link.leases.own_leadership()?;
     let raft = inner.raft().ok()?;
     let committed = raft.with_raft_state(move |state| {
         let committed = state.local_committed();
