@@ -116,7 +116,7 @@ impl Leases {
         Arc::new(Self::new(host, 0, Duration::ZERO))
     }
 
-    /// Changes the setting of this node, which is in `region`. Leases that were granted run out by themselves.
+    /// Changes the setting of this node, which is in `region`. Granted leases stay valid until they expire.
     pub(crate) fn configure(&self, setting: Option<&ReadLeases>, region: &str) {
         if setting.is_some() {
             self.is_tracking.store(true, Ordering::SeqCst);
