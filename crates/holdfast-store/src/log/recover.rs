@@ -49,7 +49,7 @@ pub(crate) fn recover(
             // would set the table's mark back.
             journal.sync()?;
             let table = disk.open_log(dir, faults).map_err(OpenError::of)?;
-            replay(&*table, &kept).map_err(OpenError::of)?;
+            replay(&*table, &kept, mark).map_err(OpenError::of)?;
             let loaded = load(&*table).map_err(OpenError::of)?;
             journal.reopen(loaded.mark)?;
             (table, loaded, Some(journal))
@@ -122,7 +122,7 @@ fn compare(found: &Found, mark: Mark) -> Option<Quarantine> {
 }
 
 /// Writes the journal's batches to the table. It may have some of them already.
-fn replay(table: &dyn LogTable, kept: &Kept) -> Result<(), StorageFault> {
+fn replay(table: &dyn LogTable, kept: &Kept, found: Mark) -> Result<(), StorageFault> {
     if kept.batches.is_empty() {
         return Ok(());
     }
@@ -131,6 +131,11 @@ fn replay(table: &dyn LogTable, kept: &Kept) -> Result<(), StorageFault> {
         for (_, edits) in &kept.batches {
             is_valid &= edits::replay(edits, into).is_some();
         }
+        // The table can have later batches that were not journaled. If their numbers were used again, a table that lost
+        // the new batches would pass for complete.
+        let mut mark = kept.durable();
+        mark.batch = mark.batch.max(found.batch);
+        into.put(keys::MARK, &keys::encode_mark(mark));
     };
     table.write(&mut fill, true)?;
     match is_valid {

@@ -58,6 +58,29 @@ fn ignored_log_sync_is_detected() {
 }
 
 #[test]
+fn batch_numbers_from_before_a_restart_do_not_hide_a_loss() {
+    let simulated = Simulated::new(1);
+    let append = |stores: &Stores, index| {
+        let _answers = append_later(&stores.log, vec![entry(index, 9)]);
+        simulated.settle();
+    };
+    let stores = simulated.open();
+    append(&stores, 0);
+    // Only the table gets these batches.
+    for _ in 0..20 {
+        stores.log.save_committed(None).unwrap();
+        simulated.settle();
+    }
+    simulated.disk.kill(0);
+    let (log, journal) = (true, false);
+    simulated.disk.ignore_syncs(IgnoredSyncs { log, journal });
+    let stores = simulated.open();
+    (1..20).for_each(|index| append(&stores, index));
+    simulated.disk.crash(0);
+    assert!(simulated.open().quarantine.is_some());
+}
+
+#[test]
 fn ignoring_all_syncs_loses_acknowledged_data() {
     let ignored_syncs = IgnoredSyncs {
         log: true,
