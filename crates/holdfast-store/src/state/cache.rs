@@ -8,10 +8,11 @@
 //! Only reads add rows. Most rows that are written, such as the versions of a secret that nobody reads, would only displace
 //! others.
 
-use holdfast_machine::{Batch, Key, REVISION, Space};
+use holdfast_machine::{Batch, Key, REVISION, Space, SystemKey};
 use parking_lot::RwLock;
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Maximum size of a node's row cache in bytes, including estimated overhead. The latest versions
@@ -38,6 +39,10 @@ struct ByBytes;
 
 impl Weighter<Key, Entry> for ByBytes {
     fn weight(&self, key: &Key, entry: &Entry) -> u64 {
+        // Entries without weight are never evicted.
+        if is_resident(key) {
+            return 0;
+        }
         let row = entry.row.as_ref().map_or(0, |row| row.len());
         (key.len() + row + OVERHEAD_BYTES) as u64
     }
@@ -78,7 +83,8 @@ impl RowCache {
 
     /// Adds a row that was read from a view at `index`.
     pub(crate) fn add(&self, key: &[u8], row: Option<&[u8]>, index: u64) {
-        if !is_cached(key) || row.is_some_and(|row| row.len() > ROW_BYTES_MAX) {
+        if !is_cached(key) || row.is_some_and(|row| row.len() > ROW_BYTES_MAX && !is_resident(key))
+        {
             return;
         }
         let entry = Entry {
@@ -102,12 +108,12 @@ impl RowCache {
             }
             let mut part = self.part(&key).write();
             let was_there = || part.peek(&key).is_some_and(|entry| entry.row.is_some());
-            match row.filter(|row| row.len() <= ROW_BYTES_MAX && was_there()) {
-                Some(row) => {
-                    let row = Some(row.into_boxed_slice());
-                    part.insert(key, Entry { since: index, row });
-                }
-                None => drop(part.remove(&key)),
+            let fits = row.as_ref().is_some_and(|row| row.len() <= ROW_BYTES_MAX);
+            if is_resident(&key) || (fits && was_there()) {
+                let row = row.map(Vec::into_boxed_slice);
+                part.insert(key, Entry { since: index, row });
+            } else {
+                part.remove(&key);
             }
         }
     }
@@ -117,6 +123,14 @@ impl RowCache {
 fn is_cached(key: &[u8]) -> bool {
     let is_in = |space: Space| key.first() == Some(&(space as u8));
     is_in(Space::Record) || is_in(Space::System) || key == REVISION
+}
+
+/// The rows that health checks read. They stay in memory, so that a node with a hung disk can report it.
+fn is_resident(key: &[u8]) -> bool {
+    use SystemKey::{SealConfig, SealEpoch, SealLifted};
+    static KEYS: LazyLock<[Key; 3]> =
+        LazyLock::new(|| [SealConfig, SealEpoch, SealLifted].map(SystemKey::to_bytes));
+    key.first() == Some(&(Space::System as u8)) && KEYS.iter().any(|resident| resident == key)
 }
 
 #[cfg(test)]
@@ -166,13 +180,16 @@ mod tests {
     }
 
     #[test]
-    fn size_is_limited() {
+    fn size_is_limited_but_the_seal_stays() {
         let cache = cache();
+        let seal = SystemKey::SealConfig.to_bytes();
+        cache.add(&seal, Some(&vec![7; ROW_BYTES_MAX + 1]), 5);
         let key = |number: u32| [&[1], &number.to_be_bytes()[..]].concat();
         let row = vec![7; ROW_BYTES_MAX];
         for number in 0..10_000 {
             cache.add(&key(number), Some(&row), 5);
         }
+        assert!(cache.get(&seal, 5).is_some());
         let held: u64 = cache.parts.iter().map(|part| part.read().weight()).sum();
         assert!(held <= BYTES_MAX as u64, "{held} bytes");
         cache.add(b"\x01large", Some(&vec![7; ROW_BYTES_MAX + 1]), 5);
