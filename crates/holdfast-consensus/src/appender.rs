@@ -34,6 +34,8 @@ const SPACING: Duration = Duration::from_millis(5);
 const OUTSTANDING_MAX: usize = 256;
 /// Maximum number of copies of a heartbeat that are in flight to one peer.
 const COPIES_MAX: u32 = 8;
+/// Longest wait for a slow disk before a request is sent again, in case it was lost.
+const SYNC_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Number of committed entries that a new leader sends again without asking whether the peer has them.
 const RESENT_MAX: u64 = 16;
 
@@ -77,10 +79,38 @@ struct Sent {
     /// The size of its entries, and that of the entries in flight before it.
     bytes: usize,
     ahead: usize,
-    deadline: Duration,
+    wait: AnswerWait,
     at: Instant,
     /// `None` if the request asks for no promise.
     lease_clock: Option<Duration>,
+}
+
+/// How long a request waits for its answer.
+#[derive(Clone, Copy)]
+struct AnswerWait {
+    /// A copy of the request leaves after each such interval.
+    interval: Duration,
+    deadline: Duration,
+}
+
+impl AnswerWait {
+    /// Returns the first result, and whether it is that of a copy.
+    async fn call(self, link: &Link, target: u64, channel: Channel, body: Ask) -> (Called, bool) {
+        if self.deadline <= self.interval {
+            return (link.call(target, channel, body, self.deadline).await, false);
+        }
+        let mut copies = FuturesUnordered::new();
+        loop {
+            let (call, is_copy) = (
+                link.call(target, channel, body.clone(), self.deadline),
+                !copies.is_empty(),
+            );
+            copies.push(async move { (call.await, is_copy) });
+            if let Ok(Some(called)) = tokio::time::timeout(self.interval, copies.next()).await {
+                return called;
+            }
+        }
+    }
 }
 
 impl Appender {
@@ -106,16 +136,12 @@ impl Appender {
     /// would otherwise be followed by a long silence, or a late answer would not count.
     pub(crate) async fn heartbeat(&self, rpc: &Request, interval: Duration) -> RpcResult<Response> {
         let (sent, body) = self.prepare(rpc, 0)?;
-        let (target, wait) = (self.target, interval * COPIES_MAX);
-        let mut copies = FuturesUnordered::new();
-        loop {
-            let copy = body.clone();
-            copies.push(self.link.call(target, Channel::Heartbeat, copy, wait));
-            if let Ok(Some(called)) = tokio::time::timeout(interval, copies.next()).await {
-                let response = self.decode(called)?;
-                return self.record(&sent, response);
-            }
-        }
+        let wait = AnswerWait {
+            interval,
+            deadline: interval * COPIES_MAX,
+        };
+        let call = wait.call(&self.link, self.target, Channel::Heartbeat, body);
+        self.record(&sent, self.decode(call.await.0)?)
     }
 
     /// Sends the requests, and returns their results in order. It ends early if Raft must start again from the last result.
@@ -181,10 +207,8 @@ impl Appender {
             leader_commit: None,
         };
         let (sent, body) = self.prepare(&question, 0)?;
-        let call = self
-            .link
-            .call(self.target, Channel::Log, body, sent.deadline);
-        let response = self.decode(call.await)?;
+        let call = sent.wait.call(&self.link, self.target, Channel::Log, body);
+        let response = self.decode(call.await.0)?;
         let common = committed.index;
         Ok(match self.record(&sent, response)? {
             Response::Success => Search::Skipping { common, told: 0 },
@@ -203,7 +227,8 @@ impl Appender {
         }
         let (entries, bytes) = self.fitting(&rpc.entries);
         let last = entries.len().checked_sub(1);
-        let deadline = self.window.deadline(entries.len(), ahead + bytes);
+        let transfer = self.window.deadline(entries.len(), ahead + bytes);
+        let answer = transfer.saturating_add(self.link.gate.patience());
         let promise_ms = self.link.leases.promise_ms();
         let syncs = disk_stall::allowance(self.peers.disk_delay(self.target).unwrap_or_default());
         let sent = Sent {
@@ -213,7 +238,10 @@ impl Appender {
             is_whole: entries.len() == rpc.entries.len(),
             bytes,
             ahead,
-            deadline: deadline.saturating_add(self.link.gate.patience() + syncs),
+            wait: AnswerWait {
+                interval: answer.saturating_add(syncs.min(SYNC_WAIT_MAX)),
+                deadline: answer.saturating_add(syncs),
+            },
             at,
             lease_clock: (promise_ms > 0).then(|| self.link.leases.now()),
         };
@@ -246,7 +274,7 @@ impl Appender {
         let (carried, took) = (sent.ahead + sent.bytes, sent.at.elapsed());
         if is_answered {
             self.window.on_response(carried, took);
-        } else if took >= sent.deadline {
+        } else if took >= sent.wait.deadline {
             self.window.on_timeout(carried);
         } else {
             self.window.on_disconnect();
@@ -296,7 +324,7 @@ struct Pipeline<'a> {
     appender: &'a mut Appender,
     /// `None` once no more are sent.
     requests: Option<BoxStream<'static, Request>>,
-    in_flight: FuturesOrdered<BoxFuture<'static, (Sent, Called)>>,
+    in_flight: FuturesOrdered<BoxFuture<'static, (Sent, (Called, bool))>>,
     /// The size of the entries in flight.
     bytes: usize,
     sent_at: Instant,
@@ -344,12 +372,12 @@ impl Pipeline<'_> {
         self.sent_at = sent.at;
         let (link, target) = (Arc::clone(&self.appender.link), self.appender.target);
         self.in_flight.push_back(Box::pin(async move {
-            let called = link.call(target, Channel::Log, body, sent.deadline).await;
+            let called = sent.wait.call(&link, target, Channel::Log, body).await;
             (sent, called)
         }));
     }
 
-    fn receive(&mut self, sent: &Sent, called: Called) {
+    fn receive(&mut self, sent: &Sent, (called, is_copy): (Called, bool)) {
         self.bytes -= sent.bytes;
         self.appender.adapt_window(sent, called.is_ok());
         let response = match self.appender.decode(called) {
@@ -364,7 +392,8 @@ impl Pipeline<'_> {
             Ok(Ok(matching)) => {
                 let index = matching.map_or(0, |id| id.index);
                 self.answered.push_back((index, Ok(Ok(matching))));
-                if !is_complete {
+                // If it needed a copy, those after it are probably lost too, and each would wait longer for its own.
+                if !is_complete || is_copy {
                     self.end(None);
                 }
             }

@@ -116,6 +116,34 @@ async fn leader_stays_while_all_disks_are_slow() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn lost_entries_soon_reach_a_follower_whose_disk_has_recovered() {
+    for setting in SETTINGS {
+        let cluster = cluster(3, setting).await;
+        // Widens the window, so that many bytes are in flight when they are lost.
+        cluster.put_many(1, 2_000).await;
+        set_sync_ms(&cluster, 3, 5_000);
+        cluster.put(1, "a", 1).await;
+        eventually("the stall", async || stalled(&cluster, 1) == [3]).await;
+        set_sync_ms(&cluster, 3, 2);
+        // The sync ends, and the node still reports its duration.
+        let deadline = Instant::now() + SECOND * 4;
+        while Instant::now() < deadline {
+            sleep(SECOND).await;
+            assert_eq!(stalled(&cluster, 1), [3]);
+        }
+        cluster.memory_net().cut(NodeId(1), NodeId(3));
+        cluster.put(1, "b", 1).await;
+        cluster.put_many(1, 2_000).await;
+        cluster.put(1, "a", 2).await;
+        cluster.memory_net().heal();
+        let start = Instant::now();
+        eventually("the entry", async || cluster.local(3, "a") == Some(2)).await;
+        assert!(start.elapsed() < SECOND * 4, "{setting:?}");
+        cluster.down().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn leader_is_elected_despite_slow_syncs() {
     let survivors: [&[u64]; 5] = [
         &[400, 400],
