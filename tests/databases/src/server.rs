@@ -96,13 +96,17 @@ impl DatabaseServer {
             ca,
             files,
         };
+        server.once(|_| TcpStream::connect(("127.0.0.1", port)).is_ok())
+    }
+
+    fn once(self, is_ready: impl Fn(&Self) -> bool) -> Self {
         let started = Instant::now();
-        while TcpStream::connect(("127.0.0.1", port)).is_err() {
+        while !is_ready(&self) {
             let waited = started.elapsed();
-            assert!(waited < Duration::from_secs(60), "{}", server.log());
+            assert!(waited < Duration::from_secs(60), "{}", self.log());
             std::thread::sleep(Duration::from_millis(50));
         }
-        server
+        self
     }
 
     /// PostgreSQL with TLS and the administrator `admin`, whose password is `canary-admin`. It logs all statements.
@@ -136,7 +140,7 @@ impl DatabaseServer {
             "--no-sync",
         ]);
         run(init);
-        Some(Self::start(files, ca, |port| {
+        let server = Self::start(files, ca, |port| {
             let mut start = command(&server, &home);
             start.arg("-D").arg(&data).args(["-p", &port.to_string()]);
             for setting in [
@@ -159,7 +163,9 @@ impl DatabaseServer {
                 .arg("-c")
                 .arg(format!("ssl_key_file={}", file("server.key")));
             start
-        }))
+        });
+        // It opens its port first, and refuses sessions until it has started up.
+        Some(server.once(|server| server.log().contains("ready to accept connections")))
     }
 
     /// MariaDB with the administrator `admin`, whose password is `canary-admin`.
