@@ -7,6 +7,7 @@ use crate::access::post;
 use crate::load;
 use crate::report::{Latency, progress};
 use crate::store::Store as _;
+use crate::usage::Usage;
 use anyhow::{Context as _, ensure};
 use holdfast_tests::Http;
 use serde::Serialize;
@@ -14,6 +15,7 @@ use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -30,6 +32,8 @@ const OPERATOR_ROUNDS: u32 = 10;
 #[derive(Serialize)]
 pub(super) struct Overload {
     best_per_second: f64,
+    /// The nodes' CPU time for a 404 that the listener answers directly. No refusal can cost less.
+    cheapest_answer_us: f64,
     /// Its failures are those without `Retry-After`.
     served: Latency,
     refused: Latency,
@@ -62,6 +66,26 @@ async fn write(nodes: Arc<[Http]>) -> WriteResult {
             WriteResult::Failed
         }
     }
+}
+
+async fn cheapest_answer_us(servers: &Servers, nodes: Arc<[Http]>, span: Duration) -> f64 {
+    let answers = Arc::new(AtomicU32::new(0));
+    let (before, counted) = (Usage::now(&servers.kv.processes()), Arc::clone(&answers));
+    let closed = load::run(CLIENTS[2], span, move |_, _| {
+        let nodes = Arc::clone(&nodes);
+        counted.fetch_add(1, Ordering::Relaxed);
+        async move {
+            nodes[fastrand::usize(..nodes.len())]
+                .without_body("", None)
+                .await
+                .is_ok()
+        }
+    });
+    closed.await;
+    let answers = answers.load(Ordering::Relaxed).into();
+    Usage::now(&servers.kv.processes())
+        .per_request(before, answers)
+        .cpu_us
 }
 
 async fn new_token(servers: &Servers) -> anyhow::Result<Value> {
@@ -161,6 +185,7 @@ async fn measure_pinned(
     };
     Ok(Overload {
         best_per_second,
+        cheapest_answer_us: cheapest_answer_us(servers, nodes, span / 4).await,
         served: Latency::of(
             times(WriteResult::Served),
             span,
@@ -234,11 +259,12 @@ impl Overload {
         let best = self.best_per_second;
         writeln!(
             out,
-            "\nOffered {:.1} times its best rate of {best:.0} writes per second, Holdfast served {:.0}% of that rate, with at most {:.0} MiB a node.\n\n\
+            "\nOffered {:.1} times its best rate of {best:.0} writes per second, Holdfast served {:.0}% of that rate, with at most {:.0} MiB a node. Its cheapest answer takes {:.0} µs of CPU time.\n\n\
              | Request | Per second | p50 ms | p99 ms | Failed |\n|---|--:|--:|--:|--:|",
             (self.served.per_second + self.refused.per_second) / best,
             100.0 * self.served.per_second / best,
-            self.peak_mib
+            self.peak_mib,
+            self.cheapest_answer_us
         )?;
         let writes = [
             ("Write, served", self.served),
