@@ -1,5 +1,6 @@
 //! State shared by all tasks of one transport: the endpoint, the peers, the handler and the two stages of shutdown.
 
+use super::isolation::Isolation;
 use super::link::Link;
 use crate::certs::{ClusterName, node_of_chain};
 use crate::contract::Handler;
@@ -12,7 +13,7 @@ use rustls::crypto::CryptoProvider;
 use rustls_pki_types::CertificateDer;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -39,6 +40,7 @@ pub(super) struct Core {
     /// When nodes with a certificate of the cluster were refused first because they were no peers.
     refused: Mutex<BTreeMap<NodeId, Instant>>,
     handler: Mutex<Option<Arc<dyn Handler>>>,
+    pub(super) isolation: OnceLock<Isolation>,
     /// Background tasks, which end with [`Self::stopped`].
     pub(super) tasks: TaskTracker,
     /// Messages and streams being handled. Closing waits for them.
@@ -72,6 +74,7 @@ impl Core {
             peers: Mutex::default(),
             refused: Mutex::default(),
             handler: Mutex::default(),
+            isolation: OnceLock::new(),
             tasks: TaskTracker::new(),
             handlers: TaskTracker::new(),
             closing: CancellationToken::new(),

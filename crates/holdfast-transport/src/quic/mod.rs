@@ -8,6 +8,7 @@ mod dial;
 mod exchange;
 mod frames;
 mod handshakes;
+mod isolation;
 mod link;
 mod serve;
 mod socket;
@@ -158,6 +159,10 @@ impl QuicTransport {
         }
         let peer = self.core.peer(to).ok_or(CallError::Unreachable(to))?;
         let wait = deadline.min(self.core.settings.connect_wait);
+        if self.core.is_isolated() && !body.starts_with(isolation::CONTROL) {
+            Box::pin(tokio::time::sleep(wait)).await;
+            return Err(CallError::Unreachable(to));
+        }
         let admitted = peer.link().admitted(wait).await;
         let connection = admitted.ok_or(CallError::Unreachable(to))?.connection;
         let left = until.saturating_duration_since(Instant::now());
@@ -173,18 +178,22 @@ impl QuicTransport {
             return Err(OpenError::Closed);
         }
         let unreachable = || OpenError::Unreachable(to);
-        let peer = core.peer(to).ok_or_else(unreachable)?;
+        let peer = core
+            .peer(to)
+            .filter(|_| !core.is_isolated())
+            .ok_or_else(unreachable)?;
         let dialled = dial::dial(core, to, &peer.link().addresses()).await;
         let connection = dialled.map_err(|_| unreachable())?.connection;
         let (mut send, recv) = connection.open_bi().await.map_err(|_| unreachable())?;
         let kind = [Kind::Frames.to_byte()];
         send.write_all(&kind).await.map_err(|_| unreachable())?;
-        let (watched, closing) = (connection.clone(), core.closing.clone());
+        let (watched, own) = (connection.clone(), Arc::clone(core));
         core.tasks.spawn(async move {
             tokio::select! {
                 _ = watched.closed() => {}
                 () = peer.removed.cancelled() => watched.close(codes::NOT_A_PEER, b"removed"),
-                () = closing.cancelled() => watched.close(codes::CLOSING, b"shutting down"),
+                () = own.until_isolated_is(true) => watched.close(codes::CLOSING, b"isolated"),
+                () = own.closing.cancelled() => watched.close(codes::CLOSING, b"shutting down"),
             }
         });
         let owner = Owner::Dialler(connection);

@@ -4,6 +4,7 @@ use super::codes;
 use super::core::{Core, Peer};
 use super::exchange::priority;
 use super::frames::{self, Owner};
+use super::isolation::CONTROL;
 use crate::contract::{Channel, Refused};
 use crate::wire::{self, MESSAGE_HEADER_LEN, Status};
 use bytes::{Bytes, BytesMut};
@@ -56,7 +57,7 @@ async fn answer(
     if size > PEER_FRAME_BYTES_MAX {
         return write_answer(send, Status::MessageTooLarge, Bytes::new()).await;
     }
-    let _permit = match peer.limits.message(channel, size) {
+    let permit = match peer.limits.message(channel, size) {
         Ok(permit) => permit,
         Err(refused) => return write_refusal(send, &refused).await,
     };
@@ -64,7 +65,18 @@ async fn answer(
         return write_refusal(send, &Refused::new("the node is starting")).await;
     };
     let body = read_body(&mut recv, size).await?;
-    let handled = handler.handle(peer.id, channel, body).await;
+    let handled = match (body.strip_prefix(CONTROL), core.isolation.get()) {
+        (Some(message), Some(own)) => Ok((own.control)(peer.id, message.to_vec()).await.into()),
+        _ if core.is_isolated() => {
+            // The caller hears nothing for as long as it would take to notice a lost connection.
+            drop((permit, body));
+            let silence =
+                tokio::time::timeout(core.settings.idle_timeout, core.until_isolated_is(false));
+            let _still_isolated = Box::pin(silence).await;
+            return Err(codes::TIMED_OUT);
+        }
+        _ => handler.handle(peer.id, channel, body).await,
+    };
     drop(handler);
     match handled {
         Ok(answer) if answer.len() > PEER_FRAME_BYTES_MAX => {
@@ -135,6 +147,8 @@ pub(super) async fn frames(
     let (sink, source) = frames::halves(send, recv, Owner::Acceptor, core.settings.stream_stall);
     let serving = handler.accept_stream(peer.id, sink, source);
     tokio::select! {
+        biased;
+        () = core.until_isolated_is(true) => {}
         () = core.closing.cancelled() => {}
         () = peer.removed.cancelled() => {}
         () = serving => {}
