@@ -163,6 +163,14 @@ hvac)
   "$home/bin/python" -c "import hvac" || python_with hvac==2.4.0
   echo "$home/bin/python"
   ;;
+api-clients)
+  set -- grpcio==1.85.1 grpcio-health-checking==1.85.1 grpcio-reflection==1.85.1 grpcio-status==1.85.1 \
+    openapi-python-client==0.29.1 openapi-schema-validator==0.9.0 ruff==0.17.5
+  home=$HOLDFAST_CACHE/python/api-clients-$(echo "$*" | cksum | tr ' ' -)
+  [ -e "$home/complete" ] || python_with "$@"
+  touch "$home/complete"
+  echo "$home/bin/python"
+  ;;
 moto)
   # Behaves like AWS.
   home=$HOLDFAST_CACHE/python/moto-5.2.7
@@ -183,6 +191,15 @@ oidc-provider)
   fi
   echo "$home"
   ;;
+js-linters)
+  node --eval "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)" || fail "Node 20 or newer is not installed"
+  home=$HOLDFAST_CACHE/node/eslint@9.39.5-typescript@5.9.3
+  if [ ! -e "$home/complete" ]; then
+    npm install --ignore-scripts --no-audit --no-fund --prefix "$home" eslint@9.39.5 @eslint/js@9.39.5 typescript@5.9.3
+    touch "$home/complete"
+  fi
+  echo "$home/node_modules"
+  ;;
 kubernetes)
   # The API server, its database, Helm, and a linter for the recipe of GitHub Actions.
   conda kubernetes-server=1.34.3 etcd=3.4.16 actionlint=1.7.12 kubernetes-helm=4.2.0
@@ -195,6 +212,26 @@ terraform)
   ;;
 cosign)
   conda cosign=3.0.4
+  ;;
+x86_64-pc-windows-gnu | aarch64-apple-darwin)
+  # The standard library for this target. Where rustup does not have it yet, conda-forge's source serves too.
+  if [ -d "$(rustc --print target-libdir --target "$what")" ]; then
+    echo compiled
+  elif command -v micromamba >/dev/null; then
+    conda "rust-src=$(rustc --version | cut -d ' ' -f 2)"
+    echo "$home/lib/rustlib/src/rust/library"
+  else
+    rustup target add "$what"
+    echo compiled
+  fi
+  ;;
+mingw)
+  command -v x86_64-w64-mingw32-gcc >/dev/null || set -- gcc-mingw-w64-x86-64-win32
+  command -v zip >/dev/null || set -- "$@" zip
+  [ $# -eq 0 ] || packages "$@"
+  ;;
+wine)
+  { command -v wine && command -v jq && command -v unzip; } || packages wine wine64 jq unzip
   ;;
 release)
   # The release that the test of rolling upgrades starts from, built from this clone's history.

@@ -81,8 +81,20 @@ server:
     externalTrafficPolicy: ""
     # For LoadBalancer: the CIDR blocks that may connect.
     loadBalancerSourceRanges: []
+  # With a host, the chart adds an Ingress through which key holders also reach sealed nodes.
+  ingress:
+    host: ""
+    # Name of the Secret with the host's certificate.
+    tlsSecret: ""
+    className: ""
+    # They must make the controller connect with TLS and verify the nodes.
+    annotations: {}
+    # Of the Service for key holders, for controllers that read these settings there.
+    serviceAnnotations: {}
   # For cloud workload identities, such as eks.amazonaws.com/role-arn.
   serviceAccountAnnotations: {}
+  # Lets game days isolate nodes. The liveness probe then only checks the port, so that an isolated pod is not restarted.
+  allowFaults: false
   # Any configuration key can be set as HOLDFAST_SECTION_KEY.
   env: []
   envFrom: []

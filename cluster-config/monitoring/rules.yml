@@ -280,6 +280,15 @@ groups:
         annotations:
           summary: "Anomalous access to secrets of {{ $labels.cluster }}"
           runbook: "docs/operations/runbooks.md#holdfastunusualaccess"
+      - alert: HoldfastKeyHoldersOverdue
+        expr: >-
+          max by (cluster) (holdfast_key_holders_proven < holdfast_key_holders_wanted)
+        for: 1h
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Only {{ $value }} key holders of {{ $labels.cluster }} have recently proved custody"
+          runbook: "docs/operations/runbooks.md#holdfastkeyholdersoverdue"
       - alert: HoldfastSecretsOverdue
         expr: >-
           max by (cluster, class) (holdfast_secrets_overdue) > 0

@@ -1,4 +1,4 @@
-//! Finds the commit that is being built, for `--version` and `operator members`.
+//! Finds the commit that is being built, for `--version` and `operator members`, and sets the stack size.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,6 +15,13 @@ fn main() {
     let is_hash = |text: &&str| text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let commit = commit.get(..DIGITS).filter(is_hash).unwrap_or_default();
     println!("cargo::rustc-env=HOLDFAST_COMMIT={commit}");
+    // The main thread gets 8 MiB as on other systems, instead of 1 or 2 MiB.
+    let target = std::env::var("TARGET").unwrap_or_default();
+    if target.contains("windows-msvc") {
+        println!("cargo::rustc-link-arg-bins=/STACK:8388608");
+    } else if target.contains("windows") {
+        println!("cargo::rustc-link-arg-bins=-Wl,--stack,8388608");
+    }
 }
 
 fn checked_out() -> Option<String> {

@@ -21,12 +21,21 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         collect(&root.join(folder), &mut files)?;
     }
     files.sort();
+    let public = root.join("holdfast/v1");
+    let reflected = protox::Compiler::new([root])?
+        .include_source_info(true)
+        .open_files(files.iter().filter(|file| file.starts_with(&public)))?
+        .encode_file_descriptor_set();
+    let out = PathBuf::from(std::env::var("OUT_DIR")?);
+    std::fs::write(out.join("holdfast.v1.bin"), reflected)?;
     let descriptors = protox::compile(&files, [root])?;
     tonic_prost_build::configure()
         .bytes(".holdfast.peer.v1")
         .build_transport(false)
         // They contain secrets.
         .skip_debug([
+            ".holdfast.v1.CallRequest",
+            ".holdfast.v1.CallResponse",
             ".v1alpha1.File",
             ".v1alpha1.MountRequest",
             ".v1alpha1.MountResponse",

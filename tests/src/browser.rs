@@ -16,11 +16,13 @@ use tempfile::TempDir;
 pub const CHROMEDRIVER: &str = "/usr/bin/chromedriver";
 /// The name under which WebDriver returns the id of an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
+const WAIT: Duration = Duration::from_secs(30);
 
 /// A browser with one window. It ends when this is dropped.
 pub struct Browser {
     client: reqwest::Client,
     session: String,
+    authenticator: Value,
     _driver: Process,
     _profile: TempDir,
 }
@@ -31,6 +33,41 @@ impl Browser {
     /// # Panics
     /// If it does not start.
     pub async fn start() -> Self {
+        Self::launch(false).await
+    }
+
+    /// Starts a browser with a phone's screen. It checks certificates, and records requests.
+    pub async fn phone() -> Self {
+        let browser = Self::launch(true).await;
+        browser.resize(390, json!(800)).await;
+        browser
+    }
+
+    /// Adds a virtual authenticator. Chromium then allows passkeys with any certificate.
+    pub async fn with_authenticator(mut self, has_prf: bool) -> Self {
+        self.devtools("WebAuthn.enable", json!({})).await;
+        let options = json!({ "options": {
+            "protocol": "ctap2", "ctap2Version": "ctap2_1", "transport": "internal", "hasPrf": has_prf,
+            "hasResidentKey": true, "hasUserVerification": true, "isUserVerified": true,
+        } });
+        let added = self.devtools("WebAuthn.addVirtualAuthenticator", options);
+        self.authenticator = added.await;
+        self
+    }
+
+    /// Empties a phone's authenticator.
+    pub async fn lose_passkeys(&self) {
+        self.devtools("WebAuthn.clearCredentials", self.authenticator.clone())
+            .await;
+    }
+
+    /// A phone's requests since the last call, with headers and bodies.
+    pub async fn requests(&self) -> String {
+        let log = self.send("se/log", json!({ "type": "performance" }));
+        log.await.to_string()
+    }
+
+    async fn launch(is_phone: bool) -> Self {
         let port = free_port();
         let profile = tempfile::tempdir().expect("a temporary directory");
         let driver = Command::new(CHROMEDRIVER)
@@ -46,16 +83,20 @@ impl Browser {
         let mut browser = Self {
             client: client.expect("an HTTP client"),
             session: format!("http://127.0.0.1:{port}"),
+            authenticator: Value::Null,
             _driver: Process(driver),
             _profile: profile,
         };
-        let options = json!({ "args": ["--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1280,900"] });
+        let options = json!({ "args": [
+            "--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1280,900",
+            "--disable-gpu", "--no-proxy-server", "--host-resolver-rules=MAP *.test 127.0.0.1",
+        ] });
         let wanted = json!({ "capabilities": { "alwaysMatch": {
-            "acceptInsecureCerts": true,
-            "goog:chromeOptions": options, "goog:loggingPrefs": { "browser": "ALL" },
+            "acceptInsecureCerts": !is_phone,
+            "goog:chromeOptions": options, "goog:loggingPrefs": { "browser": "ALL", "performance": if is_phone { "ALL" } else { "OFF" } },
             "timeouts": { "script": 180_000 },
         } } });
-        let started = until("chromedriver", Duration::from_secs(30), || async {
+        let started = until("chromedriver", WAIT, || async {
             browser
                 .try_send(Method::POST, "session", Some(&wanted))
                 .await
@@ -106,7 +147,7 @@ impl Browser {
     /// The element that a CSS selector finds, as soon as there is one.
     async fn find(&self, selector: &str) -> String {
         let wanted = json!({ "using": "css selector", "value": selector });
-        let found = until(selector, Duration::from_secs(10), || async {
+        let found = until(selector, WAIT, || async {
             self.try_send(Method::POST, "element", Some(&wanted)).await
         });
         found.await[ELEMENT]
@@ -122,6 +163,13 @@ impl Browser {
             .await;
     }
 
+    /// Clicks on an element, also a folded one, as soon as a script has shown and enabled it.
+    pub async fn tap(&self, selector: &str) {
+        let usable = format!("{selector}:not(:disabled, [hidden], [hidden] *)");
+        self.unfold(&usable).await;
+        self.click(&usable).await;
+    }
+
     /// Types into a field.
     pub async fn fill(&self, selector: &str, text: &str) {
         let element = self.find(selector).await;
@@ -134,19 +182,15 @@ impl Browser {
     /// Waits until an element contains a text.
     pub async fn wait_for(&self, selector: &str, text: &str) {
         let script = "return document.querySelector(arguments[0])?.textContent ?? ''";
-        until(
-            &format!("{selector} with {text}"),
-            Duration::from_secs(10),
-            || async {
-                let shown = self.run(script, json!([selector])).await;
-                let shown = shown.as_str().unwrap_or_default().to_owned();
-                if shown.contains(text) {
-                    Ok(())
-                } else {
-                    Err(shown)
-                }
-            },
-        )
+        until(&format!("{selector} with {text}"), WAIT, || async {
+            let shown = self.run(script, json!([selector])).await;
+            let shown = shown.as_str().unwrap_or_default().to_owned();
+            if shown.contains(text) {
+                Ok(())
+            } else {
+                Err(shown)
+            }
+        })
         .await;
     }
 
@@ -170,7 +214,7 @@ impl Browser {
         let script = "return !window.left && document.readyState === 'complete'";
         let script = json!({ "script": script, "args": [] });
         let what = format!("the page after {selector}");
-        until(&what, Duration::from_secs(30), || async {
+        until(&what, WAIT, || async {
             let loaded = self.try_send(Method::POST, "execute/sync", Some(&script));
             match loaded.await? {
                 Value::Bool(true) => Ok(()),

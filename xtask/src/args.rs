@@ -28,6 +28,8 @@ Usage: cargo xtask <COMMAND>
       --binary PATH      package this binary instead
       --fast             compress less
       --verify           install each artifact in a chroot and run a cluster from it; needs root
+      --windows          make the archive of holdfast-cli for Windows instead
+  windows              Build holdfast-cli for Windows, and test it under Wine
   ci                   Run the linters, every test that has not passed in `test`, the packages,
                        chaos scenarios, simulations and seeded bugs
       --only STEP        run only this step (can be repeated)

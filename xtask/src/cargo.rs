@@ -153,13 +153,17 @@ pub(crate) fn build_server(places: &Places, profile: Profile) -> Result<PathBuf>
 
 /// Builds a release of the server whose panic messages name no directory of this machine. Returns the path of the binary.
 pub(crate) fn build_for_others(places: &Places) -> Result<PathBuf> {
-    let flags = remap_flags(&metadata(places)?, &places.checkout.build);
     let mut command = ready(places, Need::Optimised)?;
     command.args(["build", "--locked", "--release", "--package", "holdfast"]);
-    // Unlike RUSTFLAGS, this adds to the flags in `.cargo/config.toml`.
-    command.arg(format!("--config=target.'cfg(all())'.rustflags={flags}"));
+    command.arg(remap_option(places)?);
     Progress::start(places, "building holdfast").finish("build", RELEASE_LIMIT, &mut command)?;
     Ok(places.built("holdfast", Profile::Release))
+}
+
+/// Cargo's option for [`remap_flags`]. Unlike RUSTFLAGS, it adds to the flags in `.cargo/config.toml`.
+pub(crate) fn remap_option(places: &Places) -> Result<String> {
+    let flags = remap_flags(&metadata(places)?, &places.checkout.build);
+    Ok(format!("--config=target.'cfg(all())'.rustflags={flags}"))
 }
 
 /// rustc's flags that rename the directories of dependencies and of generated code. Paths in the workspace are relative.

@@ -137,7 +137,8 @@ impl Checkout {
         let units = fs::read_to_string(self.home.join("units")).unwrap_or_default();
         let units: BTreeSet<&str> = units.lines().collect();
         let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
-        for profile in entries(self.build.clone()) {
+        // The profiles of other targets are one level deeper.
+        for profile in entries(self.build.clone()).flat_map(|it| entries(it.path()).chain([it])) {
             for result in RESULTS
                 .iter()
                 .flat_map(|it| entries(profile.path().join(it)))

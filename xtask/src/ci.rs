@@ -27,14 +27,17 @@ type Step = (
 );
 
 /// Steps run in this order: fast ones first.
-const STEPS: [Step; 18] = [
+const STEPS: [Step; 21] = [
     ("setup", "install missing build requirements", Ci::setup),
     ("fmt", "check the formatting", Ci::fmt),
     ("tidy", "check the repository's conventions", Ci::tidy),
     ("shell", "run shellcheck on scripts", Ci::shell),
     ("go", "run gofmt and go vet on the Go modules", Ci::go),
+    ("python", "run ruff on the Python clients", Ci::python),
+    ("js", "lint, type-check and test JavaScript", Ci::js),
     ("rocksdb", "build RocksDB", Ci::rocksdb),
     ("clippy", "run clippy on all targets", Ci::clippy),
+    ("laptops", "run clippy for macOS and Windows", Ci::laptops),
     ("deny", "check bans, licenses, sources", Ci::deny),
     ("compile", "build the tests", Ci::compile),
     ("simbuild", "build the simulator", Ci::simbuild),
@@ -45,7 +48,7 @@ const STEPS: [Step; 18] = [
     ("binary", "check the server as users build it", Ci::binary),
     (
         "doctests",
-        "test the examples in the SDK's documentation",
+        "package the SDK, test its documentation",
         Ci::doctests,
     ),
     ("docs", "build the crates' documentation", Ci::docs),
@@ -55,16 +58,18 @@ const STEPS: [Step; 18] = [
 /// These steps often wait for timers and other processes.
 const WAITING: [&str; 3] = ["tests", "packages", "chaos"];
 /// These steps only compute, so a busy machine cannot change their results.
-const COMPUTING: [&str; 7] = [
-    "clippy", "docs", "binary", "doctests", "simbuild", "mutants", "sim",
+const COMPUTING: [&str; 8] = [
+    "clippy", "laptops", "docs", "binary", "doctests", "simbuild", "mutants", "sim",
 ];
 
 /// The scripts that shellcheck checks.
-const SCRIPTS: [&str; 4] = [
+const SCRIPTS: [&str; 6] = [
     "fuzz/instrument.sh",
     "packaging/deb/postinst",
     "packaging/deb/postrm",
     "packaging/deb/prerm",
+    "tests/clients/windows.sh",
+    "xtask/src/dist/entrypoint.sh",
 ];
 
 /// The Go modules of the tests.
@@ -227,6 +232,10 @@ impl Ci {
         check(progress, "fmt", &mut command).context("not formatted; run `cargo fmt --all`")
     }
 
+    fn laptops(&mut self, _: &mut Progress) -> Result<String> {
+        crate::laptops::lint(&self.places).map(|()| String::new())
+    }
+
     fn tidy(&mut self, _: &mut Progress) -> Result<String> {
         tidy::run(&self.places)
     }
@@ -235,6 +244,34 @@ impl Ci {
         let mut command = Command::new(install(&self.places, "shellcheck", progress)?);
         command.current_dir(&self.places.root).args(SCRIPTS);
         check(progress, "shell", &mut command)
+    }
+
+    fn python(&mut self, progress: &mut Progress) -> Result<String> {
+        let python = install(&self.places, "api-clients", progress)?;
+        let mut ruff = |task: &[&str]| {
+            let mut command = Command::new(&python);
+            command
+                .current_dir(self.places.root.join("tests/clients/python"))
+                .args(["-m", "ruff"])
+                .args(task)
+                .arg("--no-cache");
+            check(progress, "python", &mut command)
+        };
+        ruff(&["format", "--check"])?;
+        ruff(&["check"])
+    }
+
+    fn js(&mut self, progress: &mut Progress) -> Result<String> {
+        let modules = install(&self.places, "js-linters", progress)?;
+        let mut node = |arguments: [&str; 2]| {
+            let mut command = Command::new("node");
+            command.current_dir(self.places.root.join("crates/holdfast-ui"));
+            command.env("NODE_PATH", &modules).args(arguments);
+            check(progress, "js", &mut command)
+        };
+        node([&format!("{modules}/.bin/eslint"), "--max-warnings=0"])?;
+        node([&format!("{modules}/.bin/tsc"), "--noEmit"])?;
+        node(["--test", "tests/holders.test.js"])
     }
 
     fn go(&mut self, progress: &mut Progress) -> Result<String> {
@@ -311,6 +348,11 @@ impl Ci {
     }
 
     fn doctests(&mut self, progress: &mut Progress) -> Result<String> {
+        check(
+            progress,
+            "sdk-package",
+            &mut crate::sdk::package(&self.places),
+        )?;
         self.cargo(progress, "doctests", "test --locked --workspace --doc")
     }
 

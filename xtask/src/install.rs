@@ -9,6 +9,7 @@ use anyhow::{Result, bail, ensure};
 
 use crate::child::Progress;
 use crate::places::Places;
+use crate::sdk;
 
 const LIMIT: Duration = Duration::from_mins(30);
 /// With this variable, `install.sh` prints `APT_NEEDED` and the command instead of running apt.
@@ -16,10 +17,11 @@ const NO_APT: &str = "HOLDFAST_NO_APT";
 const APT_NEEDED: &str = "system packages are needed: ";
 
 /// Programs that tests find by a variable.
-const CLIENTS: [(&str, &str); 10] = [
+const CLIENTS: [(&str, &str); 11] = [
     ("clippy", "HOLDFAST_CLIPPY"),
     ("moto", "HOLDFAST_MOTO"),
     ("hvac", "HOLDFAST_PYTHON"),
+    ("api-clients", "HOLDFAST_GENERATED_CLIENTS"),
     ("go", "HOLDFAST_GO"),
     ("oidc-provider", "HOLDFAST_OIDC_PROVIDER"),
     ("kubernetes", "HOLDFAST_KUBERNETES"),
@@ -54,6 +56,12 @@ pub(crate) fn install_for_test(
     program: &str,
     progress: &mut Progress,
 ) -> Result<Option<(&'static str, OsString)>> {
+    if program == sdk::VARIABLE {
+        return Ok(Some((
+            sdk::VARIABLE,
+            sdk::application(places, progress)?.into(),
+        )));
+    }
     match CLIENTS.into_iter().find(|(_, name)| *name == program) {
         Some((client, name)) => Ok(Some((name, install(places, client, progress)?.into()))),
         None => install(places, program, progress).map(|_| None),
@@ -66,7 +74,10 @@ pub(crate) fn install_for_all_tests(
     progress: &mut Progress,
 ) -> Result<Vec<(&'static str, OsString)>> {
     let mut variables = Vec::new();
-    for program in ["servers"].into_iter().chain(CLIENTS.map(|(_, name)| name)) {
+    for program in ["servers", sdk::VARIABLE]
+        .into_iter()
+        .chain(CLIENTS.map(|(_, name)| name))
+    {
         match install_for_test(places, program, progress) {
             Ok(variable) => variables.extend(variable),
             Err(error) if env::var_os("CI").is_some() => bail!("cannot install {program}: {error}"),

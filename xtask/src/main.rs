@@ -1,5 +1,4 @@
 //! `cargo xtask`: the developer commands of Holdfast. `cargo xtask help` lists them.
-//!
 //! All checkouts share a cache with downloads and compiled dependencies (see `places` and `checkout`).
 #![expect(
     clippy::print_stdout,
@@ -16,8 +15,10 @@ mod child;
 mod ci;
 mod dist;
 mod install;
+mod laptops;
 mod places;
 mod rocksdb;
+mod sdk;
 mod sim;
 mod sources;
 mod suite;
@@ -59,6 +60,7 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
             println!("{}", up::build(places, profile)?.display());
         }
         "dist" => dist::run(places, args)?,
+        "windows" => args.finish().and_then(|()| laptops::test_windows(places))?,
         "rocksdb" => {
             args.finish()?;
             cargo::ready(places, rocksdb::Need::Optimised)?;

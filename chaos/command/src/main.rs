@@ -9,14 +9,13 @@
 //! - However a run ends, its processes, mounts and limits are removed.
 //! - Shares and tokens are never written to a file.
 
+mod budget;
 mod catalogue;
 mod cluster;
 mod commands;
 mod doctor;
 mod evidence;
 mod faults;
-mod gameday;
-mod human_duration;
 mod judge;
 mod mutants;
 mod network_namespace;
@@ -24,10 +23,9 @@ mod report;
 mod runner;
 mod scenario;
 mod schedule;
-mod target;
-mod terminal;
 
 use clap::Parser;
+use holdfast_gameday::{human_duration, target, terminal};
 use std::process::ExitCode;
 use terminal::Exit;
 

@@ -11,6 +11,6 @@ mod text;
 mod timeline;
 
 pub use junit::{junit, junit_sweep};
-pub use page::{html, html_index};
+pub use page::{Card, GamedayPage, html, html_gameday, html_index};
 pub use run::{Level, NodeInfo, ReadError, Run, Skipped, json, json_complete, read};
 pub use sweep::{HarnessFailure, MutantRow, SkippedScenario, Summary, Sweep};

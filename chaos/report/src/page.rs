@@ -28,7 +28,8 @@ struct RunPage<'a> {
     ruling: Ruling,
     kind: &'static str,
     title: &'a str,
-    cards: [Card; 6],
+    cards: Vec<Card>,
+    gameday: Option<&'a GamedayPage>,
     sentence: &'a str,
     /// Start time without the fraction of a second.
     started_at: String,
@@ -40,10 +41,34 @@ struct RunPage<'a> {
     percentiles: [(&'static str, Times); 3],
 }
 
+/// What the page of a game day has besides the run.
+pub struct GamedayPage {
+    /// Names and values below the verdict.
+    pub facts: Vec<(&'static str, String)>,
+    pub cards: Vec<Card>,
+    /// When, and what happened.
+    pub events: Vec<(String, String)>,
+    pub not_tested: Vec<String>,
+}
+
 /// Renders the page of a run.
 #[must_use]
 pub fn html(run: &Run) -> String {
-    let figures = &Figures::of(run);
+    run_page(run, &Figures::of(run), None)
+}
+
+/// Renders the page of a game day, whose reads are never stale.
+#[must_use]
+pub fn html_gameday(run: &Run, gameday: &GamedayPage) -> String {
+    let figures = Figures {
+        reads: Vec::new(),
+        staleness: Vec::new(),
+        ..Figures::of(run)
+    };
+    run_page(run, &figures, Some(gameday))
+}
+
+fn run_page(run: &Run, figures: &Figures, gameday: Option<&GamedayPage>) -> String {
     let summary = Summary::with(run, figures);
     let hits = figures.recovery.leader_hits.of("fault");
     let changes = figures.leader_changes.len().of("leader change");
@@ -72,11 +97,16 @@ pub fn html(run: &Run) -> String {
     render(&RunPage {
         ruling: summary.ruling,
         kind: match run.level {
+            _ if gameday.is_some() => "game day",
             Level::Sim => "simulation",
             Level::Proc => "real processes",
         },
         title: &run.title,
-        cards: cards(std::slice::from_ref(&summary), notes),
+        cards: match gameday {
+            Some(gameday) => gameday.cards.clone(),
+            None => cards(std::slice::from_ref(&summary), notes).into(),
+        },
+        gameday,
         sentence: &summary.sentence,
         started_at: match run.started_at.split_once('.') {
             Some((second, _)) => format!("{second}Z"),
@@ -136,12 +166,22 @@ const fn look(ruling: &Ruling) -> Look {
     }
 }
 
+/// A game day also fails by missing an objective, which violates no guarantee.
+fn headline(ruling: &Ruling, kind: &str) -> &'static str {
+    match (ruling, kind) {
+        (Ruling::Violation, "game day") => "Failed",
+        _ => look(ruling).word,
+    }
+}
+
 /// A key figure.
-struct Card {
-    name: &'static str,
-    value: String,
-    note: String,
-    class: &'static str,
+#[derive(Clone)]
+pub struct Card {
+    pub name: &'static str,
+    pub value: String,
+    pub note: String,
+    /// `good`, `bad`, `unsure` or empty.
+    pub class: &'static str,
 }
 
 /// The key figures of one or more runs, with notes on leader losses, outages and operations.

@@ -100,6 +100,7 @@ impl Run {
     pub(crate) fn node_name(&self, id: u64) -> String {
         match self.nodes.iter().find(|node| node.id == id) {
             Some(node) if !node.name.is_empty() => node.name.clone(),
+            None if id == 0 => "any node".to_owned(),
             _ => format!("n{id}"),
         }
     }

@@ -187,6 +187,10 @@ spec:
             - name: HOLDFAST_PEER_TLS_NAMES
               value: {{ join "," . | quote }}
             {{- end }}
+            {{- if $own.allowFaults }}
+            - name: HOLDFAST_GAMEDAY_ALLOW_FAULTS
+              value: "true"
+            {{- end }}
             {{- with $own.seals }}
             - name: HOLDFAST_SEAL
               value: {{ toJson . | quote }}
@@ -215,10 +219,15 @@ spec:
             failureThreshold: 17280
           # A sealed node passes the liveness probe, because it still replicates and votes.
           livenessProbe:
+            {{- if $own.allowFaults }}
+            tcpSocket:
+              port: https
+            {{- else }}
             httpGet:
               path: {{ $alive }}
               port: https
               scheme: HTTPS
+            {{- end }}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 12

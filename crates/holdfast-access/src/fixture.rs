@@ -250,7 +250,7 @@ pub(crate) fn evaluate(
             path.strip_prefix("sys").expect("a route of this crate"),
         ),
     };
-    let caller = authenticate(txn, token, None)?;
+    let (caller, _) = authenticate(txn, token, None)?;
     let matched = route_call(routes, operation, &rest)?;
     let capability = match operation {
         Operation::Read => Capability::Read,

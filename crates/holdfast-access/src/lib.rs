@@ -13,15 +13,16 @@ mod acl;
 mod fixture;
 mod policy;
 mod routes;
+pub mod templates;
 mod token;
 pub mod token_leases;
 pub mod tokens;
 
 pub use acl::{Acl, Decision, Explanation, acl_of, acl_of_caller, acl_with};
 pub use policy::{
-    Capability, CapabilitySet, ControlGroup, Factor, Finding, Inputs, KV2_ROUTES, Missing, Pattern,
-    Policy, PolicyError, PolicyName, Rule, VariableRule, format as format_policy, labelled_lists,
-    lint as lint_policy, lint_kv2, parse as parse_policy,
+    Capability, CapabilitySet, ControlGroup, DEFAULT_POLICY, Factor, Finding, Inputs, KV2_ROUTES,
+    Missing, Pattern, PatternError, Policy, PolicyError, PolicyName, Rule, VariableRule,
+    format as format_policy, labelled_lists, lint as lint_policy, lint_kv2, parse as parse_policy,
 };
 pub use routes::{OWN_TOKEN, POLICY_ROUTES, TOKENS, add_identity_policies, auth_reply};
 pub use token::{
@@ -64,26 +65,6 @@ pub fn revoke_namespace_tokens(txn: &mut Txn, namespace: NamespaceId) -> Result<
 /// Reading and writing policies in a transaction.
 pub mod policies {
     pub use crate::policy::{PolicyVersion, StoredPolicy, delete, expire, list, load, store};
-}
-
-/// Identity templates in the settings of engines.
-pub mod templates {
-    use crate::policy::{Substitution, Template};
-    use holdfast_contract::Identity;
-
-    /// Inserts the caller's values. `None` for an invalid template, a missing value, a `forbidden` character, or over 64 KiB.
-    #[must_use]
-    pub fn fill(
-        text: &str,
-        identity: Option<&Identity>,
-        forbidden: &'static [char],
-    ) -> Option<String> {
-        let values = Substitution::for_setting(identity);
-        match Template::parse(text).ok()? {
-            Some(template) => template.fill(&values, forbidden).collect(),
-            None => Some(text.to_owned()),
-        }
-    }
 }
 
 /// Password policies: generating passwords for other systems.

@@ -3,6 +3,7 @@
 pub use crate::token::create_user_root;
 pub use crate::token::imported::batch::close_batch_keys;
 pub use crate::token::imported::no_state;
+pub use crate::token::imported::service::{is_imported, was_revoked};
 
 use crate::token::imported::spelling;
 use crate::token::{

@@ -8,13 +8,13 @@ use crate::device::{self, Device};
 use crate::envoy;
 use crate::error::{Error, chain};
 use crate::login::{Login, LoginSender};
-use crate::output_file::{OutputFile, WriteMode};
 use crate::proxy::Proxy;
 use crate::signals::Signals;
 use crate::sources::Sources;
 use crate::supervise::{OnChange, Supervisor};
 use crate::writer;
-use rustix::process::Signal;
+use crate::{OutputFile, WriteMode};
+use holdfast_os::Signal;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
@@ -184,7 +184,7 @@ fn keeper(
         pause_max: auth.pause_max.max(auth.pause_min),
         exits_on_error: auth.exits_on_error,
         authenticator: Authenticator::new(auth, connection)?,
-        connection: connection.clone(),
+        namespace: connection.namespace.clone(),
         login,
     }))
 }

@@ -1,19 +1,16 @@
 //! A child process: started with secrets, signalled, stopped.
 
 use crate::error::Error;
+use holdfast_os::{ProcessGroup, Signal};
 use holdfast_scan::Masker;
 use parking_lot::Mutex;
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::ffi::OsString;
-use std::fs::File;
 use std::io::{self, Write};
-use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
-use tokio::process::Command;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -44,11 +41,8 @@ pub(crate) struct Program<'a> {
 /// A running process. It is killed when dropped.
 pub(crate) struct Child {
     process: tokio::process::Child,
-    pid: Pid,
+    group: ProcessGroup,
     has_ended: bool,
-    /// Whether signals reach everything that the process has started. With a terminal, the group stays that of this
-    /// process: the terminal lets only one group read.
-    owns_group: bool,
     outputs: Vec<Output>,
 }
 
@@ -66,16 +60,12 @@ impl Child {
             .command
             .split_first()
             .ok_or_else(|| Error::invalid("there is no command to start"))?;
-        let has_terminal = File::open("/dev/tty").is_ok();
-        let mut command = Command::new(name);
+        let mut command = holdfast_os::command(name);
         command.args(arguments).kill_on_drop(true);
         for variable in program.removed {
             command.env_remove(variable);
         }
         command.envs(program.variables.iter().copied());
-        if !has_terminal {
-            command.process_group(0);
-        }
         let append = |path: &Path| {
             crate::file::append(path).map_err(Error::io(format!("write {}", path.display())))
         };
@@ -91,13 +81,11 @@ impl Child {
         if program.masks_stderr {
             command.stderr(Stdio::piped());
         }
-        let shown = name.to_string_lossy().into_owned();
-        let mut process = command.spawn().map_err(|source| Error::Start {
-            program: shown.clone(),
-            source,
-        })?;
-        let pid = process.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        let pid = pid.ok_or_else(|| Error::invalid(format!("{shown} has no process id")))?;
+        let (mut process, group) =
+            ProcessGroup::spawn(&mut command).map_err(|source| Error::Start {
+                program: name.to_string_lossy().into_owned(),
+                source,
+            })?;
         let mut outputs = Vec::new();
         if let Some(stdout) = process.stdout.take() {
             outputs.push(Output::relay(stdout, io::stdout(), &program.hidden));
@@ -107,9 +95,8 @@ impl Child {
         }
         Ok(Self {
             process,
-            pid,
+            group,
             has_ended: false,
-            owns_group: !has_terminal,
             outputs,
         })
     }
@@ -152,23 +139,17 @@ impl Child {
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        if self.has_ended {
-            return;
-        }
-        let sent = if self.owns_group {
-            kill_process_group(self.pid, signal)
-        } else {
-            kill_process(self.pid, signal)
-        };
-        if let Err(error) = sent {
-            tracing::debug!(%error, "cannot signal the child process");
-        }
+        self.send(signal, true);
     }
 
     /// Sends a signal to the process alone. What it has started may end by a signal that only the process handles.
     pub(crate) fn notify(&self, signal: Signal) {
+        self.send(signal, false);
+    }
+
+    fn send(&self, signal: Signal, to_all: bool) {
         if !self.has_ended
-            && let Err(error) = kill_process(self.pid, signal)
+            && let Err(error) = self.group.signal(signal, to_all)
         {
             tracing::debug!(%error, "cannot signal the child process");
         }
@@ -178,7 +159,7 @@ impl Child {
     pub(crate) fn pass_on(&self, signal: Signal) {
         // A terminal sends these to the whole group.
         let by_terminal = [Signal::INT, Signal::QUIT, Signal::WINCH];
-        if self.owns_group || !by_terminal.contains(&signal) {
+        if !self.group.shares_terminal || !by_terminal.contains(&signal) {
             self.signal(signal);
         }
     }
@@ -252,7 +233,8 @@ fn relay(
             tokio::select! {
                 biased;
                 read = from.read(&mut buffer) => read.unwrap_or(0),
-                () = &mut time_over => 0,
+                // On Windows, a read is pending even if there is output.
+                () = &mut time_over, if cfg!(unix) => 0,
             }
         });
         if length == 0 {
@@ -269,8 +251,7 @@ fn relay(
 
 /// The exit code as a shell reports it.
 fn exit_code(status: ExitStatus) -> u8 {
-    let code = status.code();
-    let code = code.or_else(|| status.signal().map(|signal| 128 + signal));
+    let code = holdfast_os::exit_code(status);
     code.and_then(|code| u8::try_from(code).ok())
         .unwrap_or(u8::MAX)
 }

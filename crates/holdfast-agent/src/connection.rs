@@ -3,7 +3,7 @@
 use crate::config::Server;
 use crate::device::Device;
 use crate::error::Error;
-use holdfast_client::{Client, ServerName, Token, ca_files, unix_socket};
+use holdfast_client::{Client, HttpProxy, Token, ca_files};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -36,6 +36,8 @@ pub struct Connection {
     pub timeout: Option<Duration>,
     /// How often such a request is repeated.
     pub retries: Option<u32>,
+    /// The proxy, if not that of `HOLDFAST_PROXY_ADDR` or Vault's own variables.
+    pub proxy: Option<HttpProxy>,
 }
 
 impl Connection {
@@ -67,6 +69,7 @@ impl Connection {
     /// A client without a token.
     pub(crate) fn client(&self, wrap_ttl: Option<Duration>) -> Result<Client, Error> {
         let mut builder = Client::builder()
+            .proxy(self.proxy.clone().map_or_else(default_proxy, Ok)?)
             .addrs(self.addresses.iter().cloned())
             .namespace(self.namespace.clone().unwrap_or_default())
             .skip_verify(self.skip_verify);
@@ -94,50 +97,7 @@ impl Connection {
         Ok(builder.build()?)
     }
 
-    /// The address to use with [`Self::http`], if it is not the configured one.
-    pub(crate) fn named(&self) -> Result<Option<ServerName>, Error> {
-        let name = self.server_name.as_deref();
-        Ok(name.map_or(Ok(None), |name| ServerName::new(name, &self.addresses))?)
-    }
-
-    /// A client for requests that are only passed on. WebSockets need HTTP/1.1.
-    pub(crate) fn http(&self, http1_only: bool) -> Result<reqwest::Client, Error> {
-        // Fails only when a provider is already installed, which is then used.
-        drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
-        let mut builder = reqwest::Client::builder()
-            .tls_backend_rustls()
-            .tls_version_min(reqwest::tls::Version::TLS_1_2)
-            .redirect(reqwest::redirect::Policy::none())
-            .no_proxy()
-            .connect_timeout(Duration::from_secs(5))
-            .pool_idle_timeout(Duration::from_secs(60))
-            .tls_danger_accept_invalid_certs(self.skip_verify);
-        let invalid =
-            |what: &'static str| move |_| Error::invalid(format!("{what} is not valid PEM"));
-        if http1_only {
-            builder = builder.http1_only();
-        }
-        if let Some(name) = self.named()? {
-            builder = builder.dns_resolver(name);
-        }
-        if let Some(socket) = self.addresses.iter().find_map(|text| unix_socket(text)) {
-            builder = builder.unix_socket(socket);
-        }
-        if let Some(pem) = self.authority_pem()? {
-            let authorities = reqwest::Certificate::from_pem_bundle(&pem);
-            let authorities = authorities.map_err(invalid("the CA certificate"))?;
-            builder = builder.tls_certs_only(authorities);
-        }
-        if let Some(pem) = self.certificate_pem()? {
-            let identity = reqwest::Identity::from_pem(&pem);
-            builder = builder.identity(identity.map_err(invalid("the client certificate"))?);
-        }
-        builder
-            .build()
-            .map_err(|_| Error::invalid("cannot set up HTTP and TLS"))
-    }
-
-    fn authority_pem(&self) -> Result<Option<Vec<u8>>, Error> {
+    pub(crate) fn authority_pem(&self) -> Result<Option<Vec<u8>>, Error> {
         let Some(path) = &self.authority else {
             return Ok(None);
         };
@@ -168,6 +128,28 @@ impl Connection {
         }
         Ok(Some(pem))
     }
+}
+
+pub(crate) fn default_proxy() -> Result<HttpProxy, Error> {
+    let proxy =
+        HttpProxy::from_variables(&|name| std::env::var(name).ok(), &["HOLDFAST_", "VAULT_"]);
+    Ok(proxy
+        .map_err(Error::sdk("use the proxy"))?
+        .unwrap_or_default())
+}
+
+/// Advice for a failed connection, if the user may expect a proxy that is not used.
+#[must_use]
+pub fn proxy_hint() -> Option<&'static str> {
+    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    let is_chosen = [
+        "HOLDFAST_PROXY_ADDR",
+        "VAULT_PROXY_ADDR",
+        "VAULT_HTTP_PROXY",
+    ]
+    .iter()
+    .any(is_set);
+    (["HTTPS_PROXY", "https_proxy"].iter().any(is_set) && !is_chosen).then_some("`holdfast` does not follow HTTPS_PROXY: to connect through a proxy, set HOLDFAST_PROXY_ADDR or VAULT_PROXY_ADDR.")
 }
 
 pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {

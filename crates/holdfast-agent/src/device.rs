@@ -8,7 +8,7 @@
 //! token.json         the token that commands share
 //! ```
 
-use crate::connection::Connection;
+use crate::connection::{Connection, default_proxy};
 use crate::error::{Error, chain};
 use crate::file::{Owner, Written};
 use crate::pause;
@@ -19,7 +19,6 @@ use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P256_SHA256, Signatur
 use serde_json::{Value as Json, json};
 use sha2::{Digest as _, Sha256};
 use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
@@ -177,7 +176,7 @@ impl Device {
     /// The directory of the identity: `HOLDFAST_DEVICE`, or one in the user's.
     pub fn directory(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
         let given = |name| env(name).filter(|value| !value.is_empty());
-        let own = || Some(PathBuf::from(given("HOME")?).join(DIRECTORY));
+        let own = || Some(PathBuf::from(given(holdfast_os::HOME)?).join(DIRECTORY));
         given("HOLDFAST_DEVICE").map(PathBuf::from).or_else(own)
     }
 
@@ -241,13 +240,11 @@ impl Device {
             );
             return Err(Error::invalid(text));
         }
-        let created = std::fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory);
+        let created = holdfast_os::create_private_dir(directory, true);
         created.map_err(Error::io(format!("create {}", directory.display())))?;
         let key = Key::open(&directory.join("key.pem"), invitation.tpm)?;
         let mut client = Client::builder()
+            .proxy(default_proxy()?)
             .addrs(invitation.addresses.iter().cloned())
             .namespace(invitation.namespace.as_str())
             .client_cert(format!("{}{}", key.own_certificate()?, *key.pem()));
@@ -413,6 +410,7 @@ async fn server_authority(invitation: &Invitation) -> Result<Option<Vec<u8>>, Er
         return Ok(invitation.authority.clone());
     };
     let unverified = Client::builder()
+        .proxy(default_proxy()?)
         .addrs(invitation.addresses.iter().cloned())
         .namespace(invitation.namespace.as_str())
         .skip_verify(true)

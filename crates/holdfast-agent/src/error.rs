@@ -1,7 +1,7 @@
 //! Errors that end a command. They never contain a value of a secret.
 
 use crate::sources::FetchError;
-use holdfast_client::{BuildError, CallError};
+use holdfast_client::{BuildError, CallError, SdkError};
 use std::io;
 
 /// Why a command ended.
@@ -58,6 +58,14 @@ impl Error {
         let attempted = attempted.into();
         move |source| Self::Call { attempted, source }
     }
+
+    /// Like [`Self::call`]. The server's status decides the exit code, so it is kept.
+    pub(crate) fn sdk(attempted: &str) -> impl FnOnce(SdkError) -> Self {
+        move |error| match error.into_call_error() {
+            Ok(source) => Self::call(attempted)(source),
+            Err(error) => Self::invalid(format!("cannot {attempted}: {error}")),
+        }
+    }
 }
 
 impl From<FetchError> for Error {
@@ -78,6 +86,11 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut cause = error.source();
     while let Some(next) = cause {
         text = format!("{text}: {next}");
+        if let (Some(CallError::Unreachable { .. }), Some(hint)) =
+            (next.downcast_ref(), crate::proxy_hint())
+        {
+            text = format!("{text} ({hint})");
+        }
         cause = next.source();
     }
     text

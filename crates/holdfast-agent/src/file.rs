@@ -1,11 +1,10 @@
 //! The agent's files: their owners, modes and backups, and whether their content has changed.
 
-use crate::output_file::{Destination, OutputFile, WriteMode};
+use holdfast_os::{Destination, OutputFile, WriteMode, access, set_mode, set_owner};
 use std::collections::BTreeMap;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hasher as _};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
@@ -51,8 +50,8 @@ pub(crate) fn open_present(path: &Path, owner: Option<u32>) -> Option<(File, fs:
     let destination = Destination::find(path).ok()?;
     let file = destination.read().ok()??;
     let found = file.metadata().ok()?;
-    let own = rustix::process::geteuid().as_raw();
-    let is_own = found.uid() == own || owner == Some(found.uid());
+    let is_own =
+        access(&found).is_some_and(|it| [holdfast_os::user(), owner].contains(&Some(it.user)));
     (is_own || !destination.is_shared().ok()?).then_some((file, found))
 }
 
@@ -84,12 +83,12 @@ impl Written<'_> {
             return send(self.path, content);
         }
         let before = open_present(self.path, self.owner.user);
-        let found = before.as_ref().map(|(_, found)| found);
-        let mode = self.mode.or_else(|| found.map(|file| file.mode() & 0o7777));
+        let had = before.as_ref().and_then(|(_, found)| access(found));
+        let mode = self.mode.or_else(|| had.map(|had| had.mode));
         let mode = mode.unwrap_or(MODE);
         let owner = Owner {
-            user: self.owner.user.or_else(|| found.map(|file| file.uid())),
-            group: self.owner.group.or_else(|| found.map(|file| file.gid())),
+            user: self.owner.user.or_else(|| had.map(|had| had.user)),
+            group: self.owner.group.or_else(|| had.map(|had| had.group)),
         };
         let must_own = self.owner.user.is_some() || self.owner.group.is_some();
         if let Some((mut file, found)) = before {
@@ -99,11 +98,11 @@ impl Written<'_> {
                 file.read_to_end(&mut former)?;
             }
             if has_length && former == content {
-                if found.mode() & 0o7777 != mode {
-                    file.set_permissions(Permissions::from_mode(mode))?;
+                if had.is_some_and(|had| had.mode != mode) {
+                    set_mode(&file, mode)?;
                 }
-                if (Some(found.uid()), Some(found.gid())) != (owner.user, owner.group) {
-                    fchown(&file, owner.user, owner.group)?;
+                if had.map(|had| (had.user, had.group)).unzip() != (owner.user, owner.group) {
+                    set_owner(&file, owner.user, owner.group)?;
                 }
                 return Ok(false);
             }
@@ -149,23 +148,25 @@ fn write(path: &Path, content: &[u8], mode: u32, owner: Owner, must_own: bool) -
     if !file.is_atomic() {
         return file.finish();
     }
-    let made = file.as_file().metadata()?;
-    let is_other = |wanted: Option<u32>, has: u32| wanted.is_some_and(|wanted| wanted != has);
-    if is_other(owner.user, made.uid()) || is_other(owner.group, made.gid()) {
-        let changed = fchown(file.as_file(), owner.user, owner.group);
+    let (user, group) = access(&file.as_file().metadata()?)
+        .map(|made| (made.user, made.group))
+        .unzip();
+    let is_other = |wanted: Option<u32>, has| wanted.is_some() && wanted != has;
+    if is_other(owner.user, user) || is_other(owner.group, group) {
+        let changed = set_owner(file.as_file(), owner.user, owner.group);
         // Only root can keep the owner of a file that belongs to somebody else.
         if must_own {
             changed?;
         }
     }
-    file.as_file()
-        .set_permissions(Permissions::from_mode(mode))?;
+    set_mode(file.as_file(), mode)?;
     file.finish()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::prelude::*;
 
     fn mode(path: &Path) -> u32 {
         fs::metadata(path).unwrap().mode() & 0o777
@@ -198,7 +199,7 @@ mod tests {
     #[test]
     fn stream_gets_each_content_once() {
         let (reader, writer) = io::pipe().unwrap();
-        let path = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&writer));
+        let path = format!("/proc/self/fd/{}", writer.as_raw_fd());
         let file = Written {
             path: path.as_ref(),
             mode: None,

@@ -1,7 +1,7 @@
 //! Logging of the agent to standard error, and to a file.
 
 use crate::error::Error;
-use crate::output_file::OutputFile;
+use holdfast_os::OutputFile;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};

@@ -12,6 +12,7 @@ pub(crate) struct Login {
 }
 
 /// The side that logs in.
+#[derive(Clone)]
 pub(crate) struct LoginSender {
     current: watch::Sender<Option<Client>>,
     doubts: Arc<Notify>,

@@ -4,15 +4,13 @@
 //! process removes them.
 
 use crate::error::Error;
-use std::fs::{File, Permissions};
+use holdfast_os::{is_in_memory, runtime_dir};
+use std::fs::File;
 use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use tempfile::{NamedTempFile, TempDir};
 
 const PREFIX: &str = "holdfast-run-";
-/// Type of a file system in memory, from `statfs`.
-const TMPFS: i64 = 0x0102_1994;
 
 /// A directory that only its owner can read. It is removed when dropped.
 pub(crate) struct MemoryFiles {
@@ -33,12 +31,8 @@ impl MemoryFiles {
 
     fn create_in(base: &Path) -> Result<Self, Error> {
         let failed = Error::io("create a directory for secrets");
-        let mut builder = tempfile::Builder::new();
-        builder
-            .prefix(PREFIX)
-            .permissions(Permissions::from_mode(0o700));
         loop {
-            let dir = builder.tempdir_in(base).map_err(&failed)?;
+            let dir = runtime_dir(base, PREFIX).map_err(&failed)?;
             let lock = File::open(dir.path()).and_then(|lock| lock.lock().map(|()| lock));
             match lock {
                 Ok(lock) if dir.path().exists() => return Ok(Self { dir, _lock: lock }),
@@ -78,10 +72,6 @@ impl MemoryFiles {
     }
 }
 
-fn is_in_memory(dir: &Path) -> bool {
-    rustix::fs::statfs(dir).is_ok_and(|found| found.f_type == TMPFS)
-}
-
 fn remove_abandoned(base: &Path) {
     let Ok(entries) = std::fs::read_dir(base) else {
         return;
@@ -102,6 +92,7 @@ fn remove_abandoned(base: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
     fn files_are_private_and_removed() {

@@ -9,7 +9,7 @@ use crate::sources::{Query, Sources, fields};
 use crate::supervise::{OnChange, Supervisor, Variables};
 use crate::variable_names;
 use holdfast_client::Client;
-use rustix::process::Signal;
+use holdfast_os::Signal;
 use serde_json::Value as Json;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};

@@ -1,8 +1,7 @@
 //! Signals: names, and those that this process passes on.
 
 use crate::error::Error;
-use rustix::process::Signal;
-use tokio::signal::unix::{SignalKind, signal};
+use holdfast_os::Signal;
 use tokio::sync::mpsc;
 
 /// Signals with names in configurations and on the command line.
@@ -49,8 +48,8 @@ impl Signals {
     pub(crate) fn listen() -> Result<Self, Error> {
         let (sender, received) = mpsc::channel(16);
         for number in PASSED {
-            let kind = SignalKind::from_raw(number.as_raw());
-            let mut stream = signal(kind).map_err(Error::io("listen for signals"))?;
+            let mut stream =
+                holdfast_os::listen(number).map_err(Error::io("listen for signals"))?;
             let sender = sender.clone();
             tokio::spawn(async move {
                 while stream.recv().await.is_some() && sender.send(number).await.is_ok() {}

@@ -5,17 +5,14 @@ use crate::connection::read_pem;
 use crate::error::Error;
 use parking_lot::Mutex;
 use rustls::server::WebPkiClientVerifier;
-use rustls::version::{TLS12, TLS13};
 use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use std::fs::Permissions;
-use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
@@ -40,7 +37,7 @@ pub(crate) struct Socket(Accepts);
 enum Accepts {
     Tcp(TcpListener, Option<Arc<Tls>>),
     Unix {
-        listener: UnixListener,
+        listener: holdfast_os::UnixListener,
         _file: SocketFile,
     },
 }
@@ -69,13 +66,13 @@ impl Socket {
             Address::Unix { path, mode, owner } => {
                 let shown = path.display().to_string();
                 let failed = Error::io(format!("listen on {shown}"));
-                if UnixStream::connect(&path).await.is_ok() {
+                if holdfast_os::connect_socket(&path).await.is_ok() {
                     return Err(Error::invalid(format!(
                         "another process listens on {shown}"
                     )));
                 }
                 let known = std::fs::metadata(&path);
-                if known.is_ok_and(|known| !known.file_type().is_socket()) {
+                if known.is_ok_and(|known| !holdfast_os::is_socket(&known)) {
                     let text = format!("{shown} exists and is not a socket");
                     return Err(Error::invalid(text));
                 }
@@ -84,15 +81,10 @@ impl Socket {
                     .parent()
                     .filter(|parent| !parent.as_os_str().is_empty());
                 let parent = parent.unwrap_or_else(|| std::path::Path::new("."));
-                let mut private = tempfile::Builder::new();
-                private
-                    .prefix(".holdfast-")
-                    .permissions(Permissions::from_mode(0o700));
-                let private = private.tempdir_in(parent).map_err(&failed)?;
+                let private = holdfast_os::runtime_dir(parent, ".holdfast-").map_err(&failed)?;
                 let first = private.path().join("s");
-                let listener = UnixListener::bind(&first).map_err(&failed)?;
-                std::fs::set_permissions(&first, Permissions::from_mode(mode)).map_err(&failed)?;
-                std::os::unix::fs::chown(&first, owner.user, owner.group).map_err(&failed)?;
+                let listener = holdfast_os::bind_socket(&first, mode, [owner.user, owner.group])
+                    .map_err(&failed)?;
                 std::fs::rename(&first, &path).map_err(failed)?;
                 tracing::info!(path = shown, service = user, "service listens");
                 Accepts::Unix {
@@ -192,7 +184,9 @@ fn read(files: &TlsFiles) -> Result<Arc<ServerConfig>, Error> {
     let chain = CertificateDer::pem_slice_iter(&certificate);
     let chain: Vec<_> = chain.collect::<Result<_, _>>().map_err(|_| invalid())?;
     let key = PrivateKeyDer::from_pem_slice(&read_pem(&files.key)?).map_err(|_| invalid())?;
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+    provider.cipher_suites.clone_from(&files.cipher_suites);
+    let provider = Arc::new(provider);
     let clients = match &files.client_authority {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(path) => {
@@ -205,9 +199,13 @@ fn read(files: &TlsFiles) -> Result<Arc<ServerConfig>, Error> {
                 .map_err(|_| Error::invalid("tls_client_ca_file has no certificate in PEM"))?
         }
     };
-    let versions = [&TLS13, &TLS12];
+    let versions: Vec<_> = files
+        .cipher_suites
+        .iter()
+        .map(rustls::SupportedCipherSuite::version)
+        .collect();
     let config = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&versions[..=usize::from(files.allows_tls12)])
+        .with_protocol_versions(&versions)
         .map_err(|_| invalid())?
         .with_client_cert_verifier(clients)
         .with_single_cert(chain, key);

@@ -4,7 +4,7 @@ use crate::child::{Child, Program, STOP_TIME};
 use crate::error::{Error, chain};
 use crate::memory_files::MemoryFiles;
 use crate::signals::Signals;
-use rustix::process::Signal;
+use holdfast_os::Signal;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use tokio::sync::watch;

@@ -4,6 +4,8 @@
 //! No such list is complete: `--prefix` and `--env` need none. Credentials, and the address of the
 //! system that they are for (`DATABASE_URL`, `PGHOST`), are what secrets contain, and are not listed.
 
+const LOADS_CODE_ON_WINDOWS: &str =
+    "APPDATA COMSPEC COR_* LOCALAPPDATA PATHEXT PSMODULEPATH SYSTEMROOT USERPROFILE WINDIR";
 const LOADS_CODE: &str = "
     BASH* BROWSER CDPATH EDITOR ENV FPATH HOME IFS INPUTRC LESSCLOSE LESSOPEN MANPAGER PAGER PATH
     PROMPT_COMMAND PS0 PS1 PS2 PS4 SHELL SHELLOPTS SUDO_* SYSTEMD_* TERMCAP TERMINFO* VISUAL ZDOTDIR
@@ -68,8 +70,11 @@ pub(crate) fn matches(pattern: &str, name: &str) -> bool {
 pub(crate) fn effect(name: &str, has_prefix: bool) -> Option<&'static str> {
     let name = name.to_ascii_uppercase();
     let conventions = if has_prefix { "" } else { CONVENTIONS };
+    let of_system = cfg!(windows).then_some(LOADS_CODE_ON_WINDOWS);
+    let loads_code = "can make programs load other code";
     [
-        (LOADS_CODE, "can make programs load other code"),
+        (of_system.unwrap_or_default(), loads_code),
+        (LOADS_CODE, loads_code),
         (REDIRECTS, "can redirect the traffic of programs"),
         (CHANGES_TRUST, "can change which servers programs trust"),
         (

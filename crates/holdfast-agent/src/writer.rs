@@ -8,7 +8,6 @@ use crate::pause;
 use crate::sources::Sources;
 use crate::supervise::Variables;
 use crate::template::RenderError;
-use holdfast_text::LineEnds;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,9 +25,10 @@ impl TemplateText {
     fn load(&mut self) -> Result<(), Error> {
         if let Some(file) = &self.file {
             let failed = Error::io(format!("read the template {}", file.display()));
-            // The line ends are a part of the output.
-            let text = holdfast_text::read_with(file, LineEnds::Keep).map_err(failed)?;
-            self.source.text = text.to_string();
+            std::fs::File::open(file)
+                .and_then(holdfast_text::read_bytes)
+                .and_then(|bytes| Ok(self.source.set_text(&bytes)?))
+                .map_err(failed)?;
         }
         self.source.check()
     }

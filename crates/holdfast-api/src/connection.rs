@@ -16,7 +16,7 @@ use holdfast_request::Load;
 use hyper::body::Incoming;
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::service::service_fn;
-use hyper::{Request, Version};
+use hyper::{Method, Request, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
@@ -47,6 +47,7 @@ pub(crate) struct Shared {
     pub(crate) requests: Arc<SlotPool>,
     pub(crate) connections: Arc<SlotPool>,
     pub(crate) proxies: Arc<Proxies>,
+    pub(crate) isolation: watch::Receiver<bool>,
     pub(crate) load: Load,
     pub(crate) limits: Limits,
 }
@@ -62,6 +63,7 @@ impl Shared {
         load.set_limits(limits.connections, limits.requests);
         Self {
             tls,
+            isolation: pipeline.isolation(),
             router: Router::new(pipeline, &limits),
             unsent: Arc::new(Unsent::new(&limits)),
             requests: SlotPool::shared(limits.open_requests),
@@ -79,6 +81,13 @@ impl Shared {
             self.load.turn_away();
         }
         slot
+    }
+
+    /// An isolated node takes only the request that ends its fault.
+    fn drops(&self, request: &Request<Incoming>) -> bool {
+        *self.isolation.borrow()
+            && (request.method() != Method::DELETE
+                || request.uri().path() != "/v1/sys/gameday/faults")
     }
 
     /// Decides by its head whether a request is kept: a client can send thousands of heads at once, and each takes far more
@@ -115,6 +124,22 @@ pub(crate) struct Client {
     pub(crate) stopping: watch::Receiver<()>,
     /// What happens on the connection when it is not used for requests any more.
     pub(crate) afterwards: Afterwards,
+}
+
+impl Client {
+    fn origin(&self, certificates: Arc<[Vec<u8>]>, tls: bool) -> Origin {
+        Origin {
+            remote: self.peer.address,
+            certificates,
+            tls,
+            connection: Arc::clone(&self.slot),
+            stopping: self.stopping.clone(),
+            afterwards: self.afterwards.clone(),
+            place: None,
+            running: None,
+            body: Arc::default(),
+        }
+    }
 }
 
 type Ended = Result<(), Box<dyn std::error::Error + Send + Sync>>;
@@ -225,17 +250,7 @@ async fn requests<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let origin = Origin {
-        remote: client.peer.address,
-        certificates,
-        tls: shared.tls.is_some(),
-        connection: Arc::clone(&client.slot),
-        stopping: client.stopping.clone(),
-        afterwards: client.afterwards.clone(),
-        place: None,
-        running: None,
-        body: Arc::default(),
-    };
+    let origin = client.origin(certificates, shared.tls.is_some());
     let service = service_fn(|request: Request<Incoming>| {
         let mut origin = Origin {
             running: Some(Arc::new(Running::begin(activity))),
@@ -245,6 +260,7 @@ where
         let receiver = Receiver::of(&origin);
         let stopping = client.stopping.clone();
         let is_http1 = request.version() < Version::HTTP_2;
+        let dropped = shared.drops(&request).then(|| Arc::clone(&client.slot));
         let place = shared.admit(&request, client.peer, &mut origin);
         // In a box of its own, so that a refused request takes little memory until its answer is sent.
         let answer = place.map(|place| {
@@ -262,6 +278,10 @@ where
             })
         });
         async move {
+            if let Some(connection) = dropped {
+                connection.revoke();
+                return std::future::pending().await;
+            }
             let is_refused = answer.is_err();
             let mut response = match answer {
                 Ok(answer) => answer.await,

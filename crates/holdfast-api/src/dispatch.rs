@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// Answers requests: the node's core, or a substitute in tests.
 pub trait Pipeline: Send + Sync + 'static {
@@ -38,9 +38,19 @@ pub trait Pipeline: Send + Sync + 'static {
         Load::default()
     }
 
+    /// Whether a game day isolates the node from its clients.
+    fn isolation(&self) -> watch::Receiver<bool> {
+        watch::channel(false).1
+    }
+
     /// The settings for cross-origin requests; `None` if they are disabled.
     fn cors(&self) -> Option<Arc<Cors>> {
         None
+    }
+
+    /// The ID of this node.
+    fn node_id(&self) -> u64 {
+        0
     }
 
     /// The custom response headers of the web UI.
@@ -71,8 +81,16 @@ impl Pipeline for Core {
         self.load().clone()
     }
 
+    fn isolation(&self) -> watch::Receiver<bool> {
+        self.faults().isolation()
+    }
+
     fn cors(&self) -> Option<Arc<Cors>> {
         self.cors()
+    }
+
+    fn node_id(&self) -> u64 {
+        self.barrier().replica().status().node.0
     }
 
     fn ui_headers(&self) -> Option<Arc<UiHeaders>> {
@@ -234,8 +252,7 @@ impl Dispatch {
             self.load.turn_away();
             too_many()
         };
-        let slot = timeout(self.limits.queue_time, self.slot(lane, origin)).await;
-        incoming.client.slot = slot.ok().flatten().ok_or_else(busy)?;
+        incoming.client.slot = self.slot(lane, origin).await.ok_or_else(busy)?;
         let connection = origin.connection.in_use().ok_or_else(busy)?;
         // Until the end of this function: the answer of a request that was carried out must not be replaced.
         let _place = match &origin.place {
@@ -267,11 +284,12 @@ impl Dispatch {
         }
     }
 
-    /// Waits for a request slot. `None` if the queue is full.
+    /// Waits for a request slot. `None` if the queue is full or too slow.
     async fn slot(&self, lane: SlotLane, origin: &Origin) -> Option<RequestSlot> {
-        let own = self.permit(lane, origin).await?;
+        let deadline = Instant::now() + self.limits.queue_time;
+        let own = self.permit(lane, origin, deadline).await?;
         let general = match lane {
-            SlotLane::Write => Some(self.permit(SlotLane::General, origin).await?),
+            SlotLane::Write => Some(self.permit(SlotLane::General, origin, deadline).await?),
             _ => None,
         };
         Some(RequestSlot::new(
@@ -294,7 +312,12 @@ impl Dispatch {
         throttle.slots
     }
 
-    async fn permit(&self, lane: SlotLane, origin: &Origin) -> Option<LaneTicket<SlotLane>> {
+    async fn permit(
+        &self,
+        lane: SlotLane,
+        origin: &Origin,
+        deadline: Instant,
+    ) -> Option<LaneTicket<SlotLane>> {
         let (permits, source) = (
             lane.permits(&self.limits, self.slots()),
             network(origin.remote.ip()),
@@ -302,7 +325,11 @@ impl Dispatch {
         let mut ticket = self
             .queue
             .join(lane, permits, Some(source), origin.body.weight());
-        ticket.is_granted().await.then_some(ticket)
+        let Ok(is_granted) = timeout_at(deadline, ticket.is_granted()).await else {
+            ticket.time_out();
+            return None;
+        };
+        is_granted.then_some(ticket)
     }
 
     /// Waits until this node has applied the index that a read asks for. This needs no token, so it happens before the

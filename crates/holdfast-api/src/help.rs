@@ -115,12 +115,33 @@ fn fragment(document: &Map<String, Json>, prefix: &str, rest: &str) -> Option<Js
         (help, vec![(template, item)])
     };
     let whole = |(template, item): (&str, &Json)| (format!("{start}{template}"), item.clone());
-    let paths: Map<String, Json> = items.into_iter().map(whole).collect();
+    let paths = Json::Object(items.into_iter().map(whole).collect());
+    let mut schemas = Map::new();
+    if let Some(components) = document.get("components") {
+        copy_referenced(&paths, &components["schemas"], &mut schemas);
+    }
     Some(json!({
         "help": help,
         "see_also": null,
-        "openapi": { "openapi": document.get("openapi"), "info": document.get("info"), "paths": paths },
+        "openapi": {
+            "openapi": document.get("openapi"), "info": document.get("info"), "paths": paths,
+            "components": { "schemas": schemas },
+        },
     }))
+}
+
+/// Copies the schemas that a part of the document refers to, directly or through other schemas.
+fn copy_referenced(part: &Json, schemas: &Json, copied: &mut Map<String, Json>) {
+    if let Some((_, name)) = text(&part["$ref"]).rsplit_once('/')
+        && !copied.contains_key(name)
+    {
+        copied.insert(name.to_owned(), schemas[name].clone());
+        copy_referenced(&schemas[name], schemas, copied);
+    }
+    let members = part.as_object().into_iter().flat_map(Map::values);
+    for member in members.chain(part.as_array().into_iter().flatten()) {
+        copy_referenced(member, schemas, copied);
+    }
 }
 
 fn text(value: &Json) -> &str {

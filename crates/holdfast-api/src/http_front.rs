@@ -22,6 +22,7 @@ use tokio::time::Instant;
 const INLINE_AUTH_FAILED: &str = "x-vault-inline-auth-failed";
 
 /// Answers HTTP requests.
+#[derive(Clone)]
 pub(crate) struct HttpFront {
     pub(crate) dispatch: Arc<Dispatch>,
     pub(crate) bodies: Arc<BodyBudget>,

@@ -3,6 +3,7 @@
 //! ```text
 //! listener ── connection ── router ─┬─ ui ── http_front ─┬─ dispatch ── Pipeline (the node's Core)
 //!                                   ├─────── http_front ─┤
+//!                                   ├ grpc ─ http_front ─┤
 //!                                   └─────── grpc ───────┘
 //! ```
 //! All input is parsed and limited here ([`Limits`]) and nowhere else. One table (`status`) maps errors to HTTP and

@@ -129,11 +129,18 @@ impl Listener {
         let (stop, stopping) = watch::channel(());
         let mut connections = JoinSet::new();
         let mut shutdown = pin!(shutdown);
+        let mut isolation = shared.isolation.clone();
         let mut checks = interval(UNSENT_INTERVAL);
         loop {
             let accepted = tokio::select! {
                 biased;
                 () = &mut shutdown => break,
+                Ok(()) = isolation.changed() => {
+                    if *isolation.borrow_and_update() {
+                        connections.abort_all();
+                    }
+                    continue;
+                }
                 Some(_) = connections.join_next() => continue,
                 _ = checks.tick() => {
                     shared.unsent.end_overdue(Instant::now());

@@ -13,6 +13,9 @@ use http::header::{CONTENT_TYPE, ORIGIN};
 use http::{Request, Response};
 use std::sync::Arc;
 
+/// Names the only node that may answer, so that a client can find it behind a load balancer.
+const NODE_HEADER: http::HeaderName = http::HeaderName::from_static("x-holdfast-node");
+
 /// Answers every request of a listener.
 pub(crate) struct Router {
     grpc: GrpcFront,
@@ -22,15 +25,14 @@ pub(crate) struct Router {
 
 impl Router {
     pub(crate) fn new(pipeline: Arc<dyn Pipeline>, limits: &Limits) -> Self {
-        let dispatch = Arc::new(Dispatch::new(Arc::clone(&pipeline), limits));
-        let bodies = Arc::new(BodyBudget::new(limits));
+        let http = HttpFront {
+            dispatch: Arc::new(Dispatch::new(Arc::clone(&pipeline), limits)),
+            bodies: Arc::new(BodyBudget::new(limits)),
+            request_time: limits.request_time,
+        };
         Self {
-            grpc: GrpcFront::new(&dispatch, Arc::clone(&bodies), limits.request_time),
-            http: HttpFront {
-                dispatch,
-                bodies,
-                request_time: limits.request_time,
-            },
+            grpc: GrpcFront::new(&http, limits),
+            http,
             pipeline,
         }
     }
@@ -50,12 +52,36 @@ impl Router {
             }
             response
         } else if let Some(page) = headers.get(ORIGIN).cloned()
+            && !is_from_holders_page(&request)
             && let Some(settings) = self.pipeline.cors()
         {
             let serve = |request| self.http.answer(request, origin);
             Box::pin(cors::answer(&settings, page, request, serve)).await
+        } else if headers.contains_key(NODE_HEADER) {
+            Box::pin(self.answer_if_addressed(request, origin)).await
         } else {
             self.http.answer(request, origin).await
         }
     }
+
+    async fn answer_if_addressed(&self, request: Request<Body>, origin: Origin) -> Response<Body> {
+        let own = http::HeaderValue::from(self.pipeline.node_id());
+        let mut response = if request.headers().get(NODE_HEADER) == Some(&own) {
+            self.http.answer(request, origin).await
+        } else {
+            let why = "X-Holdfast-Node is not the ID of this node".to_owned();
+            let mut refusal = render::refusal(Refusal::Invalid(why)).map(Body::from);
+            *refusal.status_mut() = http::StatusCode::MISDIRECTED_REQUEST;
+            refusal
+        };
+        response.headers_mut().insert(NODE_HEADER, own);
+        response
+    }
+}
+
+/// Browsers also send `Origin` for the UI's own scripts. No page can set `Sec-Fetch-Site`.
+fn is_from_holders_page(request: &Request<Body>) -> bool {
+    let site = request.headers().get("sec-fetch-site");
+    site.is_some_and(|site| site == "same-origin")
+        && request.uri().path().starts_with("/v1/sys/ceremonies/")
 }

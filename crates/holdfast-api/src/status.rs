@@ -39,6 +39,7 @@ pub(crate) const fn of(refusal: &Refusal) -> Codes {
         | Refusal::WrongCode { .. } => codes(403, Code::PermissionDenied),
         Refusal::NotFound | Refusal::NoRoute(_) | Refusal::Gone(_) => codes(404, Code::NotFound),
         Refusal::Misdirected(_) => codes(404, Code::NotFound),
+        Refusal::Precondition { .. } => codes(400, Code::FailedPrecondition),
         Refusal::Unsupported => codes(405, Code::Unimplemented),
         Refusal::Behind => Codes {
             http: 412,

@@ -100,6 +100,8 @@ impl Signer {
         let record = json!({
             "time": time,
             "type": "checkpoint",
+            // Pipelines for Vault's records fail without this member.
+            "request": { "operation": "checkpoint" },
             "checkpoint": {
                 "device": self.device,
                 "node": self.node,

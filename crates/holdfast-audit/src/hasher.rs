@@ -2,7 +2,8 @@
 
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_memory::SecretKey;
-use serde_json::{Map, Value as Json};
+use serde::{Serialize, Serializer};
+use serde_json::Value as Json;
 use sha2::Sha256;
 
 /// Separates this use of the audit key from others.
@@ -15,6 +16,8 @@ const NAMES_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of individually hashed values in the audit record of an unauthenticated request.
 /// Anyone can send such requests, and a hash is much longer than a number.
 const STRANGERS_LEAVES_MAX: usize = 16;
+/// Maximum size in bytes of a value that is audited in plaintext. Larger values are hashed.
+const PLAIN_BYTES_MAX: usize = 16 * 1024;
 
 /// Hashes values under a device's key. Exists only while its request is processed, so sealing a node removes the key.
 #[derive(Clone)]
@@ -63,32 +66,56 @@ impl Hasher {
         self.text(text)
     }
 
-    /// The value with all strings and numbers hashed. Names of members stay readable. Null without a key.
-    #[must_use]
-    pub fn hide(&self, value: &Json) -> Json {
-        if self.0.is_none() {
-            return Json::Null;
+    /// The member `name` with its strings and numbers hashed. `None` for null, and without a key.
+    pub(crate) fn hide<'a>(
+        &'a self,
+        name: &'a String,
+        value: &'a Json,
+        plain: &'a [String],
+    ) -> Option<Shown<'a>> {
+        if self.0.is_none() || value.is_null() {
+            return None;
         }
-        if is_large([(&String::new(), value)].into_iter(), LEAVES_MAX) {
-            return Json::from(self.text(&value.to_string()));
-        }
-        self.hide_all(value)
+        Some(match is_large([(name, value)].into_iter(), LEAVES_MAX) {
+            true => Shown::Summary(self.text(&value.to_string()).into()),
+            false => Shown::Hashed(Hashed(name, value, self, plain)),
+        })
     }
+}
 
-    fn hide_all(&self, value: &Json) -> Json {
+/// A value as a record shows it.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(crate) enum Shown<'a> {
+    Plain(&'a Json),
+    Hashed(Hashed<'a>),
+    /// One hash or a count, in place of the whole value.
+    Summary(Json),
+}
+
+/// A name and its value, which is hashed while it is printed. As in Vault, a string or number stays
+/// readable if the name nearest to it is in the list: naming an object reveals none of its members.
+pub(crate) struct Hashed<'a>(&'a String, pub(crate) &'a Json, &'a Hasher, &'a [String]);
+
+impl Serialize for Hashed<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let Self(name, value, hasher, plain) = *self;
+        let below = |name, value| Hashed(name, value, hasher, plain);
         match value {
-            Json::Null => Json::Null,
+            Json::Null => out.serialize_unit(),
+            Json::Array(items) => out.collect_seq(items.iter().map(|item| below(name, item))),
+            Json::Object(all) => out.collect_map(all.iter().map(|(k, v)| (k, below(k, v)))),
+            _ if plain.contains(name) && is_short(value) => value.serialize(out),
             // There would be only two hashes, which are easy to tell apart.
-            Json::Bool(_) => Json::from("[boolean]"),
-            Json::Number(number) => Json::from(self.text(&number.to_string())),
-            Json::String(text) => Json::from(self.text(text)),
-            Json::Array(items) => items.iter().map(|item| self.hide_all(item)).collect(),
-            Json::Object(members) => {
-                let hide = |(name, value): (&String, &Json)| (name.clone(), self.hide_all(value));
-                Json::Object(members.iter().map(hide).collect::<Map<_, _>>())
-            }
+            Json::Bool(_) => out.serialize_str("[boolean]"),
+            Json::Number(number) => out.serialize_str(&hasher.text(number.as_str())),
+            Json::String(text) => out.serialize_str(&hasher.text(text)),
         }
     }
+}
+
+pub(crate) fn is_short(value: &Json) -> bool {
+    value.to_string().len() <= PLAIN_BYTES_MAX
 }
 
 fn keyed(key: &[u8]) -> Hmac<Sha256> {
@@ -143,26 +170,33 @@ mod tests {
     use super::*;
     use serde_json::json;
 
+    fn hide(hasher: &Hasher, value: &Json) -> Json {
+        json!(hasher.hide(&String::new(), value, &["b".to_owned()]))
+    }
+
     #[test]
     fn only_names_of_members_stay_readable() {
         let key = SecretKey::from_bytes(&mut [7; 32]);
         let hasher = Hasher::new(&key, "file_1");
-        let hidden = hasher.hide(&json!({ "a": ["canary", 4711, true, null], "b": { "c": 0.5 } }));
+        let hidden = hide(
+            &hasher,
+            &json!({ "a": ["canary", 4711, true, null], "b": { "c": 0.5 } }),
+        );
         assert_eq!(hidden["a"][0], hasher.text("canary"));
         assert_eq!(hidden["a"][1], hasher.text("4711"));
         assert_eq!(hidden["b"]["c"], hasher.text("0.5"));
         let text = hidden.to_string();
         assert!(!text.contains("canary") && !text.contains("4711") && !text.contains("true"));
         assert_ne!(Hasher::new(&key, "file_2").text("a"), hasher.text("a"));
-        assert_eq!(Hasher::without_key().hide(&json!("canary")), Json::Null);
+        assert_eq!(hide(&Hasher::without_key(), &json!("canary")), Json::Null);
     }
 
     #[test]
     fn large_values_become_one_hash() {
         let hasher = Hasher::new(&SecretKey::from_bytes(&mut [7; 32]), "file_1");
         let many: Json = (0..=LEAVES_MAX).map(Json::from).collect();
-        assert!(hasher.hide(&many).is_string());
+        assert!(hide(&hasher, &many).is_string());
         let name = json!({ "n".repeat(NAMES_BYTES_MAX + 1): 1 });
-        assert!(hasher.hide(&name).is_string());
+        assert!(hide(&hasher, &name).is_string());
     }
 }

@@ -1,9 +1,12 @@
 //! Prints a JSON object member by member. Records are printed for every request, and a tree of values would cost more than
 //! writing them to the disk.
 
-use serde::Serialize;
+use serde::{Serialize, Serializer as _};
 
-/// The text of an object that is not closed yet.
+/// Room for a usual part of a record, in bytes.
+pub(crate) const PART_BYTES: usize = 768;
+
+/// The text of an object that is not closed yet. Constant names are not escaped.
 #[derive(Clone)]
 pub(crate) struct Members(Vec<u8>);
 
@@ -15,19 +18,40 @@ impl Members {
         Self(text)
     }
 
-    pub(crate) fn add(&mut self, name: &str, value: &(impl Serialize + ?Sized)) {
+    pub(crate) fn add(&mut self, name: &'static str, value: &(impl Serialize + ?Sized)) {
         self.name(name);
         self.print(value);
     }
 
     /// Adds a string unless it is empty.
-    pub(crate) fn add_present(&mut self, name: &str, text: &str) {
+    pub(crate) fn add_present(&mut self, name: &'static str, text: &str) {
         if !text.is_empty() {
             self.add(name, text);
         }
     }
 
-    pub(crate) fn add_object(&mut self, name: &str, object: &Self) {
+    /// Like [`Self::add_present`], for a constant, a time or a hash, which need no escaping.
+    pub(crate) fn add_safe(&mut self, name: &'static str, text: &str) {
+        if !text.is_empty() {
+            self.name(name);
+            self.0.push(b'"');
+            self.0.extend_from_slice(text.as_bytes());
+            self.0.push(b'"');
+        }
+    }
+
+    /// Adds an object with any names.
+    pub(crate) fn add_pairs(
+        &mut self,
+        name: &'static str,
+        pairs: impl IntoIterator<Item = (impl Serialize, impl Serialize)>,
+    ) {
+        self.name(name);
+        let printed = serde_json::Serializer::new(&mut self.0).collect_map(pairs);
+        printed.expect("values of records have a JSON form");
+    }
+
+    pub(crate) fn add_object(&mut self, name: &'static str, object: &Self) {
         self.name(name);
         self.0.extend_from_slice(&object.0);
         self.0.push(b'}');
@@ -43,12 +67,13 @@ impl Members {
         String::from_utf8(self.0).expect("JSON is UTF-8")
     }
 
-    fn name(&mut self, name: &str) {
+    fn name(&mut self, name: &'static str) {
         if self.0.len() > 1 {
             self.0.push(b',');
         }
-        self.print(name);
-        self.0.push(b':');
+        self.0.push(b'"');
+        self.0.extend_from_slice(name.as_bytes());
+        self.0.extend_from_slice(b"\":");
     }
 
     fn print(&mut self, value: &(impl Serialize + ?Sized)) {
@@ -66,10 +91,10 @@ mod tests {
         inner.add_present("left out", "");
         let mut outer = Members::with_capacity(0);
         outer.add_object("z", &inner);
-        inner.add_present("a\"", "line\nbreak");
+        inner.add_pairs("p", [("a\"", "line\nbreak")]);
         inner.add("n", &[1, 2]);
         outer.add_object("b", &inner);
-        let expected = r#"{"z":{},"b":{"a\"":"line\nbreak","n":[1,2]}}"#;
+        let expected = r#"{"z":{},"b":{"p":{"a\"":"line\nbreak"},"n":[1,2]}}"#;
         assert_eq!(outer.into_text(), expected);
     }
 }

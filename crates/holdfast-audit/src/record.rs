@@ -3,26 +3,23 @@
 //! A value is readable only if its route declares it as public and it has the declared type. Everything else, also parts
 //! of paths that match no route and names of unknown parameters, is replaced by a hash.
 
-use crate::hasher::{Hasher, is_large, leaves_max};
-use crate::members::Members;
+use crate::auth::{PolicyResult, TokenDetails, client_id, namespace_id, new_token};
+use crate::hasher::{Hasher, Shown, is_large, is_short, leaves_max};
+use crate::members::{Members, PART_BYTES};
 use crate::settings::Entry;
 use holdfast_contract::{
-    AuthReply, Body, Caller, Client, Field, Matched, Namespace, Operation, Place, Refusal, Reply,
-    Route, Sensitivity, route_call, value_of,
+    Body, Caller, Client, Field, Matched, Namespace, Operation, Place, Refusal, Reply, Route,
+    Sensitivity, route_call, value_of,
 };
 use holdfast_types::CanonPath;
 use holdfast_types::rfc3339;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json, json};
+use std::borrow::Cow;
 
-/// Maximum size in bytes of a value that is audited in plaintext. Larger values are hashed.
-const PLAIN_BYTES_MAX: usize = 16 * 1024;
-
-/// The members that describe the mount.
-const MOUNT: [&str; 3] = ["mount_point", "mount_type", "mount_accessor"];
-/// Room for a usual part of a record, in bytes.
-const PART_BYTES: usize = 768;
+/// The version of every mount.
+const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"), "+builtin.holdfast");
 
 /// What is known about a request.
 ///
@@ -48,6 +45,10 @@ pub struct Subject<'a> {
     pub client: &'a Client,
     /// The caller, if the token is valid.
     pub caller: Option<&'a Caller>,
+    /// More about the caller's token.
+    pub token_details: Option<TokenDetails<'a>>,
+    /// `None` if the node serves the request without reading its state.
+    pub policy_result: Option<&'a PolicyResult>,
     /// Headers to record, in lower case, and whether to hash their values.
     pub headers: &'a [(String, bool)],
     /// Ids of the entities that have approved the request.
@@ -75,11 +76,12 @@ pub struct Mount<'a> {
 pub struct Record {
     auth: Option<Members>,
     request: Members,
-    /// The values of [`MOUNT`].
-    mount: [String; 3],
+    /// The members that describe the mount in the response.
+    mount: Members,
+    path: String,
+    has_caller: bool,
     plain_response: Vec<String>,
     elide_lists: bool,
-    leaves_max: usize,
     ecs: bool,
 }
 
@@ -92,42 +94,33 @@ impl Record {
         let matched = rest
             .as_ref()
             .and_then(|rest| route_call(mount.routes, subject.operation, rest).ok());
-        let shown_mount = [mount.path, mount.kind, mount.accessor];
-        let mut request = Members::with_capacity(PART_BYTES);
+        let mut shown_mount = Members::with_capacity(PART_BYTES);
+        shown_mount.add_present("mount_point", mount.path);
+        shown_mount.add_present("mount_type", mount.kind);
+        shown_mount.add_present("mount_accessor", mount.accessor);
+        let (class, version) = match mount.path {
+            "" => ("", ""),
+            path if path.starts_with("auth/") => ("auth", VERSION),
+            _ => ("secret", VERSION),
+        };
+        shown_mount.add_safe("mount_class", class);
+        let mut request = shown_mount.clone();
+        request.add_safe("mount_running_version", version);
+        shown_mount.add_safe("mount_running_plugin_version", version);
         request.add_present("id", subject.id);
-        request.add("operation", operation(subject.operation));
-        for (name, value) in MOUNT.iter().zip(shown_mount) {
-            request.add_present(name, value);
+        request.add_safe("operation", operation(subject));
+        let auth = add_caller(&mut request, subject, hasher);
+        let mut namespace = Members::with_capacity(16);
+        namespace.add_safe("id", &namespace_id(subject.namespace));
+        namespace.add_present("path", &subject.namespace.path);
+        request.add_object("namespace", &namespace);
+        let path = path(subject, matched.as_ref(), hasher);
+        request.add_present("path", &path);
+        add_data(&mut request, subject, matched.as_ref(), &mount, hasher);
+        add_headers(&mut request, subject, hasher);
+        if let Some(ttl) = subject.client.wrap_ttl {
+            request.add("wrap_ttl", &ttl.as_secs());
         }
-        let token = subject.token.map(|token| hasher.text(token));
-        let token = token.unwrap_or_default();
-        request.add_present("client_token", &token);
-        let auth = subject.caller.map(|caller| {
-            let accessor = hasher.text(&caller.accessor);
-            request.add_present("client_token_accessor", &accessor);
-            let mut auth = Members::with_capacity(PART_BYTES);
-            match subject.token == Some(&caller.token) {
-                true => auth.add("client_token", &token),
-                false => auth.add("client_token", &hasher.text(&caller.token)),
-            }
-            let has_accessor = !caller.accessor.is_empty();
-            auth.add(
-                "accessor",
-                if has_accessor { accessor.as_str() } else { "" },
-            );
-            auth.add("display_name", &caller.display_name);
-            auth.add("policies", &caller.policies);
-            auth.add("entity_id", &caller.entity_id);
-            auth
-        });
-        request.add_object("namespace", &namespace(subject.namespace));
-        request.add_present("path", &path(subject, matched.as_ref(), hasher));
-        add_value(
-            &mut request,
-            "data",
-            &data(subject, matched.as_ref(), &mount, hasher),
-        );
-        add_value(&mut request, "headers", &object(headers(subject, hasher)));
         if !subject.approved_by.is_empty() {
             request.add("approved_by", subject.approved_by);
         }
@@ -138,10 +131,11 @@ impl Record {
         Self {
             auth,
             request,
-            mount: shown_mount.map(str::to_owned),
+            mount: shown_mount,
+            path,
             plain_response: mount.plain_response.to_vec(),
             elide_lists: device.is_set("elide_list_responses"),
-            leaves_max: leaves_max(subject.caller.is_some()),
+            has_caller: subject.caller.is_some(),
             ecs: device.option("format") == Some("ecs"),
         }
     }
@@ -149,7 +143,7 @@ impl Record {
     /// The line to write before the request has any effect.
     #[must_use]
     pub fn request_line(&self, refusal: Option<&Refusal>, now_ms: u64) -> String {
-        self.line("request", None, refusal, now_ms)
+        self.line(self.auth.as_ref(), None, refusal, now_ms)
     }
 
     /// The line to write before the response is sent.
@@ -160,57 +154,98 @@ impl Record {
         hasher: &Hasher,
         now_ms: u64,
     ) -> String {
-        let shown = result.as_ref().ok().map(|reply| {
-            let mut shown = response(reply, hasher, &self.response_data(reply, hasher));
-            for (name, value) in MOUNT.iter().zip(&self.mount) {
-                shown.add(name, value);
+        let mut response = self.mount.clone();
+        let mut login = None;
+        match result {
+            Ok(reply) => {
+                self.add_reply(&mut response, reply, hasher);
+                let token = reply.auth.as_ref().or(reply.wrapped_auth.as_deref());
+                let issued = token.filter(|new| !self.has_caller && !new.display_name.is_empty());
+                login = issued.map(|token| new_token(token, hasher));
             }
-            shown
-        });
-        self.line("response", shown, result.as_ref().err(), now_ms)
+            Err(refusal) if is_absence(refusal) => {}
+            Err(refusal) => {
+                let (name, text) = ("error".to_owned(), refusal.to_string().into());
+                let error = hasher.hide(&name, &text, &self.plain_response);
+                response.add_pairs("data", error.map(|error| (&name, error)));
+            }
+        }
+        let caller = self.auth.as_ref().filter(|_| self.has_caller);
+        let auth = caller.or(login.as_ref());
+        self.line(auth, Some(&response), result.as_ref().err(), now_ms)
     }
 
-    fn response_data(&self, reply: &Reply, hasher: &Hasher) -> Json {
-        let mut data = Map::new();
+    fn add_reply(&self, response: &mut Members, reply: &Reply, hasher: &Hasher) {
+        if let Some(auth) = &reply.auth {
+            response.add_object("auth", &new_token(auth, hasher));
+        }
+        if let Some(lease) = reply.lease.as_ref().filter(|it| !it.lease_id.is_empty()) {
+            response.add_pairs("secret", [("lease_id", &lease.lease_id)]);
+        }
+        if let Some(wrap) = &reply.wrap {
+            let mut info = Members::with_capacity(PART_BYTES);
+            info.add("token", &hasher.text(&wrap.token));
+            info.add("accessor", &hasher.text(&wrap.accessor));
+            info.add("ttl", &wrap.ttl_s);
+            info.add("creation_time", &wrap.creation_time);
+            // The path in `wrap` can contain a secret.
+            info.add("creation_path", &self.path);
+            info.add("wrapped_accessor", &hasher.present(&wrap.wrapped_accessor));
+            response.add_object("wrap_info", &info);
+        }
+        let mut data = Vec::new();
         for (name, value) in reply.data.iter().flatten() {
-            let value = match value {
-                Json::Array(keys) if self.elide_lists && name == "keys" => Json::from(keys.len()),
-                value => shown(value, self.plain_response.contains(name), hasher),
+            let shown = match value
+                .as_array()
+                .filter(|_| self.elide_lists && name == "keys")
+            {
+                Some(keys) => Some(Shown::Summary(keys.len().into())),
+                None => hasher.hide(name, value, &self.plain_response),
             };
-            if !value.is_null() {
-                data.insert(name.clone(), value);
-            }
+            data.extend(shown.map(|shown| (name, shown)));
         }
-        if is_large(data.iter(), self.leaves_max) {
-            return Json::from(hasher.text(&Json::Object(data).to_string()));
+        let printed = data.iter().map(|(name, shown)| match shown {
+            Shown::Hashed(hashed) => (*name, hashed.1),
+            _ => (*name, &Json::Null),
+        });
+        if is_large(printed, leaves_max(self.has_caller)) {
+            response.add_safe("data", &hasher.text(&json!(reply.data).to_string()));
+        } else if !data.is_empty() {
+            response.add_pairs("data", data);
         }
-        object(data)
+        if !reply.warnings.is_empty() {
+            // They can contain names of unknown parameters.
+            let warnings = reply.warnings.iter().map(|text| hasher.text(text));
+            response.add("warnings", &warnings.collect::<Vec<_>>());
+        }
     }
 
     fn line(
         &self,
-        kind: &str,
-        response: Option<Members>,
+        auth: Option<&Members>,
+        response: Option<&Members>,
         refusal: Option<&Refusal>,
         now_ms: u64,
     ) -> String {
         let parts = [
-            ("auth", self.auth.as_ref()),
+            ("auth", auth),
             ("request", Some(&self.request)),
-            ("response", response.as_ref()),
+            ("response", response),
         ];
         let parts = parts
             .iter()
             .filter_map(|(name, part)| Some((name, (*part)?)));
         let bytes: usize = parts.clone().map(|(_, part)| part.bytes()).sum();
         let mut record = Members::with_capacity(bytes + 128);
-        record.add("time", &rfc3339(now_ms));
-        record.add("type", kind);
+        record.add_safe("time", &rfc3339(now_ms));
+        record.add_safe("type", response.map_or("request", |_| "response"));
         for (name, part) in parts {
             record.add_object(name, part);
         }
-        if let Some(refusal) = refusal {
-            record.add("error", &refusal.to_string());
+        match refusal {
+            Some(refusal) if is_absence(refusal) => record.add_safe("outcome", "not found"),
+            Some(refusal) => record.add("error", &refusal.to_string()),
+            None => {}
         }
         let record = record.into_text();
         if self.ecs { ecs(&record) } else { record }
@@ -285,41 +320,50 @@ struct DescribedRequest {
     remote_port: Option<u16>,
 }
 
-fn namespace(namespace: &Namespace) -> Members {
-    let mut shown = Members::with_capacity(16);
-    if namespace.path.is_empty() {
-        shown.add("id", "root");
-    } else {
-        shown.add("id", &namespace.id.to_string());
-        shown.add("path", &namespace.path);
-    }
-    shown
+/// Whether the target does not exist, which is not an error in Vault's records.
+const fn is_absence(refusal: &Refusal) -> bool {
+    use Refusal::{Gone, Misdirected, NotFound};
+    matches!(refusal, NotFound | Gone(_) | Misdirected(_))
 }
 
-/// Adds a value unless it is null, or a hash that a sealed node left out.
-fn add_value(members: &mut Members, name: &str, value: &Json) {
-    if !value.is_null() && value != "" {
-        members.add(name, value);
+/// Identifies the caller in `request`, and returns the `auth` object.
+fn add_caller(request: &mut Members, subject: &Subject<'_>, hasher: &Hasher) -> Option<Members> {
+    let token = subject.token.map_or_else(String::new, |it| hasher.text(it));
+    request.add_safe("client_token", &token);
+    let (mut auth, result) = (Members::with_capacity(PART_BYTES), subject.policy_result?);
+    let Some((caller, details)) = subject.caller.zip(subject.token_details.as_ref()) else {
+        result.add_to(&mut auth, subject.namespace);
+        auth.add_safe("token_type", "default");
+        return result.allowed.then_some(auth);
+    };
+    let accessor = hasher.text(&caller.accessor);
+    request.add_safe("client_token_accessor", &accessor);
+    request.add("client_id", &client_id(caller));
+    auth.add_safe("client_token", &token);
+    match &*caller.accessor {
+        "" => auth.add("accessor", ""),
+        _ => auth.add_safe("accessor", &accessor),
     }
+    auth.add("display_name", &caller.display_name);
+    auth.add("policies", &caller.policies);
+    auth.add("entity_id", &caller.entity_id);
+    if let Some(identity) = &caller.identity {
+        auth.add("identity_policies", &identity.policies);
+    }
+    details.add_to(&mut auth, "remaining_uses");
+    result.add_to(&mut auth, &caller.home);
+    Some(auth)
 }
 
-const fn operation(operation: Operation) -> &'static str {
-    match operation {
+fn operation(subject: &Subject<'_>) -> &'static str {
+    match subject.operation {
         Operation::Read => "read",
         Operation::List => "list",
         Operation::Scan => "scan",
+        Operation::Write if subject.policy_result.is_some_and(|it| it.creates) => "create",
         Operation::Write => "update",
         Operation::Patch => "patch",
         Operation::Delete => "delete",
-    }
-}
-
-/// An object, or null if it is empty.
-fn object(members: Map<String, Json>) -> Json {
-    if members.is_empty() {
-        Json::Null
-    } else {
-        Json::Object(members)
     }
 }
 
@@ -354,7 +398,8 @@ fn path(subject: &Subject<'_>, matched: Option<&Matched>, hasher: &Hasher) -> St
     };
     let parts: Vec<String> = matched.route.pattern.split('/').map(shown).collect();
     let mut path = format!("{}{}", mount.path, parts.join("/"));
-    if subject.path.is_directory() && !path.ends_with('/') {
+    let is_listing = matches!(subject.operation, Operation::List | Operation::Scan);
+    if (is_listing || subject.path.is_directory()) && !path.ends_with('/') {
         path.push('/');
     }
     path
@@ -364,20 +409,21 @@ fn is_public(field: &Field) -> bool {
     field.sensitivity == Sensitivity::Public
 }
 
-/// The parameters in body and query.
-fn data(
+/// Adds the parameters in body and query.
+fn add_data(
+    request: &mut Members,
     subject: &Subject<'_>,
     matched: Option<&Matched>,
     mount: &Mount<'_>,
     hasher: &Hasher,
-) -> Json {
+) {
     let leaves_max = leaves_max(subject.caller.is_some());
     if is_large(subject.body.iter(), leaves_max) {
-        return Json::from(hasher.text(&Json::Object(subject.body.clone()).to_string()));
+        return request.add_safe("data", &hasher.text(&json!(subject.body).to_string()));
     }
     if subject.query.len() > leaves_max {
         let whole = json!([subject.body, subject.query]);
-        return Json::from(hasher.text(&whole.to_string()));
+        return request.add_safe("data", &hasher.text(&whole.to_string()));
     }
     // For a field that can be in both, the handler uses the body.
     let is_overridden = |name: &String| {
@@ -385,120 +431,51 @@ fn data(
         subject.body.contains_key(name)
             && matched.is_some_and(|matched| matched.route.fields.iter().any(is_it))
     };
-    let query = subject
-        .query
-        .iter()
+    let query: Map<String, Json> = (subject.query.iter())
         .filter(|(name, _)| !is_overridden(name))
-        .map(|(name, value)| (name, Json::from(value.as_str()), false));
+        .map(|(name, value)| (name.clone(), value.as_str().into()))
+        .collect();
     let accepts_payload = matched.is_some_and(|matched| matched.route.body == Body::Payload);
-    let body = subject
-        .body
-        .iter()
-        .map(|(name, value)| (name, value.clone(), accepts_payload));
-    let mut data = Map::new();
-    for (name, value, is_payload) in body.chain(query) {
+    let body = (subject.body.iter()).filter(|(name, _)| !query.contains_key(*name));
+    let mut data = Vec::new();
+    for (name, value) in body.chain(&query).filter(|(_, value)| !value.is_null()) {
+        let is_payload = accepts_payload && !query.contains_key(name);
         let declared = |field: &&Field| {
             field.place != Place::Path
                 && (field.name == name || field.older.contains(&name.as_str()))
         };
         let field = matched.and_then(|matched| matched.route.fields.iter().find(declared));
-        let plain = match field {
-            _ if (field.is_some() || is_payload) && mount.plain_request.contains(name) => true,
-            Some(field) => is_public(field) && value_of(field.kind, value.clone()).is_some(),
-            None => false,
+        let is_plain = |it: &Field| is_public(it) && value_of(it.kind, value.clone()).is_some();
+        let shown = match field.is_some_and(is_plain) && is_short(value) {
+            true => Some(Shown::Plain(value)),
+            false => hasher.hide(name, value, mount.plain_request),
         };
-        let value = shown(&value, plain, hasher);
-        let name = if field.is_some() || is_payload {
-            name.clone()
-        } else {
-            hasher.text(name)
+        let name = match field.is_some() || is_payload || mount.plain_request.contains(name) {
+            true => Cow::Borrowed(name),
+            false => Cow::Owned(hasher.text(name)),
         };
-        if !value.is_null() {
-            data.insert(name, value);
-        }
+        data.extend(shown.map(|shown| (name, shown)));
     }
-    object(data)
-}
-
-fn shown(value: &Json, plain: bool, hasher: &Hasher) -> Json {
-    if plain && value.to_string().len() <= PLAIN_BYTES_MAX {
-        value.clone()
-    } else {
-        hasher.hide(value)
+    if !data.is_empty() {
+        request.add_pairs("data", data);
     }
 }
 
-/// The audited headers.
-fn headers(subject: &Subject<'_>, hasher: &Hasher) -> Map<String, Json> {
-    let mut shown = Map::new();
+fn add_headers(request: &mut Members, subject: &Subject<'_>, hasher: &Hasher) {
+    let mut shown = Vec::new();
     for (name, hash) in crate::settings::audited(subject.headers) {
         let values = subject.client.headers.get_all(name).iter();
-        let values: Vec<String> = values
-            .map(|value| {
-                let value = String::from_utf8_lossy(value.as_bytes());
-                if hash {
-                    hasher.text(&value)
-                } else {
-                    value.into_owned()
-                }
+        let values: Vec<_> = values
+            .map(|value| match String::from_utf8_lossy(value.as_bytes()) {
+                value if hash => hasher.text(&value).into(),
+                value => value,
             })
             .collect();
-        if !values.is_empty() {
-            shown.insert(name.to_owned(), Json::from(values));
-        }
+        shown.extend((!values.is_empty()).then_some((name, values)));
     }
-    shown
-}
-
-/// A response with this data.
-fn response(reply: &Reply, hasher: &Hasher, data: &Json) -> Members {
-    let mut shown_reply = Members::with_capacity(PART_BYTES);
-    if let Some(auth) = &reply.auth {
-        shown_reply.add("auth", &new_token(auth, hasher));
+    if !shown.is_empty() {
+        request.add_pairs("headers", shown);
     }
-    if let Some(lease) = reply
-        .lease
-        .as_ref()
-        .filter(|lease| !lease.lease_id.is_empty())
-    {
-        shown_reply.add("secret", &json!({ "lease_id": lease.lease_id }));
-    }
-    if let Some(wrap) = &reply.wrap {
-        let info = json!({
-            "token": hasher.text(&wrap.token),
-            "accessor": hasher.text(&wrap.accessor),
-            "ttl": wrap.ttl_s,
-            "wrapped_accessor": hasher.present(&wrap.wrapped_accessor),
-        });
-        shown_reply.add("wrap_info", &info);
-    }
-    if !data.is_null() {
-        shown_reply.add("data", data);
-    }
-    if !reply.warnings.is_empty() {
-        // They can contain names of unknown parameters.
-        let warnings = reply.warnings.iter().map(|text| hasher.text(text));
-        shown_reply.add("warnings", &warnings.collect::<Vec<_>>());
-    }
-    shown_reply
-}
-
-fn new_token(auth: &AuthReply, hasher: &Hasher) -> Json {
-    let metadata = auth.metadata.iter().flatten();
-    let metadata: Map<String, Json> = metadata
-        .map(|(name, value)| (name.clone(), Json::from(hasher.text(value))))
-        .collect();
-    json!({
-        "client_token": hasher.present(&auth.client_token),
-        "accessor": hasher.present(&auth.accessor),
-        "policies": auth.policies,
-        "token_policies": auth.token_policies,
-        "identity_policies": auth.identity_policies,
-        "metadata": metadata,
-        "entity_id": auth.entity_id,
-        "token_type": if auth.is_batch { "batch" } else { "service" },
-        "token_ttl": auth.lease_duration_s,
-    })
 }
 
 #[cfg(test)]

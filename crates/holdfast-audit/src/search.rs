@@ -41,7 +41,7 @@ pub struct Query {
     pub until_ms: u64,
     /// Beginning of the path, with the path of the namespace.
     pub path: String,
-    /// The operation, as records name it.
+    /// The operation, as records name it. `update` includes `create`.
     pub operation: String,
     /// Accessor of the token, hashed as in the records.
     pub accessor: String,
@@ -150,7 +150,7 @@ impl Devices {
     }
 }
 
-/// A line of a file. Checkpoints have no `request`.
+/// A line of a file.
 #[derive(Deserialize)]
 struct Line {
     time: String,
@@ -161,7 +161,7 @@ struct Line {
     #[serde(default)]
     auth: Auth,
     request: Option<Request>,
-    #[serde(default)]
+    #[serde(default, alias = "outcome")]
     error: Json,
     /// The record, if the device has the format `ecs`.
     holdfast: Option<Box<Self>>,
@@ -313,7 +313,9 @@ impl Search {
         if let Some(record) = line.holdfast.take() {
             line = *record;
         }
-        let Some(request) = line.request else { return };
+        let Some(request) = line.request.filter(|_| line.kind != "checkpoint") else {
+            return;
+        };
         let mut error = line.error.as_str().unwrap_or_default().to_owned();
         if line.kind == "response" {
             self.answered.insert(request.id.clone());
@@ -391,7 +393,8 @@ impl Query {
         let is = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
         (self.since_ms..=self.until_ms).contains(&event.time_ms)
             && (event.path.starts_with(&self.path) || secrets.any(|path| self.includes(path)))
-            && is(&self.operation, &event.operation)
+            && (is(&self.operation, &event.operation)
+                || self.operation == "update" && event.operation == "create")
             && is(&self.accessor, &event.accessor)
             && is(&self.entity_id, &event.entity_id)
             && is(&self.request_id, &event.id)

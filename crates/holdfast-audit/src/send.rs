@@ -3,6 +3,7 @@
 use crate::settings::{Endpoint, Remote};
 use crate::spool::Spool;
 use crate::syslog;
+use holdfast_connectors::outbound::{HostPort, check_blocked};
 use holdfast_connectors::tcp;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use rustls::pki_types::pem::PemObject;
@@ -88,6 +89,13 @@ async fn send(
     host: &str,
     lines: &[u8],
 ) -> Result<()> {
+    if let Endpoint::Tcp(address) | Endpoint::Tls(address) | Endpoint::Http(address, _) =
+        &to.endpoint
+    {
+        check_blocked(|| HostPort::of(address))
+            .await
+            .map_err(Error::other)?;
+    }
     if let Some(Link::Stream(stream)) = link {
         // Writing to a connection that the other side has closed succeeds once, and the records would be lost.
         let mut byte = [0];
@@ -143,7 +151,7 @@ fn shortened(record: &[u8]) -> Vec<u8> {
     let short = serde_json::json!({
         "time": record["time"],
         "type": record["type"],
-        "request": { "id": record["request"]["id"] },
+        "request": { "id": record["request"]["id"], "operation": record["request"]["operation"] },
         "error": "this record is too long for the syslog socket; the node has it",
         "seq": record["seq"],
         "prev": record["prev"],

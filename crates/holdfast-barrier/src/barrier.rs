@@ -2,6 +2,7 @@
 
 use crate::automatic::{self, Automatic};
 use crate::ceremony::CeremonyShares;
+use crate::challenge::Challenges;
 use crate::environment::{Entropy, Environment};
 use crate::leased::{Recorded, RecordingView};
 use crate::open::OpenKeys;
@@ -47,6 +48,7 @@ pub struct Barrier {
     pub(crate) approvals: Mutex<Approvals>,
     pub(crate) peers: Peers,
     pub(crate) ceremonies: Mutex<CeremonyShares>,
+    pub(crate) challenges: OnceLock<Challenges>,
     /// A completed ceremony that has no transcript yet.
     pub(crate) unrecorded: Mutex<Option<Completed>>,
     pub(crate) automatic: Automatic,
@@ -68,6 +70,7 @@ impl Barrier {
             approvals: Mutex::default(),
             peers,
             ceremonies: Mutex::default(),
+            challenges: OnceLock::new(),
             unrecorded: Mutex::default(),
             automatic: Automatic::default(),
             carry: OnceLock::new(),
@@ -233,6 +236,7 @@ impl Barrier {
         let view = self.replica.view()?;
         let config = SealConfig::of(&*view)?;
         let seals = config.as_ref().map(|config| &*config.automatic);
+        let sealed_by_hand = automatic::is_sealed_by_hand(&*view)?;
         let attempt = self.attempt.lock();
         let (threshold, shares, progress) = config.as_ref().map_or((0, 0, 0), |config| {
             let (seal, progress) = attempt.collected.leading(config);
@@ -247,7 +251,7 @@ impl Barrier {
             nonce: attempt.nonce.clone(),
             automatic: self.automatic.shown_kind(seals).to_owned(),
             depends_on: automatic::dependencies(seals.unwrap_or_default()),
-            sealed_by_hand: automatic::is_sealed_by_hand(&*view)?,
+            sealed_by_hand,
             cluster: config.map(|config| (config.cluster, config.cluster_name)),
             repeated: false,
             nodes: Vec::new(),

@@ -8,10 +8,11 @@ use crate::barrier::{Barrier, BeginError};
 use crate::name::Name;
 use crate::peers::Change;
 use crate::shares::{Collected, Origin, SetId, ValidShare};
-use crate::stored::Stored;
+use crate::stored::{Appended, Stored};
 use crate::transcript::Participant;
 use crate::txn::{Freshness, Txn, TxnError};
 use crate::unseal::{Given, UnsealError};
+use holdfast_machine::FormatGate;
 use holdfast_types::{Class, NamespaceId, TxnId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -89,10 +90,16 @@ pub struct Ceremony {
     pub expires_ms: u64,
     /// What it does.
     pub task: Task,
+    /// The named holders of a rekey's new shares, each as `NAME=KEY`.
+    pub holders: Vec<String>,
 }
 
 impl Stored for Ceremony {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: FormatGate::KEY_HOLDERS,
+        members: &["holders"],
+    }];
 }
 
 /// How long a ceremony stays open.
@@ -109,6 +116,7 @@ impl Ceremony {
             id,
             expires_ms,
             task,
+            holders: Vec::new(),
         }
     }
 
@@ -215,6 +223,15 @@ impl Barrier {
     pub fn check_share(&self, text: &str) -> Result<(), UnsealError> {
         let config = self.config()?.ok_or(UnsealError::Uninitialized)?;
         ValidShare::parse(&config, text).map(drop)
+    }
+
+    /// Whose share a text is.
+    ///
+    /// # Errors
+    /// When it is not a valid share of this cluster.
+    pub fn participant_of(&self, text: &str) -> Result<Participant, UnsealError> {
+        let config = self.config()?.ok_or(UnsealError::Uninitialized)?;
+        Ok(Participant::from(&ValidShare::parse(&config, text)?))
     }
 
     /// Adds a share to the open ceremony of a kind and sends it to the other nodes. `nonce` must match unless it is empty.

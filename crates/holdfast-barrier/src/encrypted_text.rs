@@ -38,7 +38,10 @@ impl Txn {
     }
 
     /// Encrypts a message to another node. It can decrypt it only while it is unsealed.
-    pub(crate) fn encrypt_for_node(
+    ///
+    /// # Errors
+    /// If the message is too large.
+    pub fn encrypt_for_node(
         &self,
         from: NodeId,
         to: NodeId,
@@ -65,7 +68,8 @@ impl Txn {
     }
 
     /// Decrypts a message of another node.
-    pub(crate) fn decrypt_from_node(
+    #[must_use]
+    pub fn decrypt_from_node(
         &self,
         from: NodeId,
         to: NodeId,

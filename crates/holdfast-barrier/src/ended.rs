@@ -6,13 +6,14 @@
 //!
 //! ```text
 //! Ended(keyed hash)   when it was destroyed (8) ‖ until when the row is needed (8)    milliseconds since the Unix epoch
-//! EndedBefore         a time (8): all credentials from before have ended
+//! EndedBefore         a time (8) ‖ the ID of a restore (8): all credentials from before it have ended
 //! ```
 //! - These rows are read only for credentials that are older than the last restore.
 //! - Writing one deletes some that are not needed any more, so there is no job for that.
 //! - A new cluster that is made from a snapshot does not know what was destroyed after it. Operators can then end all
 //!   credentials from before the restore.
 
+use crate::restored::RestoreId;
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::{Delete, SystemKey, Write};
 
@@ -21,7 +22,7 @@ const KEPT_MS: u64 = 2 * 365 * 24 * 3600 * 1000;
 /// Number of other rows that each new one examines.
 const EXAMINED: usize = 4;
 
-/// Two times.
+/// Two numbers.
 fn decode(value: &[u8]) -> Option<(u64, u64)> {
     let (first, rest) = value.split_first_chunk()?;
     Some((
@@ -42,7 +43,12 @@ impl Txn {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn end_credential(&mut self, credential: &str, expires_ms: u64) -> Result<(), TxnError> {
+    pub fn end_credential(
+        &mut self,
+        credential: &str,
+        created_ms: u64,
+        expires_ms: u64,
+    ) -> Result<(), TxnError> {
         let now_ms = self.now_ms();
         let longest_ms = now_ms.saturating_add(KEPT_MS);
         let until_ms = match expires_ms {
@@ -50,8 +56,14 @@ impl Txn {
             expires_ms => expires_ms.min(longest_ms),
         };
         let key = self.ended_key(credential);
-        let value = [self.stamp_ms().to_be_bytes(), until_ms.to_be_bytes()].concat();
-        // An earlier call may have deleted the row as expired. The new value does not depend on the old one.
+        let row = self.view.get(&key.to_bytes())?;
+        let earlier = row.and_then(|row| decode(&row.value)).unwrap_or_default();
+        // Whatever the clocks say, it ends after it was created, and so did earlier credentials of this name.
+        let ended_ms = self.stamp_ms().max(created_ms).max(earlier.0);
+        let value = [ended_ms, until_ms.max(earlier.1)]
+            .map(u64::to_be_bytes)
+            .concat();
+        // An earlier call may have deleted the row as expired.
         self.system.retain(|write| write.key() != key.to_bytes());
         self.replace_system_row(key, value)?;
         // Hashes are random, so in the long run this examines all rows. Missing one now is harmless.
@@ -73,14 +85,26 @@ impl Txn {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn has_ended(&mut self, credential: &str, created_ms: u64) -> Result<bool, TxnError> {
-        if !self.was_restored_since(created_ms) {
+    pub fn has_ended(
+        &mut self,
+        credential: &str,
+        after_restore: RestoreId,
+        created_ms: u64,
+    ) -> Result<bool, TxnError> {
+        if !self.predates_restore(after_restore, created_ms) {
             return Ok(false);
         }
         // Asserted, so that nobody can log in after all credentials have ended.
         if let Some(row) = self.read_row(&SystemKey::EndedBefore.to_bytes())? {
             let before = row.value.first_chunk().copied().map(u64::from_be_bytes);
-            if before.is_some_and(|before_ms| created_ms <= before_ms) {
+            let is_older = before.is_some_and(|before_ms| created_ms <= before_ms);
+            let last = self.restore_id().0;
+            let has_ended = match decode(&row.value) {
+                None | Some((_, 0)) => is_older,
+                // Another restore can bring newer credentials: this cluster's own, or those of another one.
+                Some((_, id)) => id == last || (is_older && !(id..last).contains(&after_restore.0)),
+            };
+            if has_ended {
                 return Ok(true);
             }
         }
@@ -96,10 +120,11 @@ impl Txn {
     /// When the disk fails.
     pub fn end_restored_credentials(&mut self) -> Result<bool, TxnError> {
         let last = self.keys.last_restore.get();
-        let Some(at_ms) = last.map(|last| last.at_ms).filter(|at_ms| *at_ms > 0) else {
+        let Some(last) = last.filter(|last| !last.salt.is_empty()) else {
             return Ok(false);
         };
-        self.replace_system_row(SystemKey::EndedBefore, at_ms.to_be_bytes().to_vec())?;
+        let value = [last.latest_stamp_ms, last.id.0].map(u64::to_be_bytes);
+        self.replace_system_row(SystemKey::EndedBefore, value.concat())?;
         Ok(true)
     }
 }

@@ -182,6 +182,7 @@ impl Barrier {
                 shares: set,
                 wrapped_root: Vec::new(),
                 wrapped_recipient: Vec::new(),
+                holders: Vec::new(),
             },
             next: None,
             retired: Vec::new(),

@@ -9,6 +9,8 @@
 //! Questions of a node's request pipeline to that of another: encrypted with a key that all unsealed nodes have, so that a
 //! sealed node can neither ask nor answer.
 //!
+//! Relayed requests of key holders: encrypted to the processes' keys, so that they work between sealed nodes.
+//!
 //! Root key: only if `unseal_from_peers` is set on both nodes. A sealed node asks unsealed members for it.
 
 use crate::barrier::Barrier;
@@ -70,6 +72,8 @@ enum Ask {
     Probe(Option<ProbeValue>),
     /// A question to the request pipeline, encrypted.
     Pipeline(Vec<u8>),
+    /// The key for the answer, and an encrypted request; see [`Barrier::relay`].
+    Relay(PublicKey, Vec<u8>),
 }
 
 /// What to do with shares.
@@ -120,6 +124,9 @@ enum Answer {
 
 const SHARES: &str = "shares";
 const ROOT_KEY: &str = "root key";
+const RELAY: &str = "relay";
+/// Begins a question to the request pipeline whose sender may have no keys.
+pub const RELAYED: &[u8] = b"relayed\0";
 
 impl PeerHandler for Barrier {
     fn handle(&self, from: NodeId, message: Vec<u8>) -> BoxFuture<'_, Vec<u8>> {
@@ -133,6 +140,7 @@ impl PeerHandler for Barrier {
                 Ok(Ask::RootKey(reply_to)) => self.give_root_key(from, &reply_to).await,
                 Ok(Ask::Probe(value)) => self.has_probe(value).await.map(Answer::Probe),
                 Ok(Ask::Pipeline(question)) => self.pass_on(from, &question).await,
+                Ok(Ask::Relay(reply_to, asked)) => self.take_relayed(from, &reply_to, &asked).await,
                 Err(_) => Err("this node does not know the message; update it".to_owned()),
             };
             encode(&answer.unwrap_or_else(Answer::Refused))
@@ -413,14 +421,55 @@ impl Barrier {
         let question = txn.decrypt_from_node(from, own, ciphertext);
         drop(txn);
         let question = question.ok_or("this node cannot decrypt the question")?;
-        let stopping = "this node is starting or stopping";
-        let (pipeline, runtime) = self.peers.pipeline.get().ok_or(stopping)?;
-        let pipeline = pipeline.upgrade().ok_or(stopping)?;
-        let answer = runtime.spawn(async move { pipeline.handle(from, question.to_vec()).await });
-        let answer = answer.await.map_err(|_| stopping)?;
+        let answer = self.run_pipeline(from, question.to_vec()).await?;
         let txn = self.begin_local().map_err(text)?;
         let ciphertext = txn.encrypt_for_node(own, from, &answer).map_err(text)?;
         Ok(Answer::Pipeline(ciphertext))
+    }
+
+    async fn run_pipeline(&self, from: NodeId, question: Vec<u8>) -> Result<Vec<u8>, &'static str> {
+        let stopping = "this node is starting or stopping";
+        let (pipeline, runtime) = self.peers.pipeline.get().ok_or(stopping)?;
+        let pipeline = pipeline.upgrade().ok_or(stopping)?;
+        let answer = runtime.spawn(async move { pipeline.handle(from, question).await });
+        answer.await.map_err(|_| stopping)
+    }
+
+    /// Asks the request pipeline of another node, which gets the question after [`RELAYED`]. Both may be sealed.
+    ///
+    /// # Errors
+    /// When the node does not answer. The text is for operators.
+    pub async fn relay(
+        &self,
+        node: NodeId,
+        question: &[u8],
+        deadline: Duration,
+    ) -> Result<Zeroizing<Vec<u8>>, String> {
+        let wait = deadline.min(SHARES_WAIT);
+        let Answer::Key { public, .. } = self.ask(node, &Ask::Key, wait).await? else {
+            return Err(UNEXPECTED.to_owned());
+        };
+        let config = self.initialized()?;
+        let question = self.encrypt_to(&config, node, RELAY, &public, question)?;
+        let ask = Ask::Relay(self.peers.key.public(), question);
+        match self.ask(node, &ask, deadline).await? {
+            Answer::Pipeline(answer) => self.decrypt_from(&config, node, RELAY, &answer),
+            _ => Err(UNEXPECTED.to_owned()),
+        }
+    }
+
+    async fn take_relayed(
+        &self,
+        from: NodeId,
+        reply_to: &PublicKey,
+        question: &[u8],
+    ) -> Result<Answer, String> {
+        let config = self.initialized()?;
+        let question = self.decrypt_from(&config, from, RELAY, question)?;
+        let answer = self
+            .run_pipeline(from, [RELAYED, &question].concat())
+            .await?;
+        (self.encrypt_to(&config, from, RELAY, reply_to, &answer)).map(Answer::Pipeline)
     }
 
     fn initialized(&self) -> Result<SealConfig, String> {

@@ -1,7 +1,7 @@
 //! Approval of a recovery by key holders.
 //!
 //! A recovery replaces the voters of the cluster without a majority. So as many key holders as unseal the cluster must
-//! agree to the same plan. A valid share proves that somebody is one. Only its index is kept, and only on this node.
+//! agree to the same plan. A valid share proves that somebody is one. Only its index and custody key are kept, and only on this node.
 
 use crate::barrier::Barrier;
 use crate::shares::{SetId, ValidShare};
@@ -16,8 +16,8 @@ const VALID_MS: u64 = 3_600_000;
 #[derive(Default)]
 pub(crate) struct Approvals {
     plan: String,
-    /// Sets and indexes of their shares, and when they approved.
-    holders: BTreeMap<(SetId, u8), u64>,
+    /// By set and index of their shares.
+    holders: BTreeMap<(SetId, u8), Participant>,
     /// Time of the first approval, milliseconds since the Unix epoch.
     since_ms: u64,
 }
@@ -89,27 +89,26 @@ impl Barrier {
     /// When the share is not valid.
     pub fn approve_recovery(&self, plan: &str, share: &str) -> Result<Approved, UnsealError> {
         let config = self.config()?.ok_or(UnsealError::Uninitialized)?;
-        let holder = ValidShare::parse(&config, share)?.id();
+        let share = ValidShare::parse(&config, share)?;
+        let mut holder = Participant::from(&share);
+        holder.given = Some((self.replica().status().node, self.environment().wall_ms()));
         {
             let mut approvals = self.approvals.lock();
             approvals.keep_for(plan, self.environment().wall_ms());
-            let time_ms = self.environment().wall_ms();
-            approvals.holders.entry(holder).or_insert(time_ms);
+            approvals.holders.entry(share.id()).or_insert(holder);
         }
         self.recovery_approvals(plan)
     }
 
-    /// The key holders who have approved a recovery on this node.
+    /// The key holders who have approved this plan on this node, with the set that most of them use.
     #[must_use]
-    pub fn recovery_participants(&self) -> Vec<Participant> {
-        let node = self.replica().status().node;
+    pub fn recovery_participants(&self, plan: &str) -> Vec<Participant> {
         let approvals = self.approvals.lock();
-        let holders = approvals.holders.iter();
-        let participants = holders.map(|((_, share), time_ms)| Participant {
-            share: *share,
-            given: Some((node, *time_ms)),
-        });
-        participants.collect()
+        let are_valid = approvals.are_valid_for(plan, self.environment().wall_ms());
+        let all: Vec<Participant> = approvals.holders.values().copied().collect();
+        let sets = all.chunk_by(|one, other| one.set == other.set);
+        let most = sets.filter(|_| are_valid).max_by_key(|set| set.len());
+        most.unwrap_or_default().to_vec()
     }
 }
 
@@ -158,12 +157,16 @@ mod tests {
     fn approvals_of_another_plan_do_not_count() {
         let mut approvals = Approvals::default();
         approvals.keep_for("a", 1_000);
-        approvals.holders.insert(([0; 16], 1), 0);
+        approvals
+            .holders
+            .insert(([0; 16], 1), Participant::default());
         approvals.keep_for("a", 1_000 + VALID_MS);
         assert_eq!(approvals.holders.len(), 1);
         approvals.keep_for("b", 1_000 + VALID_MS);
         assert_eq!(approvals.holders.len(), 0);
-        approvals.holders.insert(([0; 16], 1), 0);
+        approvals
+            .holders
+            .insert(([0; 16], 1), Participant::default());
         approvals.keep_for("b", 1_001 + 2 * VALID_MS);
         assert_eq!(approvals.holders.len(), 0, "too old");
     }

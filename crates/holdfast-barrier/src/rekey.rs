@@ -17,6 +17,7 @@ use crate::name::Name;
 use crate::seal::{SealConfig, ShareSeal};
 use crate::shares::{SetId, ValidShare};
 use crate::stored::Stored;
+use crate::transcript::{IN_CEREMONY, Participant};
 use crate::txn::{Txn, TxnError};
 use crate::unseal::UnsealError;
 use crate::wraps::Wraps;
@@ -90,10 +91,15 @@ impl Verification {
         TxnId(self.id).to_string()
     }
 
-    /// The numbers of the shares that were shown.
+    /// Those who have shown their shares.
     #[must_use]
-    pub fn shown(&self) -> &[u8] {
-        &self.shown
+    pub fn participants(&self) -> Vec<Participant> {
+        let shown = self.shown.iter().map(|share| Participant {
+            share: *share,
+            set: Some(self.set),
+            ..Participant::default()
+        });
+        shown.collect()
     }
 
     /// How many shares were shown.
@@ -217,6 +223,7 @@ pub fn create_next_shares(
     let wraps = Wraps::new(&config, &keys.root_key, &seal_key, entropy);
     config.next = Some(ShareSeal {
         shares: set,
+        holders: Vec::new(),
         wrapped_root: wraps.root,
         wrapped_recipient: wraps.recipient,
     });
@@ -239,6 +246,7 @@ pub fn show_share(txn: &mut Txn, share: &str) -> Result<Shown, RekeyError> {
     if set != verification.set {
         return Ok(Shown::Active);
     }
+    txn.note_proof(&Participant::from(&share), IN_CEREMONY)?;
     let mut verification = (*verification).clone();
     if !verification.shown.contains(&index) {
         verification.shown.push(index);

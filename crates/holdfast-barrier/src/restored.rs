@@ -3,14 +3,21 @@
 //! Tokens, codes and nonces that clients have must not be valid again because of an old state. They are stored as keyed
 //! hashes. The last transaction of a restore writes a random salt, and all these hashes depend on it, so nothing that was
 //! issued before can be found. It also writes the seal epoch, so the salt does not change while a node has keys.
+//!
+//! Other credentials store a [`RestoreId`]. Their times do not tell whether they predate a restore, because clocks differ.
 
 use crate::open::OpenKeys;
-use crate::txn::Txn;
+use crate::txn::{STAMP_AHEAD_MS_MAX, Txn};
 use holdfast_machine::{StorageFault, SystemKey, View};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 const VERSION: u8 = 1;
+
+/// Identifies a restore. IDs are random, but increase within a cluster. The default stands for no restore, and for those
+/// before format 10.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreId(pub(crate) u64);
 
 /// The last restored snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,11 +29,36 @@ pub struct Restored {
     pub snapshot_index: u64,
     /// The cluster's clock at this entry.
     pub snapshot_ms: u64,
+    /// This member and the next follow the others, where earlier releases ignore them.
+    #[serde(skip)]
+    pub(crate) id: RestoreId,
+    /// The latest time that this cluster, or one whose snapshot it has restored, can have written before the restore.
+    #[serde(skip)]
+    pub(crate) latest_stamp_ms: u64,
 }
 
 impl Restored {
+    /// Gives this restore an ID. Every member must be able to store it.
+    pub(crate) fn identify(&mut self, previous: Option<&Self>, random: u64) {
+        let (id, stamp_ms) = previous.map_or((0, 0), |last| (last.id.0, last.latest_stamp_ms));
+        // Small steps from a random start keep the ranges of different clusters apart.
+        self.id = RestoreId(id + 1 + (random >> if id == 0 { 1 } else { 40 }));
+        let clock_ms = self.at_ms.max(self.snapshot_ms);
+        self.latest_stamp_ms = stamp_ms.max(clock_ms.saturating_add(STAMP_AHEAD_MS_MAX));
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![VERSION]).expect("plain data that postcard can encode")
+        let row = (self, self.id, self.latest_stamp_ms);
+        postcard::to_extend(&row, vec![VERSION]).expect("plain data that postcard can encode")
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (mut last, rest) =
+            postcard::take_from_bytes::<Self>(bytes.strip_prefix(&[VERSION])?).ok()?;
+        if !rest.is_empty() {
+            (last.id, last.latest_stamp_ms) = postcard::from_bytes(rest).ok()?;
+        }
+        Some(last)
     }
 
     /// The last restored snapshot in a view, with the index at which the restore was completed.
@@ -34,22 +66,21 @@ impl Restored {
         let Some(row) = view.get(&SystemKey::Restored.to_bytes())? else {
             return Ok(None);
         };
-        let decoded = match row.value.split_first() {
-            Some((&VERSION, rest)) => postcard::from_bytes(rest).ok(),
-            _ => None,
-        };
-        let decoded =
-            decoded.ok_or_else(|| StorageFault("the restored row does not decode".to_owned()))?;
+        let decoded = Self::decode(&row.value)
+            .ok_or_else(|| StorageFault("the restored row does not decode".to_owned()))?;
         Ok(Some((decoded, row.written_at)))
     }
 }
 
 /// What an unsealed node needs to know of the last restore.
+#[derive(Default)]
 pub(crate) struct LastRestore {
     /// Begins what is hashed or authenticated for clients; empty if no snapshot was restored.
     pub(crate) salt: Vec<u8>,
     /// When it was completed, milliseconds since the Unix epoch; 0 if there was none.
     pub(crate) at_ms: u64,
+    pub(crate) id: RestoreId,
+    pub(crate) latest_stamp_ms: u64,
 }
 
 impl OpenKeys {
@@ -59,13 +90,12 @@ impl OpenKeys {
             return Ok(());
         }
         let last = match Restored::of(view)? {
-            None => LastRestore {
-                salt: Vec::new(),
-                at_ms: 0,
-            },
+            None => LastRestore::default(),
             Some((restored, _)) => LastRestore {
                 salt: [&b"restored\0"[..], &restored.salt].concat(),
                 at_ms: restored.at_ms,
+                id: restored.id,
+                latest_stamp_ms: restored.latest_stamp_ms.max(restored.at_ms),
             },
         };
         // Another transaction may have read the same row.
@@ -96,9 +126,25 @@ impl Txn {
         self.keys.keyring.token_hmac(message)
     }
 
-    /// Whether a snapshot was restored after this time, in milliseconds since the Unix epoch. Something created before, that can
-    /// be used only once, may have been used after the snapshot, so it must not be valid any more. The index at which its
-    /// record was written does not tell: a rotation of the keys writes all records again.
+    /// The ID of the last restore, which a new credential stores as `after_restore`.
+    #[must_use]
+    pub fn restore_id(&self) -> RestoreId {
+        let last = self.keys.last_restore.get();
+        last.map(|last| last.id).unwrap_or_default()
+    }
+
+    /// Whether a record came from a snapshot. If it can be used only once, it may have been used since. The index at which it
+    /// was written does not tell: a rotation of the keys writes all records again.
+    #[must_use]
+    pub fn predates_restore(&self, after_restore: RestoreId, created_ms: u64) -> bool {
+        match self.restore_id() {
+            RestoreId(0) => self.was_restored_since(created_ms),
+            last => last != after_restore,
+        }
+    }
+
+    /// Whether a snapshot was restored after this time, in milliseconds since the Unix epoch. It is exact only for
+    /// [`Txn::now_ms`] of the same cluster, so credentials use [`Txn::predates_restore`].
     #[must_use]
     pub fn was_restored_since(&self, created_ms: u64) -> bool {
         let last = self.keys.last_restore.get();

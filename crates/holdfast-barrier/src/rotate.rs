@@ -138,6 +138,7 @@ impl Txn {
             let Wraps { root, recipient } = wraps.map_err(|_| TxnError::Corrupt("seal key"))?;
             Ok::<_, TxnError>(ShareSeal {
                 shares: seal.shares.clone(),
+                holders: seal.holders.clone(),
                 wrapped_root: root,
                 wrapped_recipient: recipient,
             })

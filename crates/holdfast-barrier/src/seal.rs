@@ -2,10 +2,14 @@
 
 use crate::automatic::AutomaticSeal;
 use crate::barrier::Barrier;
+use crate::custody::{HeldKey, KeyHolder};
 use crate::shares::SetId;
+use crate::transcript::Completed;
 use crate::txn::{Txn, TxnError};
 use holdfast_crypto::{ShareSet, WrapContext};
-use holdfast_machine::{Outcome, ProposeError, Put, StorageFault, SystemKey, Unavailable, View};
+use holdfast_machine::{
+    Outcome, ProposeError, Put, StorageFault, SystemKey, Unavailable, View, Write,
+};
 use holdfast_types::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -40,14 +44,40 @@ pub struct ShareSeal {
     pub wrapped_root: Vec<u8>,
     /// What is needed to wrap another root key for the seal key, wrapped under the root key.
     pub wrapped_recipient: Vec<u8>,
+    /// The holders, if they have names. Encoded after the configuration.
+    #[serde(skip)]
+    pub holders: Vec<KeyHolder>,
+}
+
+impl ShareSeal {
+    /// The named holder of a share.
+    #[must_use]
+    pub fn holder(&self, share: u8) -> Option<&KeyHolder> {
+        self.holders.iter().find(|holder| holder.share == share)
+    }
 }
 
 const SEAL_CONFIG_VERSION: u8 = 2;
+/// The holders of the active and of the next set follow. Written only if there are any.
+const VERSION_WITH_HOLDERS: u8 = 3;
 
 impl SealConfig {
     /// The share sets that open the cluster.
-    pub(crate) fn seals(&self) -> impl Iterator<Item = &ShareSeal> {
+    pub fn seals(&self) -> impl Iterator<Item = &ShareSeal> {
         std::iter::once(&self.active).chain(&self.next)
+    }
+
+    /// The shares that are encrypted to a key, that of the active set first.
+    pub fn held_with(
+        &self,
+        recipient: &str,
+    ) -> impl Iterator<Item = (&ShareSeal, &KeyHolder, &HeldKey)> {
+        self.seals().filter_map(move |seal| {
+            seal.holders.iter().find_map(|holder| {
+                let key = holder.keys.iter().find(|key| key.recipient == recipient)?;
+                Some((seal, holder, key))
+            })
+        })
     }
 
     /// How many shares of a set unseal the cluster.
@@ -95,15 +125,27 @@ impl SealConfig {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![SEAL_CONFIG_VERSION])
-            .expect("plain data that postcard can hold")
+        let next = self.next.as_ref().map_or(&[][..], |next| &next.holders);
+        let encoded = match (&self.active.holders[..], next) {
+            ([], []) => postcard::to_extend(self, vec![SEAL_CONFIG_VERSION]),
+            holders => postcard::to_extend(&(self, holders), vec![VERSION_WITH_HOLDERS]),
+        };
+        encoded.expect("plain data that postcard can hold")
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (version, rest) = bytes.split_first()?;
-        (*version == SEAL_CONFIG_VERSION)
-            .then(|| postcard::from_bytes(rest).ok())
-            .flatten()
+        let (&version, rest) = bytes.split_first()?;
+        let (mut config, rest) = postcard::take_from_bytes::<Self>(rest).ok()?;
+        let (active, next) = match version {
+            SEAL_CONFIG_VERSION => return Some(config),
+            VERSION_WITH_HOLDERS => postcard::from_bytes(rest).ok()?,
+            _ => return None,
+        };
+        config.active.holders = active;
+        if let Some(seal) = &mut config.next {
+            seal.holders = next;
+        }
+        Some(config)
     }
 }
 
@@ -215,8 +257,36 @@ pub(crate) fn put_seal(view: &dyn View) -> Result<Put, StorageFault> {
 
 /// Tries to bump the count while others do so too.
 const SEAL_ATTEMPTS: usize = 8;
+/// How long a seal waits for the commit that includes its transcript, before it tries without.
+const TRANSCRIPT_WAIT: Duration = Duration::from_secs(1);
 
 impl Barrier {
+    /// Like [`Barrier::seal_cluster`], with a transcript in the same commit. Nothing that prevents the transcript prevents
+    /// the seal.
+    ///
+    /// # Errors
+    /// As [`Barrier::seal_cluster`].
+    pub async fn seal_with_transcript(
+        &self,
+        done: Completed,
+        deadline: Duration,
+    ) -> Result<(), SealError> {
+        let sealing = || {
+            let mut txn = self.begin_local().ok()?;
+            txn.record_ceremony(done).ok()?;
+            txn.system.push(Write::Put(put_seal(&*txn.view).ok()?));
+            Some(txn)
+        };
+        if let Some(txn) = sealing()
+            && self.commit(txn, TRANSCRIPT_WAIT).await.is_ok()
+        {
+            self.forget_keys();
+            return Ok(());
+        }
+        tracing::warn!("sealing again without a transcript");
+        self.seal_cluster(deadline).await
+    }
+
     /// Seals the whole cluster by hand. Every node forgets its keys when it applies this; a node that is away does so when
     /// it comes back. Shares are needed to open each again.
     ///

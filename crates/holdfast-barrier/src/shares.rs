@@ -72,6 +72,7 @@ impl ValidShare {
 struct Held {
     valid: ValidShare,
     from: Origin,
+    participant: Participant,
 }
 
 /// Where a share came from.
@@ -103,7 +104,13 @@ impl Collected {
     /// Adds a share. The same share again changes nothing.
     pub(crate) fn add(&mut self, valid: ValidShare, from: Origin) {
         if !self.contains(&valid) {
-            self.shares.push(Held { valid, from });
+            let mut participant = Participant::from(&valid);
+            participant.given = Some((from.node, from.time_ms));
+            self.shares.push(Held {
+                valid,
+                from,
+                participant,
+            });
         }
     }
 
@@ -130,11 +137,7 @@ impl Collected {
     /// Whose shares of a set are here.
     pub(crate) fn participants(&self, set: SetId) -> Vec<Participant> {
         let shares = self.shares.iter().filter(|held| held.valid.set == set);
-        let participants = shares.map(|held| Participant {
-            share: held.valid.share.index(),
-            given: Some((held.from.node, held.from.time_ms)),
-        });
-        participants.collect()
+        shares.map(|held| held.participant).collect()
     }
 
     fn count(&self, seal: &ShareSeal) -> u8 {

@@ -2,7 +2,7 @@
 //!
 //! The transaction that does a ceremony's task also writes its transcript, so there is exactly one. An unsealing and a recovery get
 //! theirs afterwards, because nothing can be written before. No request changes or deletes a transcript, but new ones
-//! replace the oldest. Only a quorum of key holders can add one, so nobody else can push the older ones out.
+//! replace the oldest. Proofs, seals and cancellations need no quorum, so each of these replaces only its own kind.
 
 use crate::barrier::Barrier;
 use crate::ceremony::ceremonies;
@@ -12,16 +12,16 @@ use crate::seal::SealConfig;
 use crate::shares::SetId;
 use crate::stored::Stored;
 use crate::txn::{CommitError, Freshness, Txn, TxnError};
-use holdfast_machine::{SystemKey, Write};
 use holdfast_types::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Maximum number of ceremony transcripts that are kept. The oldest is deleted first.
+/// Maximum number of ceremony transcripts that are kept. The oldest is deleted first. Proofs of
+/// custody, seals and cancellations are each counted separately.
 const KEPT_MAX: usize = 100;
 /// Maximum total size of the ceremony transcripts in bytes. The oldest is deleted first. One with
-/// 255 recipients has about 40 KiB.
+/// 255 recipients has about 40 KiB. Proofs, seals and cancellations each have a quarter as much.
 const KEPT_BYTES_MAX: usize = 256 * 1024;
 /// Nodes that the same shares unseal within this time, in milliseconds, were unsealed together.
 const TOGETHER_MS: u64 = 60_000;
@@ -33,13 +33,25 @@ const WRITE_ATTEMPTS: usize = 4;
 /// Describes an unsealing, as [`Completed::ceremony`].
 pub const UNSEAL: &str = r#"{"kind":"unseal"}"#;
 
+/// The start of [`Completed::ceremony`] for what one person can do.
+const WITHOUT_QUORUM: [&str; 3] = [PROOF, r#"{"kind":"seal""#, r#"{"kind":"cancel""#];
+const PROOF: &str = r#"{"kind":"proof""#;
+/// Stands for the key in a proof of custody that was a share's use.
+pub(crate) const IN_CEREMONY: &str = "ceremony";
+
 /// A key holder who took part in a ceremony.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Participant {
     /// The number of the share.
     pub share: u8,
     /// The node that the holder used and the time in milliseconds since the Unix epoch, if known.
     pub given: Option<(NodeId, u64)>,
+    /// The share's set, until the transcript is written.
+    #[serde(skip)]
+    pub set: Option<SetId>,
+    /// The custody key of a share that was presented, until the transcript is written.
+    #[serde(skip)]
+    pub custody_key: Option<[u8; 32]>,
 }
 
 /// A completed ceremony.
@@ -64,7 +76,7 @@ pub struct Transcript {
     pub time_ms: u64,
     /// See [`Completed`].
     pub ceremony: String,
-    /// See [`Completed`].
+    /// See [`Completed`]. Its member `names` has those of the participants, by number of the share.
     pub result: String,
     /// See [`Completed`].
     pub required: u8,
@@ -102,14 +114,25 @@ impl Transcripts {
     }
 
     fn add(&mut self, transcript: Transcript) {
-        self.kept.push(transcript);
-        let bytes = |kept: &[Transcript]| {
-            let texts = kept.iter().map(|one| one.ceremony.len() + one.result.len());
-            texts.sum::<usize>()
+        let class = |one: &Transcript| {
+            WITHOUT_QUORUM
+                .iter()
+                .find(|start| one.ceremony.starts_with(**start))
         };
-        while self.kept.len() > KEPT_MAX || bytes(&self.kept) > KEPT_BYTES_MAX {
-            self.kept.remove(0);
-        }
+        let own = class(&transcript);
+        let bytes_max = own.map_or(KEPT_BYTES_MAX, |_| KEPT_BYTES_MAX / 4);
+        let (mut count, mut bytes) = (0, 0);
+        self.kept.push(transcript);
+        self.kept.reverse();
+        self.kept.retain(|one| {
+            if class(one) != own {
+                return true;
+            }
+            count += 1;
+            bytes += one.ceremony.len() + one.result.len();
+            count <= KEPT_MAX && bytes <= bytes_max
+        });
+        self.kept.reverse();
     }
 }
 
@@ -123,17 +146,27 @@ impl Txn {
         all.last += 1;
         let before = SealConfig::of(&*self.view)?;
         let before = before.as_ref().map(fingerprints).unwrap_or_default();
-        let key = SystemKey::SealConfig.to_bytes();
-        let changed = self.system.iter().find_map(|write| match write {
-            Write::Put(put) if put.key == key => SealConfig::decode(&put.value),
-            _ => None,
-        });
-        let after = changed.as_ref().map(fingerprints);
+        let after = self
+            .written_seal_config()
+            .map(|(config, _)| fingerprints(&config));
+        let mut result: serde_json::Value = serde_json::from_str(&done.result)
+            .map_err(|_| TxnError::Invariant("a result is not JSON"))?;
+        let custody = self.custody()?;
+        for one in &done.participants {
+            self.note_proof(one, IN_CEREMONY)?;
+            let known = one.set.and_then(|set| custody.of(set, one.share));
+            if let Some((holder, _)) = known.and_then(|known| known.holder.as_ref()) {
+                result["names"][one.share.to_string()] = holder.name.as_str().into();
+            }
+        }
+        // The cluster's clock stands still without a quorum, and a recovery is recorded only after the next unsealing.
+        let given = done.participants.iter().filter_map(|one| one.given);
+        let time_ms = given.map(|(_, time_ms)| time_ms).max();
         all.add(Transcript {
             number: all.last,
-            time_ms: self.stamp_ms(),
+            time_ms: time_ms.unwrap_or(self.wall_ms),
             ceremony: done.ceremony,
-            result: done.result,
+            result: result.to_string(),
             required: done.required,
             participants: done.participants,
             after: after.unwrap_or_else(|| before.clone()),
@@ -156,8 +189,12 @@ impl Txn {
             participants.iter().map(|one| one.share).collect()
         };
         let all = Transcripts::load(self)?;
-        let since_ms = self.stamp_ms().saturating_sub(TOGETHER_MS);
-        let is_known = all.kept.last().is_some_and(|last| {
+        let since_ms = self.wall_ms.saturating_sub(TOGETHER_MS);
+        let last = all
+            .kept
+            .iter()
+            .rfind(|one| !one.ceremony.starts_with(PROOF));
+        let is_known = last.is_some_and(|last| {
             last.ceremony == UNSEAL
                 && last.time_ms >= since_ms
                 && numbers(&last.participants) == numbers(&used.participants)
@@ -240,6 +277,15 @@ mod tests {
             all.add(transcript(number, 10));
         }
         assert_eq!((all.kept.len(), all.kept[0].number), (KEPT_MAX, 51));
+        for number in 200..500 {
+            let ceremony = PROOF.to_owned();
+            all.add(Transcript {
+                ceremony,
+                ..transcript(number, 0)
+            });
+        }
+        assert_eq!((all.kept.len(), all.kept[0].number), (2 * KEPT_MAX, 51));
+        all.kept.truncate(KEPT_MAX);
         all.add(transcript(151, KEPT_BYTES_MAX - 20));
         let numbers: Vec<u64> = all.kept.iter().map(|one| one.number).collect();
         assert_eq!(numbers, [149, 150, 151]);

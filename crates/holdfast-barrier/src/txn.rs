@@ -143,7 +143,7 @@ pub struct Txn {
     pub(crate) marked_tokens: BTreeSet<String>,
     /// How old the view was at most when it was taken, milliseconds, if the node could tell.
     age_ms: Option<u64>,
-    wall_ms: u64,
+    pub(crate) wall_ms: u64,
     /// How far this node's clock may be ahead of the machine's in what is written, milliseconds.
     pub(crate) stamp_ahead_ms_max: u64,
     /// Counted when it commits.
@@ -158,7 +158,7 @@ const TXN_DATA_BYTES: usize = TXN_BYTES_MAX - TXN_BYTES_MAX / 8;
 /// Marking a version as deleted, for example, makes its record slightly larger.
 const GROWTH_BYTES_MAX: i64 = 1024;
 /// Maximum time in milliseconds by which a stored timestamp may be ahead of the cluster's clock.
-const STAMP_AHEAD_MS_MAX: u64 = 2_000;
+pub(crate) const STAMP_AHEAD_MS_MAX: u64 = 2_000;
 
 impl Txn {
     pub(crate) fn new(

@@ -322,7 +322,7 @@ impl Barrier {
         Ok(attempt.collected.participants(seal.shares.set_id()))
     }
 
-    fn new_nonce(&self) -> String {
+    pub(crate) fn new_nonce(&self) -> String {
         let mut bytes = [0; 16];
         self.environment().fill(&mut bytes);
         holdfast_types::TxnId(bytes).to_string()

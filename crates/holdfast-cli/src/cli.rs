@@ -72,7 +72,7 @@ pub struct Global {
     pub ca_cert: Option<PathBuf>,
     /// Directory of CA certificates (PEM), in place of --ca-cert.
     #[arg(long, global = true, value_name = "DIR")]
-    ca_path: Option<PathBuf>,
+    pub(crate) ca_path: Option<PathBuf>,
     /// Name that the server's certificate must have, if it is not the host in --addr.
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) tls_server_name: Option<String>,

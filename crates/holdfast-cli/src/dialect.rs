@@ -1,8 +1,10 @@
 //! Whose flags, output and exit codes the program has: its own, or those of Vault's CLI.
 
+use crate::failure::Failure;
 use crate::version::DESCRIPTION;
+use holdfast_client::HttpProxy;
 use std::ffi::OsStr;
-use std::path::Path;
+use std::path::PathBuf;
 
 /// The version of Vault that `sys/health` reports.
 const API_VERSION: &str = "2.0.1";
@@ -22,9 +24,14 @@ pub enum Dialect {
 impl Dialect {
     /// `called` is the first word of the command line.
     pub(crate) fn of(called: &OsStr) -> Self {
+        let mut called = PathBuf::from(called);
+        if cfg!(windows) {
+            called.as_mut_os_str().make_ascii_lowercase();
+            called.set_extension("");
+        }
         [Self::HoldfastCli, Self::Vault, Self::Bao]
             .into_iter()
-            .find(|dialect| Path::new(called).ends_with(dialect.program()))
+            .find(|dialect| called.ends_with(dialect.program()))
             .unwrap_or_default()
     }
 
@@ -47,7 +54,7 @@ impl Dialect {
     }
 
     /// Whether the program was called as `vault` or `bao`.
-    pub(crate) const fn is_vault(self) -> bool {
+    pub const fn is_vault(self) -> bool {
         matches!(self, Self::Vault | Self::Bao)
     }
 
@@ -75,6 +82,19 @@ impl Dialect {
     /// one that begins with `BAO_` comes between them.
     pub fn variable(self, name: &str) -> Option<String> {
         self.variable_in(&|name| std::env::var(name).ok(), name)
+    }
+
+    /// The proxy to the cluster. Only Vault's dialects follow `HTTPS_PROXY`, which users of `holdfast` set for other programs.
+    pub(crate) fn proxy(self, env: &dyn Fn(&str) -> Option<String>) -> Result<HttpProxy, Failure> {
+        let prefixes: &[&str] = match self {
+            Self::Bao => &["HOLDFAST_", "BAO_", "VAULT_"],
+            _ => &["HOLDFAST_", "VAULT_"],
+        };
+        let own = HttpProxy::from_variables(env, prefixes)
+            .map_err(|error| Failure::local(error.to_string()))?;
+        Ok(own
+            .or_else(|| self.is_vault().then(|| HttpProxy::ambient(env)))
+            .unwrap_or_default())
     }
 
     /// Like [`Self::variable`], in another environment than that of the process.

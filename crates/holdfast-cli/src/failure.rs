@@ -214,6 +214,10 @@ fn connection_hint(text: &str) -> &'static str {
         && (text.contains("InvalidContentType") || text.contains("corrupt message"))
     {
         "The server uses plain HTTP: set HOLDFAST_ADDR to the same address with http://."
+    } else if text.contains("tunnel") {
+        "The proxy did not connect to the server: check HOLDFAST_PROXY_ADDR or VAULT_PROXY_ADDR, and for `vault` and `bao` also HTTPS_PROXY and NO_PROXY."
+    } else if let Some(hint) = holdfast_agent::proxy_hint() {
+        hint
     } else {
         "Is the server running? Set HOLDFAST_ADDR (or --addr) to a node's address, such as https://10.0.0.1:8200."
     }

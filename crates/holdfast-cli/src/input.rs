@@ -64,7 +64,7 @@ fn stdin_bytes() -> Result<Bytes, Failure> {
     holdfast_text::read_bytes(std::io::stdin().lock()).map_err(|error| unreadable(STDIN, &error))
 }
 
-fn file_bytes(path: &Path) -> Result<Bytes, Failure> {
+pub(crate) fn file_bytes(path: &Path) -> Result<Bytes, Failure> {
     File::open(path)
         .and_then(holdfast_text::read_bytes)
         .map_err(|error| unreadable(&path.to_string_lossy(), &error))
@@ -118,7 +118,7 @@ pub(crate) fn password(given: Option<&str>) -> Result<Zeroizing<String>, Failure
     not_empty(line.strip_suffix('\r').unwrap_or(line))
 }
 
-fn prompted(prompt: &str) -> Result<Zeroizing<String>, Failure> {
+pub(crate) fn prompted(prompt: &str) -> Result<Zeroizing<String>, Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::local(
             "cannot prompt without a terminal: pass the value on standard input with `-`",
@@ -215,11 +215,19 @@ impl Builder<'_> {
 
     fn object(&mut self, args: &[String]) -> Result<Map<String, Json>, Failure> {
         let mut object = Map::new();
+        let is_vault = matches!(self.purpose, Purpose::Data(dialect) if dialect.is_vault());
+        // Empty variables alone must not overwrite a secret with nothing.
+        let skips_empty = is_vault && args.iter().any(|arg| !arg.is_empty());
+        // For Vault, `@a=b` has the key `@a`.
+        let is_file = |path: &&str| !is_vault || !path.contains('=') || Path::new(path).exists();
         for (number, arg) in (1..).zip(args) {
+            if skips_empty && arg.is_empty() {
+                continue;
+            }
             if arg == "-" {
                 let text = decoded(&self.stdin()?, STDIN, LineEnds::Lf)?;
                 object.extend(parsed(&text, STDIN)?);
-            } else if let Some(path) = arg.strip_prefix('@') {
+            } else if let Some(path) = arg.strip_prefix('@').filter(is_file) {
                 object.extend(parsed(&file_text(Path::new(path))?, path)?);
             } else {
                 let pair = arg.split_once('=').filter(|(key, _)| !key.is_empty());

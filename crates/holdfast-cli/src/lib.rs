@@ -17,7 +17,7 @@ mod response;
 pub mod server_commands;
 mod session;
 pub mod signals;
-mod token_file;
+pub mod token_file;
 mod token_helper;
 mod vault;
 pub mod version;

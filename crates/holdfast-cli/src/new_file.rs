@@ -3,16 +3,15 @@
 pub use holdfast_agent::{OutputFile, WriteMode};
 
 use crate::failure::{Failure, cannot};
-use crate::output::print_stderr;
 use std::io::{self, IsTerminal as _, Write as _};
-use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 /// [`OutputFile::open`], with a warning if the file has other names.
 pub(crate) fn open(path: &Path, mode: WriteMode) -> io::Result<OutputFile> {
     let output = OutputFile::open(path, mode)?;
+    #[cfg(target_os = "linux")]
     if output.leaves_hard_links() {
-        print_stderr(&format!(
+        crate::output::print_stderr(&format!(
             "warning: the other hard links of {} keep its old content",
             path.display()
         ));
@@ -38,13 +37,7 @@ impl NewFile {
         let failed = cannot("create", path);
         let output = OutputFile::open(path, WriteMode::New).map_err(failed)?;
         let file = output.as_file();
-        if file
-            .metadata()
-            .map_err(failed)?
-            .file_type()
-            .is_char_device()
-            && !file.is_terminal()
-        {
+        if holdfast_os::is_character_device(file).map_err(failed)? && !file.is_terminal() {
             return Err(failed(io::Error::other(
                 "this device would not keep the content; name a file or a pipe",
             )));

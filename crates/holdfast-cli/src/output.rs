@@ -12,6 +12,8 @@ use crate::failure::Failure;
 use crate::vault;
 use holdfast_sanitize::printable_json;
 pub use holdfast_sanitize::{one_line, printable};
+use qrcode::QrCode;
+use qrcode::render::unicode::Dense1x2;
 use serde_json::{Map, Value as Json};
 use std::io::{ErrorKind, IsTerminal, Write};
 
@@ -134,13 +136,13 @@ impl Output {
             let rows = [&[titles, underlines(headings)], rows].concat();
             return self.document(&vault::text::columns(&rows));
         }
-        write_out(&table(headings, rows, terminal_width()))
+        write_out(&table(headings, rows, holdfast_os::terminal_width()))
     }
 
     /// Prints rows of which nothing may be shortened: a table, or one block for each row if the
     /// terminal is too narrow for that.
     pub(crate) fn records(self, headings: &[&str], rows: &[Vec<String>]) -> Result<(), Failure> {
-        write_out(&records(headings, rows, terminal_width()))
+        write_out(&records(headings, rows, holdfast_os::terminal_width()))
     }
 
     /// Prints an object's fields in two columns.
@@ -158,6 +160,14 @@ impl Output {
 pub fn print_stderr(text: &str) {
     // If standard error is closed, the message cannot be reported anywhere else.
     drop(writeln!(std::io::stderr(), "{}", printable(text)));
+}
+
+/// A QR code for a terminal. Empty if the text is too long for one.
+pub(crate) fn qr_code(text: &str) -> String {
+    // Apps expect dark modules on a light ground; terminals are dark.
+    let (dark, light) = (Dense1x2::Light, Dense1x2::Dark);
+    let draw = |code: QrCode| code.render().dark_color(dark).light_color(light).build();
+    QrCode::new(text).map(draw).unwrap_or_default()
 }
 
 /// Formats a value for a table: strings without quotes, everything else as JSON.
@@ -268,12 +278,6 @@ fn write_bytes(bytes: &[u8]) -> Result<(), Failure> {
             };
             Failure::local(text)
         })
-}
-
-/// Characters in a line of the terminal that shows the output; `None` if a file or a program gets it.
-fn terminal_width() -> Option<usize> {
-    let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
-    Some(usize::from(size.ws_col)).filter(|width| *width > 0)
 }
 
 /// Makes the widest columns narrower until the table fits into a line. The last one stays: it often has text, which the

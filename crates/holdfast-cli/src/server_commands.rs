@@ -34,8 +34,11 @@ pub const UNAVAILABLE: ServerCommands = ServerCommands {
     },
     run: |_, _, _, _| Err(Failure::local(NEEDS_SERVER)),
 };
-const NEEDS_SERVER: &str =
-    "holdfast-cli does not contain the server: run this command with the `holdfast` binary";
+const NEEDS_SERVER: &str = if cfg!(target_os = "linux") {
+    "holdfast-cli does not contain the server: run this command with the `holdfast` binary"
+} else {
+    "this command needs Linux, and the `holdfast` binary"
+};
 
 impl ServerCommands {
     /// Completes these commands in the definition of the command line.

@@ -8,7 +8,7 @@ use crate::input;
 use crate::output::{Output, plain_text, print_stderr};
 use crate::{curl, token_file, vault};
 use holdfast_agent::Device;
-use holdfast_client::{CallError, Client, Request, Response, Token};
+use holdfast_client::{CallError, Client, ClientBuilder, HttpProxy, Request, Response, Token};
 use holdfast_kubernetes::Connection;
 use holdfast_types::parse_duration;
 use serde_json::{Map, Value as Json};
@@ -42,6 +42,7 @@ struct Settings {
     headers: Map<String, Json>,
     timeout: Option<Duration>,
     retries: Option<u32>,
+    proxy: HttpProxy,
     /// Set if requests are printed instead of being sent.
     dry_run: Option<Arc<DryRun>>,
     /// The identity of this machine, if the command uses it.
@@ -76,7 +77,7 @@ impl Session {
                 let directory = Device::directory(&|name| std::env::var(name).ok())?;
                 directory.into_os_string().into_string().ok()
             }
-            "HOME" => None,
+            holdfast_os::HOME => None,
             _ if name.starts_with("VAULT_") || name.starts_with("BAO_") => None,
             _ => std::env::var(name).ok(),
         })
@@ -167,6 +168,25 @@ impl Session {
             namespace: self.settings.namespace.clone(),
             ca_pem: self.settings.ca_pem.clone(),
             skip_verify: self.settings.skip_verify,
+        }
+    }
+
+    /// The same for game days, whose scripts get these variables.
+    pub(crate) fn for_gameday(
+        &self,
+        environment: Vec<(&'static str, std::ffi::OsString)>,
+    ) -> holdfast_gameday::Connection {
+        let settings = self.settings.clone();
+        let headers = settings.headers.iter();
+        holdfast_gameday::Connection {
+            addresses: settings.addresses.clone(),
+            token: settings.token.clone(),
+            headers: headers
+                .map(|(name, value)| (name.clone(), plain_text(value)))
+                .collect(),
+            environment,
+            program: std::env::current_exe().unwrap_or_else(|_| "holdfast".into()),
+            builder: Arc::new(move || settings.builder().wrap_ttl("").namespace("")),
         }
     }
 
@@ -403,7 +423,7 @@ impl Settings {
             command: OnceLock::new(),
         });
         let (mut addresses, ca_file) = (global.addr, global.ca_cert);
-        let stored = || token_file::read(&PathBuf::from(env("HOME")?), dialect);
+        let stored = || token_file::read(&PathBuf::from(env(holdfast_os::HOME)?), dialect);
         let token = global.token.map(Token::new).or_else(stored);
         let (mut certificate, mut key) = (global.client_cert, global.client_key);
         let skip_verify = global.skip_verify;
@@ -443,6 +463,7 @@ impl Settings {
             headers: input::text_pairs(&global.request_header, "--request-header")?,
             timeout: parsed_variable(dialect, env, "CLIENT_TIMEOUT", "a duration", parse_duration)?,
             retries: parsed_variable(dialect, env, "MAX_RETRIES", "a number", str::parse)?,
+            proxy: dialect.proxy(env)?,
             dry_run: dry_run.map(Arc::new),
             device: device.filter(|_| uses_device),
             device_directory,
@@ -450,8 +471,12 @@ impl Settings {
     }
 
     fn client(&self, addresses: &[String]) -> Result<Client, Failure> {
+        Ok(self.builder().addrs(addresses.iter().cloned()).build()?)
+    }
+
+    fn builder(&self) -> ClientBuilder {
         let mut builder = Client::builder()
-            .addrs(addresses.iter().cloned())
+            .proxy(self.proxy.clone())
             .namespace(self.namespace.as_str())
             .wrap_ttl(self.wrap_ttl.as_str())
             .mfa(self.mfa.clone())
@@ -483,7 +508,7 @@ impl Settings {
                 dry_run.command.get_or_init(command);
             });
         }
-        Ok(builder.build()?)
+        builder
     }
 }
 

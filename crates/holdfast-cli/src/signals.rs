@@ -1,9 +1,7 @@
 //! The signals of a service. Only SIGTERM and SIGINT end it: logrotate and certificate hooks send SIGHUP,
 //! and operators of Vault send SIGUSR1 and SIGUSR2. SIGPIPE needs nothing: Rust ignores it.
 
-use rustix::process::Signal;
-use std::sync::Arc;
-use tokio::signal::unix::{SignalKind, signal};
+use holdfast_os::{Signal, listen};
 
 const SURVIVED: [(Signal, &str); 4] = [
     (Signal::HUP, "SIGHUP"),
@@ -16,8 +14,7 @@ const SURVIVED: [(Signal, &str); 4] = [
 /// because child processes would inherit that a signal is ignored.
 pub(crate) fn survive() {
     for (number, _) in SURVIVED {
-        // Fails only for signals that cannot have a handler.
-        let _registered = signal_hook::flag::register(number.as_raw(), Arc::default());
+        holdfast_os::survive(number);
     }
 }
 
@@ -25,7 +22,7 @@ pub(crate) fn survive() {
 pub fn log_ignored(handled: Option<Signal>) -> std::io::Result<()> {
     for (number, name) in SURVIVED {
         if Some(number) != handled {
-            let mut received = signal(SignalKind::from_raw(number.as_raw()))?;
+            let mut received = listen(number)?;
             tokio::spawn(async move {
                 while received.recv().await.is_some() {
                     tracing::info!(signal = name, "signal ignored");
@@ -38,8 +35,8 @@ pub fn log_ignored(handled: Option<Signal>) -> std::io::Result<()> {
 
 /// Resolves at the first SIGTERM or SIGINT.
 pub fn shutdown() -> anyhow::Result<impl Future<Output = ()> + Send> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = listen(Signal::TERM)?;
+    let mut interrupt = listen(Signal::INT)?;
     Ok(async move {
         tokio::select! {
             _ = terminate.recv() => {}

@@ -64,7 +64,7 @@ fn token_in(path: &Path) -> Option<Token> {
 }
 
 /// Stores a token. Replaces the file atomically; only its owner can read it, whatever mode the old file had.
-pub(crate) fn write(home: &Path, token: &Token, dialect: Dialect) -> Result<PathBuf, Failure> {
+pub fn write(home: &Path, token: &Token, dialect: Dialect) -> Result<PathBuf, Failure> {
     if let Some(helper) = helper_of_login(home, dialect)? {
         return helper.store(token);
     }

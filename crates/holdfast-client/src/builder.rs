@@ -1,25 +1,23 @@
 //! Builds a client from its settings.
 
 use crate::ca_path::ca_files;
+use crate::cache::Caches;
 use crate::client::{Client, Shared};
+use crate::nodes::Nodes;
 use crate::once::LastIndex;
+use crate::pools::{ConnectionPools, HttpSettings};
 use crate::preview::{Observer, Preview};
+use crate::proxy::HttpProxy;
 use crate::request::Consistency;
 use crate::send::ATTEMPT_TIME_MIN;
 use crate::server_name::ServerName;
 use crate::token::Token;
-use crate::tpm::{HandshakeKey, TpmKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value as Json, json};
-use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, OnceLock, RwLock};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use url::Url;
 use zeroize::Zeroizing;
@@ -41,8 +39,8 @@ pub enum BuildError {
         /// Position of the address, from 0.
         index: usize,
     },
-    /// A Unix socket was given together with other addresses.
-    #[error("the address of a Unix socket must be the only one")]
+    /// A Unix socket was given together with other addresses, or on Windows.
+    #[error("the address of a Unix socket must be the only one, and needs Linux or macOS")]
     Socket,
     /// The TLS server name is not a DNS name, or there are several addresses.
     #[error("a TLS server name must be a DNS name, and needs exactly one address")]
@@ -82,6 +80,8 @@ pub struct ClientBuilder {
     attempts: u32,
     deadline: Option<Duration>,
     region: String,
+    proxy: Option<HttpProxy>,
+    poll_interval: Duration,
     consistency: Consistency,
 }
 
@@ -104,6 +104,8 @@ impl Default for ClientBuilder {
             attempts: 3,
             deadline: None,
             region: String::new(),
+            proxy: None,
+            poll_interval: Duration::from_secs(10),
             consistency: Consistency::default(),
         }
     }
@@ -154,7 +156,7 @@ impl ClientBuilder {
     }
 
     /// Lets the server wrap each answer for this time, such as `5m`: the answer is then a token that can be exchanged once
-    /// for the content.
+    /// for the content. See [`crate::Secret::wrap_info`].
     #[must_use]
     pub fn wrap_ttl(mut self, ttl: impl Into<String>) -> Self {
         self.wrap_ttl = ttl.into();
@@ -206,7 +208,7 @@ impl ClientBuilder {
     }
 
     /// Presents this certificate to servers. The PEM text contains the certificate, its intermediates and its key. With a key
-    /// in a [`TpmKey`], the server's certificate is always verified.
+    /// in a [`crate::TpmKey`], the server's certificate is always verified.
     #[must_use]
     pub fn client_cert(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.client_pem = Some(pem.into());
@@ -243,11 +245,25 @@ impl ClientBuilder {
     }
 
     /// Repeats each call for this time instead of a fixed number of attempts, if that is safe. With five seconds, callers do
-    /// not notice the loss of a leader. A node has a third of the time to answer a call that can be repeated, so choose more
-    /// for reads that take long.
+    /// not notice the loss of a leader. With a single address, which may be a load balancer, one attempt of a call that can be
+    /// repeated has a third of the time.
     #[must_use]
     pub const fn patience(mut self, deadline: Duration) -> Self {
         self.deadline = Some(deadline);
+        self
+    }
+
+    /// Connects through a proxy. Otherwise there is none, whatever the environment says.
+    #[must_use]
+    pub fn proxy(mut self, proxy: HttpProxy) -> Self {
+        self.proxy = Some(proxy);
+        self
+    }
+
+    /// How often caches, watches and live values look for changes that no event reports; 10 s by default, and from 100 ms to a day.
+    #[must_use]
+    pub fn poll_interval(mut self, interval: Duration) -> Self {
+        self.poll_interval = interval.clamp(Duration::from_millis(100), Duration::from_hours(24));
         self
     }
 
@@ -284,7 +300,7 @@ impl ClientBuilder {
             addresses.push(address(text).ok_or(BuildError::Address { index })?);
         }
         let socket = self.addresses.iter().find_map(|text| unix_socket(text));
-        if socket.is_some() && addresses.len() > 1 {
+        if socket.is_some() && (addresses.len() > 1 || cfg!(not(unix))) {
             return Err(BuildError::Socket);
         }
         let mut inline_login = HeaderMap::new();
@@ -301,25 +317,27 @@ impl ClientBuilder {
             skip_verify: self.skip_verify,
             server_name,
             timeout: self.timeout,
+            proxy: self.proxy,
+            pings: self.deadline.is_some(),
             connect_timeout: self.deadline.map_or(CONNECT_TIME_MAX, |time| {
                 (time / 3).clamp(ATTEMPT_TIME_MIN, CONNECT_TIME_MAX)
             }),
         };
         Ok(Client {
+            pools: ConnectionPools::new(http)?,
             shared: Arc::new(Shared {
-                http: http.client(false)?,
-                http1: OnceLock::new(),
-                settings: http,
-                addresses: RwLock::new(addresses.into()),
-                preferred: AtomicUsize::new(0),
+                nodes: Mutex::new(Nodes::new(addresses)),
                 attempts: self.attempts.max(1),
                 deadline: self.deadline,
                 region: self.region,
+                poll_interval: self.poll_interval,
+                caches: Caches::default(),
                 last_index: LastIndex::default(),
                 headers: self.headers,
                 dry_run: self.dry_run,
             }),
             token: self.token,
+            source: None,
             inline_login: inline_login.into(),
             namespace: self.namespace,
             wrap_ttl: self.wrap_ttl,
@@ -329,100 +347,11 @@ impl ClientBuilder {
     }
 }
 
-/// Settings of connections.
-pub(crate) struct HttpSettings {
-    /// Unix socket for all requests.
-    pub(crate) socket: Option<PathBuf>,
-    ca_pem: Option<Vec<u8>>,
-    client_pem: Option<Zeroizing<Vec<u8>>>,
-    skip_verify: bool,
-    server_name: Option<ServerName>,
-    timeout: Duration,
-    /// Leaves time for other nodes.
-    connect_timeout: Duration,
-}
-
-impl HttpSettings {
-    /// Whether only the given certificate authorities are trusted.
-    pub(crate) const fn has_own_authority(&self) -> bool {
-        self.ca_pem.is_some() && !self.skip_verify
-    }
-
-    /// An HTTP client. WebSockets need HTTP/1.1.
-    pub(crate) fn client(&self, http1_only: bool) -> Result<reqwest::Client, BuildError> {
-        // Fails only when a provider is already installed, which is then used.
-        drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
-        let mut http = reqwest::Client::builder()
-            .tls_backend_rustls()
-            .tls_version_min(reqwest::tls::Version::TLS_1_2)
-            .redirect(reqwest::redirect::Policy::none())
-            .no_proxy()
-            .tcp_nodelay(true)
-            .connect_timeout(self.connect_timeout)
-            .pool_idle_timeout(Duration::from_secs(60))
-            .timeout(self.timeout)
-            .user_agent(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
-        if let Some(socket) = &self.socket {
-            http = http.unix_socket(socket.as_path());
-        }
-        if let Some(name) = &self.server_name {
-            http = http.dns_resolver(name.clone());
-        }
-        if let Some(pem) = &self.ca_pem {
-            let authorities =
-                reqwest::Certificate::from_pem_bundle(pem).map_err(|_| BuildError::Authority)?;
-            if authorities.is_empty() {
-                return Err(BuildError::Authority);
-            }
-            http = http.tls_certs_only(authorities);
-        }
-        if let Some(pem) = &self.client_pem {
-            http = match TpmKey::from_pem(pem).map_err(BuildError::Tpm)? {
-                Some(key) => http.tls_backend_preconfigured(self.tls(key, pem, http1_only)?),
-                None => {
-                    let identity = reqwest::Identity::from_pem(pem);
-                    http.identity(identity.map_err(|_| BuildError::Certificate)?)
-                }
-            };
-        }
-        if http1_only {
-            http = http.http1_only();
-        }
-        if self.skip_verify {
-            http = http.tls_danger_accept_invalid_certs(true);
-        }
-        http.build().map_err(BuildError::Http)
-    }
-
-    /// TLS with a key in a TPM, which the HTTP library cannot use by itself.
-    fn tls(&self, key: TpmKey, pem: &[u8], http1_only: bool) -> Result<ClientConfig, BuildError> {
-        let certificates =
-            |pem: &[u8]| -> Result<Vec<_>, _> { CertificateDer::pem_slice_iter(pem).collect() };
-        let mut roots = RootCertStore::empty();
-        let trusted = match &self.ca_pem {
-            Some(pem) => certificates(pem).map_err(|_| BuildError::Authority)?,
-            None => rustls_native_certs::load_native_certs().certs,
-        };
-        roots.add_parsable_certificates(trusted);
-        let chain = certificates(pem).map_err(|_| BuildError::Certificate)?;
-        let key = CertifiedKey::new(chain, Arc::new(HandshakeKey(Arc::new(key))));
-        let mut tls = ClientConfig::builder()
-            .with_root_certificates(roots)
-            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        tls.alpn_protocols = if http1_only {
-            vec![b"http/1.1".to_vec()]
-        } else {
-            vec![b"h2".to_vec(), b"http/1.1".to_vec()]
-        };
-        Ok(tls)
-    }
-}
-
 /// The path of the socket in an address of the form `unix:///PATH`.
 #[must_use]
 pub fn unix_socket(address: &str) -> Option<&Path> {
     let path = Path::new(address.trim().strip_prefix("unix://")?);
-    path.is_absolute().then_some(path)
+    path.has_root().then_some(path)
 }
 
 pub(crate) fn address(text: &str) -> Option<Url> {

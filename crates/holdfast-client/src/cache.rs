@@ -3,113 +3,254 @@
 use crate::client::Client;
 use crate::envelope::Secret;
 use crate::error::CallError;
+use crate::lock;
+use crate::sdk_error::ErrorKind;
+use crate::task::OwnedTask;
 use crate::watch::{Event, Step, Watch};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
-use tokio::task::JoinHandle;
 
 /// Maximum number of secrets in a client's cache. A full cache is cleared.
 const SECRETS_MAX: usize = 10_000;
 /// Maximum time that a client caches a secret without a change notification.
-const AGE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
+/// How long a read waits for the cluster before a stale value is served, and how long the next reads then do not.
+const OUTAGE_TIME: Duration = Duration::from_secs(3);
 
-/// Secrets that were read before. While the connection that reports changes is lost, it reads from the cluster.
+/// Secrets that were read before. It sees the writes of the client and its clones at once, and those of others by events.
 ///
-/// A value is returned for at most a minute, and normally not after it has changed. It can be old if the path is not that of a
-/// secret's data below the path of the cache, if the token may not `subscribe` to it, or if a node stops without closing the
-/// connection. Secrets with a lease are not cached.
+/// A value is returned for at most a minute. It can be that old if the path is not that of a secret's data below the path of
+/// the cache, or if the token may not `subscribe` to it. If the server refuses the subscription or has no events, values last
+/// for [`crate::ClientBuilder::poll_interval`]. Secrets with a lease are not cached.
 pub struct Cache {
     client: Client,
-    state: Arc<Mutex<State>>,
-    watcher: JoinHandle<()>,
+    state: Arc<Mutex<CacheState>>,
+    stale_age_max: Duration,
+    _watcher: OwnedTask,
 }
 
 #[derive(Default)]
-struct State {
-    /// With the time of the read.
-    secrets: HashMap<String, (Instant, Arc<Secret>)>,
-    /// Changes are reported.
-    connected: bool,
-    /// Increases when something changes. What was read before is not stored any more.
-    changes: u64,
+struct CacheState {
+    /// By namespace and path. A read stores its result in the slot that was here when it began, so removing a slot also
+    /// discards the reads in flight.
+    slots: HashMap<String, Arc<Mutex<CacheSlot>>>,
+    /// What was read since this instant is fresh for this time. `None` while the subscription is interrupted.
+    trust: Option<(Instant, Duration)>,
 }
 
-impl Drop for Cache {
-    fn drop(&mut self) {
-        self.watcher.abort();
+#[derive(Default)]
+struct CacheSlot {
+    /// With the time of the read.
+    value: Option<(Instant, Arc<Secret>)>,
+    failed_at: Option<Instant>,
+}
+
+/// The caches of a client and its clones.
+#[derive(Default)]
+pub(crate) struct Caches(Mutex<Vec<Weak<Mutex<CacheState>>>>);
+
+impl Caches {
+    fn each(&self, change: impl Fn(&mut CacheState)) {
+        lock(&self.0).retain(|cache| {
+            cache
+                .upgrade()
+                .map(|cache| change(&mut lock(&cache)))
+                .is_some()
+        });
+    }
+
+    pub(crate) fn denied(&self, client: &Client, path: &str, kind: ErrorKind) {
+        self.each(|cache| match kind {
+            ErrorKind::InvalidToken => cache.slots.clear(),
+            _ => drop(cache.slots.remove(&key(client, path))),
+        });
     }
 }
 
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
+/// Invalidates what a write concerns when it ends, also if it is cancelled or its outcome is unknown.
+pub(crate) struct WriteInFlight<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) path: Option<&'a str>,
+}
+
+impl WriteInFlight<'_> {
+    /// A write that had no effect leaves the values that an outage needs.
+    pub(crate) fn failed(mut self, kind: ErrorKind) {
+        self.path.take_if(|_| {
+            matches!(
+                kind,
+                ErrorKind::Unavailable | ErrorKind::Sealed | ErrorKind::RateLimited
+            )
+        });
+    }
+}
+
+impl Drop for WriteInFlight<'_> {
+    fn drop(&mut self) {
+        if let Self {
+            client,
+            path: Some(path),
+        } = self
+        {
+            client
+                .shared
+                .caches
+                .each(|cache| cache.forget(&key(client, path)));
+        }
+    }
+}
+
+fn key(client: &Client, path: &str) -> String {
+    let key = format!(
+        "{}/{}",
+        client.namespace.trim_matches('/'),
+        path.trim_matches('/')
+    );
+    key.trim_start_matches('/').to_owned()
+}
+
+impl CacheState {
+    /// Forgets a path, and the other routes to the same KV secret.
+    fn forget(&mut self, path: &str) {
+        self.slots.remove(path);
+        let routes = [
+            "/data/",
+            "/metadata/",
+            "/delete/",
+            "/undelete/",
+            "/destroy/",
+        ];
+        for (at, _) in path.match_indices('/') {
+            if let Some(name) = routes
+                .iter()
+                .find_map(|route| path[at..].strip_prefix(route))
+            {
+                for route in ["data", "metadata", "subkeys"] {
+                    self.slots
+                        .remove(&format!("{}/{route}/{name}", &path[..at]));
+                }
+            }
+        }
+    }
 }
 
 impl Client {
-    /// A cache for the secrets at or below a path, spelled as for [`Client::watch`]. It needs the same rights.
+    /// A cache for the secrets at or below a path, spelled as for [`Client::watch`]. With the same rights, it gets events.
     #[must_use]
     pub fn cache(&self, path_prefix: &str) -> Cache {
         let state = Arc::default();
-        let watcher = tokio::spawn(follow(self.watch(path_prefix), Arc::clone(&state)));
+        self.shared.caches.each(|_| ());
+        lock(&self.shared.caches.0).push(Arc::downgrade(&state));
         Cache {
+            _watcher: OwnedTask::spawn(follow(
+                self.clone(),
+                self.watch(path_prefix),
+                Arc::clone(&state),
+            )),
             client: self.clone(),
             state,
-            watcher,
+            stale_age_max: Duration::ZERO,
         }
     }
 }
 
 impl Cache {
+    /// While the cluster is unavailable or sealed, serves the last value if it was read within this time. A value that was
+    /// changed, deleted or refused with 403 is never served.
+    #[must_use]
+    pub const fn serve_stale(mut self, age_max: Duration) -> Self {
+        self.stale_age_max = age_max;
+        self
+    }
+
     /// Reads a path such as `secret/data/app/db`; `None` when it does not exist.
     ///
     /// # Errors
     /// When the secret is not in the cache, and the server refuses or cannot be reached.
     pub async fn read(&self, path: &str) -> Result<Option<Arc<Secret>>, CallError> {
-        let read_at = Instant::now();
-        let changes = {
-            let state = lock(&self.state);
-            let cached = state.secrets.get(path).filter(|_| state.connected);
-            if let Some((_, secret)) = cached.filter(|(at, _)| at.elapsed() < AGE_MAX) {
-                return Ok(Some(Arc::clone(secret)));
-            }
-            state.changes
+        let (key, read_at) = (key(&self.client, path), Instant::now());
+        let slot = match self.find(&key) {
+            Ok(secret) => return Ok(Some(secret)),
+            Err(slot) => slot,
         };
-        let Some(secret) = self.client.read(path).await? else {
-            return Ok(None);
+        let mut read = pin!(self.client.read(path));
+        let result = match tokio::time::timeout(OUTAGE_TIME, &mut read).await {
+            Ok(result) => result,
+            Err(_) => match self.stale(&key) {
+                None => read.await,
+                stale => return Ok(stale),
+            },
         };
-        let secret = Arc::new(secret);
-        let mut state = lock(&self.state);
-        if state.connected && state.changes == changes && secret.lease_id.is_empty() {
-            if state.secrets.len() >= SECRETS_MAX {
-                state.secrets.clear();
+        match result.map(|secret| secret.map(Arc::new)) {
+            Ok(Some(secret)) if secret.lease_id.is_empty() && self.client.wrap_ttl.is_empty() => {
+                let mut slot = lock(&slot);
+                if slot.value.as_ref().is_none_or(|(at, _)| *at <= read_at) {
+                    *slot = CacheSlot {
+                        value: Some((read_at, Arc::clone(&secret))),
+                        failed_at: None,
+                    };
+                }
+                Ok(Some(secret))
             }
-            let cached = (read_at, Arc::clone(&secret));
-            state.secrets.insert(path.to_owned(), cached);
+            Err(error) if error.kind().is_transient() => self.stale(&key).map(Some).ok_or(error),
+            other => {
+                lock(&self.state).slots.remove(&key);
+                other
+            }
         }
-        Ok(Some(secret))
+    }
+
+    /// A value that needs no request, or else the slot for the response.
+    fn find(&self, key: &str) -> Result<Arc<Secret>, Arc<Mutex<CacheSlot>>> {
+        let CacheState { slots, trust } = &mut *lock(&self.state);
+        if slots.len() >= SECRETS_MAX && !slots.contains_key(key) {
+            slots.clear();
+        }
+        let slot = slots.entry(key.to_owned()).or_default();
+        let CacheSlot { value, failed_at } = &*lock(slot);
+        let usable = value.as_ref().filter(|(at, _)| {
+            trust.is_some_and(|(since, age)| *at >= since && at.elapsed() < age)
+                || failed_at.is_some_and(|failed| failed.elapsed() < OUTAGE_TIME)
+                    && at.elapsed() < self.stale_age_max
+        });
+        usable
+            .map(|(_, secret)| Arc::clone(secret))
+            .ok_or_else(|| Arc::clone(slot))
+    }
+
+    fn stale(&self, key: &str) -> Option<Arc<Secret>> {
+        let state = lock(&self.state);
+        let mut slot = lock(state.slots.get(key)?);
+        let (_, secret) = slot
+            .value
+            .clone()
+            .filter(|(at, _)| at.elapsed() < self.stale_age_max)?;
+        slot.failed_at = Some(Instant::now());
+        tracing::warn!("the cluster is unavailable, serving a stale secret");
+        Some(secret)
     }
 }
 
-async fn follow(mut watch: Watch, state: Arc<Mutex<State>>) {
+async fn follow(client: Client, mut watch: Watch, state: Arc<Mutex<CacheState>>) {
     loop {
-        let step = watch.step().await;
+        let was_connected = watch.is_connected();
+        let step = watch.step_or_wait().await;
         let mut state = lock(&state);
         match step {
-            Ok(Step::Nothing) => continue,
-            Ok(Step::News(Event::Changed(change))) => {
-                state.secrets.remove(&change.path);
-            }
+            Ok(Step::Nothing) => {}
+            Ok(Step::News(Event::Changed(change))) => state.forget(&key(&client, &change.path)),
             Ok(Step::Connected | Step::News(Event::Missed)) => {
-                state.secrets.clear();
-                state.connected = true;
+                state.trust = Some((Instant::now(), AGE_MAX))
             }
-            Ok(Step::Lost) => state.connected = false,
+            Ok(Step::Lost) => state.trust = None,
             Err(_) => {
-                state.connected = false;
-                state.secrets.clear();
-                return;
+                if was_connected {
+                    state.slots.clear();
+                }
+                state.trust = Some((Instant::now(), client.shared.poll_interval.min(AGE_MAX)));
             }
         }
-        state.changes += 1;
     }
 }

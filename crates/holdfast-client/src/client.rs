@@ -1,41 +1,42 @@
 //! The client. Clones are cheap and share one connection pool.
 
-use crate::builder::{ClientBuilder, HttpSettings};
+use crate::builder::ClientBuilder;
+use crate::cache::{Caches, WriteInFlight};
 use crate::envelope::{Response, Secret};
 use crate::error::CallError;
 use crate::kv1::Kv1;
 use crate::kv2::Kv2;
+use crate::lock;
+use crate::nodes::Nodes;
 use crate::once::LastIndex;
+use crate::pools::ConnectionPools;
 use crate::preview::Observer;
 use crate::request::{Consistency, Request};
+use crate::send::{Raw, accept, parse, send};
 use crate::sys::Sys;
 use crate::token::Token;
 use crate::token_auth::TokenAuth;
+use crate::token_source::TokenSource;
 use reqwest::header::HeaderMap;
 use serde_json::Value as Json;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use url::Url;
 
 /// Maximum number of times that the CLI and the Rust SDK send a request to reach the node that has loaded a snapshot.
 const SNAPSHOT_TRIES_MAX: u32 = 100;
+/// Maximum number of new tokens with which one request is repeated.
+const NEW_TOKENS_MAX: u32 = 3;
 
 /// Shared by all clones of a client.
 pub(crate) struct Shared {
-    pub(crate) http: reqwest::Client,
-    /// For WebSockets. Made when it is first used.
-    pub(crate) http1: OnceLock<reqwest::Client>,
-    pub(crate) settings: HttpSettings,
-    /// Sorted by preference.
-    pub(crate) addresses: RwLock<Arc<[Url]>>,
-    /// The address that answered last.
-    pub(crate) preferred: AtomicUsize,
+    pub(crate) nodes: Mutex<Arc<Nodes>>,
     pub(crate) attempts: u32,
     /// How long a call is repeated; `None` for a fixed number of attempts.
     pub(crate) deadline: Option<Duration>,
     /// Region of the nodes to prefer; empty for none.
     pub(crate) region: String,
+    pub(crate) poll_interval: Duration,
+    pub(crate) caches: Caches,
     pub(crate) last_index: LastIndex,
     /// Further headers of every request.
     pub(crate) headers: Vec<(String, String)>,
@@ -43,29 +44,8 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn addresses(&self) -> Arc<[Url]> {
-        let addresses = self.addresses.read();
-        Arc::clone(&addresses.unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// Replaces the addresses. The first one is tried first.
-    pub(crate) fn set_addresses(&self, sorted: Vec<Url>) {
-        let mut addresses = self
-            .addresses
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
-        *addresses = sorted.into();
-        self.preferred.store(0, Ordering::Relaxed);
-    }
-
-    /// A client for connections that become WebSockets.
-    pub(crate) fn http1(&self) -> Result<&reqwest::Client, CallError> {
-        if let Some(http) = self.http1.get() {
-            return Ok(http);
-        }
-        let made = self.settings.client(true);
-        let made = made.map_err(|_| CallError::InvalidRequest("cannot set up HTTP and TLS"))?;
-        Ok(self.http1.get_or_init(|| made))
+    pub(crate) fn nodes(&self) -> Arc<Nodes> {
+        Arc::clone(&lock(&self.nodes))
     }
 }
 
@@ -73,7 +53,10 @@ impl Shared {
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) pools: Arc<ConnectionPools>,
     pub(crate) token: Option<Token>,
+    /// Replaces `token` after a login.
+    pub(crate) source: Option<Arc<TokenSource>>,
     /// Headers that log in with each request.
     pub(crate) inline_login: Arc<HeaderMap>,
     pub(crate) namespace: String,
@@ -94,6 +77,7 @@ impl Client {
     pub fn with_token(&self, token: Token) -> Self {
         Self {
             token: Some(token),
+            source: None,
             inline_login: Arc::default(),
             ..self.clone()
         }
@@ -117,7 +101,7 @@ impl Client {
         }
     }
 
-    /// The token in use.
+    /// The token that the client was given. After [`Self::login`], see [`Self::current_token`].
     #[must_use]
     pub const fn token_in_use(&self) -> Option<&Token> {
         self.token.as_ref()
@@ -129,12 +113,39 @@ impl Client {
     /// When the server refuses or cannot be reached.
     pub async fn read(&self, path: &str) -> Result<Option<Secret>, CallError> {
         match self.call(Request::get(path)).await {
-            Ok(response) => response.secret(),
+            Ok(response) if response.text.is_some() => Err(CallError::Malformed(
+                "not JSON; use `read_bytes` for this path",
+            )),
+            Ok(response) => self.envelope(response),
             Err(CallError::Refused(refusal)) if refusal.status == 404 && refusal.is_bare() => {
                 Ok(None)
             }
             Err(other) => Err(other),
         }
+    }
+
+    /// Reads a path whose response need not be JSON, such as `pki/ca/pem`.
+    ///
+    /// # Errors
+    /// When the server refuses or cannot be reached.
+    pub async fn read_bytes(&self, path: &str) -> Result<Vec<u8>, CallError> {
+        Ok(self.exchange(&Request::get(path)).await?.bytes)
+    }
+
+    /// Programs construct [`Secret`], so it cannot get another field. A wrapped response has no data of its own.
+    fn envelope(&self, mut response: Response) -> Result<Option<Secret>, CallError> {
+        if !self.wrap_ttl.is_empty()
+            && response.is_wrapped()
+            && let Some(body) = &mut response.body
+        {
+            body["data"] = serde_json::json!({ "wrap_info": body["wrap_info"] });
+        }
+        response.secret()
+    }
+
+    /// How long a call waits for background work.
+    pub(crate) fn wait_time(&self) -> Duration {
+        self.shared.deadline.unwrap_or(self.pools.settings.timeout)
     }
 
     /// Lists the names below a path. Folders end in a slash. Empty when there are none.
@@ -154,7 +165,7 @@ impl Client {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn write(&self, path: &str, body: Json) -> Result<Option<Secret>, CallError> {
-        self.call(Request::post(path, body)).await?.secret()
+        self.envelope(self.call(Request::post(path, body)).await?)
     }
 
     /// Applies a JSON merge patch.
@@ -162,7 +173,7 @@ impl Client {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn patch(&self, path: &str, body: Json) -> Result<Option<Secret>, CallError> {
-        self.call(Request::patch(path, body)).await?.secret()
+        self.envelope(self.call(Request::patch(path, body)).await?)
     }
 
     /// Deletes a path.
@@ -170,7 +181,7 @@ impl Client {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn delete(&self, path: &str) -> Result<Option<Secret>, CallError> {
-        self.call(Request::delete(path)).await?.secret()
+        self.envelope(self.call(Request::delete(path)).await?)
     }
 
     /// A KV version 1 mount.
@@ -204,15 +215,32 @@ impl Client {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn call(&self, request: Request) -> Result<Response, CallError> {
+        parse(self.exchange(&request).await?)
+    }
+
+    async fn exchange(&self, request: &Request) -> Result<Raw, CallError> {
+        let path = (request.method != reqwest::Method::GET).then_some(&*request.path);
+        let write = WriteInFlight { client: self, path };
+        let result = self.send_with_valid_token(request).await;
+        result.inspect_err(|error| write.failed(error.kind()))
+    }
+
+    async fn send_with_valid_token(&self, request: &Request) -> Result<Raw, CallError> {
         let lacks_snapshot =
             |text: &String| text == "parameter read_snapshot_id: this node has no such snapshot";
-        let mut tries = 1;
+        let (mut tries, mut new_tokens) = (1, 0);
         loop {
-            match crate::send::send(self, &request).await {
+            let token = self.current_token();
+            let raw = Box::pin(send(self, request, token.as_ref())).await?;
+            match accept(raw, request.any_status) {
                 Err(CallError::Refused(refusal))
                     if tries < SNAPSHOT_TRIES_MAX && refusal.errors.iter().any(lacks_snapshot) =>
                 {
                     tries += 1
+                }
+                Err(error) if new_tokens < NEW_TOKENS_MAX => {
+                    new_tokens += 1;
+                    self.recover(&request.path, token.as_ref(), error).await?;
                 }
                 answer => return answer,
             }

@@ -3,19 +3,17 @@
 use crate::builder::{ADDRESSES_MAX, address};
 use crate::client::Client;
 use crate::error::CallError;
+use crate::lock;
+use crate::nodes::{NodeHealth, Nodes, probe};
+use crate::once::is_unsupported;
 use crate::request::Request;
-use crate::send::Exchange;
-use reqwest::header::HeaderMap;
 use serde::Deserialize;
 use std::time::{Duration, Instant};
 use url::{Host, Url};
 
-/// How long a node may take to answer.
-const PROBE_TIME: Duration = Duration::from_secs(2);
-
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Nodes {
+struct NodeList {
     nodes: Vec<Node>,
 }
 
@@ -36,7 +34,7 @@ impl Client {
     ///
     /// The client sends its token only to nodes with a certificate of the authority given to [`crate::ClientBuilder::ca_cert`].
     /// Without one, it keeps the addresses that it has, except that nodes on this host without TLS find one another. It also keeps
-    /// a Unix socket.
+    /// a Unix socket, and the addresses of Vault and OpenBao.
     ///
     /// # Errors
     /// When no node answers.
@@ -46,16 +44,19 @@ impl Client {
             wrap_ttl: String::new(),
             ..self.clone()
         };
-        let answer = in_root.call(Request::get("sys/cluster/nodes")).await?;
-        let data = answer.data().cloned().unwrap_or_default();
-        let found: Nodes = serde_json::from_value(data.into())
+        let data = match in_root.call(Request::get("sys/cluster/nodes")).await {
+            Ok(answer) => answer.data().cloned().unwrap_or_default(),
+            Err(error) if is_unsupported(&in_root, error.status()).await => serde_json::Map::new(),
+            Err(error) => return Err(error),
+        };
+        let found: NodeList = serde_json::from_value(data.into())
             .map_err(|_| CallError::Malformed("not a list of nodes"))?;
         let mut known: Vec<(Url, String)> = Vec::new();
         for node in found.nodes {
             let address = address(&node.api_address).filter(|address| self.may_trust(address));
             known.extend(address.map(|address| (address, node.region)));
         }
-        for address in self.shared.addresses().iter() {
+        for address in self.shared.nodes().addresses.iter() {
             if !known.iter().any(|(other, _)| other == address) {
                 known.push((address.clone(), String::new()));
             }
@@ -72,7 +73,7 @@ impl Client {
         sorted.sort();
         let count = sorted.len();
         let addresses = sorted.into_iter().map(|(_, address)| address);
-        self.shared.set_addresses(addresses.collect());
+        *lock(&self.shared.nodes) = Nodes::new(addresses.collect());
         Ok(count)
     }
 
@@ -87,29 +88,23 @@ impl Client {
             is_local && address.scheme() == "http"
         };
         match address.scheme() {
-            _ if self.shared.settings.socket.is_some() => false,
-            "https" => self.shared.settings.has_own_authority(),
+            _ if self.pools.settings.socket.is_some() => false,
+            "https" => self.pools.settings.has_own_authority(),
             // A node on another host may name its own loopback address, where anybody can listen on this one.
             _ => {
                 is_plain_and_local(address)
-                    && self.shared.addresses().iter().all(is_plain_and_local)
+                    && self.shared.nodes().addresses.iter().all(is_plain_and_local)
             }
         }
     }
 
     /// Time until a node that can serve requests has answered.
     async fn time_to_answer(&self, address: &Url) -> Option<Duration> {
-        let request = Request::get("sys/health").query("standbyok", "true");
-        let exchange = Exchange {
-            client: self,
-            request: &request,
-            headers: &HeaderMap::new(),
-            time: Some(PROBE_TIME),
-        };
         // The first answer includes the time to connect.
-        let first = exchange.with(address, "/v1/sys/health").await.ok()?;
+        if probe(self, address).await != NodeHealth::Serving {
+            return None;
+        }
         let started = Instant::now();
-        exchange.with(address, "/v1/sys/health").await.ok()?;
-        (first.status == 200).then(|| started.elapsed())
+        (probe(self, address).await == NodeHealth::Serving).then(|| started.elapsed())
     }
 }

@@ -3,8 +3,12 @@
 use crate::client::Client;
 use crate::envelope::Response;
 use crate::error::CallError;
+use crate::live::{KvSource, Live};
 use crate::request::Request;
-use serde::Deserialize;
+use crate::sdk_error::SdkError;
+use crate::typed::encode;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 
 /// A KV version 2 mount.
@@ -52,6 +56,54 @@ impl<'a> Kv2<'a> {
         format!("{}/{kind}/{path}", self.mount)
     }
 
+    /// Reads a secret into your type. If there is none, the error is [`crate::ErrorKind::NotFound`].
+    pub async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, SdkError> {
+        self.client.typed(self.reading(path), "/data/data").await
+    }
+
+    /// Like [`Self::read`], and follows the changes: by events if the token has the rights of [`Client::watch`], or else by polling.
+    pub async fn live<T: DeserializeOwned + Send + Sync + 'static>(
+        &self,
+        path: &str,
+    ) -> Result<Live<T>, SdkError> {
+        KvSource::start(
+            self.client,
+            &format!("{}/{path}", self.mount),
+            self.reading(path),
+            "/data/data",
+        )
+        .await
+    }
+
+    fn reading(&self, path: &str) -> Request {
+        Request::get(&self.at("data", path)).repeatable()
+    }
+
+    /// Like [`Self::read`], with the version for a check-and-set write.
+    pub async fn read_versioned<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<(T, VersionMetadata), SdkError> {
+        #[derive(Deserialize)]
+        struct Versioned<T> {
+            data: T,
+            metadata: VersionMetadata,
+        }
+        let found: Versioned<T> = self.client.typed(self.reading(path), "/data").await?;
+        Ok((found.data, found.metadata))
+    }
+
+    /// Like [`Self::put`], for your type.
+    pub async fn write(
+        &self,
+        path: &str,
+        value: &impl Serialize,
+        cas: Option<u64>,
+    ) -> Result<VersionMetadata, SdkError> {
+        let request = Request::post(&self.at("data", path), versioned(&encode(value)?, cas));
+        self.client.typed(request.once(), "/data").await
+    }
+
     /// Reads a version, by default the latest. `None` when the secret does not exist; a deleted version has no data.
     ///
     /// # Errors
@@ -61,7 +113,7 @@ impl<'a> Kv2<'a> {
         path: &str,
         version: Option<u64>,
     ) -> Result<Option<Version>, CallError> {
-        let mut request = Request::get(&self.at("data", path));
+        let mut request = self.reading(path);
         if let Some(version) = version {
             request = request.query("version", version.to_string());
         }

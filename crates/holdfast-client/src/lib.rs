@@ -1,63 +1,67 @@
-//! Rust client for a Holdfast cluster or any other server with the Vault HTTP API.
+//! The Rust SDK. Start with [`Client`].
 //!
-//! ```no_run
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use holdfast_client::{Client, Token};
-//!
-//! let client = Client::builder()
-//!     .addr("https://10.0.0.1:8200")
-//!     .addr("https://10.0.0.2:8200")
-//!     .ca_cert(std::fs::read("ca.pem")?)
-//!     .token(Token::new(std::env::var("HOLDFAST_TOKEN")?))
-//!     .build()?;
-//! client.kv2("secret").put("app/db", &serde_json::json!({ "user": "app" }), None).await?;
-//! let found = client.kv2("secret").get("app/db", None).await?;
-//! # Ok(()) }
-//! ```
-//!
-//! # Guarantees
-//! - Several addresses are tried in turn; [`Client::discover`] finds them. [`ClientBuilder::patience`] sets how long.
-//! - Reads are repeated, and writes of KV secrets too: Holdfast carries each of them out once. Other writes are repeated only
-//!   when the server certainly did not carry them out: it could not be reached, or said so.
-//! - Errors contain the status and the server's messages, never the token or a body. Types that hold secrets have no
-//!   `Debug`.
-//! - One redirect is followed, never from TLS to plain HTTP.
+#![doc = include_str!("../README.md")]
 
 mod builder;
 mod ca_path;
 mod cache;
 mod client;
+mod database;
 mod discover;
 mod envelope;
+mod environment;
 mod error;
+mod forward;
 mod kv1;
 mod kv2;
+mod leases;
+mod live;
+mod login;
+mod nodes;
+mod numbers;
 mod once;
+mod pki;
+mod pools;
 mod preview;
+mod proxy;
 mod renew;
 mod request;
 mod retry;
+mod sdk_error;
 mod send;
 mod server_name;
 mod sys;
 mod sys_types;
+mod task;
+mod text_file;
 mod token;
 mod token_auth;
+mod token_source;
 mod tpm;
 mod transfer;
+mod transit;
+mod typed;
 mod watch;
+mod wrapping;
 
 pub use builder::{BuildError, ClientBuilder, unix_socket};
 pub use ca_path::ca_files;
 pub use cache::Cache;
 pub use client::Client;
+pub use database::{Database, DatabaseAccount};
 pub use envelope::{Auth, Response, Secret};
 pub use error::{CallError, ServerRefusal};
 pub use kv1::Kv1;
 pub use kv2::{Kv2, Version, VersionMetadata};
+pub use leases::{Lease, Leases};
+pub use live::Live;
+pub use login::{AppRole, Cert, Credential, Jwt, Kubernetes, LoginMethod, TokenFile, Userpass};
+pub use pki::{CertificateRequest, IssuedCertificate, Pki};
 pub use preview::Preview;
-pub use renew::Renewal;
+pub use proxy::HttpProxy;
+pub use renew::{Renewal, RenewalEnd};
 pub use request::{Consistency, Request};
+pub use sdk_error::{ErrorKind, SdkError};
 pub use server_name::ServerName;
 pub use sys::Sys;
 pub use sys_types::{Health, Initialized, Leader, Member, Mount, SealStatus};
@@ -65,4 +69,14 @@ pub use token::Token;
 pub use token_auth::TokenAuth;
 pub use tpm::TpmKey;
 pub use transfer::{Download, FileBody};
+pub use transit::{DataKey, Transit};
+pub use typed::SecretText;
 pub use watch::{Change, Event, Watch};
+pub use wrapping::{WrapInfo, Wrapping};
+
+/// No invariant spans a panic in this crate, so a poisoned lock is still usable.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex
+        .lock()
+        .unwrap_or_else(std::sync::PoisonError::into_inner)
+}

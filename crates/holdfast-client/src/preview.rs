@@ -32,10 +32,14 @@ pub(crate) fn intercept(
         return Ok(());
     };
     // The path of a KV secret depends on the version of its mount.
-    if request.repeatable && request.path.starts_with("sys/internal/ui/mounts/") {
+    if request.method == reqwest::Method::GET && request.path.starts_with("sys/internal/ui/mounts/")
+    {
         return Ok(());
     }
-    let mut url = url(&client.shared.addresses()[0], &request.encoded_path()?);
+    let mut url = url(
+        &client.shared.nodes().addresses[0],
+        &request.encoded_path()?,
+    );
     if !request.query.is_empty() {
         url.query_pairs_mut().extend_pairs(&request.query);
     }

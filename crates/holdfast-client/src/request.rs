@@ -1,6 +1,7 @@
 //! A request: operation, path, query, body.
 
 use crate::error::CallError;
+use crate::nodes::NodeHealth;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value as Json;
 use std::time::Duration;
@@ -28,14 +29,72 @@ impl Consistency {
     }
 }
 
+/// What can be done about a request that got no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replay {
+    Safe,
+    /// It would take effect twice.
+    Unsafe,
+    /// Its answer exists only once, as key shares do, so the client even waits for a node that hangs.
+    Irreplaceable,
+}
+
+impl Replay {
+    /// What the method and path alone show. The type of a mount is unknown here, so typed calls declare more.
+    pub(crate) fn of(method: &reqwest::Method, path: &str) -> Self {
+        let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
+        match (method.as_str(), &segments[..]) {
+            ("GET", [_, "data" | "metadata", ..]) => Self::Safe,
+            // These reads create credentials.
+            (
+                "GET",
+                [.., "creds" | "sts", _]
+                | [.., "roleset" | "static-account", _, "key"]
+                | [.., "gcp", "key", _],
+            ) => Self::Unsafe,
+            ("GET", [.., "cubbyhole", "response"]) => Self::Irreplaceable,
+            ("GET" | "HEAD" | "LIST" | "SCAN", _)
+            | (
+                _,
+                [
+                    "auth",
+                    "token",
+                    "renew" | "renew-self" | "lookup" | "lookup-self",
+                ],
+            )
+            | (_, ["sys", "leases" | "wrapping", "renew" | "lookup" | "revoke"]) => Self::Safe,
+            (
+                _,
+                [
+                    "sys",
+                    "init" | "rekey" | "rotate" | "generate-root" | "generate-root-token",
+                    ..,
+                ]
+                | [.., "sys", "wrapping", "unwrap" | "rewrap"],
+            ) => Self::Irreplaceable,
+            _ => Self::Unsafe,
+        }
+    }
+
+    /// The states of a node in which the client stops waiting for it.
+    pub(crate) const fn gives_up(self) -> &'static [NodeHealth] {
+        match self {
+            Self::Safe => &[NodeHealth::Unfit, NodeHealth::Hung],
+            Self::Unsafe => &[NodeHealth::Hung],
+            Self::Irreplaceable => &[],
+        }
+    }
+}
+
 /// A request. It has no `Debug` because its body may be secret.
+#[derive(Clone)]
 pub struct Request {
     pub(crate) method: reqwest::Method,
     pub(crate) path: String,
     pub(crate) query: Vec<(String, String)>,
     pub(crate) body: Option<Json>,
     pub(crate) merge_patch: bool,
-    pub(crate) repeatable: bool,
+    pub(crate) replay: Replay,
     pub(crate) any_status: bool,
     pub(crate) once: bool,
     pub(crate) consistency: Option<Consistency>,
@@ -43,14 +102,14 @@ pub struct Request {
 
 impl Request {
     fn new(method: reqwest::Method, path: &str) -> Self {
-        let repeatable = method == reqwest::Method::GET;
+        let replay = Replay::of(&method, path);
         Self {
             method,
             path: path.to_owned(),
             query: Vec::new(),
             body: None,
             merge_patch: false,
-            repeatable,
+            replay,
             any_status: false,
             once: false,
             consistency: None,
@@ -66,13 +125,13 @@ impl Request {
     /// LIST, sent as `GET ?list=true` because some proxies refuse the verb.
     #[must_use]
     pub fn list(path: &str) -> Self {
-        Self::get(path).query("list", "true")
+        Self::get(path).query("list", "true").repeatable()
     }
 
     /// SCAN, a recursive LIST.
     #[must_use]
     pub fn scan(path: &str) -> Self {
-        Self::get(path).query("scan", "true")
+        Self::get(path).query("scan", "true").repeatable()
     }
 
     /// POST with a JSON object.
@@ -129,11 +188,17 @@ impl Request {
         self
     }
 
-    /// Accepts any status as an answer and does not repeat the request. For `sys/health`, whose status is the answer.
+    /// Declares that carrying the request out twice does no harm, so that it is repeated if its answer is lost.
+    #[must_use]
+    pub const fn repeatable(mut self) -> Self {
+        self.replay = Replay::Safe;
+        self
+    }
+
+    /// Accepts any status as an answer, instead of trying again. For `sys/health`, whose status is the answer.
     #[must_use]
     pub const fn any_status(mut self) -> Self {
         self.any_status = true;
-        self.repeatable = false;
         self
     }
 
@@ -141,6 +206,14 @@ impl Request {
     #[must_use]
     pub fn path(&self) -> &str {
         &self.path
+    }
+
+    /// The nodes that should not get this request. Those for `sys/`, such as key shares, can be meant for an unfit one.
+    pub(crate) fn avoided(&self) -> &'static [NodeHealth] {
+        match self.path.trim_start_matches('/').starts_with("sys/") {
+            true => &[NodeHealth::Hung],
+            false => &[NodeHealth::Unfit, NodeHealth::Hung],
+        }
     }
 
     /// The encoded path, `/v1/` included.
@@ -183,11 +256,20 @@ mod tests {
     }
 
     #[test]
-    fn only_reads_are_repeatable() {
-        assert!(Request::list("a").repeatable);
-        assert!(!Request::post("a", Json::Null).repeatable);
-        assert!(!Request::delete("a").repeatable);
-        assert!(!Request::get("sys/health").any_status().repeatable);
+    fn only_harmless_requests_are_repeated() {
+        let post = |path| Request::post(path, Json::Null);
+        for (request, expected) in [
+            (Request::list("kv/creds/a"), Replay::Safe),
+            (Request::get("secret/data/creds/a"), Replay::Safe),
+            (Request::get("db/static-creds/a"), Replay::Safe),
+            (post("auth/token/renew-self"), Replay::Safe),
+            (Request::get("team/db/creds/a"), Replay::Unsafe),
+            (post("kv/auth/token/renew-self"), Replay::Unsafe),
+            (Request::delete("a"), Replay::Unsafe),
+            (post("sys/rekey/update"), Replay::Irreplaceable),
+        ] {
+            assert_eq!(request.replay, expected, "{}", request.path);
+        }
     }
 
     #[test]

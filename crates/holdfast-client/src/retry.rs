@@ -3,8 +3,12 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-/// Maximum backoff between two attempts of a client, even if `Retry-After` asks for more.
+/// Maximum backoff between two attempts of a client.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Maximum backoff of background work while the cluster is unavailable.
+pub(crate) const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Maximum backoff of logins that the cluster refuses.
+pub(crate) const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(60);
 const PAUSE_STEP: Duration = Duration::from_millis(100);
 
 /// Result of one attempt.
@@ -12,6 +16,8 @@ const PAUSE_STEP: Duration = Duration::from_millis(100);
 pub(crate) enum Tried {
     /// No connection, so nothing was sent.
     NotSent,
+    /// The TLS settings do not fit the server, so nothing was sent, and waiting does not help.
+    Mismatched,
     /// Sent, but not answered.
     Lost,
     /// Answered with this status and `Retry-After`, which the server sends only when nothing was done.
@@ -20,11 +26,26 @@ pub(crate) enum Tried {
     Sealed,
 }
 
-/// Whether repeating the call is safe and may help. `untried`: there is an address that was not tried yet.
-pub(crate) const fn worth_repeating(tried: Tried, repeatable: bool, untried: bool) -> bool {
+impl Tried {
+    /// Whether the request may or may not have been carried out.
+    pub(crate) const fn is_uncertain(self) -> bool {
+        matches!(self, Self::Lost | Self::Status(503, None))
+    }
+}
+
+/// Whether repeating the call is safe and may help. `untried`: there is an address that was not tried yet. `patient`: the
+/// call has a retry deadline.
+pub(crate) const fn worth_repeating(
+    tried: Tried,
+    repeatable: bool,
+    untried: bool,
+    patient: bool,
+) -> bool {
     match tried {
         Tried::NotSent | Tried::Status(412, _) => true,
-        Tried::Sealed => untried,
+        Tried::Mismatched => untried,
+        Tried::Sealed => untried || patient,
+        Tried::Status(429, wait) => patient || wait.is_some(),
         Tried::Lost => repeatable,
         Tried::Status(503, wait) => repeatable || wait.is_some(),
         Tried::Status(..) => false,
@@ -32,18 +53,16 @@ pub(crate) const fn worth_repeating(tried: Tried, repeatable: bool, untried: boo
 }
 
 /// Pause before attempt number `next` (from 1). An address that was not tried yet is tried at once.
-pub(crate) fn pause(tried: Tried, next: u32, untried: bool) -> Duration {
-    if untried {
-        return Duration::ZERO;
+pub(crate) fn pause(next: u32, untried: bool) -> Duration {
+    match untried {
+        true => Duration::ZERO,
+        false => backoff(next, PAUSE_MAX),
     }
-    let asked = match tried {
-        Tried::Status(_, Some(wait)) => wait,
-        _ => Duration::ZERO,
-    };
-    let ceiling = (PAUSE_STEP * 2u32.saturating_pow(next.min(8)))
-        .max(asked)
-        .min(PAUSE_MAX);
-    half_random(ceiling)
+}
+
+/// A pause that doubles with each failure, up to a limit.
+pub(crate) fn backoff(failures: u32, max: Duration) -> Duration {
+    half_random((PAUSE_STEP * 2u32.pow(failures.min(16))).min(max))
 }
 
 /// Half of the time is random, so that clients that failed together do not retry together.
@@ -70,7 +89,7 @@ mod tests {
             (Tried::Status(503, None), true, true),
         ] {
             assert_eq!(
-                worth_repeating(tried, repeatable, false),
+                worth_repeating(tried, repeatable, false, false),
                 expected,
                 "{tried:?} {repeatable}"
             );
@@ -79,18 +98,14 @@ mod tests {
 
     #[test]
     fn sealed_node_is_not_tried_twice() {
-        assert!(worth_repeating(Tried::Sealed, false, true));
-        assert!(!worth_repeating(Tried::Sealed, true, false));
+        assert!(worth_repeating(Tried::Sealed, false, true, false));
+        assert!(!worth_repeating(Tried::Sealed, true, false, false));
     }
 
     #[test]
     fn pauses_grow_up_to_a_limit() {
-        assert_eq!(pause(Tried::NotSent, 1, true), Duration::ZERO);
-        for next in 1..100 {
-            let tried = Tried::Status(503, Some(Duration::from_secs(3600)));
-            let wait = pause(tried, next, false);
-            assert!(wait >= PAUSE_MAX / 2 && wait <= PAUSE_MAX, "{wait:?}");
-            assert!(pause(Tried::NotSent, next, false) <= PAUSE_MAX);
-        }
+        assert_eq!(pause(1, true), Duration::ZERO);
+        assert!((1..100).all(|next| pause(next, false) <= PAUSE_MAX));
+        assert!(pause(100, false) >= PAUSE_MAX / 2);
     }
 }

@@ -3,21 +3,26 @@
 use crate::client::Client;
 use crate::envelope::Response;
 use crate::error::{CallError, ServerRefusal};
+use crate::numbers::parse_json;
 use crate::once::new_key;
 use crate::preview::intercept;
-use crate::request::Request;
-use crate::retry::{Tried, pause, worth_repeating};
+use crate::request::{Replay, Request};
+use crate::retry::{Tried, half_random, pause, worth_repeating};
+use crate::token::Token;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
 use serde_json::Value as Json;
 use std::error::Error as _;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::iter::successors;
+use std::time::Duration;
+use tokio::time::Instant;
 use url::Url;
 
 /// Maximum size in bytes of a response that a client accepts.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Minimum time that a client with a retry deadline allows for one attempt.
 pub(crate) const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(500);
+/// Longest `Retry-After` that a client without a retry deadline waits for.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(5);
 
 /// An answer of any status, read to its end.
 pub(crate) struct Raw {
@@ -27,12 +32,18 @@ pub(crate) struct Raw {
 }
 
 impl Raw {
-    /// Whether the node says that it is sealed or not initialised.
-    fn is_sealed(&self) -> bool {
-        let says = |words: &[u8]| self.bytes.windows(words.len()).any(|part| part == words);
-        self.status == 503
-            && self.bytes.len() < 1024
-            && (says(b"is sealed") || says(b"not initialized"))
+    fn tried(&self) -> Tried {
+        let says = |words: &[u8]| {
+            self.bytes.len() < 1024 && self.bytes.windows(words.len()).any(|part| part == words)
+        };
+        match self.status {
+            503 if says(b"is sealed") || says(b"not initialized") => Tried::Sealed,
+            // A standby of Vault during an election.
+            500 if says(b"active cluster node not found") => Tried::Sealed,
+            // A load balancer's own error page.
+            502 | 504 if !self.bytes.starts_with(b"{") => Tried::Lost,
+            status => Tried::Status(status, retry_after(&self.headers)),
+        }
     }
 }
 
@@ -47,99 +58,144 @@ struct Ended {
 impl Ended {
     fn new(outcome: Result<Raw, reqwest::Error>, at: usize) -> Self {
         let tried = match &outcome {
-            Ok(raw) if raw.is_sealed() => Tried::Sealed,
-            Ok(raw) => Tried::Status(raw.status, retry_after(&raw.headers)),
-            Err(error) if error.is_connect() || expects_tls(error) => Tried::NotSent,
-            Err(_) => Tried::Lost,
+            Ok(raw) => raw.tried(),
+            Err(error) if !is_unsent(error) => Tried::Lost,
+            Err(error) if is_mismatch(error) => Tried::Mismatched,
+            Err(_) => Tried::NotSent,
         };
         Self { outcome, tried, at }
     }
-}
 
-/// Whether the server speaks TLS and the client does not. Its answer is an alert then, and it has done nothing.
-fn expects_tls(error: &reqwest::Error) -> bool {
-    let mut cause = error.source();
-    while let Some(next) = cause {
-        if next.to_string().contains("invalid HTTP version") {
-            return true;
+    /// The attempt to report. That other nodes are down must not hide an answer, and no refusal that precedes the
+    /// evaluation must hide that a write may have been carried out.
+    fn or(self, earlier: Option<Self>, writes: bool) -> Self {
+        match (earlier, self.tried) {
+            (_, Tried::Status(..=400, _)) => self,
+            (Some(earlier), _) if writes && earlier.tried.is_uncertain() => earlier,
+            (Some(earlier), Tried::NotSent | Tried::Mismatched)
+                if earlier.tried != Tried::NotSent =>
+            {
+                earlier
+            }
+            _ => self,
         }
-        cause = next.source();
     }
-    false
 }
 
-pub(crate) async fn send(client: &Client, request: &Request) -> Result<Response, CallError> {
+fn has_cause(error: &reqwest::Error, words: &str) -> bool {
+    successors(error.source(), |cause| (*cause).source())
+        .any(|cause| cause.to_string().contains(words))
+}
+
+/// If the server speaks TLS and the client does not, the answer is an alert, and the server has done nothing.
+pub(crate) fn is_unsent(error: &reqwest::Error) -> bool {
+    error.is_connect() || has_cause(error, "invalid HTTP version")
+}
+
+/// Whether an unsent request failed because of the scheme, the server's certificate or the proxy's password.
+pub(crate) fn is_mismatch(error: &reqwest::Error) -> bool {
+    let causes = [
+        "invalid HTTP version",
+        "invalid peer certificate",
+        "corrupt message",
+        "proxy authorization required",
+    ];
+    causes.iter().any(|words| has_cause(error, words))
+}
+
+pub(crate) async fn send(
+    client: &Client,
+    request: &Request,
+    token: Option<&Token>,
+) -> Result<Raw, CallError> {
     let until = client.shared.deadline.map(|time| Instant::now() + time);
     let path = request.encoded_path()?;
-    let mut headers = headers(client, request)?;
-    let mut repeatable = request.repeatable;
+    // All attempts have one token, because an idempotency key is scoped to it.
+    let mut headers = headers(client, request, token)?;
+    let mut replay = request.replay;
     if request.once
         && let Some(key) = new_key(client).await
     {
         headers.insert(HeaderName::from_static("idempotency-key"), key);
-        repeatable = true;
+        replay = Replay::Safe;
     }
-    let addresses = client.shared.addresses();
-    let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
-    let tries = client.shared.attempts.max(count);
-    let first = client.shared.preferred.load(Ordering::Relaxed);
-    let mut attempt = 0;
-    // The last attempt that reached a node.
-    let mut reached = None;
+    let nodes = client.shared.nodes();
+    let count = u32::try_from(nodes.addresses.len()).unwrap_or(u32::MAX);
+    let mut not_before = vec![Instant::now(); nodes.addresses.len()];
+    let (mut at, mut attempt, mut earlier) = (nodes.preferred(), 0, None);
     loop {
-        let at = first.wrapping_add(attempt as usize) % addresses.len();
+        // If another attempt is not allowed, this one may take its time.
+        let time = until
+            .filter(|_| replay == Replay::Safe)
+            .map(|until| attempt_time(client, until, count));
+        if replay != Replay::Safe {
+            at = nodes.checked(client, at, request.avoided()).await;
+        }
         let exchange = Exchange {
             client,
             request,
             headers: &headers,
-            // Another attempt would not be allowed, so this one may take its time.
-            time: until
-                .filter(|_| repeatable)
-                .map(|until| attempt_time(client, until)),
+            time,
         };
-        let ended = Ended::new(exchange.with(&addresses[at], &path).await, at);
+        let sent = exchange.with(&nodes.addresses[at], &path);
+        let ended = Ended::new(nodes.guard(client, at, replay.gives_up(), sent).await, at);
         let tried = ended.tried;
+        // For `sys/health`, 429 means a standby.
+        let is_final = ended.outcome.is_ok() && request.any_status
+            || matches!(tried, Tried::Status(429, _)) && path == "/v1/sys/health";
         attempt += 1;
-        let wait = pause(tried, attempt, attempt < count);
-        let may_repeat = match until {
-            Some(until) => Instant::now() + wait < until,
-            None => attempt < tries,
-        };
-        let untried = attempt < count || until.is_some();
-        if may_repeat
-            && worth_repeating(tried, repeatable, untried)
-            && !(request.any_status && ended.outcome.is_ok())
-        {
-            if tried != Tried::NotSent {
-                reached = Some(ended);
-            }
-            tokio::time::sleep(wait).await;
-            continue;
+        if let Tried::Status(_, Some(asked)) = tried {
+            not_before[at] = Instant::now() + asked + half_random(asked / 4);
         }
-        // That others are down must not hide what a node answered, or that the request may have been carried out.
-        let ended = match reached {
-            Some(reached) if tried == Tried::NotSent => reached,
-            _ => ended,
-        };
-        return match ended.outcome {
-            Ok(raw) => {
-                client.shared.preferred.store(ended.at, Ordering::Relaxed);
-                parse(raw, request.any_status)
+        // Quotas are not evaded on other nodes.
+        let stays =
+            is_final || matches!(tried, Tried::Status(status, _) if !matches!(status, 412 | 503));
+        match stays {
+            true => nodes.answered(at),
+            false => at = nodes.leave(at),
+        }
+        let untried = attempt < count && !stays;
+        let next = (Instant::now() + pause(attempt, untried)).max(not_before[at]);
+        let may_repeat = match until {
+            Some(until) => next < until,
+            None => {
+                attempt < client.shared.attempts.max(count)
+                    && next < Instant::now() + RETRY_AFTER_MAX * 5 / 4
             }
-            Err(source) => Err(failed(source, ended.tried, &addresses, ended.at)),
         };
+        let ended = ended.or(earlier, request.once);
+        // The failure to report decides, so that one misconfigured node does not end a call that waits for others.
+        let tried = if tried == Tried::Mismatched {
+            ended.tried
+        } else {
+            tried
+        };
+        if is_final
+            || !may_repeat
+            || !worth_repeating(tried, replay == Replay::Safe, untried, until.is_some())
+        {
+            return (ended.outcome).map_err(|source| failed(source, &nodes.addresses, ended.at));
+        }
+        earlier = Some(ended);
+        tokio::time::sleep_until(next).await;
     }
 }
 
-/// Time for one attempt of a call that ends at `until`: a node that does not answer leaves time for another one.
-fn attempt_time(client: &Client, until: Instant) -> Duration {
+/// Time for one attempt of a call that ends at `until`. A single address may be a load balancer, whose next choice is better.
+fn attempt_time(client: &Client, until: Instant, addresses: u32) -> Duration {
     let left = until.saturating_duration_since(Instant::now());
-    let part = client.shared.deadline.unwrap_or_default() / 3;
-    left.min(part).max(ATTEMPT_TIME_MIN)
+    let part = client
+        .shared
+        .deadline
+        .filter(|_| addresses == 1)
+        .map_or(left, |time| time / 3);
+    left.min(part)
+        .min(client.pools.settings.timeout)
+        .max(ATTEMPT_TIME_MIN)
 }
 
-fn failed(source: reqwest::Error, tried: Tried, addresses: &[Url], at: usize) -> CallError {
-    if tried == Tried::NotSent {
+pub(crate) fn failed(source: reqwest::Error, addresses: &[Url], at: usize) -> CallError {
+    if is_unsent(&source) {
         let tried: Vec<&str> = addresses.iter().map(shown).collect();
         return CallError::Unreachable {
             addresses: tried.join(", "),
@@ -166,8 +222,9 @@ pub(crate) fn shown(address: &Url) -> &str {
     address.as_str().trim_end_matches('/')
 }
 
-pub(crate) fn headers(client: &Client, request: &Request) -> Result<HeaderMap, CallError> {
-    let mut headers = (*client.inline_login).clone();
+/// The headers that even health checks have.
+pub(crate) fn own_headers(client: &Client) -> Result<HeaderMap, CallError> {
+    let mut headers = HeaderMap::new();
     for (name, value) in &client.shared.headers {
         let header = HeaderName::try_from(name).ok();
         let (name, value) =
@@ -182,7 +239,17 @@ pub(crate) fn headers(client: &Client, request: &Request) -> Result<HeaderMap, C
         HeaderName::from_static("x-vault-request"),
         HeaderValue::from_static("true"),
     );
-    if let Some(token) = client.token.as_ref().filter(|token| !token.is_empty()) {
+    Ok(headers)
+}
+
+pub(crate) fn headers(
+    client: &Client,
+    request: &Request,
+    token: Option<&Token>,
+) -> Result<HeaderMap, CallError> {
+    let mut headers = own_headers(client)?;
+    headers.extend((*client.inline_login).clone());
+    if let Some(token) = token.filter(|token| !token.is_empty()) {
         let mut value = HeaderValue::from_str(token.expose()).map_err(|_| {
             CallError::InvalidRequest("the token has characters that are not allowed")
         })?;
@@ -219,12 +286,12 @@ pub(crate) fn headers(client: &Client, request: &Request) -> Result<HeaderMap, C
 }
 
 /// A request with its headers.
-pub(crate) struct Exchange<'a> {
-    pub(crate) client: &'a Client,
-    pub(crate) request: &'a Request,
-    pub(crate) headers: &'a HeaderMap,
+struct Exchange<'a> {
+    client: &'a Client,
+    request: &'a Request,
+    headers: &'a HeaderMap,
     /// Replaces the client's timeout.
-    pub(crate) time: Option<Duration>,
+    time: Option<Duration>,
 }
 
 /// Target of a redirect. `None` when it leads from TLS to plain HTTP, which would expose the token.
@@ -236,7 +303,7 @@ fn redirected(from: &Url, headers: &HeaderMap) -> Option<Url> {
 
 impl Exchange<'_> {
     /// Sends the request to an address, and to one other that it redirects to.
-    pub(crate) async fn with(&self, address: &Url, path: &str) -> Result<Raw, reqwest::Error> {
+    async fn with(&self, address: &Url, path: &str) -> Result<Raw, reqwest::Error> {
         let url = url(address, path);
         let raw = self.send(url.clone()).await?;
         match redirected(&url, &raw.headers) {
@@ -250,7 +317,11 @@ impl Exchange<'_> {
         if !request.query.is_empty() {
             url.query_pairs_mut().extend_pairs(&request.query);
         }
-        let http = &self.client.shared.http;
+        let pools = &self.client.pools;
+        // An unanswered ping would close the shared connection.
+        let own = (request.replay == Replay::Irreplaceable && pools.settings.pings)
+            .then(|| pools.http1());
+        let http = own.and_then(Result::ok).unwrap_or(&pools.http);
         let mut sent = http
             .request(request.method.clone(), url)
             .headers(self.headers.clone());
@@ -287,7 +358,7 @@ pub(crate) async fn read(mut answer: reqwest::Response) -> Result<Raw, reqwest::
     })
 }
 
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     headers
         .get(RETRY_AFTER)?
         .to_str()
@@ -295,17 +366,25 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
         .trim()
         .parse()
         .ok()
-        .map(Duration::from_secs)
+        .map(|seconds: u32| Duration::from_secs(seconds.into()))
 }
 
-pub(crate) fn parse(raw: Raw, any_status: bool) -> Result<Response, CallError> {
+/// Turns an error status into an error.
+pub(crate) fn accept(raw: Raw, any_status: bool) -> Result<Raw, CallError> {
     if raw.bytes.len() > ANSWER_BYTES_MAX {
         return Err(CallError::Malformed("larger than 64 MiB"));
     }
-    let json: Option<Json> = serde_json::from_slice(&raw.bytes).ok();
     if raw.status >= 400 && !any_status {
-        return Err(CallError::Refused(Box::new(refusal(raw.status, json))));
+        return Err(CallError::Refused(Box::new(refusal(
+            raw.status,
+            serde_json::from_slice(&raw.bytes).ok(),
+        ))));
     }
+    Ok(raw)
+}
+
+pub(crate) fn parse(raw: Raw) -> Result<Response, CallError> {
+    let json = parse_json(&raw.bytes)?;
     let index = raw
         .headers
         .get("x-vault-index")

@@ -9,7 +9,7 @@ use url::Host;
 pub struct ServerName {
     address: String,
     name: String,
-    host: String,
+    pub(crate) host: String,
 }
 
 impl ServerName {

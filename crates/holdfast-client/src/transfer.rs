@@ -3,20 +3,16 @@
 use crate::client::Client;
 use crate::envelope::Response;
 use crate::error::CallError;
-use crate::request::Request;
-use crate::send::{headers, parse, read, shown, url};
+use crate::request::{Replay, Request};
+use crate::send::{accept, headers, parse, read, url};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
-use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Longest time of a transfer.
-const TRANSFER_TIME: Duration = Duration::from_hours(6);
 const PART_BYTES: usize = 256 * 1024;
 /// Parts of a file that are read in advance.
 const PARTS_WAITING: usize = 4;
@@ -133,59 +129,47 @@ impl Client {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn upload(&self, path: &str, body: FileBody) -> Result<Response, CallError> {
-        // It can be sent only once, so a small request first finds a node that answers and is not sealed.
-        if self.shared.addresses().len() > 1 {
-            drop(self.call(Request::get("sys/cluster/authority")).await);
-        }
         let request = Request::post(path, serde_json::Value::Null);
         let (answer, address) = self.transfer(&request, Some(body)).await?;
         finish(answer, &address).await
     }
 
-    /// Sends a request to the address that answered last. A body can be sent only once, so no other address is tried after
-    /// it.
     async fn transfer(
         &self,
         request: &Request,
         mut body: Option<FileBody>,
     ) -> Result<(reqwest::Response, String), CallError> {
         let path = request.encoded_path()?;
-        let headers = headers(self, request)?;
-        let addresses = self.shared.addresses();
-        let first = self.shared.preferred.load(Ordering::Relaxed);
+        let headers = headers(self, request, self.current_token().as_ref())?;
         let has_body = body.is_some();
-        let mut at = 0;
-        loop {
-            let address = addresses.get((first + at) % addresses.len());
-            let address = address.ok_or(CallError::InvalidRequest("no address"))?;
+        // A transfer can fill a slow link, and so delay the pings of a shared connection.
+        let http = match self.pools.settings.pings {
+            true => self.pools.http1()?,
+            false => &self.pools.http,
+        };
+        let build = |address: &url::Url| {
             let mut url = url(address, &path);
             if !request.query.is_empty() {
                 url.query_pairs_mut().extend_pairs(&request.query);
             }
-            let mut sent = self.shared.http.request(request.method.clone(), url);
-            sent = sent.headers(headers.clone()).timeout(TRANSFER_TIME);
-            if let Some(body) = body.take() {
-                sent = sent.body(reqwest::Body::wrap(body));
-            }
-            at += 1;
-            match sent.send().await {
-                Ok(answer) => return Ok((answer, shown(address).to_owned())),
-                Err(source) if source.is_connect() => {
-                    if has_body || at >= addresses.len() {
-                        return Err(CallError::Unreachable {
-                            addresses: shown(address).to_owned(),
-                            source: source.without_url(),
-                        });
-                    }
-                }
-                Err(source) => {
-                    return Err(CallError::NoAnswer {
-                        address: shown(address).to_owned(),
-                        source: source.without_url(),
-                    });
-                }
-            }
-        }
+            let sent = http
+                .request(request.method.clone(), url)
+                .headers(headers.clone());
+            Some(if has_body {
+                sent.body(reqwest::Body::wrap(body.take()?))
+            } else {
+                sent
+            })
+        };
+        self.stream(
+            if has_body {
+                Replay::Irreplaceable
+            } else {
+                request.replay
+            },
+            build,
+        )
+        .await
     }
 }
 
@@ -194,5 +178,5 @@ async fn finish(answer: reqwest::Response, address: &str) -> Result<Response, Ca
         address: address.to_owned(),
         source: source.without_url(),
     })?;
-    parse(raw, false)
+    parse(accept(raw, false)?)
 }

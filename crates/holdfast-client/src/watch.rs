@@ -2,15 +2,18 @@
 
 use crate::client::Client;
 use crate::error::{CallError, ServerRefusal};
-use crate::request::Request;
-use crate::retry::{Tried, half_random, pause};
-use crate::send::{headers, parse, read, shown, url};
-use futures::StreamExt as _;
+use crate::nodes::PROBE_TIME;
+use crate::once::is_unsupported;
+use crate::pools::PING_INTERVAL;
+use crate::request::{Replay, Request};
+use crate::retry::{half_random, pause};
+use crate::send::{accept, headers, read, shown, url};
+use crate::token::Token;
+use futures::{SinkExt as _, StreamExt as _};
 use reqwest::header::{CONNECTION, HeaderValue, UPGRADE};
 use serde_json::Value as Json;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::client::generate_key;
@@ -64,7 +67,7 @@ type Socket = WebSocketStream<reqwest::Upgraded>;
 /// Reports changes of secrets. Reconnects by itself, on any node, and continues where it was.
 ///
 /// No change is reported before [`Watch::connect`] or [`Watch::next`] has connected. To miss none, first connect, then read the
-/// secrets.
+/// secrets. If Vault or OpenBao has no events, it reports [`Event::Missed`] every [`crate::ClientBuilder::poll_interval`].
 pub struct Watch {
     client: Client,
     path: String,
@@ -77,6 +80,14 @@ pub struct Watch {
     failures: u32,
     /// When [`Watch::changed`] tries to subscribe again.
     retry_at: Instant,
+    /// The token of the subscription.
+    token: Option<Token>,
+    /// When the last message came, or an unanswered ping left.
+    quiet_since: Instant,
+    is_pinged: bool,
+    may_poll: bool,
+    /// The time of the next poll, if the server has no events.
+    poll_at: Option<Instant>,
 }
 
 impl Client {
@@ -92,6 +103,11 @@ impl Client {
             socket: None,
             failures: 0,
             retry_at: Instant::now(),
+            token: None,
+            quiet_since: Instant::now(),
+            is_pinged: false,
+            may_poll: true,
+            poll_at: None,
         }
     }
 }
@@ -121,13 +137,39 @@ impl Watch {
         self
     }
 
+    /// Fails instead of polling if the server has no events.
+    #[must_use]
+    pub const fn without_polling(mut self) -> Self {
+        self.may_poll = false;
+        self
+    }
+
+    pub(crate) const fn is_connected(&self) -> bool {
+        self.socket.is_some()
+    }
+
     /// Connects, if there is no connection. Tries each address once.
     ///
     /// # Errors
     /// When no server accepts the subscription.
     pub async fn connect(&mut self) -> Result<(), CallError> {
+        match self.connect_any().await {
+            Ok(()) => Ok(()),
+            Err(error) => self.poll_instead(error).await,
+        }
+    }
+
+    async fn poll_instead(&mut self, error: CallError) -> Result<(), CallError> {
+        if !self.may_poll || !is_unsupported(&self.client, error.status()).await {
+            return Err(error);
+        }
+        self.poll_at = Some(Instant::now() + self.client.shared.poll_interval);
+        Ok(())
+    }
+
+    async fn connect_any(&mut self) -> Result<(), CallError> {
         let mut last = None;
-        for _ in 0..self.client.shared.addresses().len() {
+        for _ in 0..self.client.shared.nodes().addresses.len() {
             if self.socket.is_some() {
                 return Ok(());
             }
@@ -147,8 +189,15 @@ impl Watch {
     /// keeps trying.
     pub async fn next(&mut self) -> Result<Event, CallError> {
         loop {
-            if let Step::News(event) = self.step().await? {
-                return Ok(event);
+            if let Some(due) = &mut self.poll_at {
+                sleep_until(*due).await;
+                *due = Instant::now() + self.client.shared.poll_interval;
+                return Ok(Event::Missed);
+            }
+            match self.step().await {
+                Ok(Step::News(event)) => return Ok(event),
+                Ok(_) => {}
+                Err(error) => self.poll_instead(error).await?,
             }
         }
     }
@@ -194,6 +243,8 @@ impl Watch {
         if self.socket.is_some() {
             return Ok(match self.step().await? {
                 Step::News(event) => Some(event),
+                // A node that hangs has already cost time, and its clients notice that at different moments.
+                Step::Lost if self.is_pinged => None,
                 Step::Lost => {
                     self.retry_at = Instant::now() + half_random(LOST_TIME);
                     None
@@ -203,19 +254,46 @@ impl Watch {
         }
         sleep_until(self.retry_at).await;
         let resumes = self.was_connected && self.index.is_some();
-        self.connect().await?;
+        self.connect_any().await?;
         Ok((!resumes).then_some(Event::Missed))
     }
 
+    /// Like [`Self::step`], but it pauses after a refusal, until there is another token at the latest.
+    pub(crate) async fn step_or_wait(&mut self) -> Result<Step, CallError> {
+        if self.retry_at > Instant::now() && !self.is_connected() {
+            let _either = timeout_at(
+                self.retry_at,
+                self.client.token_replaced(self.token.as_ref()),
+            )
+            .await;
+            self.retry_at = Instant::now();
+        }
+        let step = self.step().await;
+        step.inspect_err(|_| self.retry_at = Instant::now() + half_random(REFUSED_TIME))
+    }
+
     /// Connects, or waits for the next message of any kind.
-    pub(crate) async fn step(&mut self) -> Result<Step, CallError> {
+    async fn step(&mut self) -> Result<Step, CallError> {
         let Some(socket) = &mut self.socket else {
             return self.reconnect().await;
         };
-        let message = match timeout(SILENCE_MAX, socket.next()).await {
+        let pings =
+            self.client.pools.settings.pings || self.client.shared.nodes().addresses.len() > 1;
+        let silence = match (pings, self.is_pinged) {
+            (false, _) => SILENCE_MAX,
+            (true, false) => PING_INTERVAL,
+            (true, true) => PROBE_TIME,
+        };
+        let message = match timeout_at(self.quiet_since + silence, socket.next()).await {
+            Err(_) if pings && !self.is_pinged => {
+                (self.quiet_since, self.is_pinged) = (Instant::now(), true);
+                let _silence_shows_a_failure =
+                    timeout(PROBE_TIME, socket.send(Message::Ping([].as_slice().into()))).await;
+                return Ok(Step::Nothing);
+            }
             Ok(Some(Ok(Message::Close(Some(frame))))) if frame.code == CloseCode::Policy => {
                 self.socket = None;
-                return Err(ended(&frame));
+                return self.recover(ended(&frame)).await.map(|()| Step::Lost);
             }
             Ok(Some(Ok(Message::Close(_)) | Err(_)) | None) | Err(_) => {
                 self.socket = None;
@@ -224,7 +302,7 @@ impl Watch {
             }
             Ok(Some(Ok(message))) => message,
         };
-        self.failures = 0;
+        (self.failures, self.quiet_since, self.is_pinged) = (0, Instant::now(), false);
         Ok(match message {
             Message::Text(text) => self.read(&text).map_or(Step::Nothing, Step::News),
             Message::Ping(index) => {
@@ -245,18 +323,36 @@ impl Watch {
             Ok(()) => Ok(Step::News(Event::Missed)),
             Err(Broken::ForGood(error)) => Err(error),
             Err(Broken::ForNow(_)) => {
-                let untried = (self.failures as usize) < self.client.shared.addresses().len();
-                tokio::time::sleep(pause(Tried::Lost, self.failures, untried)).await;
+                let untried = (self.failures as usize) < self.client.shared.nodes().addresses.len();
+                tokio::time::sleep(pause(self.failures, untried)).await;
                 Ok(Step::Nothing)
             }
         }
     }
 
+    async fn recover(&mut self, error: CallError) -> Result<(), CallError> {
+        self.client
+            .recover("sys/events", self.token.as_ref(), error)
+            .await
+    }
+
     async fn open(&mut self) -> Result<(), Broken> {
+        match self.open_once().await {
+            Err(Broken::ForGood(error)) => {
+                self.recover(error).await.map_err(Broken::ForGood)?;
+                self.open_once().await
+            }
+            other => other,
+        }
+    }
+
+    async fn open_once(&mut self) -> Result<(), Broken> {
+        self.token = self.client.current_token();
         match timeout(CONNECT_TIME, self.subscribe()).await {
             Ok(Ok(socket)) => {
                 self.socket = Some(socket);
-                self.was_connected = true;
+                (self.was_connected, self.quiet_since, self.is_pinged) =
+                    (true, Instant::now(), false);
                 Ok(())
             }
             Ok(Err(broken)) => {
@@ -272,31 +368,31 @@ impl Watch {
     }
 
     async fn subscribe(&mut self) -> Result<Socket, Broken> {
-        let shared = &self.client.shared;
         let mut request = Request::get(&format!("sys/events/subscribe/{EVENT_TYPE}"))
             .query("json", "true")
             .query("path", self.path.as_str());
         if let Some(index) = &self.index {
             request = request.query("index", index.as_str());
         }
-        let addresses = shared.addresses();
+        let nodes = self.client.shared.nodes();
         // Each failure leads to another node, but other requests stay where they are: a node that refuses a subscription can
         // answer them.
-        let preferred = shared.preferred.load(Ordering::Relaxed);
-        let at = preferred.wrapping_add(self.failures as usize) % addresses.len();
-        let address = &addresses[at];
+        let at = nodes.preferred().wrapping_add(self.failures as usize) % nodes.addresses.len();
+        let address = &nodes.addresses[at];
         let mut url = url(address, &request.encoded_path().map_err(Broken::ForGood)?);
         url.query_pairs_mut().extend_pairs(&request.query);
         let key = generate_key();
-        let http = shared.http1().map_err(Broken::ForGood)?;
+        let http = self.client.pools.http1().map_err(Broken::ForGood)?;
         let sent = http
             .get(url)
-            .headers(headers(&self.client, &request).map_err(Broken::ForGood)?)
+            .headers(headers(&self.client, &request, self.token.as_ref()).map_err(Broken::ForGood)?)
             .header(CONNECTION, HeaderValue::from_static("Upgrade"))
             .header(UPGRADE, HeaderValue::from_static("websocket"))
             .header("sec-websocket-version", "13")
             .header("sec-websocket-key", &key)
-            .send()
+            .send();
+        let sent = nodes
+            .guard(&self.client, at, Replay::Safe.gives_up(), sent)
             .await;
         let lost = |source: reqwest::Error| {
             Broken::ForNow(CallError::NoAnswer {
@@ -307,7 +403,7 @@ impl Watch {
         let answer = sent.map_err(lost)?;
         if answer.status().as_u16() != 101 {
             let raw = read(answer).await.map_err(lost)?;
-            return Err(match parse(raw, false) {
+            return Err(match accept(raw, false) {
                 Err(error) => refused(error),
                 Ok(_) => Broken::ForGood(CallError::Malformed("not a WebSocket")),
             });

@@ -1,4 +1,5 @@
-//! Reads the page with which a web server answers an ACME challenge (RFC 8555, section 8.3).
+//! Reads the page with which a web server answers an ACME challenge (RFC 8555, section 8.3), or its
+//! certificate for `tls-alpn-01` (RFC 8737).
 //!
 //! The client chooses the server, so the request is guarded against SSRF. Redirects are followed
 //! only to the same host, at the addresses that were resolved first, and to ports 80 and 443 (from
@@ -11,11 +12,18 @@ use crate::outbound::Filter;
 use crate::{dns, tls};
 use reqwest::redirect::{Attempt, Policy};
 use reqwest::{Client, Response, Url};
+use rustls::pki_types::ServerName;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 use url::Host;
+use x509_parser::extensions::GeneralName;
 
+const ALPN_PROTOCOL: &[u8] = b"acme-tls/1";
+const ACME_IDENTIFIER: &str = "1.3.6.1.5.5.7.1.31";
 const PORTS: [u16; 2] = [80, 443];
 /// Maximum number of redirects per ACME `http-01` validation.
 const REDIRECTS_MAX: usize = 10;
@@ -42,16 +50,55 @@ async fn read(
     is_allowed: impl Fn(IpAddr) -> bool,
     time: Duration,
 ) -> Option<Vec<u8>> {
-    let mut addresses = match url.host()? {
+    let addresses = match url.host()? {
         Host::Domain(name) => dns::addresses(name, resolver, time).await,
         Host::Ipv4(ip) => vec![ip.into()],
         Host::Ipv6(ip) => vec![ip.into()],
     };
-    addresses.retain(|ip| !is_link_local(*ip) && is_allowed(*ip));
     let host = url.host_str()?.to_owned();
-    let addresses = Filter::current().ok()?.keep(&host, addresses).ok()?;
+    let addresses = permitted(&host, addresses, is_allowed)?;
     let client = client(host, ports, &addresses, time)?;
     body(client.get(url).send().await.ok()?).await
+}
+
+/// The digest in the certificate with which a host answers `tls-alpn-01`. The other arguments are those of [`page`].
+pub async fn alpn_digest(
+    (host, port): (&str, u16),
+    resolver: Option<SocketAddr>,
+    is_allowed: impl Fn(IpAddr) -> bool,
+    time: Duration,
+) -> Option<Vec<u8>> {
+    let handshake = async move {
+        let found = permitted(host, dns::addresses(host, resolver, time).await, is_allowed)?;
+        let sockets: Vec<_> = found.iter().map(|ip| SocketAddr::new(*ip, port)).collect();
+        let mut config = tls::client("", "", rustls::ALL_VERSIONS, tls::Verify::Nothing)?;
+        config.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
+        let name = ServerName::try_from(host.to_owned()).ok()?;
+        let stream = TcpStream::connect(&sockets[..]).await.ok()?;
+        let connector = TlsConnector::from(Arc::new(config));
+        connector.connect(name, stream).await.ok()
+    };
+    let (_, session) = timeout(time, handshake).await.ok()??.into_inner();
+    let der = session.peer_certificates()?.first()?;
+    let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+    let names = certificate.subject_alternative_name().ok()??.value;
+    let oid = ACME_IDENTIFIER.parse().ok()?;
+    let extension = certificate.get_extension_unique(&oid).ok()??;
+    // An OCTET STRING of 32 bytes.
+    let digest = extension.value.strip_prefix(&[4, 32])?;
+    let is_valid = session.alpn_protocol() == Some(ALPN_PROTOCOL)
+        && extension.critical
+        && matches!(names.general_names[..], [GeneralName::DNSName(name)] if name.eq_ignore_ascii_case(host));
+    is_valid.then(|| digest.to_vec())
+}
+
+fn permitted(
+    host: &str,
+    mut found: Vec<IpAddr>,
+    is_allowed: impl Fn(IpAddr) -> bool,
+) -> Option<Vec<IpAddr>> {
+    found.retain(|ip| !is_link_local(*ip) && is_allowed(*ip));
+    Filter::current().ok()?.keep(host, found).ok()
 }
 
 fn is_link_local(ip: IpAddr) -> bool {
@@ -111,25 +158,30 @@ mod tests {
     use crate::outbound::Asker;
     use crate::outbound::tests::tenant;
     use rustls::pki_types::PrivateKeyDer;
+    use rustls::sign::{CertifiedKey, SingleCertAndKey};
     use rustls::{ServerConfig, ServerConnection, StreamOwned};
     use std::io::{Read, Write};
     use std::net::TcpListener;
-    use std::sync::Arc;
     use std::thread;
 
     const SOON: Duration = Duration::from_secs(5);
 
-    /// TLS settings with a certificate for another name, which nobody trusts.
-    fn untrusted() -> Arc<ServerConfig> {
-        let made = rcgen::generate_simple_self_signed(["other.example".to_owned()]).unwrap();
-        let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+    /// TLS settings with a certificate for `tls-alpn-01`, which nobody trusts.
+    fn untrusted(name: &str, has_alpn: bool) -> Arc<ServerConfig> {
+        let mut params = rcgen::CertificateParams::new([name.to_owned()]).unwrap();
+        params.custom_extensions = vec![rcgen::CustomExtension::new_acme_identifier(&[7; 32])];
+        let key = rcgen::KeyPair::generate().unwrap();
+        let chain = vec![params.self_signed(&key).unwrap().der().clone()];
+        let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config = ServerConfig::builder_with_provider(provider)
+        let key = CertifiedKey::new(chain, provider.key_provider.load_private_key(key).unwrap());
+        let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
-            .with_single_cert(vec![made.cert.der().clone()], key);
-        Arc::new(config.unwrap())
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+        config.alpn_protocols = Vec::from_iter(has_alpn.then(|| ALPN_PROTOCOL.to_vec()));
+        Arc::new(config)
     }
 
     /// Answers all requests with this text. Returns its port.
@@ -151,7 +203,9 @@ mod tests {
     }
 
     fn exchange(mut stream: impl Read + Write, answer: &str) {
-        let _length = stream.read(&mut [0; 4096]).unwrap();
+        if stream.read(&mut [0; 4096]).is_err() {
+            return;
+        }
         stream.write_all(answer.as_bytes()).unwrap();
         stream.flush().unwrap();
     }
@@ -163,7 +217,7 @@ mod tests {
     #[tokio::test]
     async fn redirects_stay_at_their_host_with_any_certificate() {
         let proof = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nproof";
-        let secure = serve(proof.to_owned(), Some(untrusted()));
+        let secure = serve(proof.to_owned(), Some(untrusted("other.example", false)));
         let resolver = Some(dns::tests::server().await);
         for (host, ports, expected) in [
             ("a.example.com", &[0, secure][..], Some(&b"proof"[..])),
@@ -202,5 +256,20 @@ mod tests {
         );
         let asker = tenant(serde_json::json!({}));
         assert_eq!(asker.scope(page(&url, None, |_| true, SOON)).await, None);
+    }
+
+    #[tokio::test]
+    async fn alpn_challenge_needs_the_name_the_protocol_and_an_allowed_address() {
+        let (host, resolver) = ("a.example.com", Some(dns::tests::server().await));
+        for (name, has_alpn, is_allowed, expected) in [
+            (host, true, true, Some(vec![7; 32])),
+            ("b.example.com", true, true, None),
+            (host, false, true, None),
+            (host, true, false, None),
+        ] {
+            let port = serve(String::new(), Some(untrusted(name, has_alpn)));
+            let found = alpn_digest((host, port), resolver, |_| is_allowed, SOON);
+            assert_eq!(Asker::process().scope(found).await, expected);
+        }
     }
 }

@@ -3,9 +3,12 @@
 //! Only this crate imports their client libraries. It never sees the barrier. Every call has limits on time and size, and
 //! errors contain no secret. Every connection is subject to [`outbound`].
 
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "for the server"))]
+
 pub mod acme;
 pub mod aws;
 pub mod azure;
+#[cfg(target_os = "linux")]
 pub mod database;
 pub mod dns;
 pub mod documents;
@@ -17,6 +20,7 @@ pub mod google;
 pub mod http;
 pub mod jwt;
 pub mod kubernetes;
+#[cfg(target_os = "linux")]
 pub mod ldap;
 mod not_found;
 pub mod oidc;

@@ -29,7 +29,7 @@ pub fn decode(
     mut body: Map<String, Json>,
 ) -> Result<(Fields, Vec<String>), Refusal> {
     let written = under_each_name(route, &body);
-    let (mut values, mut notations) = (Vec::new(), Vec::new());
+    let (mut values, mut notations, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     for field in route.fields {
         // Some clients repeat path parameters in the body.
         if field.place == Place::Path && route.body == Body::Declared {
@@ -52,6 +52,7 @@ pub fn decode(
                     if field.kind == FieldKind::Duration {
                         notations.push((field.name, raw.clone()));
                     }
+                    warnings.extend(single_pair_warning(field, &raw));
                     values.push((field.name, typed(field, raw)?));
                 }
             }
@@ -59,7 +60,6 @@ pub fn decode(
             _ => {}
         }
     }
-    let mut warnings = Vec::new();
     if route.body == Body::Declared {
         // Clients repeat path parameters in the body.
         body.retain(|name, value| {
@@ -110,6 +110,17 @@ pub fn ignored_warning(members: &Map<String, Json>) -> Option<String> {
         "Endpoint ignored these unrecognized parameters: [{}]",
         names.join(" ")
     ))
+}
+
+/// The warning about a map such as `a=1,b=2`, whose author may have meant two pairs.
+fn single_pair_warning(field: &Field, raw: &Json) -> Option<String> {
+    let text = raw.as_str().filter(|_| field.kind == FieldKind::TextMap)?;
+    let is_ambiguous = text.contains(',')
+        && !text.trim_start().starts_with('{')
+        && text.split(',').all(|part| part.matches('=').count() == 1);
+    let advice =
+        "is one pair whose value has commas; for several pairs, repeat the field or send an object";
+    is_ambiguous.then(|| format!("{} {advice}", field.name))
 }
 
 /// See [`Fields::written`]. Clients that send several names of a field leave the unused ones empty.
@@ -518,6 +529,10 @@ mod tests {
         ] {
             let map = value_of(FieldKind::TextMap, raw).unwrap();
             assert_eq!(map.to_json(), expected);
+        }
+        for (pair, count) in [("a=1,b=2", 1), ("a=1,2", 0), ("a=1", 0)] {
+            let (_, warnings) = run(json!({ "policies": [], "meta": pair })).ok().unwrap();
+            assert_eq!(warnings.len(), count, "{pair}");
         }
         for (raw, is_map) in [("a", false), ("{\"a\": \"\"}", true), ("{a", false)] {
             assert_eq!(value_of(FieldKind::TextMap, json!(raw)).is_some(), is_map);

@@ -48,6 +48,14 @@ pub enum Refusal {
     /// Like [`Refusal::Denied`], with advice that is the same for all callers.
     #[error("permission denied: {0}")]
     DeniedWith(&'static str),
+    /// 400: a gRPC method does not fit what it was called on.
+    #[error("{text}")]
+    Precondition {
+        /// The cause for programs, in upper snake case.
+        reason: &'static str,
+        /// The error text for the client.
+        text: &'static str,
+    },
     /// 405: the path does not support the operation.
     #[error("unsupported operation")]
     Unsupported,
@@ -108,6 +116,7 @@ impl Refusal {
                 | Self::NotFound
                 | Self::Gone(_)
                 | Self::Misdirected(_)
+                | Self::Precondition { .. }
                 | Self::Unsupported
                 | Self::RateLimited(_)
         )

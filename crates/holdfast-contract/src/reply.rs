@@ -28,6 +28,8 @@ pub struct Reply {
     pub lease: Option<LeaseReply>,
     /// In place of the content, if the response is wrapped.
     pub wrap: Option<WrapReply>,
+    /// The token within a wrapped response. Only for the audit record.
+    pub wrapped_auth: Option<Box<AuthReply>>,
     /// Reads of secrets whose times are recorded.
     pub reads: Vec<SecretRead>,
     /// A step with which the pipeline completes the response.
@@ -44,6 +46,8 @@ pub struct Reply {
     pub mount_type: Option<String>,
     /// The layout.
     pub form: Form,
+    /// The body is sent as a string in `data.response` of another envelope.
+    pub is_nested: bool,
     /// The HTTP status, if it is not 200 or 204.
     pub status: Option<u16>,
     /// Further HTTP headers, with names in lower case.
@@ -160,6 +164,9 @@ pub struct AuthReply {
     pub num_uses: u64,
     /// Factors that the login still needs. There is no token yet.
     pub mfa: Option<MfaRequirement>,
+    /// The token's display name. Only for the audit record.
+    #[serde(skip)]
+    pub display_name: String,
 }
 
 /// The factors that a login still needs.

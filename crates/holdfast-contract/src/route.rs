@@ -349,6 +349,12 @@ pub enum NodeAction {
     LoadedSnapshots,
     /// Forget a loaded snapshot.
     UnloadSnapshot,
+    /// Show the faults of a game day.
+    Faults,
+    /// Begin such a fault.
+    BeginFault,
+    /// End all of them.
+    EndFaults,
 }
 
 /// An operation for troubleshooting, on the node that received the request.
@@ -416,6 +422,12 @@ pub enum CeremonyAction {
     VerifyRestart,
     /// Submit a new share.
     VerifyUpdate,
+    /// Issue a challenge for a key holder.
+    Challenge,
+    /// Answer the encrypted request of a named key holder.
+    HolderRequest,
+    /// Record a proof of custody.
+    Prove,
 }
 
 /// Whether a handler may write. The pipeline may write in any case, for example to count the uses of a token.

@@ -15,6 +15,7 @@
 
 mod codec;
 mod gf256;
+mod holder;
 mod keyring;
 mod name;
 mod node_key;
@@ -29,6 +30,7 @@ mod share_set;
 mod test_rng;
 mod wrap;
 
+pub use holder::{HolderContext, HolderMessageError, custody_key, holder_public_key};
 pub use keyring::{Keyring, RecordKeyError, RetireError, RotateError};
 pub use name::{NameCipher, NameError, ParentIv};
 pub use node_key::{NodeKey, NodeKeyError, NodeMessage, encrypt_to_node};

@@ -11,6 +11,7 @@
 
 use crate::aliases::{self, Aliased};
 use crate::input::{check_name, metadata, text, update_inert, update_subject};
+use crate::spellings::block_import;
 use crate::store::{Entity, Group, Membership, Record, Store, StoredAlias, Subject, name_taken};
 use crate::{entities, groups, members};
 use aws_lc_rs::digest::{SHA256, digest};
@@ -47,6 +48,8 @@ pub(crate) static IMPORTS: &[Import] = &[
     name_import::<Group>("group-name"),
     alias_import::<Entity>("entity-alias"),
     alias_import::<Group>("group-alias"),
+    block_import::<Entity>("blocked entity-alias"),
+    block_import::<Group>("blocked group-alias"),
     Import {
         name: "member",
         state: member_state,
@@ -417,7 +420,8 @@ fn put_alias<T: Importable>(ctx: &mut Context<'_>, key: &str, data: &Json) -> Re
         if !other.is_from_login(&mut store)? {
             return Err(name_taken::<T>(T::ALIAS_TAKEN));
         }
-        aliases::remove(&mut store, &other, 0)?;
+        // Its tokens would escape the restrictions of the source's entity.
+        store.delete(&*other)?;
     }
     store.delete_login_metadata(&alias)?;
     owner.set_alias_inert(&alias.id, inert);

@@ -12,6 +12,7 @@ mod members;
 mod mfa;
 mod oidc;
 mod records;
+mod spellings;
 mod store;
 
 pub use holders::{Holder, holders};

@@ -2,6 +2,7 @@
 
 use crate::aliases::{Aliased, remove};
 use crate::members::{GROUPS_MAX, has_drafts};
+use crate::spellings::is_other_form;
 use crate::store::{Entity, Group, Membership, Store, StoredAlias};
 use holdfast_barrier::{ScanGuard, Txn, TxnError};
 use holdfast_contract::{AliasMetadata, Context, Identity, Login, MountEntry, Refusal};
@@ -35,7 +36,8 @@ pub fn login(ctx: &mut Context<'_>, login: &Login) -> Result<Option<Arc<Identity
             new
         }
     };
-    if entity.disabled {
+    let is_migrated = store.check_spelling::<Entity>(mount, &login.alias)?;
+    if entity.disabled || is_migrated && is_other_form(&entity, mount, &login.alias) {
         return Err(Refusal::Denied);
     }
     let now_ms = store.txn.stamp_ms();
@@ -134,8 +136,12 @@ fn follow(
         let is_invalid = |of: &&Membership| direct.iter().all(|group| group.subject.id != of.group);
         groups.extend(entity.groups.iter().filter(is_invalid).cloned());
     }
-    let aliases = store.names::<Group>("-login").with(mount.accessor.clone());
-    if !names.is_empty() && store.txn.count_below(&aliases, 1, ScanGuard::PointInTime)? > 0 {
+    let mut has_any = |index: &str| -> Result<bool, TxnError> {
+        let rows = store.names::<Group>(index).with(mount.accessor.clone());
+        Ok(!names.is_empty() && store.txn.count_below(&rows, 1, ScanGuard::PointInTime)? > 0)
+    };
+    let has_spellings = has_any("-spelling")?;
+    if has_spellings || has_any("-login")? {
         if names.len() > REPORTED_GROUPS_MAX {
             let text =
                 format!("the user is in more than {REPORTED_GROUPS_MAX} groups of the auth method");
@@ -144,7 +150,8 @@ fn follow(
         let others = groups.len();
         for name in names {
             // Most groups of a directory have no alias, and must not fill the read set.
-            if !store.has_group_alias(mount, name)? {
+            let is_migrated = has_spellings && store.check_spelling::<Group>(mount, name)?;
+            if !is_migrated && !store.has_group_alias(mount, name)? {
                 continue;
             }
             if groups.len() - others == GROUPS_MAX {
@@ -152,6 +159,7 @@ fn follow(
                 return Err(Refusal::Invalid(text));
             }
             let group = store.by_alias::<Group>(&mount.accessor, &mount.kind, name)?;
+            let group = group.filter(|group| !is_migrated || !is_other_form(&**group, mount, name));
             groups.extend(group.map(|group| membership(&group)));
         }
     }

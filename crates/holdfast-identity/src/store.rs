@@ -241,7 +241,7 @@ impl Record for Group {
 /// The identity records of a namespace.
 pub(crate) struct Store<'a> {
     pub(crate) txn: &'a mut Txn,
-    namespace: NamespaceId,
+    pub(crate) namespace: NamespaceId,
 }
 
 impl<'a> Store<'a> {
@@ -340,7 +340,13 @@ impl<'a> Store<'a> {
         name: &str,
     ) -> Result<Option<Arc<T>>, TxnError> {
         let names = self.names::<T>("-login").with(accessor);
-        self.referred(&names.with(alias_key(kind, name)))
+        let found = self.referred(&names.clone().with(alias_key(kind, name)))?;
+        if found.is_none()
+            && let Some(name) = self.spelling::<T>(accessor, name)?
+        {
+            return self.referred(&names.with(alias_key(kind, &name)));
+        }
+        Ok(found)
     }
 
     /// All names that refer to a record.
@@ -381,7 +387,9 @@ impl<'a> Store<'a> {
         for name in before.difference(&after) {
             self.txn.delete(name)?;
         }
-        for alias in old.iter().flat_map(|old| &old.subject().aliases) {
+        let old_aliases = old.map_or(&[][..], |old| &old.subject().aliases);
+        self.update_spellings::<T>(old_aliases, &new.subject().aliases)?;
+        for alias in old_aliases {
             if !new.subject().aliases.iter().any(|new| new.is_same(alias)) {
                 self.delete_login_metadata(alias)?;
             }
@@ -410,6 +418,7 @@ impl<'a> Store<'a> {
         for alias in &record.subject().aliases {
             self.delete_login_metadata(alias)?;
         }
+        self.update_spellings::<T>(&record.subject().aliases, &[])?;
         for name in self.index(record) {
             self.txn.delete(&name)?;
         }
@@ -457,10 +466,14 @@ pub(crate) fn name_taken<T: Record>(detail: &str) -> Refusal {
 /// The form in which names of aliases are compared. Some auth methods ignore case in the names of users and groups. In
 /// others, names that differ only in case belong to different people.
 fn alias_key(kind: &str, name: &str) -> String {
-    match kind {
-        "userpass" | "ldap" | "github" | "kerberos" | "radius" | "token" => normal_name(name),
-        _ => CanonPath::normalise(name).into_owned(),
+    match ignores_case(kind) {
+        true => normal_name(name),
+        false => CanonPath::normalise(name).into_owned(),
     }
+}
+
+pub(crate) fn ignores_case(kind: &str) -> bool {
+    ["userpass", "ldap", "github", "kerberos", "radius", "token"].contains(&kind)
 }
 
 /// A random id in the form of a UUID.

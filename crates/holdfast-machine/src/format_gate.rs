@@ -184,4 +184,15 @@ impl FormatGate {
     pub const KEY_RESERVATIONS: Self = Self::since(9);
     /// Logins, leases, certificate revocations and new mounts no longer write a row that all of them share.
     pub const UNSHARED_ROWS: Self = Self::since(9);
+
+    /// Key holders have names, the cluster keeps their encrypted shares, and it records proofs of custody.
+    pub const KEY_HOLDERS: Self = Self::since(10);
+    /// A restore has an ID, which the credentials that are created after it store.
+    pub const RESTORE_IDS: Self = Self::since(10);
+
+    /// Nodes inject faults into themselves, and the results of game days are stored.
+    pub const GAME_DAYS: Self = Self::since(11);
+
+    /// Nodes refuse the clients that a migration has suspended, and match its aliases as Vault does.
+    pub const MIGRATION_SUSPENSIONS: Self = Self::since(11);
 }

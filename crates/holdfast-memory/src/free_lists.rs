@@ -30,7 +30,8 @@ impl Class {
     #[inline]
     pub(crate) fn of(layout: Layout) -> Option<Self> {
         let is_kept = (1..=LARGEST).contains(&layout.size()) && layout.align() <= STEP;
-        is_kept.then(|| Self::of_size(layout.size()))
+        // Elsewhere, thread-local storage may itself allocate.
+        (is_kept && cfg!(target_os = "linux")).then(|| Self::of_size(layout.size()))
     }
 
     #[inline]
@@ -93,8 +94,7 @@ impl Drop for Lists {
 /// A block that this thread has kept; null if there is none.
 #[inline]
 pub(crate) fn take(class: Class) -> *mut u8 {
-    FREE.try_with(|lists| lists.take(class))
-        .unwrap_or(null_mut())
+    FREE.try_with(|lists| lists.take(class)).unwrap_or_default()
 }
 
 /// Keeps a block for this thread. False if its list is full or the thread is ending: then the caller still owns it.

@@ -5,25 +5,9 @@
 
 #![expect(unsafe_code, reason = "sets process attributes through libc")]
 
-use crate::pages::Protection;
+use crate::protection::Hardening;
 use crate::slab::protection;
 use std::io;
-
-/// The protection of this process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Hardening {
-    /// Debuggers of the same user cannot attach, and the kernel writes no core file.
-    pub dumpable_off: bool,
-    /// The size limit of core files is zero, for child processes too.
-    pub core_limit_zero: bool,
-    /// Programs that this process executes cannot gain privileges.
-    pub no_new_privs: bool,
-    /// The host uses swap. Key pages are locked, but plaintext of requests may reach the disk. Turn swap off or
-    /// encrypt it.
-    pub swap_on: bool,
-    /// The protection of key pages.
-    pub key_pages: Protection,
-}
 
 /// Hardens the process as far as the system allows. Call it at the start of `main`.
 #[must_use]

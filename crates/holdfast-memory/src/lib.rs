@@ -2,7 +2,7 @@
 //!
 //! Keys are stored in small slots of locked pages ([`SecretKey`], [`SecretBytes`], [`SecretBox`]). Where
 //! `memfd_secret` is allowed, the kernel cannot read these pages. Otherwise they are locked and excluded from core
-//! dumps, and if that fails too, they are ordinary memory. [`protection`] returns which applies. A slot is wiped when
+//! dumps, and if that fails too, they are ordinary memory. [`protection()`] returns which applies. A slot is wiped when
 //! it is freed. Plaintext of any length is stored in a [`SecretBuf`].
 //!
 //! This keeps secrets out of swap, core files, `/proc` and freed heap memory. It does not protect against root on the
@@ -18,25 +18,44 @@
 
 #![warn(missing_docs, clippy::undocumented_unsafe_blocks)]
 
-#[cfg(not(target_os = "linux"))]
-compile_error!("Holdfast supports only Linux; see docs/install.md");
-
+#[cfg(target_os = "linux")]
 mod child;
+#[cfg_attr(
+    all(windows, target_env = "gnu"),
+    expect(
+        clippy::missing_const_for_thread_local,
+        reason = "it is const, but std expands it otherwise here"
+    )
+)]
 mod free_lists;
+#[cfg(target_os = "linux")]
 mod hardening;
+#[cfg(target_os = "linux")]
 mod pages;
+#[cfg(not(target_os = "linux"))]
+mod portable;
+mod protection;
 mod secret_box;
 mod secret_buf;
 mod secret_bytes;
 mod slab;
 mod zeroizing_allocator;
 
+#[cfg(not(target_os = "linux"))]
+use portable::{explicit_bzero, map_run};
+#[cfg(target_os = "linux")]
+use {libc::explicit_bzero, pages::map_run};
+
+#[cfg(target_os = "linux")]
 pub use child::confine_child;
+#[cfg(target_os = "linux")]
 pub use hardening::{
-    DeathSignal, Hardening, harden_launcher, harden_process, keep_new_files_private,
-    parent_death_signal, raise_nofile_limit,
+    DeathSignal, harden_launcher, harden_process, keep_new_files_private, parent_death_signal,
+    raise_nofile_limit,
 };
-pub use pages::Protection;
+#[cfg(not(target_os = "linux"))]
+pub use portable::{harden_process as harden_launcher, harden_process};
+pub use protection::{Hardening, Protection};
 pub use secret_box::SecretBox;
 pub use secret_buf::SecretBuf;
 pub use secret_bytes::{SecretBytes, SecretKey};

@@ -5,30 +5,11 @@
 
 #![expect(unsafe_code, reason = "maps and locks pages; nothing safe offers that")]
 
+use crate::protection::{Protection, RUN_BYTES, Run};
 use std::ptr::{self, NonNull};
 
-/// The protection of key pages, ordered from best to worst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Protection {
-    /// `memfd_secret`: not swapped, not in core dumps, and not mapped in the kernel. The kernel marks these pages
-    /// unevictable (`mm/secretmem.c`), whether or not it shows the mapping as locked. `mlock` fails for them.
-    MemfdSecret,
-    /// Locked in memory: not swapped and not in core dumps.
-    Locked,
-    /// Ordinary memory: may be swapped. Excluded from core dumps if the system allows it. Raise `RLIMIT_MEMLOCK`.
-    Unlocked,
-}
-
-/// Size of a run: a multiple of all page sizes in use (4, 16 and 64 KiB).
-pub(crate) const RUN_BYTES: usize = 64 * 1024;
 /// Minimum size in bytes of a memory page on supported systems.
 const PAGE_BYTES_MIN: usize = 4 * 1024;
-
-/// A run of zeroed, writable pages, [`RUN_BYTES`] long, valid for the life of the process.
-pub(crate) struct Run {
-    pub(crate) start: NonNull<u8>,
-    pub(crate) protection: Protection,
-}
 
 /// Maps a run with the best protection available. `None` if there is no memory.
 pub(crate) fn map_run() -> Option<Run> {

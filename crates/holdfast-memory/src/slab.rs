@@ -5,7 +5,8 @@
 
 #![expect(unsafe_code, reason = "divides mapped pages into slots and wipes them")]
 
-use crate::pages::{Protection, RUN_BYTES, map_run};
+use crate::protection::{Protection, RUN_BYTES};
+use crate::{explicit_bzero, map_run};
 use std::alloc::{Layout, handle_alloc_error};
 use std::ptr::NonNull;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -90,7 +91,7 @@ pub(crate) fn allocate(layout: Layout) -> NonNull<u8> {
 pub(crate) unsafe fn free(start: NonNull<u8>, layout: Layout) {
     let bytes = slot_bytes(layout);
     // SAFETY: the slot is `bytes` long and writable, and the caller no longer uses it.
-    unsafe { libc::explicit_bzero(start.as_ptr().cast(), bytes) };
+    unsafe { explicit_bzero(start.as_ptr().cast(), bytes) };
     slab().free[size_index(bytes)].push(Slot(start));
 }
 

@@ -34,7 +34,7 @@ unsafe impl GlobalAlloc for ZeroizingAllocator {
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // The compiler would remove an ordinary fill before a free.
         // SAFETY: the caller passes an allocated block of `layout.size()` bytes, and has used no others.
-        unsafe { libc::explicit_bzero(block.cast(), layout.size()) };
+        unsafe { crate::explicit_bzero(block.cast(), layout.size()) };
         let class = Class::of(layout);
         // SAFETY: the block came from `System` with this layout, and the caller gives it up.
         unsafe {

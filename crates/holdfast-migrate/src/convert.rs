@@ -27,7 +27,7 @@ pub(crate) fn all(
     for (namespace, settings) in source.namespaces.iter().zip(tables.settings) {
         let mounts = sys::before(namespace, settings, sink)?;
         let mut out = Out::new(sink, &namespace.path, "identity/");
-        out.attempt("", |out| identity::convert(&source, namespace, out))?;
+        out.attempt_restriction("", |out| identity::convert(&source, namespace, out))?;
         for (mount, convert) in mounts {
             out.on(&mount.path).attempt("", |out| convert(mount, out))?;
             if mount.kind == "ssh" {

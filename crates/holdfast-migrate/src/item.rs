@@ -49,6 +49,9 @@ pub trait Sink {
     /// Takes something that does not move. The migration is then incomplete.
     fn omit(&mut self, omission: Remark);
 
+    /// Says that the last omission may restrict any client of the mount with this full path.
+    fn lose_restriction(&mut self, _mount: &str) {}
+
     /// Takes something that the operator should know, although nothing is lost.
     fn note(&mut self, note: Remark);
 }
@@ -119,6 +122,21 @@ impl<'a> Out<'a> {
             }
             result => result,
         }
+    }
+
+    /// [`Self::attempt`] for a record without which clients may have more access.
+    pub(crate) fn attempt_restriction(
+        &mut self,
+        what: &str,
+        convert: impl FnOnce(&mut Self) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut is_lost = false;
+        self.attempt(what, |out| convert(out).inspect_err(|_| is_lost = true))?;
+        if is_lost {
+            self.sink
+                .lose_restriction(&format!("{}{}", self.namespace, self.mount));
+        }
+        Ok(())
     }
 
     fn item(

@@ -17,6 +17,7 @@ mod sys;
 mod tokens;
 mod view;
 
+pub use identity::alias_digest;
 pub use item::{Action, Item, Remark, Sink};
 #[cfg(any(test, feature = "fuzzing"))]
 pub use snapshot::fuzz;

@@ -4,6 +4,8 @@ mod address;
 mod assembly;
 mod certificates;
 mod config;
+mod drill;
+mod faults;
 mod join;
 mod monitor;
 mod node_dir;
@@ -27,6 +29,7 @@ pub use config::{
     TelemetrySection, TimingPreset, TlsChoice, TlsFiles, TlsWord,
 };
 pub use config::{key_of_variable, variables_in_use};
+pub use drill::run_restore_drill;
 pub use join::JoinOptions;
 pub use node_dir::{NodeDir, SetupError};
 pub use preflight::Preflight;

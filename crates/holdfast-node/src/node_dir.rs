@@ -457,6 +457,7 @@ fn configuration(node: &NewNode) -> Config {
         telemetry: TelemetrySection::default(),
         outbound: Default::default(),
         plugins: Default::default(),
+        gameday: Default::default(),
         limits: Default::default(),
         namespaces: Default::default(),
         compatibility: Default::default(),

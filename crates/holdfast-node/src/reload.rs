@@ -49,6 +49,8 @@ pub(crate) fn changed_sections(started: &Config, mut config: Config) -> Vec<Stri
         // The node itself keeps that file up to date.
         config.cluster.members.clone_from(&started.cluster.members);
     }
+    // It needs no restart, and the section is absent while it has its default.
+    config.gameday.allow_faults = started.gameday.allow_faults;
     let sections = |config: &Config| {
         let mut all = toml::Table::try_from(config).unwrap_or_default();
         for (section, prefix) in LIVE_KEYS {

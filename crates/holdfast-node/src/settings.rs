@@ -25,6 +25,7 @@ pub(crate) struct LiveSettings {
     of_cluster: SettingsRevision,
     copy_file: PathBuf,
     is_copy_saved: bool,
+    pub(crate) allow_faults: bool,
     pub(crate) report: SettingsReport,
 }
 
@@ -39,6 +40,7 @@ impl LiveSettings {
         let mut settings = Self {
             started: config.clone(),
             config_file: None,
+            allow_faults: config.gameday.allow_faults,
             consensus,
             proxies,
             is_copy_saved: copy.is_ok(),
@@ -92,9 +94,11 @@ impl LiveSettings {
         let config = loaded?;
         if is_reload {
             report.of_file = settings_in(&config);
+            self.allow_faults = config.gameday.allow_faults;
         }
         report.of_file.tls_names.clone_from(&config.peer.tls_names);
-        report.pending_reload = report.of_file != settings_in(&config);
+        report.pending_reload = report.of_file != settings_in(&config)
+            || self.allow_faults != config.gameday.allow_faults;
         report.pending_restart = changed_sections(&self.started, config);
         Ok(())
     }

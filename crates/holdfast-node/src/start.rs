@@ -334,7 +334,7 @@ async fn shut_down(
     node.stop().await;
 }
 
-fn listener_options(config: &Config) -> ListenerOptions {
+pub(crate) fn listener_options(config: &Config) -> ListenerOptions {
     let security = api_files(config).map_or(Security::PlainLoopback, Security::Tls);
     ListenerOptions {
         addr: config.api.listen,
@@ -367,6 +367,7 @@ async fn start_node(
         compatibility: config.compatibility,
         namespaces: config.namespaces,
     };
+    let vault_metrics = config.telemetry.vault_metrics;
     let wait_limits = config.limits.of_waiting();
     let outbound = config.outbound.clone();
     let plugin_directory = config.plugins.directory.clone();
@@ -384,6 +385,7 @@ async fn start_node(
         core.with_settings(settings, outbound)
             .with_audit_directories(audit_directories)
             .with_wait_limits(wait_limits)
+            .with_vault_metrics(vault_metrics)
             .with_plugins(plugin_directory)
             .with_non_voters(non_voters)
             .with_process(process)
@@ -410,7 +412,7 @@ fn links(config: &Config) -> TraceLinks {
     }
 }
 
-async fn start_consensus(
+pub(crate) async fn start_consensus(
     config: Config,
     port: UdpSocket,
 ) -> Result<(Consensus, Arc<QuicTransport>, Identity), StartError> {
@@ -578,6 +580,7 @@ mod tests {
             telemetry: TelemetrySection::default(),
             outbound: Default::default(),
             plugins: Default::default(),
+            gameday: Default::default(),
             limits: Default::default(),
             namespaces: Default::default(),
             compatibility: Default::default(),

@@ -42,6 +42,8 @@ impl Upkeep {
     pub(crate) async fn prepare(&self) {
         let cluster = &self.config.cluster;
         self.core.report_settings(self.settings.report.clone());
+        crate::faults::connect(self.core.faults(), &self.transport);
+        self.core.faults().allow(self.settings.allow_faults);
         self.core.set_start_settings(StartSettings {
             timing: timing_name(cluster.timing).to_owned(),
             home_region: cluster.home_region.clone(),
@@ -95,6 +97,7 @@ impl Upkeep {
             }
             // Now, so that a later edit waits for its own reload. The next round reports an invalid file.
             let _is_invalid = self.settings.read_file(true);
+            self.core.faults().allow(self.settings.allow_faults);
             self.core.reopen_audit_files();
             if let Err(error) = self.renewal.reload() {
                 tracing::error!(error, "certificates not reloaded");

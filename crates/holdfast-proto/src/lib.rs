@@ -11,6 +11,9 @@ pub mod peer {
 /// The public gRPC services, version 1.
 pub mod v1 {
     tonic::include_proto!("holdfast.v1");
+
+    /// The encoded definitions, for server reflection.
+    pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("holdfast.v1");
 }
 
 /// The protocol between the Secrets Store CSI driver of Kubernetes and its providers.

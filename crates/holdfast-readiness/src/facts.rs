@@ -25,6 +25,10 @@ pub struct Facts {
     pub leases: Part<Json>,
     /// The background jobs that are parked.
     pub jobs: Part<Vec<Json>>,
+    /// The key holders and their proofs of custody; null if the server is too old for them.
+    pub holders: Part<Json>,
+    /// The results of game days; null if the server is too old for them.
+    pub game_days: Part<Json>,
     /// The status of a migration from Vault; null if the server does not say.
     pub migration: Json,
 }

@@ -2,6 +2,7 @@
 
 mod facts;
 pub mod majority;
+mod rehearsals;
 mod report;
 mod rules;
 mod rules_of_nodes;

@@ -1,7 +1,7 @@
 //! Runs all checks and collects their findings.
 
 use crate::facts::{Facts, Node, Part};
-use crate::{rules, rules_of_nodes, rules_of_settings};
+use crate::{rehearsals, rules, rules_of_nodes, rules_of_settings};
 
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,11 +62,12 @@ impl Checked {
 type Rule = fn(&Facts) -> Part<Checked>;
 
 /// All checks. Among findings of the same weight, the first ones are shown first.
-const RULES: [(&str, Rule); 19] = [
+const RULES: [(&str, Rule); 21] = [
     ("voters", rules_of_nodes::voters),
     ("nodes", rules_of_nodes::nodes),
     ("disks", rules_of_nodes::disks),
     ("key shares", rules::key_shares),
+    ("key holders", rules::key_holders),
     ("automatic seals", rules_of_nodes::automatic_seals),
     ("backups", rules::backups),
     ("root tokens", rules::root_tokens),
@@ -82,6 +83,7 @@ const RULES: [(&str, Rule); 19] = [
     ("configuration files", rules_of_settings::files),
     ("read leases", rules_of_nodes::read_leases),
     ("versions", rules_of_nodes::versions),
+    ("game days", rehearsals::game_days),
 ];
 
 /// The results of all checks, each with the name of its check.
@@ -92,6 +94,8 @@ pub struct Report {
     /// What could not be checked, and why.
     pub unchecked: Vec<(&'static str, String)>,
     pub passed: Vec<&'static str>,
+    /// The dates on which a failover and a restore last passed a game day.
+    pub rehearsed: Vec<(&'static str, String)>,
 }
 
 impl Report {
@@ -108,6 +112,7 @@ impl Report {
             let unchecked = checked.unchecked.into_iter();
             report.unchecked.extend(unchecked.map(|why| (name, why)));
         }
+        report.rehearsed = rehearsals::last_passed(facts);
         report.findings.sort_by_key(|(_, found)| found.weight);
         report
     }

@@ -36,6 +36,38 @@ pub(crate) fn key_shares(facts: &Facts) -> Part<Checked> {
     Ok(checked)
 }
 
+pub(crate) fn key_holders(facts: &Facts) -> Part<Checked> {
+    let mut checked = Checked::default();
+    // Only advice, so that a scheduled check with an older policy keeps its exit code.
+    let list = facts.holders.as_ref().unwrap_or_else(|why| {
+        checked.add(
+            Weight::Advice,
+            format!("the key holders' proofs of custody cannot be read: {why}"),
+            "a lost share is otherwise noticed only in an outage",
+            "Grant read and sudo on sys/ceremonies/holders.",
+        );
+        &Json::Null
+    });
+    let [recent, wanted, days] =
+        ["recent", "wanted", "days"].map(|name| list[name].as_u64().unwrap_or_default());
+    if recent < wanted {
+        let name = |holder: &Json| match holder["name"].as_str() {
+            Some(name) => name.to_owned(),
+            None => format!("share {}", holder["share"]),
+        };
+        let holders = list["holders"].as_array().into_iter().flatten();
+        let overdue = holders.filter(|holder| holder["recent"] != true);
+        let overdue = overdue.map(name).collect::<Vec<_>>().join(", ");
+        checked.add(
+            Weight::Advice,
+            format!("{recent} key holders proved custody in the last {days} days, but {wanted} should (overdue: {overdue})"),
+            "a lost share is otherwise noticed only in an outage",
+            "Each of them opens /ui/key-holders, or runs: holdfast ceremony prove",
+        );
+    }
+    Ok(checked)
+}
+
 pub(crate) fn backups(facts: &Facts) -> Part<Checked> {
     let mut checked = schedules(facts).unwrap_or_else(Checked::unchecked);
     if facts.seal["outbound_paused"] == true {
@@ -247,7 +279,9 @@ mod tests {
                 access: Ok(Json::Null),
                 schedules: Ok(Vec::new()),
                 jobs: Ok(Vec::new()),
+                holders: Ok(Json::Null),
                 migration: Json::Null,
+                game_days: Ok(Json::Null),
                 leases: Ok(json!({ "lease_count": 0, "removed_mounts": removed })),
             };
             leases(&facts).unwrap().findings

@@ -10,6 +10,7 @@
 //! Binary values in the header are base64 without padding. The format divides the plaintext into chunks of 64 KiB; here it
 //! always fits in one. Own code, because the `age` crate brings 57 more crates, mostly for translations and other recipients.
 
+use crate::passphrase::WORK_FACTOR_MAX;
 use crate::recipient::Kind;
 use crate::{EncryptError, PLAINTEXT_BYTES_MAX, Recipient, bech32};
 use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
@@ -30,14 +31,14 @@ const FILE_KEY_LEN: usize = 16;
 const PAYLOAD_NONCE_LEN: usize = 16;
 const TAG_LEN: usize = 16;
 /// Each file key is used once, so its nonce can be constant.
-const WRAP_NONCE: [u8; 12] = [0; 12];
+pub(crate) const WRAP_NONCE: [u8; 12] = [0; 12];
 /// Number of the chunk (11 bytes) and whether it is the last one.
 const ONLY_CHUNK_NONCE: [u8; 12] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
 /// Maximum size of the header of an age file in bytes. One recipient takes about 100 bytes.
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 
 /// An age recipient: an X25519 public key.
-pub(crate) struct PublicKey([u8; 32]);
+pub(crate) struct PublicKey(pub(crate) [u8; 32]);
 
 impl PublicKey {
     pub(crate) fn parse(text: &str) -> Option<Self> {
@@ -49,11 +50,6 @@ impl PublicKey {
     }
 
     pub(crate) fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>, EncryptError> {
-        let mut file_key = Zeroizing::new([0; FILE_KEY_LEN]);
-        let mut nonce = [0; PAYLOAD_NONCE_LEN];
-        for buffer in [&mut *file_key, &mut nonce] {
-            aws_lc_rs::rand::fill(buffer).map_err(|_| EncryptError)?;
-        }
         let ephemeral = PrivateKey::generate(&X25519).map_err(|_| EncryptError)?;
         let share = ephemeral.compute_public_key().map_err(|_| EncryptError)?;
         let wrap_key = agree(
@@ -62,22 +58,8 @@ impl PublicKey {
             EncryptError,
             |secret| Ok(wrap_key(secret, share.as_ref(), &self.0)),
         )?;
-        let wrapped = encrypt(&wrap_key, WRAP_NONCE, &*file_key)?;
-        let mut file = format!(
-            "{VERSION_LINE}\n{STANZA}{}\n{}\n{MAC_MARK}",
-            STANDARD_NO_PAD.encode(share.as_ref()),
-            STANDARD_NO_PAD.encode(wrapped)
-        )
-        .into_bytes();
-        let mac = header_mac(&*file_key, &file).finalize().into_bytes();
-        file.extend_from_slice(format!(" {}\n", STANDARD_NO_PAD.encode(mac)).as_bytes());
-        file.extend_from_slice(&nonce);
-        file.extend(encrypt(
-            &derive(&*file_key, &nonce, b"payload"),
-            ONLY_CHUNK_NONCE,
-            plaintext,
-        )?);
-        Ok(file)
+        let share = STANDARD_NO_PAD.encode(share.as_ref());
+        write_file(&format!("{STANZA}{share}"), &wrap_key, plaintext)
     }
 }
 
@@ -93,11 +75,17 @@ pub struct HolderKeyError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// Not an age file, or longer than any that this crate creates.
-    #[error("the data is not an age file with a share or token")]
+    #[error("the data is not an age file with a share, token or key")]
     Malformed,
     /// Encrypted to others.
     #[error("the data is encrypted to another key")]
     OtherKey,
+    /// Encrypted with another passphrase.
+    #[error("the passphrase is wrong")]
+    Passphrase,
+    /// It would take too much memory.
+    #[error("the scrypt work factor is not between 1 and {WORK_FACTOR_MAX}")]
+    WorkFactor,
     /// Modified after it was encrypted.
     #[error("the data was modified")]
     Modified,
@@ -155,6 +143,12 @@ impl HolderKey {
         Recipient(Kind::Age(self.public()))
     }
 
+    /// The X25519 private key.
+    #[must_use]
+    pub const fn x25519(&self) -> &SecretKey {
+        &self.0
+    }
+
     fn private(&self) -> PrivateKey {
         PrivateKey::from_private_key(&X25519, self.0.expose())
             .expect("32 bytes are a private key of X25519")
@@ -171,33 +165,9 @@ impl HolderKey {
     /// # Errors
     /// If it is not an age file, or was encrypted to others, or was modified.
     pub fn open(&self, file: &[u8]) -> Result<Zeroizing<Vec<u8>>, OpenError> {
-        let head = &file[..file.len().min(HEADER_BYTES_MAX)];
-        let mark = format!("\n{MAC_MARK} ");
-        let end = head
-            .windows(mark.len())
-            .position(|window| window == mark.as_bytes());
-        let (header, rest) = file.split_at(end.ok_or(OpenError::Malformed)? + mark.len() - 1);
-        let text = std::str::from_utf8(header).map_err(|_| OpenError::Malformed)?;
-        let mut lines = text.lines();
-        if lines.next() != Some(VERSION_LINE) {
-            return Err(OpenError::Malformed);
-        }
-        let file_key = self.find_file_key(lines).ok_or(OpenError::OtherKey)?;
-
-        let line = rest.iter().position(|byte| *byte == b'\n');
-        let (mac, payload) = rest.split_at(line.ok_or(OpenError::Malformed)?);
-        let mac = STANDARD_NO_PAD.decode(mac.trim_ascii());
-        header_mac(&file_key, header)
-            .verify_slice(&mac.map_err(|_| OpenError::Malformed)?)
-            .map_err(|_| OpenError::Modified)?;
-        let (nonce, chunk) = payload[1..]
-            .split_at_checked(PAYLOAD_NONCE_LEN)
-            .ok_or(OpenError::Malformed)?;
-        if chunk.len() > PLAINTEXT_BYTES_MAX + TAG_LEN {
-            return Err(OpenError::Malformed);
-        }
-        let payload_key = derive(&file_key, nonce, b"payload");
-        decrypt(&payload_key, ONLY_CHUNK_NONCE, chunk).ok_or(OpenError::Modified)
+        read_file(file, |lines| {
+            self.find_file_key(lines).ok_or(OpenError::OtherKey)
+        })
     }
 
     /// Tries each stanza for an X25519 key. The line after it has the encrypted file key.
@@ -223,6 +193,68 @@ impl HolderKey {
         }
         None
     }
+}
+
+/// A file with one stanza, which has this first line.
+pub(crate) fn write_file(
+    stanza: &str,
+    wrap_key: &Key,
+    plaintext: &[u8],
+) -> Result<Vec<u8>, EncryptError> {
+    let mut file_key = Zeroizing::new([0; FILE_KEY_LEN]);
+    let mut nonce = [0; PAYLOAD_NONCE_LEN];
+    for buffer in [&mut *file_key, &mut nonce] {
+        aws_lc_rs::rand::fill(buffer).map_err(|_| EncryptError)?;
+    }
+    let wrapped = encrypt(wrap_key, WRAP_NONCE, &*file_key)?;
+    let mut file = format!(
+        "{VERSION_LINE}\n{stanza}\n{}\n{MAC_MARK}",
+        STANDARD_NO_PAD.encode(wrapped)
+    )
+    .into_bytes();
+    let mac = header_mac(&*file_key, &file).finalize().into_bytes();
+    file.extend_from_slice(format!(" {}\n", STANDARD_NO_PAD.encode(mac)).as_bytes());
+    file.extend_from_slice(&nonce);
+    file.extend(encrypt(
+        &derive(&*file_key, &nonce, b"payload"),
+        ONLY_CHUNK_NONCE,
+        plaintext,
+    )?);
+    Ok(file)
+}
+
+/// Decrypts a file. `find_file_key` gets the lines of the header after the version.
+pub(crate) fn read_file(
+    file: &[u8],
+    find_file_key: impl FnOnce(std::str::Lines<'_>) -> Result<Zeroizing<Vec<u8>>, OpenError>,
+) -> Result<Zeroizing<Vec<u8>>, OpenError> {
+    let head = &file[..file.len().min(HEADER_BYTES_MAX)];
+    let mark = format!("\n{MAC_MARK} ");
+    let end = head
+        .windows(mark.len())
+        .position(|window| window == mark.as_bytes());
+    let (header, rest) = file.split_at(end.ok_or(OpenError::Malformed)? + mark.len() - 1);
+    let text = std::str::from_utf8(header).map_err(|_| OpenError::Malformed)?;
+    let mut lines = text.lines();
+    if lines.next() != Some(VERSION_LINE) {
+        return Err(OpenError::Malformed);
+    }
+    let file_key = find_file_key(lines)?;
+
+    let line = rest.iter().position(|byte| *byte == b'\n');
+    let (mac, payload) = rest.split_at(line.ok_or(OpenError::Malformed)?);
+    let mac = STANDARD_NO_PAD.decode(mac.trim_ascii());
+    header_mac(&file_key, header)
+        .verify_slice(&mac.map_err(|_| OpenError::Malformed)?)
+        .map_err(|_| OpenError::Modified)?;
+    let (nonce, chunk) = payload[1..]
+        .split_at_checked(PAYLOAD_NONCE_LEN)
+        .ok_or(OpenError::Malformed)?;
+    if chunk.len() > PLAINTEXT_BYTES_MAX + TAG_LEN {
+        return Err(OpenError::Malformed);
+    }
+    let payload_key = derive(&file_key, nonce, b"payload");
+    decrypt(&payload_key, ONLY_CHUNK_NONCE, chunk).ok_or(OpenError::Modified)
 }
 
 type Key = Zeroizing<[u8; 32]>;
@@ -263,7 +295,7 @@ fn encrypt(key: &Key, nonce: [u8; 12], plaintext: &[u8]) -> Result<Vec<u8>, Encr
     Ok(data)
 }
 
-fn decrypt(key: &Key, nonce: [u8; 12], ciphertext: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+pub(crate) fn decrypt(key: &Key, nonce: [u8; 12], ciphertext: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let mut data = Zeroizing::new(ciphertext.to_vec());
     let nonce = Nonce::assume_unique_for_key(nonce);
     let length = cipher(key)?

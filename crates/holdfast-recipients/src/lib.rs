@@ -13,10 +13,14 @@
 
 mod age;
 mod bech32;
+mod named;
 mod openpgp;
+mod passphrase;
 mod recipient;
 
 pub use age::{HolderKey, HolderKeyError, OpenError};
+pub use named::{NamedHolder, NamedHolderError};
+pub use passphrase::{dearmor, decrypt_with_passphrase, encrypt_with_passphrase};
 pub use recipient::{EncryptError, Recipient, RecipientError};
 
 /// Maximum number of PGP keys or age recipients per request.

@@ -77,6 +77,15 @@ impl Recipient {
         }
     }
 
+    /// The X25519 public key of an age recipient.
+    #[must_use]
+    pub const fn x25519(&self) -> Option<[u8; 32]> {
+        match &self.0 {
+            Kind::Pgp(_) => None,
+            Kind::Age(key) => Some(key.0),
+        }
+    }
+
     /// Encrypts up to [`PLAINTEXT_BYTES_MAX`] bytes. The result is a binary OpenPGP message or a binary age file.
     ///
     /// # Errors

@@ -6,7 +6,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_recipients::{HolderKey, Recipient, RecipientError};
+use holdfast_recipients::{HolderKey, OpenError, Recipient, RecipientError};
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -226,4 +226,14 @@ fn other_texts_are_refused() {
     ] {
         assert_eq!(refused(text), Some(RecipientError::Unknown), "{text}");
     }
+}
+
+/// `age --passphrase --armor` needs a terminal, so its file is recorded.
+#[test]
+fn passphrase_of_age_opens_with_a_bounded_work_factor() {
+    let open = |file: &[u8]| holdfast_recipients::decrypt_with_passphrase(file, "a b");
+    let file = holdfast_recipients::dearmor(include_str!("passphrase.age")).unwrap();
+    assert_eq!(open(&file).unwrap().as_slice(), b"share");
+    let costly = String::from_utf8_lossy(&file).replace(" 18\n", " 21\n");
+    assert_eq!(open(costly.as_bytes()), Err(OpenError::WorkFactor));
 }

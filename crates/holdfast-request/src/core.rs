@@ -6,14 +6,16 @@ use crate::base::fair_queue::FairQueue;
 use crate::base::load::Load;
 use crate::base::waiting::WaitLimits;
 use crate::base::{Base, NodeInfo};
+use crate::cluster::gameday::injector::FaultInjector;
 use crate::cluster::members::{self, Authority, Observed, authority, carried, restored_ca};
 use crate::cluster::own_state::{Certificates, OwnState, SettingsReport, StartSettings};
 use crate::cluster::settings::{self, SettingsRevision};
-use crate::cluster::snapshots::{Snapshots, restored};
+use crate::cluster::snapshots::{Snapshots, download, restored};
 use crate::features::anomalies::Accesses;
 use crate::features::audit_search;
 use crate::features::events::Feed;
 use crate::features::quotas::Limiter;
+use crate::seal::holders::relay::{self, CeremonyHost, PeerProgress};
 use crate::seal::keyring;
 use crate::sys::cors::Cors;
 use crate::sys::diagnostics::Process;
@@ -25,9 +27,9 @@ use crate::telemetry::log_stream::LogStreams;
 use crate::telemetry::probe::Probes;
 use futures::future::BoxFuture;
 use holdfast_audit::Devices;
-use holdfast_barrier::Barrier;
+use holdfast_barrier::{Barrier, RELAYED};
 use holdfast_connectors::outbound::Rules;
-use holdfast_contract::{KeyModules, Kind, Kinds, NodeSettings, Refusal};
+use holdfast_contract::{Incoming, KeyModules, Kind, Kinds, NodeSettings, Refusal, Reply};
 use holdfast_machine::PeerHandler;
 use holdfast_types::NodeId;
 use std::path::PathBuf;
@@ -39,13 +41,16 @@ pub struct Core {
     pub(crate) base: Base,
     pub(crate) accesses: Accesses,
     pub(crate) devices: Devices,
+    pub(crate) faults: Arc<FaultInjector>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) in_flight: InFlight,
     pub(crate) inventory: Inventory,
+    pub(crate) is_drill_copy: bool,
     pub(crate) limiter: Limiter,
     pub(crate) log_streams: Arc<LogStreams>,
     pub(crate) observed: Observed,
     pub(crate) own_state: OwnState,
+    pub(crate) peer_progress: PeerProgress,
     pub(crate) probes: Probes,
     pub(crate) process: Option<Box<dyn Process>>,
     pub(crate) read_times: ReadTimes,
@@ -75,13 +80,16 @@ impl Core {
         Self {
             accesses: Accesses::default(),
             devices: Devices::new(info.audit_directory.clone()),
+            faults: FaultInjector::new(Arc::clone(&barrier)),
             feed: Feed::new(Arc::clone(&barrier), &kinds),
             in_flight: InFlight::default(),
             inventory: Inventory::default(),
+            is_drill_copy: false,
             limiter: Limiter::default(),
             log_streams: LogStreams::new(Arc::clone(&barrier)),
             observed: Observed::default(),
             own_state: OwnState::default(),
+            peer_progress: PeerProgress::default(),
             probes: Probes::default(),
             process: None,
             read_times: ReadTimes::default(),
@@ -89,6 +97,13 @@ impl Core {
             set_trace_parent: |_, _| {},
             base: Base::new(barrier, info, kinds),
         }
+    }
+
+    /// Serves only the node's actions that need no token, such as unsealing, so that nobody can log in.
+    #[must_use]
+    pub const fn for_restore_drill(mut self) -> Self {
+        self.is_drill_copy = true;
+        self
     }
 
     /// Lets engines use keys in the node's HSMs.
@@ -103,6 +118,13 @@ impl Core {
     pub fn with_settings(mut self, settings: NodeSettings, outbound: Rules) -> Self {
         self.base.settings = settings;
         self.base.outbound = Arc::new(outbound);
+        self
+    }
+
+    /// Also exports metrics under Vault's names.
+    #[must_use]
+    pub fn with_vault_metrics(mut self, is_on: bool) -> Self {
+        self.base.metrics.vault = is_on.then(Box::default);
         self
     }
 
@@ -153,6 +175,12 @@ impl Core {
     #[must_use]
     pub fn barrier(&self) -> &Barrier {
         &self.base.barrier
+    }
+
+    /// The faults of game days.
+    #[must_use]
+    pub const fn faults(&self) -> &Arc<FaultInjector> {
+        &self.faults
     }
 
     /// The kinds of mounts, with their routes.
@@ -327,12 +355,30 @@ impl Core {
     }
 }
 
+impl CeremonyHost for Core {
+    fn base(&self) -> &Base {
+        &self.base
+    }
+
+    fn peer_progress(&self) -> &PeerProgress {
+        &self.peer_progress
+    }
+
+    fn process(&self, incoming: Incoming) -> BoxFuture<'_, Result<Reply, Refusal>> {
+        Box::pin(async move { self.handle(incoming).await.result })
+    }
+}
+
 impl PeerHandler for Core {
     fn handle(&self, _from: NodeId, question: Vec<u8>) -> BoxFuture<'_, Vec<u8>> {
-        Box::pin(audit_search::answer_peer(
-            self.barrier(),
-            &self.devices,
-            question,
-        ))
+        Box::pin(async move {
+            match question.strip_prefix(RELAYED) {
+                Some(relayed) => relay::answer(self, relayed).await,
+                None if question.starts_with(download::FILE_PART) => {
+                    download::file_part(self.snapshots.directory.clone(), question).await
+                }
+                None => audit_search::answer_peer(self.barrier(), &self.devices, question).await,
+            }
+        })
     }
 }

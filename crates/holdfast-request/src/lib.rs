@@ -31,6 +31,7 @@ pub use base::fair_queue::{FairQueue, LanePermits, LaneTicket};
 pub use base::load::{Busy, Load};
 pub use base::waiting::WaitLimits;
 pub use base::{NodeInfo, index};
+pub use cluster::gameday::injector::FaultInjector;
 pub use cluster::members::{Authority, CERTIFICATE_LIFETIME, certificate_names, check_tls_names};
 pub use cluster::own_state::{Certificates, SettingsReport, StartSettings};
 pub use cluster::settings::{ClusterSettings, SettingsRevision};

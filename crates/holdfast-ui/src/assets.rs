@@ -16,9 +16,19 @@ pub(crate) static VERSION: LazyLock<String> = LazyLock::new(|| {
 });
 
 pub(crate) fn get(name: &str, version: &str) -> Reply {
+    let script = |text: &'static str| of_type("text/javascript; charset=utf-8", text);
     let mut reply = match name {
         "holdfast.css" => of_type("text/css; charset=utf-8", STYLES),
-        "holdfast.js" => of_type("text/javascript; charset=utf-8", SCRIPT),
+        "holdfast.js" => script(SCRIPT),
+        // Modules import each other without a version, so browsers do not keep them.
+        "holders/bytes.js" => script(include_str!("../assets/holders/bytes.js")),
+        "holders/ceremonies.js" => script(include_str!("../assets/holders/ceremonies.js")),
+        "holders/describe.js" => script(include_str!("../assets/holders/describe.js")),
+        "holders/enroll.js" => script(include_str!("../assets/holders/enroll.js")),
+        "holders/hpke.js" => script(include_str!("../assets/holders/hpke.js")),
+        "holders/keys.js" => script(include_str!("../assets/holders/keys.js")),
+        "holders/page.js" => script(include_str!("../assets/holders/page.js")),
+        "holders/session.js" => script(include_str!("../assets/holders/session.js")),
         "icon.svg" => of_type("image/svg+xml", ICON),
         _ => {
             let mut reply = of_type("text/plain; charset=utf-8", "not found");

@@ -82,6 +82,7 @@ async fn page(browser: &Browser<'_>) -> Result<Reply, Failure> {
         "access" => pages::access::answer(browser).await,
         "audit" => pages::audit::answer(browser).await,
         "cluster" => pages::cluster::answer(browser).await,
+        "key-holders" if rest == "enroll" => pages::holders::enroll(browser).await,
         "key-holders" => pages::holders::answer(browser).await,
         _ => Err(Failure::no_page()),
     }

@@ -9,7 +9,7 @@ use crate::known::{Credential, Token, sample};
 use crate::session::Session;
 use crate::workload::Finished;
 use futures::StreamExt as _;
-use holdfast_check::{Consistency, Outcome};
+use holdfast_check::{Action, Consistency, Outcome};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -73,6 +73,50 @@ impl Finished {
             undecided,
         }
     }
+
+    /// Reads every acknowledged version, and tries every token, on each of these nodes. `progress` gets the number of
+    /// finished checks and of all. Returns false as soon as a node has not decided one within `patience`.
+    pub async fn read_back(
+        &self,
+        nodes: &[u64],
+        patience: Duration,
+        progress: impl Fn(usize, usize),
+    ) -> bool {
+        let session = self.session();
+        let written = session
+            .recorder
+            .so_far()
+            .into_iter()
+            .filter_map(|one| match one.action {
+                Action::Put { key, .. } => Some(Check::ReadVersion(key, one.seen()?.version?)),
+                _ => None,
+            });
+        let latest =
+            (0..session.keys.count()).map(|key| Check::Read(key, Consistency::Linearizable));
+        let checks: Vec<Check> = {
+            let tokens = session.tokens.lock();
+            let tokens = tokens.revoked.iter().chain(&tokens.valid).cloned();
+            tokens
+                .map(Check::Token)
+                .chain(latest)
+                .chain(written)
+                .collect()
+        };
+        let all = checks.len();
+        let tried = checks
+            .into_iter()
+            .map(|check| try_on(session, nodes.to_vec(), check, Instant::now() + patience));
+        let mut tried = futures::stream::iter(tried)
+            .buffer_unordered(2 * AT_ONCE)
+            .enumerate();
+        while let Some((done, decided)) = tried.next().await {
+            if decided.is_none() {
+                return false;
+            }
+            progress(done + 1, all);
+        }
+        true
+    }
 }
 
 /// The tokens and credentials to try, and where.
@@ -120,7 +164,7 @@ async fn check_key(session: &Session, nodes: &[u64], key: u64, ends: Instant) ->
     Some(())
 }
 
-/// Tries a token or credential on each of the nodes. `None` if one neither accepted nor refused it in time.
+/// Performs a check on each of the nodes. `None` if one did not decide it in time.
 async fn try_on(session: &Session, nodes: Vec<u64>, check: Check, ends: Instant) -> Option<()> {
     let mut client = session.client();
     for node in nodes {

@@ -71,26 +71,32 @@ impl HttpNodes {
             root_token: target.root_token.clone(),
         })
     }
+}
 
-    async fn send(&self, base: &str, request: Request) -> Result<Option<Response>, reqwest::Error> {
-        let mut url = format!("{}/v1/{}", base.trim_end_matches('/'), request.path);
-        if let Some(version) = request.version {
+impl Request {
+    /// The request for the server at this URL.
+    ///
+    /// # Errors
+    /// If the URL is invalid.
+    pub fn to_http(&self, base: &str) -> Result<http::Request<String>, http::Error> {
+        let mut url = format!("{}/v1/{}", base.trim_end_matches('/'), self.path);
+        if let Some(version) = self.version {
             url += &format!("?version={version}");
         }
-        let method = match request.verb {
+        let method = match self.verb {
             Verb::Read => Method::GET,
             Verb::List => Method::from_bytes(b"LIST").unwrap_or(Method::GET),
             Verb::Write => Method::POST,
             Verb::Delete => Method::DELETE,
         };
-        let mut builder = self.client.request(method, url);
-        if let Some(token) = &request.token {
+        let mut builder = http::Request::builder().method(method).uri(url);
+        if let Some(token) = &self.token {
             let mut value =
                 HeaderValue::from_str(token.expose()).unwrap_or(HeaderValue::from_static(""));
             value.set_sensitive(true);
             builder = builder.header("x-vault-token", value);
         }
-        builder = match request.consistency {
+        builder = match self.consistency {
             Consistency::Linearizable => builder,
             Consistency::AtLeast { index } => builder.header("x-vault-index", encode_index(index)),
             Consistency::Bounded { millis } => {
@@ -98,30 +104,39 @@ impl HttpNodes {
             }
             Consistency::Stale => builder.header("x-holdfast-consistency", "stale"),
         };
-        if let Some(ttl) = request.wrap_ttl {
+        if let Some(ttl) = self.wrap_ttl {
             builder = builder.header("x-vault-wrap-ttl", ttl.as_secs());
         }
-        if request.path == "sys/unseal" {
+        if self.path == "sys/unseal" {
             // Each key holder has a connection of their own.
             builder = builder.header(CONNECTION, "close");
         }
-        if request.body != Json::Null {
-            let body = request.body.to_string();
-            builder = builder.header(CONTENT_TYPE, "application/json").body(body);
+        match &self.body {
+            Json::Null => builder.body(String::new()),
+            body => builder
+                .header(CONTENT_TYPE, "application/json")
+                .body(body.to_string()),
         }
-        let mut response = builder.send().await?;
+    }
+}
+
+impl Response {
+    /// Reads a response to its end.
+    pub async fn receive(mut response: reqwest::Response) -> Exchange {
         let mut bytes = Vec::new();
-        while let Some(chunk) = response.chunk().await? {
+        while bytes.len() <= RESPONSE_BYTES_MAX
+            && let Ok(chunk) = response.chunk().await
+        {
+            let Some(chunk) = chunk else {
+                return Exchange::Answered(Self::new(
+                    response.status().as_u16(),
+                    response.headers(),
+                    &bytes,
+                ));
+            };
             bytes.extend_from_slice(&chunk);
-            if bytes.len() > RESPONSE_BYTES_MAX {
-                return Ok(None);
-            }
         }
-        Ok(Some(Response::new(
-            response.status().as_u16(),
-            response.headers(),
-            &bytes,
-        )))
+        Exchange::Lost
     }
 }
 
@@ -136,13 +151,16 @@ impl Nodes for HttpNodes {
 
     fn exchange(&self, node: u64, request: Request) -> BoxFuture<'_, Exchange> {
         Box::pin(async move {
-            let Some(node) = self.nodes.iter().find(|one| one.id == node) else {
+            let node = self.nodes.iter().find(|one| one.id == node);
+            let Some(request) =
+                node.and_then(|node| request.to_http(&node.url).ok()?.try_into().ok())
+            else {
                 return Exchange::NotSent;
             };
-            match self.send(&node.url, request).await {
-                Ok(Some(response)) => Exchange::Answered(response),
+            match self.client.execute(request).await {
+                Ok(response) => Response::receive(response).await,
                 Err(why) if why.is_connect() || why.is_builder() => Exchange::NotSent,
-                Ok(None) | Err(_) => Exchange::Lost,
+                Err(_) => Exchange::Lost,
             }
         })
     }

@@ -48,8 +48,8 @@ impl Keys {
 
     /// The key that a random number selects, and its last known version. Counts a use.
     pub(crate) fn take(&self, number: u64) -> (u64, u64) {
-        let next = self.count();
         let mut slots = self.slots.lock();
+        let next = slots.iter().map(|slot| slot.key + 1).max().unwrap_or(0);
         let slot = &mut slots[usize::try_from(number % KEYS).unwrap_or(0)];
         if slot.used >= self.uses_max {
             *slot = Slot::new(next);

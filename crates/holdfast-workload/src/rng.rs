@@ -24,6 +24,12 @@ impl Rng {
         Self(AtomicU64::new(purpose.bytes().fold(mix(seed), add)))
     }
 
+    /// The generator whose state is a number that is random already.
+    #[must_use]
+    pub const fn with_state(state: u64) -> Self {
+        Self(AtomicU64::new(state))
+    }
+
     /// Any number.
     pub fn any(&self) -> u64 {
         mix(self.0.fetch_add(STEP, Ordering::Relaxed).wrapping_add(STEP))

@@ -4,7 +4,7 @@
 //! two terms. Only the seal state and the role of a non-leader come from a second one (`sys/health`). A sample during
 //! which the node was restarted is discarded.
 
-use crate::exchange::{Exchange, Nodes as _, Request, Response, Verb};
+use crate::exchange::{Exchange, Nodes, Request, Response, Verb};
 use crate::http::{HttpNodes, Target};
 use crate::recorder::Recorder;
 use crate::workload::SetupError;
@@ -58,7 +58,7 @@ pub struct Sampler {
 }
 
 struct Shared {
-    nodes: HttpNodes,
+    nodes: Arc<dyn Nodes>,
     recorder: Recorder,
     start_counts: StartCounts,
     state: Mutex<State>,
@@ -81,14 +81,31 @@ impl Sampler {
         start_counts: &StartCounts,
         period: Duration,
     ) -> Result<Self, SetupError> {
+        let nodes = HttpNodes::new(target, PATIENCE).map_err(SetupError::Http)?;
+        Ok(Self::start_on(
+            Arc::new(nodes),
+            recorder,
+            start_counts,
+            period,
+        ))
+    }
+
+    /// Like [`start`](Self::start), by any way to the nodes whose starts are counted.
+    #[must_use]
+    pub fn start_on(
+        nodes: Arc<dyn Nodes>,
+        recorder: &Recorder,
+        start_counts: &StartCounts,
+        period: Duration,
+    ) -> Self {
         let shared = Arc::new(Shared {
-            nodes: HttpNodes::new(target, PATIENCE).map_err(SetupError::Http)?,
+            nodes,
             recorder: recorder.clone(),
             start_counts: start_counts.clone(),
             state: Mutex::default(),
         });
         let mut tasks = JoinSet::new();
-        for node in shared.nodes.ids() {
+        for node in start_counts.0.keys().copied() {
             let shared = Arc::clone(&shared);
             tasks.spawn(async move {
                 let mut ticks = tokio::time::interval(period);
@@ -99,7 +116,7 @@ impl Sampler {
                 }
             });
         }
-        Ok(Self { shared, tasks })
+        Self { shared, tasks }
     }
 
     /// The latest sample of each node, in order of ids.

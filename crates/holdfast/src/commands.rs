@@ -37,7 +37,7 @@ fn run(
             (args.ca_cert, args.dialect) = (global.ca_cert, global.dialect);
             Ok(server::run(&args, hardening)?)
         }
-        "dev" => Ok(dev::run(&parsed(matches)?)?),
+        "dev" => Ok(dev::run(parsed(matches)?, global.dialect)?),
         "migrate-data" => parsed::<MigrateData>(matches)?
             .run(out)
             .map(Termination::report),

@@ -39,6 +39,8 @@ pub(crate) async fn create_role(root: &Http, dir: &Path) {
 
 /// Lets the agent read secrets again after a second.
 const POLLING: &str = r#"template_config { static_secret_render_interval = "1s" }"#;
+const LISTENER: &str = r#"tls_disable = true
+    custom_response_headers { "default" = { "X-A" = ["a"] }, "2xx" = { "X-A" = ["b", "c"] } }"#;
 
 /// Starts an agent whose configuration is in `NAME.hcl`. `DIR` stands for the directory.
 pub(crate) fn agent(cluster: &Cluster, name: &str, config: &str) -> Process {
@@ -94,8 +96,7 @@ async fn agent_writes_templates_and_serves_clients() {
         }
         cache { outage_time = "5m" }
         api_proxy { use_auto_auth_token = true }"#;
-    let listener =
-        format!("listener \"tcp\" {{ address = \"127.0.0.1:{port}\" tls_disable = true }}");
+    let listener = format!(r#"listener "tcp" {{ address = "127.0.0.1:{port}" {LISTENER} }}"#);
     let mut agent = agent(
         &cluster,
         "agent",
@@ -128,7 +129,9 @@ async fn agent_writes_templates_and_serves_clients() {
     };
     let answer = get("secret/data/app").await;
     assert!(
-        answer.contains("second") && answer.contains("x-cache: MISS"),
+        answer.contains("second")
+            && answer.contains("x-cache: MISS")
+            && answer.contains("x-a: b; c"),
         "{answer}"
     );
     assert!(get("secret/data/other").await.contains("403"));

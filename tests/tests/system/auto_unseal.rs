@@ -23,7 +23,7 @@ pub(crate) fn write_secret(path: &Path, text: &str) {
 }
 
 /// Adds sections to the configuration of all nodes.
-fn configure(cluster: &Cluster, sections: &str) {
+pub(crate) fn configure(cluster: &Cluster, sections: &str) {
     for node in &cluster.nodes {
         let text = std::fs::read_to_string(&node.config).expect("a configuration");
         std::fs::write(&node.config, format!("{text}\n{sections}")).expect("a configuration");
@@ -53,7 +53,7 @@ fn auto_unseal(cluster: &Cluster, args: &[&str]) -> Output {
 }
 
 /// Creates a transit key, and a token that can only use it.
-async fn token_for_key(root: &Http) -> String {
+pub(crate) async fn token_for_key(root: &Http) -> String {
     root.post("sys/mounts/transit", json!({ "type": "transit" }))
         .await
         .expect(204);
@@ -69,7 +69,7 @@ async fn token_for_key(root: &Http) -> String {
     token.expect("a token").to_owned()
 }
 
-fn transit(name: &str, hub: &Cluster) -> String {
+pub(crate) fn transit(name: &str, hub: &Cluster) -> String {
     format!(
         "[[seal]]\nname = \"{name}\"\ntype = \"transit\"\naddress = \"{}\"\nkey_name = \"unseal\"\ntoken_file = \"{name}.token\"\n",
         hub.nodes[0].api

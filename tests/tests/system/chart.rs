@@ -67,6 +67,7 @@ fn wrong_values_are_refused() {
             "--set=server.service.externalTrafficPolicy=Local",
             "NodePort",
         ),
+        ("--set=server.ingress.host=a.example.com", "tlsSecret"),
         ("--set=ca.certificate=ca.pem", "--set-file"),
         ("--set=server.enabled=false,csi.enabled=true", "address"),
     ] {
@@ -236,6 +237,25 @@ async fn rights_suffice_for_engine_and_sync(kubernetes: &Kubernetes) {
     assert!(copy["data"]["value"].is_string());
 }
 
+async fn only_key_holders_reach_sealed_nodes(kubernetes: &Kubernetes) {
+    let ingress = "/apis/networking.k8s.io/v1/namespaces/holdfast/ingresses/holdfast";
+    let ingress = kubernetes.get(ingress).await;
+    let routes = ingress["spec"]["rules"][0]["http"]["paths"].as_array();
+    for path in ["/", "/ui/key-holders", "/ui/assets", "/v1/sys/ceremonies"] {
+        let route = routes
+            .expect("routes")
+            .iter()
+            .find(|route| route["path"] == path);
+        let name = route.expect(path)["backend"]["service"]["name"].as_str();
+        let service = format!(
+            "/api/v1/namespaces/holdfast/services/{}",
+            name.expect("a name")
+        );
+        let spec = &kubernetes.get(&service).await["spec"];
+        assert_eq!(spec["publishNotReadyAddresses"] == true, path != "/");
+    }
+}
+
 fn production_values() -> Value {
     let seal =
         json!({ "type": "key-file", "name": "file", "path": "/etc/holdfast/secrets/seal/key" });
@@ -245,7 +265,7 @@ fn production_values() -> Value {
         "team": { "generatedRoles": true },
     });
     json!({
-        "server": { "seals": [seal], "secrets": ["seal"] },
+        "server": { "seals": [seal], "secrets": ["seal"], "ingress": { "host": "a.example.com", "tlsSecret": "a" } },
         "controller": { "serviceAccounts": { "prod": ["app"] } },
         "rbac": { "readNamespaces": true, "engine": { "namespaces": engine }, "sync": { "namespaces": ["team"] } },
     })
@@ -297,6 +317,7 @@ async fn chart_installs_with_least_privilege() {
     ];
     check_rights(&kubernetes, &granted).await;
     check_rights(&kubernetes, &by_default).await;
+    only_key_holders_reach_sealed_nodes(&kubernetes).await;
     pods_meet_the_restricted_standard(&kubernetes).await;
     rights_suffice_for_engine_and_sync(&kubernetes).await;
 }

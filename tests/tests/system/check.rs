@@ -18,6 +18,7 @@ struct Report {
     serious: BTreeSet<String>,
     not_checked: BTreeSet<String>,
     passed: BTreeSet<String>,
+    text: String,
     code: i32,
 }
 
@@ -44,6 +45,7 @@ fn check(cluster: &Cluster, token: &str) -> Report {
         serious: names("findings", Some("serious")),
         not_checked: names("not_checked", None),
         passed: names("passed", None),
+        text: report.to_string(),
         code: done.status.code().unwrap(),
     }
 }
@@ -93,4 +95,34 @@ async fn check_reports_what_is_missing_until_it_is_there() {
         assert!(weak.not_checked.contains(name), "{name}: {weak:?}");
     }
     assert!(weak.passed.iter().eq(["key shares"].iter()), "{weak:?}");
+}
+
+#[tokio::test]
+async fn policy_in_the_manual_suffices_to_find_overdue_holders() {
+    let cluster = Cluster::ready_with_tls(1).await;
+    let root = cluster.root(1);
+    let manual = include_str!("../../../docs/operations/deploy.md");
+    let (_, section) = manual.split_once("and this policy:\n\n```hcl").unwrap();
+    let policy = json!({ "policy": section.split("```").next() });
+    root.post("sys/policies/acl/p", policy).await.expect(204);
+    let token = json!({ "policies": ["p"] });
+    let auth = &root.post("auth/token/create", token).await.body["auth"];
+    let report = check(&cluster, auth["client_token"].as_str().unwrap());
+    assert!(report.not_checked.is_empty(), "{report:?}");
+    assert!(report.text.contains("(overdue: share "), "{report:?}");
+
+    // The last success outlives any number of later results.
+    let (path, hash) = ("sys/gameday/results", "0".repeat(64));
+    for verdict in ["passed"].into_iter().chain(["failed"; 51]) {
+        let result = json!({ "plan": "p", "rehearsed": "restore", "verdict": verdict, "report_sha256": hash });
+        root.post(path, result).await.expect(204);
+    }
+    assert_eq!(
+        root.get(path).await.body["data"]["results"][49]["verdict"],
+        "passed"
+    );
+    let text = check(&cluster, auth["client_token"].as_str().unwrap()).text;
+    for part in ["failover was never", ", failed", r#"{"restore":"2"#] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
 }

@@ -278,3 +278,21 @@ async fn port_in_use_is_reported_with_the_option() {
         "{stderr}"
     );
 }
+
+#[tokio::test]
+async fn three_regions_are_ready_for_a_game_day() {
+    let dir = temp_dir();
+    let mut refused = Dev::start(dir.path(), &["--regions", "3", "--nodes", "2"]);
+    assert_eq!(refused.process.exit_code().await, Some(1));
+    let dev = Dev::start(dir.path(), &["--regions", "3"]);
+    let state = dev.state().await;
+    for (at, region) in [1, 1, 2, 2, 3].into_iter().enumerate() {
+        assert_eq!(state["nodes"][at]["region"], format!("region-{region}"));
+    }
+    let devices = clients(&state)[4].get("sys/audit").await;
+    assert_eq!(devices.body["data"]["file/"]["type"], "file");
+    eventually("the hint", || async {
+        dev.output().contains("gameday run")
+    })
+    .await;
+}

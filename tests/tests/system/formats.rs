@@ -6,10 +6,13 @@
 use crate::database_servers::DatabaseServer;
 use crate::everything::{self, Check};
 use crate::releases::{releases, tar};
-use holdfast_tests::{Cluster, Keys};
+use holdfast_recipients::HolderKey;
+use holdfast_tests::{Cluster, Keys, binary};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 /// What is known about a data directory. Its keys protect nothing else.
 #[derive(Serialize, Deserialize)]
@@ -17,6 +20,8 @@ struct Known {
     shares: Vec<String>,
     root_token: String,
     checks: Vec<Check>,
+    /// The private key of the named holder of a second share set.
+    holder_key: Option<String>,
 }
 
 async fn open(fixture: &Path, known: &Known) -> Cluster {
@@ -39,6 +44,17 @@ async fn record(fixture: &Path, format: u32) {
     let postgres = DatabaseServer::postgres().expect("recording needs PostgreSQL");
     let mut cluster = Cluster::ready(1).await;
     let requests = everything::write(&cluster.root(1), &postgres, format).await;
+    let key = HolderKey::generate();
+    let holders = [format!("Ann={}", key.recipient().fingerprint())];
+    let (root, rekey) = (
+        cluster.root(1),
+        json!({ "holders": holders, "secret_threshold": 1 }),
+    );
+    root.post("sys/rekey/init", rekey).await.expect(200);
+    for share in &cluster.keys.shares[..cluster.keys.threshold] {
+        let share = json!({ "key": share });
+        root.post("sys/rekey/update", share).await.expect(200);
+    }
     cluster.node(1).kill();
     fs::create_dir(fixture).expect("a fixture is recorded only once");
     let arguments = ["-cz", "--owner=0", "--group=0", "--exclude=LOG*"];
@@ -51,6 +67,7 @@ async fn record(fixture: &Path, format: u32) {
         shares: cluster.keys.shares[..cluster.keys.threshold].to_vec(),
         root_token: cluster.keys.root_token.clone(),
         checks: Vec::new(),
+        holder_key: Some(key.to_text().to_string()),
     };
     let copy = open(fixture, &known).await;
     known.checks = everything::record(&copy.root(1), requests).await;
@@ -75,6 +92,23 @@ async fn data_of_every_format_reads_as_it_did() {
         everything::verify(&cluster.root(1), &known.checks).await;
         cluster.node(1).kill();
         cluster.start(1).await;
+        if let Some(key) = &known.holder_key {
+            fs::write(cluster.dir().join("key"), key).unwrap();
+            let mut unseal = Command::new(binary());
+            unseal.args(["operator", "unseal", "--key=key", "--yes"]);
+            unseal.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
+            assert!(
+                unseal
+                    .current_dir(cluster.dir())
+                    .status()
+                    .unwrap()
+                    .success()
+            );
+            assert_eq!(
+                cluster.root(1).get("sys/seal-status").await.body["sealed"],
+                false
+            );
+        }
         cluster.unseal(1).await;
         let mut reads = known.checks;
         reads.retain(|check| check.request.contains("GET "));

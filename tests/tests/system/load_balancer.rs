@@ -14,7 +14,7 @@ use std::process::Command;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const HAPROXY: &str = "/usr/sbin/haproxy";
+pub(crate) const HAPROXY: &str = "/usr/sbin/haproxy";
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../cluster-config/haproxy");
 /// The address from which HAProxy connects to the nodes.
 const BALANCER: &str = "127.0.0.50";
@@ -23,15 +23,15 @@ const CLIENT: &str = "127.0.0.100";
 const STRANGER: &str = "127.0.0.101";
 const STEP_TIME: Duration = Duration::from_secs(20);
 
-struct Balancer {
-    url: String,
+pub(crate) struct Balancer {
+    pub(crate) url: String,
     log: PathBuf,
     _process: Process,
 }
 
 impl Balancer {
     /// Runs an example, in which only addresses, paths and the user are changed.
-    fn start(cluster: &Cluster, example: &str) -> Self {
+    pub(crate) fn start(cluster: &Cluster, example: &str) -> Self {
         let (dir, port) = (cluster.dir(), free_port());
         let bundle = ["certs/node-1.pem", "certs/node-1.key"].map(|name| read(&dir.join(name)));
         fs::write(dir.join("holdfast.pem"), bundle.join("\n")).expect("a file");
@@ -62,7 +62,7 @@ impl Balancer {
         }
     }
 
-    async fn wait_for(&self, line: &str) {
+    pub(crate) async fn wait_for(&self, line: &str) {
         until(line, STEP_TIME, || {
             let log = read(&self.log);
             ready(log.contains(line).then_some(()).ok_or(log))
@@ -120,6 +120,12 @@ async fn bound_role(cluster: &Cluster) -> Json {
 
 /// A client at an address. It opens a connection for each request, and always claims to be `claimed`.
 fn client_at(cluster: &Cluster, address: &str, claimed: &str) -> reqwest::Client {
+    builder_at(cluster, address, claimed)
+        .build()
+        .expect("a client")
+}
+
+fn builder_at(cluster: &Cluster, address: &str, claimed: &str) -> reqwest::ClientBuilder {
     let ca = cluster.api_ca.as_deref().expect("a CA");
     let mut headers = reqwest::header::HeaderMap::new();
     headers.insert("x-forwarded-for", claimed.parse().expect("a value"));
@@ -130,8 +136,6 @@ fn client_at(cluster: &Cluster, address: &str, claimed: &str) -> reqwest::Client
         .local_address(address.parse::<IpAddr>().expect("an address"))
         .default_headers(headers)
         .tls_certs_only([reqwest::Certificate::from_pem(ca.as_bytes()).expect("a certificate")])
-        .build()
-        .expect("a client")
 }
 
 /// The token, or the status of the refusal.
@@ -225,7 +229,10 @@ async fn check_grpc_and_events(cluster: &Cluster, url: &str) {
         u8::try_from(get.encoded_len()).expect("a short message"),
     ];
     frame.extend(get.encode_to_vec());
-    let call = client_at(cluster, CLIENT, "10.9.9.9")
+    let call = builder_at(cluster, CLIENT, "10.9.9.9")
+        .http2_prior_knowledge()
+        .build()
+        .expect("a client")
         .post(format!("{url}/holdfast.v1.KvV2/Get"))
         .header("content-type", "application/grpc")
         .header("x-vault-token", token)
@@ -323,6 +330,14 @@ async fn check_example(example: &str) {
             .is_ok_and(|answer| answer.status() == 200)
     })
     .await;
+    for path in [
+        "ui/key-holders",
+        "ui/assets/holdfast.js",
+        "v1/sys/ceremonies/challenge",
+    ] {
+        let answer = client.get(format!("{}/{path}", balancer.url)).send().await;
+        assert_eq!(answer.expect(path).status(), 200, "{path}");
+    }
 }
 
 #[tokio::test]
@@ -360,4 +375,54 @@ async fn unexpected_proxy_header_is_logged_once_with_the_setting() {
     let balancer = Balancer::start(&cluster, "passthrough.cfg");
     balancer.wait_for("nodes/node1 is DOWN").await;
     assert_eq!(warnings(), 1);
+}
+
+#[tokio::test]
+async fn sdk_does_not_repeat_a_write_whose_node_failed() {
+    use std::io::{Read as _, Write as _};
+    if !are_installed(&[HAPROXY]) {
+        return;
+    }
+    let (cluster, port) = (Cluster::configured_for_load(1), free_port());
+    let (dir, node) = (
+        cluster.dir(),
+        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    fs::copy(
+        dir.join("certs/node-1.key"),
+        dir.join("certs/node-1.pem.key"),
+    )
+    .unwrap();
+    let config = format!(
+        "listen a\nmode http\nbind 127.0.0.1:{port} ssl crt certs/node-1.pem alpn h2\nserver a {}\n",
+        node.local_addr().unwrap()
+    );
+    fs::write(dir.join("h2.cfg"), config).unwrap();
+    let mut command = Command::new(HAPROXY);
+    command
+        .args(["-db", "-n", "100", "-f", "h2.cfg"])
+        .current_dir(dir);
+    let _balancer = Process::start(command, &dir.join("haproxy.log"));
+    let (received, writes) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        for mut stream in node.incoming().flatten() {
+            let mut request = [0; 4096];
+            if stream.read(&mut request).is_ok() && request.starts_with(b"P") {
+                received.send(()).unwrap();
+            } else {
+                drop(stream.write_all(b"HTTP/1.1 204 \r\nconnection: close\r\n\r\n"));
+            }
+        }
+    });
+    let sdk = Client::builder()
+        .addr(format!("https://127.0.0.1:{port}"))
+        .ca_cert(cluster.api_ca.clone().unwrap())
+        .build()
+        .unwrap();
+    eventually("the balancer", async || {
+        sdk.read("sys/health").await.is_ok()
+    })
+    .await;
+    assert!(sdk.write("auth/token/create", json!({})).await.is_err());
+    assert_eq!(writes.try_iter().count(), 1);
 }

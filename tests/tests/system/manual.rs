@@ -108,11 +108,21 @@ async fn follow(name: &str, with_curl: bool) {
         match language.as_str() {
             _ if is_left_out => {}
             "sh" if text.lines().all(is_xtask) => {}
+            // It needs two terminals and over a minute. `dev` and `gamedays` test both commands.
+            "sh" if text.starts_with("holdfast dev --regions") => {}
             "sh" => {
                 script.push_str(&format!("echo NEXT-BLOCK\n{text}"));
                 excerpts.push(String::new());
             }
             "text" => *excerpts.last_mut().expect("a command before its output") = text,
+            // It must be part of the SDK's README, which a doctest compiles.
+            "rust" => {
+                let compiled = include_str!("../../../crates/holdfast-client/README.md");
+                assert!(
+                    compiled.replace("\n    ", "\n").contains(&text),
+                    "{name}: {text}"
+                );
+            }
             _ => panic!("{name} has a block that this test cannot check: {text}"),
         }
     }

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// Runs a program with input in a directory, and returns its output.
-fn run(program: impl AsRef<OsStr>, dir: &Path, args: &[&str], input: &[u8]) -> Vec<u8> {
+pub(crate) fn run(program: impl AsRef<OsStr>, dir: &Path, args: &[&str], input: &[u8]) -> Vec<u8> {
     let mut child = Command::new(program)
         .args(args)
         .current_dir(dir)

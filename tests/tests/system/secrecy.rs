@@ -16,7 +16,7 @@ fn files_below(dir: &Path, found: &mut Vec<PathBuf>) {
 }
 
 /// Finds all files below the directory that contain the needle. Files may disappear while RocksDB runs.
-fn files_containing(dir: &Path, needle: &[u8]) -> Vec<PathBuf> {
+pub(crate) fn files_containing(dir: &Path, needle: &[u8]) -> Vec<PathBuf> {
     let mut files = Vec::new();
     files_below(dir, &mut files);
     files

@@ -394,6 +394,8 @@ async fn snapshots_in_s3_are_listed_and_restored() {
     let listed = done(&snapshot(&cluster, 1, token, &["list"]));
     assert_eq!(listed[0]["url"], locked.as_str(), "{listed}");
     assert_eq!(listed[1]["url"], status["last_snapshot_url"], "{listed}");
+    let download = root.get("sys/storage/raft/snapshot-download/hourly").await;
+    assert!(download.expect(200).text.starts_with("holdfast snapshot"));
 
     // A new cluster has neither a schedule nor tokens.
     let mut new = Cluster::uninitialized(1).await;
@@ -447,6 +449,9 @@ async fn standard_output_gets_exactly_the_snapshot() {
         done(&snapshot(&cluster, 1, "", &["verify", text(&file)])),
         report
     );
+    let holders = cluster.root(1).get("sys/ceremonies/holders").await;
+    let fingerprint = report["share_sets"][0]["fingerprint"].as_str();
+    assert_eq!(holders.body["data"]["share_set"], fingerprint.unwrap());
     let (_, closed) = std::io::pipe().expect("a pipe");
     let failed = save().stdout(closed).output().expect("a process");
     assert!(!failed.status.success() && link.is_symlink());

@@ -12,16 +12,22 @@ const WAIT: Duration = Duration::from_secs(30);
 
 /// Clicks on the page's download button, and waits for the file.
 pub(crate) async fn download(browser: &Browser, directory: &Path) -> PathBuf {
+    save(browser, "[data-do=download] [data-submit]", directory).await
+}
+
+/// The same for any button or link. The directory must be empty.
+pub(crate) async fn save(browser: &Browser, button: &str, directory: &Path) -> PathBuf {
     std::fs::create_dir_all(directory).expect("a directory");
     browser.download_to(directory).await;
-    browser.click("[data-do=download] [data-submit]").await;
+    browser.tap(button).await;
     until("the download", WAIT, || async {
         let entries = std::fs::read_dir(directory).expect("the directory");
         let mut files = entries.flatten().map(|entry| entry.path());
         // Chromium renames the file when it is complete.
         let is_complete = |file: &PathBuf| {
-            file.extension()
-                .is_some_and(|end| end == "pem" || end == "snap")
+            file.extension().is_some_and(|end| {
+                matches!(end.to_str(), Some("pem" | "snap" | "txt" | "asc" | "age"))
+            })
         };
         files.find(is_complete).ok_or("no file yet")
     })

@@ -16,7 +16,7 @@ use crate::cargo;
 use crate::child::Progress;
 use crate::places::Places;
 
-const TREE: &str = "tree --locked --package holdfast --edges normal,no-proc-macro --prefix depth";
+const TREE: &str = "tree --locked --edges normal,no-proc-macro --prefix depth";
 /// How the names of files with licenses begin.
 const LICENSE_NAMES: [&str; 5] = ["COPYING", "COPYRIGHT", "LICENCE", "LICENSE", "NOTICE"];
 
@@ -85,9 +85,19 @@ pub(super) struct Dependencies {
 }
 
 impl Dependencies {
-    pub(super) fn read(places: &Places, progress: &mut Progress) -> Result<Self> {
+    pub(super) fn read(places: &Places, progress: &mut Progress, windows: bool) -> Result<Self> {
         let mut tree = cargo::plain(places);
-        let tree = progress.output("dist", LIMIT, tree.args(TREE.split(' ')))?;
+        tree.args(TREE.split(' '));
+        if windows {
+            tree.args([
+                "--package=holdfast-cli",
+                "--target",
+                crate::laptops::WINDOWS,
+            ]);
+        } else {
+            tree.arg("--package=holdfast");
+        }
+        let tree = progress.output("dist", LIMIT, &mut tree)?;
         Self::new(&tree, &cargo::metadata(places)?)
     }
 
@@ -130,7 +140,8 @@ impl Dependencies {
 
     /// The SBOM in CycloneDX 1.5.
     pub(super) fn sbom(&self, time: &str) -> Value {
-        let own = format!("holdfast@{VERSION}");
+        let programs = ["holdfast", "holdfast-cli"].map(|name| format!("{name}@{VERSION}"));
+        let own = programs.iter().find(|id| self.graph.contains_key(*id));
         let mut sbom = json!({
             "bomFormat": "CycloneDX",
             "specVersion": "1.5",
@@ -142,7 +153,7 @@ impl Dependencies {
             let needs = self.graph.get(id).into_iter().flatten();
             dependencies.push(json!({ "ref": id, "dependsOn": needs.collect::<Vec<_>>() }));
             let mut entry = component.entry(id);
-            if *id == own {
+            if Some(id) == own {
                 entry["type"] = "application".into();
                 sbom["metadata"]["component"] = entry;
             } else {

@@ -1,7 +1,7 @@
 //! Makes the container image: one layer with the binary and a few unpacked Debian packages (`install.sh image`).
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
 
@@ -15,6 +15,7 @@ use crate::install::install;
 const USER: u32 = 10001;
 /// Belongs to the user, so that a new volume at this place does too.
 const DATA: &str = "./var/lib/holdfast";
+const ENTRY_POINT: &str = "holdfast-entrypoint";
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Files of the packages that no program in the image reads. The licenses stay.
 const UNUSED: [&str; 6] = [
@@ -34,6 +35,10 @@ pub(super) fn make(dist: &mut Dist<'_>, tree: &Path) -> Result<()> {
     for part in ["bin", "share/doc"] {
         dist.link_tree(&tree.join(part), &root.join("usr/local").join(part))?;
     }
+    let bin = root.join("usr/local/bin");
+    symlink("holdfast", bin.join("vault"))?;
+    write(&bin.join(ENTRY_POINT), include_str!("entrypoint.sh"))?;
+    fs::set_permissions(bin.join(ENTRY_POINT), fs::Permissions::from_mode(0o755))?;
     // `holdfast login` stores its token in the home directory, which must not be the data directory.
     let user = format!("holdfast:x:{USER}:{USER}::/tmp:/bin/sh");
     let users = format!("root:x:0:0::/:/bin/sh\n{user}\n");
@@ -105,7 +110,7 @@ fn archives(dist: &mut Dist<'_>) -> Result<()> {
         "config": {
             "User": format!("{USER}:{USER}"),
             "Env": [PATH],
-            "Entrypoint": ["holdfast"],
+            "Entrypoint": [ENTRY_POINT],
             "ExposedPorts": { "8200/tcp": {}, "8201/udp": {} },
             "Labels": {
                 "org.opencontainers.image.title": "Holdfast",

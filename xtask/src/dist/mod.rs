@@ -116,15 +116,19 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     }
     let binary: Option<PathBuf> = args.value("--binary")?;
     let (fast, verify) = (args.flag("--fast"), args.flag("--verify"));
+    let windows = args.flag("--windows");
     args.finish()?;
+    ensure!(!(verify && windows), "`--verify` is only for Linux");
     ensure!(!verify || is_root(), "`--verify` needs root, for chroot");
     let binary = match binary {
         Some(binary) => binary,
+        None if windows => crate::laptops::build_for_windows(places, "release")?,
         None => cargo::build_for_others(places)?,
     };
-    let out = places.target.join("dist");
+    let name = if windows { "dist-windows" } else { "dist" };
+    let out = places.target.join(name);
     let mut progress = Progress::start(places, "dist");
-    let mut result = make(places, &mut progress, &binary, &out, fast);
+    let mut result = make(places, &mut progress, &binary, &out, fast, windows);
     if verify {
         result = result.and_then(|()| verify::all(places, &mut progress, &out));
     }
@@ -137,7 +141,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
 /// Packages the tests' binary and tries the artifacts. Returns a note for the summary.
 pub(crate) fn ci(places: &Places, binary: &Path, progress: &mut Progress) -> Result<String> {
     let out = places.target.join("dist-ci");
-    make(places, progress, binary, &out, true)?;
+    make(places, progress, binary, &out, true, false)?;
     let note = if is_root() || env::var_os("CI").is_some() {
         verify::all(places, progress, &out)?;
         ""
@@ -153,18 +157,19 @@ fn is_root() -> bool {
 }
 
 /// Replaces the directory `out` with one that has all artifacts.
-fn make(
+pub(crate) fn make(
     places: &Places,
     progress: &mut Progress,
     binary: &Path,
     out: &Path,
     fast: bool,
+    windows: bool,
 ) -> Result<()> {
     let binary = fs::canonicalize(binary).with_context(|| format!("no {}", binary.display()))?;
     // The modes of directories must not depend on the user.
     rustix::process::umask(Mode::WGRP | Mode::WOTH);
     install(places, "packaging", progress)?;
-    let dependencies = Dependencies::read(places, progress)?;
+    let dependencies = Dependencies::read(places, progress, windows)?;
     let mut dist = Dist {
         names: Names::new()?,
         commit: Commit::read(places, progress)?,
@@ -177,10 +182,16 @@ fn make(
     if out.exists() {
         fs::remove_dir_all(out).with_context(|| format!("cannot remove {}", out.display()))?;
     }
+    if windows {
+        return dist.for_windows(&binary, &dependencies);
+    }
     let tree = dist.work.join(&dist.names.stem);
     fs::create_dir_all(tree.join("bin"))?;
     dist.add_program(&tree, &binary)?;
-    dist.add_documents(&tree, &dependencies)?;
+    let documents = tree.join("share/doc/holdfast");
+    let settings = dist.source("packaging/holdfast.env")?;
+    write(&documents.join("holdfast.env"), &settings)?;
+    dist.add_documents(&documents, &dependencies)?;
     dist.tarball()?;
     deb::make(&mut dist, &tree)?;
     image::make(&mut dist, &tree)?;
@@ -244,13 +255,8 @@ impl Dist<'_> {
         write(&tree.join(UNIT), &unit)
     }
 
-    fn add_documents(&mut self, tree: &Path, dependencies: &Dependencies) -> Result<()> {
-        let documents = tree.join("share/doc/holdfast");
-        for (from, to) in [
-            ("LICENSE", "copyright"),
-            ("CHANGELOG.md", "CHANGELOG.md"),
-            ("packaging/holdfast.env", "holdfast.env"),
-        ] {
+    fn add_documents(&mut self, documents: &Path, dependencies: &Dependencies) -> Result<()> {
+        for (from, to) in [("LICENSE", "copyright"), ("CHANGELOG.md", "CHANGELOG.md")] {
             write(&documents.join(to), &self.source(from)?)?;
         }
         let licenses = dependencies.licenses()?;
@@ -262,6 +268,22 @@ impl Dist<'_> {
         let sbom = format!("{:#}\n", dependencies.sbom(&self.commit.time));
         write(&documents.join("sbom.cdx.json"), &sbom)?;
         write(&self.out.join(&self.names.sbom), &sbom)
+    }
+
+    /// Makes a ZIP archive with the CLI, under the name that the manual uses.
+    fn for_windows(&mut self, binary: &Path, dependencies: &Dependencies) -> Result<()> {
+        const PACK: &str = r#"x86_64-w64-mingw32-objcopy --strip-debug -I pei-x86-64 "$1" holdfast.exe &&
+            chmod 755 holdfast.exe && touch -d "@$SOURCE_DATE_EPOCH" * && zip -qX "$2" "$3" *"#;
+        install(self.places, "mingw", self.progress)?;
+        let stem = format!("holdfast_{VERSION}_windows_amd64");
+        self.names.sbom = format!("{stem}.cdx.json");
+        self.add_documents(&self.work.clone(), dependencies)?;
+        let mut pack = Command::new("sh");
+        pack.args(["-c", PACK, "sh"]).arg(binary);
+        pack.args([format!("-{}", self.level), format!("../{stem}.zip")]);
+        self.run(pack.env("TZ", "UTC").env("LC_ALL", "C"))?;
+        fs::remove_dir_all(&self.work)?;
+        self.checksums()
     }
 
     fn tarball(&mut self) -> Result<()> {

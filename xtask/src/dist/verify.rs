@@ -150,7 +150,20 @@ fn image(names: &Names) -> Result<()> {
         let script = "grep -q BEGIN /etc/ssl/certs/ca-certificates.crt && mktemp -d";
         output(root.command(&user, shell).args(["-c", script]))?;
     }
+    dev_server(&root, &user, entry_point)?;
     Cluster::start(&root, &user, &format!("{entry_point} server"))?.read_secret()
+}
+
+/// Does what Testcontainers does. Without its variable, no server starts.
+fn dev_server(root: &Root, user: &str, entry_point: &str) -> Result<()> {
+    let mut start = root.command(user, entry_point);
+    ensure!(output(&mut start).is_err_and(|error| error.to_string().contains("Usage:")));
+    let mut server = start.env("VAULT_DEV_ROOT_TOKEN_ID", "test").spawn()?;
+    let vault = "env VAULT_ADDR=http://0.0.0.0:8200 VAULT_TOKEN=test vault";
+    let written = until(|| root.run(&format!("{vault} status")))
+        .and_then(|_| root.run(&format!("{vault} kv put secret/a b=c")));
+    server.kill().and_then(|()| server.wait())?;
+    written.map(drop)
 }
 
 /// Runs a program that must succeed, and returns its output.

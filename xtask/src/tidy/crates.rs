@@ -3,7 +3,7 @@
 /// All layers, from top to bottom, without `holdfast-`. A crate can depend only on those after it. Add new crates here.
 const LAYERS: [&str; 8] = [
     "libfuzzer fuzz sim holdfast node format0 api request engines auth identity",
-    "cli migrate access lease audit contract",
+    "cli gameday migrate access lease audit contract",
     // Only these can decrypt.
     "barrier crypto",
     // Replication handles only ciphertext.
@@ -11,7 +11,7 @@ const LAYERS: [&str; 8] = [
     "connectors recipients memory keys totp types",
     // These work without the server, and all others can use them.
     "ui kubernetes agent client",
-    "cloud hcl proto readiness sanitize scan template text workload",
+    "cloud hcl os proto readiness report sanitize scan template text workload",
     "check",
 ];
 /// The client must not link RocksDB or openraft, although these crates are below it.
@@ -22,7 +22,7 @@ const TOOLS: [(&str, &str); 13] = [
     ("benches", "client proto tests"),
     (
         "chaos",
-        "check client consensus machine report shim-layout store tests types workload",
+        "check client consensus gameday machine report shim-layout store tests types workload",
     ),
     ("databases", "ports skip"),
     ("doubles", ""),

@@ -18,7 +18,10 @@ pub(super) fn check(places: &Places) -> Result<Vec<String>> {
     for client in CLIENTS {
         let linked = tree(places, &format!("--edges=no-dev --package={client}"))?;
         let names = linked.iter().filter_map(|line| line.split(' ').next());
-        errors.extend(names.filter(|name| SERVER_ONLY.contains(name)).map(|name| {
+        let is_banned = |name: &&str| {
+            SERVER_ONLY.contains(name) || (client, *name) == ("holdfast-client", "tokio-postgres")
+        };
+        errors.extend(names.filter(is_banned).map(|name| {
             format!("{client} must not link {name}; see `cargo tree -p {client} -i {name}`")
         }));
     }

@@ -31,8 +31,12 @@ const EMPTY_NAMES: [&str; 7] = [
 const UNFINISHED: [&str; 6] = [
     "// TODO", "// FIXME", "// XXX", "// HACK", "# TODO", "# FIXME",
 ];
-/// The only crates that can use `unsafe`: locked memory, and the shim that replaces libc functions to inject faults.
-const UNSAFE_HOMES: [&str; 2] = ["crates/holdfast-memory/", "chaos/shim/"];
+/// The only places for `unsafe`: the Windows API, locked memory, and the shim that replaces libc functions to inject faults.
+const UNSAFE_HOMES: [&str; 3] = [
+    "crates/holdfast-os/src/windows.rs",
+    "crates/holdfast-memory/",
+    "chaos/shim/",
+];
 /// The crates whose timers the simulator controls.
 const SIMULATED: &str =
     "access barrier consensus contract engines identity lease machine request workload";
@@ -152,7 +156,7 @@ fn check_line(path: &str, line: &str, near: &[&str]) -> Option<&'static str> {
     }
     let may_be_unsafe = UNSAFE_HOMES.iter().any(|home| path.starts_with(home));
     if has(&["unsafe_code"]) && !may_be_unsafe {
-        return Some("`unsafe` is allowed only in holdfast-memory and the shim");
+        return Some("`unsafe` is allowed only in holdfast-memory, the shim and for Windows");
     }
     if line.starts_with("#[path") {
         return Some("includes a file from elsewhere; move the module, or make it a crate");

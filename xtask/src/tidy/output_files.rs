@@ -9,9 +9,8 @@ const CRATES: [&str; 6] = [
     "holdfast-migrate",
     "holdfast-scan",
 ];
-/// `OutputFile` itself, files in a private directory, Unix sockets, and the test that generates the CLI reference.
-const EXEMPT: [&str; 4] = [
-    "holdfast-agent/src/output_file/",
+/// Files in a private directory, Unix sockets, and the test that generates the CLI reference.
+const EXEMPT: [&str; 3] = [
     "holdfast-agent/src/memory_files.rs",
     "holdfast-agent/src/socket.rs",
     "holdfast/src/help/reference.rs",

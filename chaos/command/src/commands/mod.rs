@@ -10,8 +10,7 @@ mod sweep;
 
 use crate::network_namespace;
 use crate::terminal::Exit;
-use anyhow::{Context, bail};
-use tokio::signal::unix::{SignalKind, signal};
+use anyhow::Context;
 use tokio::sync::watch;
 
 #[derive(clap::Subcommand)]
@@ -33,7 +32,6 @@ pub(crate) enum Command {
     /// Show which faults this machine supports, and why others do not work
     Doctor(list::Doctor),
     /// Run a game day: rehearse a failure on a live cluster
-    #[command(subcommand)]
     Gameday(gameday::Gameday),
 }
 
@@ -60,30 +58,11 @@ impl Command {
     }
 }
 
-/// Runs a future until it completes or is interrupted. The first Ctrl-C asks it to heal and end; the second drops it,
-/// which still ends its processes and removes its mounts.
-///
-/// It runs on this thread, because the kernel ends child processes together with the thread that started them.
+/// Runs the work on this thread, because the kernel ends child processes together with the thread that started them.
 fn until_interrupted<T, Work>(work: impl FnOnce(watch::Receiver<bool>) -> Work) -> anyhow::Result<T>
 where
     Work: Future<Output = anyhow::Result<T>>,
 {
     let runtime = tokio::runtime::Runtime::new().context("starting a runtime")?;
-    runtime.block_on(async {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
-        let (stop, stopped) = watch::channel(false);
-        let work = work(stopped);
-        tokio::pin!(work);
-        loop {
-            tokio::select! {
-                done = &mut work => return done,
-                _asked = interrupt.recv() => {}
-                _asked = terminate.recv() => {}
-            }
-            if stop.send_replace(true) {
-                bail!("interrupted twice");
-            }
-        }
-    })
+    runtime.block_on(crate::terminal::until_interrupted(work))
 }

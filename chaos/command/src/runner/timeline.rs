@@ -3,6 +3,7 @@
 use super::Facts;
 use super::faults::{Active, Healed};
 use super::testbed::Testbed;
+use crate::budget;
 use crate::catalogue::{self, Cost};
 use crate::judge;
 use crate::scenario::{Scenario, Target};
@@ -133,9 +134,13 @@ impl Timeline<'_> {
                 .collect(),
         };
         let chosen = view.choose(&step.target, self.scenario.minority(), step.pick);
-        let breaks = chosen.as_ref().map(|nodes| view.breaks(fault.cost, nodes));
+        let breaks = chosen
+            .as_ref()
+            .map(|nodes| budget::breaks(&view, fault.cost, nodes));
         let reason = match (chosen, breaks) {
-            (Some(nodes), Some(breaks)) if view.allows(self.scenario.budget(), &breaks) => {
+            (Some(nodes), Some(breaks))
+                if budget::allows(&view, self.scenario.budget(), &breaks) =>
+            {
                 if fault.cost == Cost::Lost {
                     self.facts.damaged.extend(&nodes);
                 }

@@ -6,6 +6,8 @@ mod tests;
 
 use crate::catalogue::Params;
 use crate::faults::relay::Rule;
+pub(crate) use crate::target::{Regions, Target};
+
 use crate::human_duration::HumanDuration;
 use crate::terminal::command_name;
 use anyhow::{Context, ensure};
@@ -182,28 +184,6 @@ pub(crate) enum Disk {
     Image,
 }
 
-/// Nodes by region. Empty: all nodes are in one place.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct Regions(pub(crate) BTreeMap<String, Vec<u64>>);
-
-impl Regions {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The nodes of a region; `None` if it does not exist.
-    pub(crate) fn nodes(&self, name: &str) -> Option<&[u64]> {
-        self.0.get(name).map(Vec::as_slice)
-    }
-
-    /// The region of a node.
-    pub(crate) fn of(&self, node: u64) -> Option<&str> {
-        let found = self.0.iter().find(|(_, nodes)| nodes.contains(&node));
-        found.map(|(name, _)| name.as_str())
-    }
-}
-
 /// The distance between two regions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -249,35 +229,6 @@ pub(crate) struct Phase {
 
 const fn a_little() -> HumanDuration {
     HumanDuration::millis(300)
-}
-
-/// Target of a fault. The leader is determined when the fault starts; random choices depend on the seed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(
-    rename_all = "kebab-case",
-    expecting = "expected leader, follower, minority, all, random, leader-region, holder-region, a list of node ids or { region = NAME }"
-)]
-pub(crate) enum Target {
-    Leader,
-    /// One follower.
-    Follower,
-    /// As many nodes as the cluster tolerates to lose, with or without the leader.
-    Minority,
-    All,
-    /// One node.
-    #[default]
-    Random,
-    /// All nodes in the leader's region.
-    LeaderRegion,
-    /// All nodes in one region that has a node with a read lease, but not the leader.
-    HolderRegion,
-    /// All nodes in this region.
-    #[serde(untagged)]
-    Region {
-        region: String,
-    },
-    #[serde(untagged)]
-    Nodes(Vec<u64>),
 }
 
 /// How many nodes may be broken at once.

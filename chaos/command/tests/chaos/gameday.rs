@@ -197,7 +197,10 @@ async fn fault_ends_by_itself_or_by_abort() {
     // This plan lies: no majority is left.
     let changes = [
         LONG[0],
-        ("\"leader\"", "[1, 2]\nkeeps_serving = true"),
+        (
+            "\"leader\"\ninject = \"isolate\"",
+            "[1, 2]\nkeeps_serving = true",
+        ),
         ("\"10s\"", "\"2s\""),
     ];
     let harmful = changed(&cluster, "leader-loss", &changes);

@@ -316,6 +316,13 @@ impl Timeline {
                 lines += &format!("M{} 20V{foot}", self.axis.x(fault.from_ns));
             }
         }
+        let mut elections = String::new();
+        if figures.leader_changes.len() <= LINES_MAX {
+            for change in &figures.leader_changes {
+                elections += &format!("M{} 20V{foot}", self.axis.x(change.at_ns));
+            }
+        }
+        self.path("election", elections);
         for (class, d) in [("grid", grid), ("outage", outages), ("strike", lines)] {
             let (class, kind) = (class.to_owned(), Kind::Path(d));
             self.behind.push(Shape { class, kind });

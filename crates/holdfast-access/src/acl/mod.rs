@@ -61,6 +61,14 @@ pub struct Explanation<'a> {
     pub rules: Vec<(&'a str, &'a Rule)>,
 }
 
+impl Explanation<'_> {
+    /// The policies whose deciding rules grant a capability.
+    pub fn granting(&self, used: Capability) -> impl Iterator<Item = &str> {
+        (self.rules.iter())
+            .filter_map(move |(name, rule)| rule.capabilities.has(used).then_some(*name))
+    }
+}
+
 /// The most specific rules that match a path. All have the same pattern.
 struct DecidingRules<'a> {
     rules: Vec<(&'a str, &'a Rule)>,

@@ -2,7 +2,7 @@
 
 /// The initial text of `default`, which lets every token manage itself.
 /// Operators may change the stored policy.
-pub(crate) const DEFAULT_POLICY: &str = r#"# Every token has this policy, unless it was created with no_default_policy.
+pub const DEFAULT_POLICY: &str = r#"# Every token has this policy, unless it was created with no_default_policy.
 # The policy can be changed, but not deleted.
 
 # Look up, renew and revoke the token itself.

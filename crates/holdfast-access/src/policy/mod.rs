@@ -16,6 +16,7 @@ mod pattern;
 mod store;
 mod template;
 
+pub use builtin::DEFAULT_POLICY;
 pub use capability::{Capability, CapabilitySet};
 pub use constraints::{Inputs, Missing};
 pub use control_group::{ControlGroup, Factor};
@@ -24,7 +25,7 @@ pub use grammar::{Policy, PolicyError, Rule, VariableRule, parse};
 pub use lint::{Finding, KV2_ROUTES, lint, lint_kv2};
 pub use lists::labelled_lists;
 pub use name::PolicyName;
-pub use pattern::Pattern;
+pub use pattern::{Pattern, PatternError};
 pub use store::{PolicyVersion, StoredPolicy, delete, expire, list, load, store};
 
 pub(crate) use builtin::WRAPPING_RULES;

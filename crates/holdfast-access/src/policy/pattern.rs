@@ -250,10 +250,11 @@ impl PatternTemplate {
     /// # Errors
     /// As [`Pattern::parse`].
     pub(crate) fn parse(text: &str) -> Result<Option<Self>, PatternError> {
-        let Some(template) = Template::parse(text)? else {
+        let Some(mut template) = Template::parse(text)? else {
             return Ok(None);
         };
         Pattern::parse(&template.with_each("x"))?;
+        template.allow_subtree();
         Ok(Some(Self {
             text: text.to_owned(),
             template,
@@ -439,6 +440,41 @@ mod tests {
         }
         let wild = resolve("+/{{identity.entity.name}}", "", true).unwrap();
         assert!(wild.matches("a/b") && !wild.matches("a"));
+    }
+
+    #[test]
+    fn slashes_need_an_administered_subtree_or_a_fixed_number_of_segments() {
+        for (end, value, granted) in [
+            ("metadata.p}}/*", "a/b", true),
+            ("metadata.p}}/c", "a/b", false),
+            ("metadata.p}}/*", "a/..", false),
+            ("metadata.p}}*", "a/", false),
+            ("aliases.m.metadata.p}}/*", "a/b", false),
+            ("aliases.m.metadata.p | segments 2}}/c", "a/b", true),
+            ("aliases.m.metadata.p | segments 2}}/*", "a", false),
+            ("aliases.m.metadata.p | segments 2}}/*", "a/b/c", false),
+            ("aliases.m.metadata.p | segments 2}}/*", "a/+", false),
+        ] {
+            let metadata = vec![("p".to_owned(), value.to_owned())];
+            let aliases = vec![holdfast_contract::Alias {
+                mount_accessor: "m".to_owned(),
+                metadata: metadata.clone().into(),
+                id: String::new(),
+                name: String::new(),
+                custom_metadata: Vec::new(),
+            }];
+            let identity = Identity {
+                metadata,
+                aliases,
+                ..Identity::default()
+            };
+            let text = ["kv/{{identity.entity.", end].concat();
+            let template = PatternTemplate::parse(&text).unwrap().unwrap();
+            let found = template.resolve(&Substitution::for_policies(Some(&identity)), false);
+            let both = found
+                .map(|own| [own, template.outline().unwrap()].map(|it| it.matches("kv/a/b/c")));
+            assert_eq!(both, granted.then_some([true; 2]), "{end} {value}");
+        }
     }
 
     #[test]

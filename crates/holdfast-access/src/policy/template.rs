@@ -9,6 +9,8 @@ use std::cell::Cell;
 const POLICY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Maximum number of bytes that identity templates insert into one secrets engine setting.
 const SETTING_BYTES_MAX: usize = 64 * 1024;
+/// Maximum number of path segments that an identity template can ask for with `| segments N`.
+const SEGMENTS_MAX: usize = 32;
 
 /// The values of a caller, with a limit on the bytes that are inserted. A value beyond the limit counts as missing, so a
 /// rule that grants matches nothing and a rule that denies applies.
@@ -49,9 +51,32 @@ impl<'a> Substitution<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Template {
     /// Each selector with the text before it.
-    parts: Vec<(String, Selector)>,
+    parts: Vec<(String, Selector, Segments)>,
     /// The text after the last selector.
     tail: String,
+}
+
+/// Whether a value is a path, in which `/` is not forbidden.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Segments {
+    Unspecified,
+    /// `| segments N`. With a fixed number, no caller's path lies below that of another.
+    Exactly(usize),
+    Any,
+}
+
+impl Segments {
+    fn admits(self, value: &str, forbidden: &[char]) -> bool {
+        let is_usable = |text: &str| {
+            !text.is_empty() && !text.contains(|c: char| c.is_control() || forbidden.contains(&c))
+        };
+        let mut segments = value.split('/');
+        match self {
+            Self::Unspecified => is_usable(value),
+            Self::Exactly(count) if segments.clone().count() != count => false,
+            _ => segments.all(|segment| is_usable(segment) && !matches!(segment, "." | "..")),
+        }
+    }
 }
 
 /// What a template stands for.
@@ -79,7 +104,7 @@ enum Part {
 /// A template is not closed, or its name is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a template must be {{{{identity.entity.…}}}} or {{{{identity.groups.…}}}}, ending in id, name or metadata.<key>"
+    "a template must be {{{{identity.entity.…}}}} or {{{{identity.groups.…}}}}, ending in id, name or metadata.<key>; only metadata can be followed by `| segments N`, with N from 1 to {SEGMENTS_MAX}"
 )]
 pub struct TemplateError;
 
@@ -90,12 +115,42 @@ impl Template {
         let mut rest = text;
         while let Some((before, after)) = rest.split_once("{{") {
             let (name, tail) = after.split_once("}}").ok_or(TemplateError)?;
-            let selector = Selector::parse(name.trim()).ok_or(TemplateError)?;
-            parts.push((before.to_owned(), selector));
+            // With its modifier, the name must be that of a metadata key. An older node then finds no value, and fails closed.
+            let mut selector = Selector::parse(name.trim()).ok_or(TemplateError)?;
+            let mut segments = Segments::Unspecified;
+            if let Some((name, modifier)) = name.rsplit_once('|')
+                && let Some(count) = modifier.trim_start().strip_prefix("segments ")
+            {
+                let count = count
+                    .trim()
+                    .parse()
+                    .ok()
+                    .filter(|count| (1..=SEGMENTS_MAX).contains(count));
+                segments = Segments::Exactly(count.ok_or(TemplateError)?);
+                selector = Selector::parse(name.trim()).ok_or(TemplateError)?;
+            }
+            parts.push((before.to_owned(), selector, segments));
             rest = tail;
         }
         let tail = rest.to_owned();
         Ok((!parts.is_empty()).then_some(Self { parts, tail }))
+    }
+
+    /// Lets an administrator's value before the final glob of a pattern be a path. It then names a part of the subtree
+    /// that its first segment would name.
+    pub(crate) fn allow_subtree(&mut self) {
+        if let Some((_, selector, segments @ Segments::Unspecified)) = self.parts.last_mut()
+            && selector.is_administered()
+            && matches!(self.tail.as_str(), "/*" | "*")
+        {
+            *segments = Segments::Any;
+        }
+    }
+
+    /// Whether the whole text is one value that only the identity API writes.
+    pub(crate) fn is_administered_value(&self) -> bool {
+        self.tail.is_empty()
+            && matches!(&self.parts[..], [(before, selector, _)] if before.is_empty() && selector.is_administered())
     }
 
     /// The text in pieces, with the caller's values. A piece is `None` where the caller has no value, or one that is
@@ -105,24 +160,38 @@ impl Template {
         values: &'a Substitution<'a>,
         forbidden: &'static [char],
     ) -> impl Iterator<Item = Option<&'a str>> {
-        let usable = |value: &&str| {
-            !value.is_empty() && !value.contains(|c: char| c.is_control() || forbidden.contains(&c))
-        };
-        let pieces = self.parts.iter().flat_map(move |(before, selector)| {
-            [Some(before.as_str()), values.value(selector).filter(usable)]
-        });
+        let pieces = self
+            .parts
+            .iter()
+            .flat_map(move |(before, selector, segments)| {
+                let usable = |value: &&str| segments.admits(value, forbidden);
+                [Some(before.as_str()), values.value(selector).filter(usable)]
+            });
         pieces.chain([Some(self.tail.as_str())])
     }
 
-    /// The text with the same replacement for every template.
+    /// The text with the same replacement for every template, or for each of its segments.
     pub(crate) fn with_each(&self, replacement: &str) -> String {
         let parts = self.parts.iter();
-        let pieces = parts.flat_map(|(before, _)| [before.as_str(), replacement]);
-        pieces.chain([self.tail.as_str()]).collect()
+        let pieces = parts.map(|(before, _, segments)| match segments {
+            Segments::Exactly(count) => format!("{before}{}", vec![replacement; *count].join("/")),
+            _ => format!("{before}{replacement}"),
+        });
+        pieces.chain([self.tail.clone()]).collect()
     }
 }
 
 impl Selector {
+    /// Whether only the identity API writes the value. Names and alias metadata can come from a login.
+    const fn is_administered(&self) -> bool {
+        match self {
+            Self::Alias(_, part) => matches!(part, Part::CustomMetadata(_)),
+            Self::Entity(part) | Self::GroupById(_, part) | Self::GroupByName(_, part) => {
+                matches!(part, Part::Metadata(_))
+            }
+        }
+    }
+
     fn parse(name: &str) -> Option<Self> {
         let name = name.strip_prefix("identity.")?;
         if let Some(alias) = name.strip_prefix("entity.aliases.") {

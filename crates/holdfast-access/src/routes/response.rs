@@ -22,6 +22,7 @@ pub fn auth(token: &str, record: &TokenRecord, now_ms: u64) -> AuthReply {
         orphan: record.is_orphan(),
         num_uses: record.num_uses,
         mfa: None,
+        display_name: record.display_name.clone(),
     }
 }
 

@@ -50,7 +50,7 @@ pub(crate) fn validate(txn: &mut Txn, key: String) -> Result<Option<Valid>, TxnE
 }
 
 /// Identifies the caller by its token. Consumes one use of a token with limited uses; after the last one the token is
-/// revoked.
+/// revoked. Also returns the token's record as it was before this use.
 ///
 /// # Errors
 /// [`Refusal::Denied`] when the token does not exist, it or an ancestor has expired or was revoked, or it may not be
@@ -59,7 +59,7 @@ pub fn authenticate(
     txn: &mut Txn,
     token: &str,
     address: Option<IpAddr>,
-) -> Result<Caller, Refusal> {
+) -> Result<(Caller, Arc<TokenRecord>), Refusal> {
     if token.is_empty() || token.len() > TOKEN_BYTES_MAX {
         return Err(Refusal::Denied);
     }
@@ -78,7 +78,7 @@ pub fn authenticate(
         }
         _ => (valid.key.clone(), u64::MAX),
     };
-    Ok(Caller {
+    let caller = Caller {
         token: Zeroizing::new(token.to_owned()),
         accessor: record.accessor.clone(),
         policies: record.policies.clone(),
@@ -90,7 +90,8 @@ pub fn authenticate(
         leases_end_ms,
         last_use: record.num_uses == 1,
         token_key: valid.key,
-    })
+    };
+    Ok((caller, valid.record))
 }
 
 /// The token with this text, if it and all its ancestors are valid.

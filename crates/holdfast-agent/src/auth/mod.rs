@@ -10,9 +10,11 @@ mod sinks;
 use crate::config::{AutoAuth, Method};
 use crate::connection::Connection;
 use crate::error::Error;
-use holdfast_client::{Auth, Client, Request, Response, Token};
+use holdfast_client::{
+    AppRole, Auth, Cert, Client, Jwt, LoginMethod as _, SdkError, Token, Userpass,
+};
 use holdfast_text::LineEnds;
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 use std::path::Path;
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -28,6 +30,15 @@ pub(crate) enum LoggedIn {
     Token(Auth),
     /// The wrapped token, which is only for sinks.
     Wrapped(Json),
+}
+
+impl LoggedIn {
+    fn despite(error: SdkError) -> Result<Self, Error> {
+        match error.wrap_info() {
+            Some(info) => Ok(Self::Wrapped(info.expose_json().clone())),
+            None => Err(Error::sdk("log in")(error)),
+        }
+    }
 }
 
 /// Logs in with one method. Credentials whose files were removed are remembered.
@@ -87,20 +98,22 @@ impl Authenticator {
     }
 
     pub(crate) async fn log_in(&mut self) -> Result<LoggedIn, Error> {
-        let (route, body) = match &self.method {
-            Method::Token(token) => return found(&self.client, token.clone()).await,
-            Method::TokenFile(path) => {
-                let token = Token::new(read(path)?.as_str());
-                return found(&self.client, token).await;
-            }
+        if matches!(self.method, Method::Certificate { .. }) {
+            // The files may have changed.
+            self.client = self.connection.client(self.wrap_ttl)?;
+        }
+        let (client, mount) = (&mut self.client.clone(), &self.mount.clone());
+        let route = &format!("{mount}/login");
+        let result = match &self.method {
+            Method::Token(token) => token.clone().log_in(client).await,
+            Method::TokenFile(path) => Token::new(read(path)?.as_str()).log_in(client).await,
             Method::AppRole { role_id, .. } => {
-                let role_id = read(role_id)?;
-                let secret_id = self.secret_id().await?;
-                let mut body = json!({ "role_id": role_id.as_str() });
-                if let Some(secret_id) = secret_id {
-                    body["secret_id"] = Json::from(secret_id.as_str());
-                }
-                ("login".to_owned(), body)
+                let (role_id, secret_id) =
+                    (read(role_id)?, self.secret_id().await?.unwrap_or_default());
+                AppRole::new(&*role_id, &*secret_id)
+                    .mount(mount)
+                    .log_in(client)
+                    .await
             }
             Method::Jwt {
                 role,
@@ -108,8 +121,7 @@ impl Authenticator {
                 removes,
             } => {
                 let jwt = remembered(path, *removes, &mut self.secret)?;
-                let body = json!({ "role": role, "jwt": jwt.as_str() });
-                ("login".to_owned(), body)
+                Jwt::new(role, &*jwt).mount(mount).log_in(client).await
             }
             Method::Password {
                 username,
@@ -117,23 +129,24 @@ impl Authenticator {
                 removes,
             } => {
                 let password = remembered(path, *removes, &mut self.secret)?;
-                let body = json!({ "password": password.as_str() });
-                (format!("login/{username}"), body)
+                Userpass::new(username, &*password)
+                    .mount(mount)
+                    .log_in(client)
+                    .await
             }
             Method::Certificate { name, .. } => {
-                // The files may have changed.
-                self.client = self.connection.client(self.wrap_ttl)?;
-                let body = name
-                    .as_ref()
-                    .map_or_else(|| json!({}), |name| json!({ "name": name }));
-                ("login".to_owned(), body)
+                let name = name.as_deref().unwrap_or_default();
+                Cert::role(name).mount(mount).log_in(client).await
             }
             Method::Gcp(settings) => {
                 let chain = holdfast_cloud::google::Chain::of_process();
-                let login = Box::pin(gcp::login(chain, settings));
-                ("login".to_owned(), login.await?)
+                let body = Box::pin(gcp::login(chain, settings)).await?;
+                client.authenticate(route, body).await
             }
-            Method::Azure(role, token) => ("login".to_owned(), azure::login(role, token).await?),
+            Method::Azure(role, token) => {
+                let body = azure::login(role, token).await?;
+                client.authenticate(route, body).await
+            }
             Method::Aws {
                 role,
                 region,
@@ -143,16 +156,10 @@ impl Authenticator {
                 let chain = holdfast_cloud::aws::Chain::of_process();
                 let header = header_value.as_deref();
                 let body = aws::login(&chain, role, region, header, keys.as_ref()).await?;
-                ("login".to_owned(), body)
+                client.authenticate(route, body).await
             }
         };
-        let request = Request::post(&format!("{}/{route}", self.mount), body);
-        let response = self
-            .client
-            .call(request)
-            .await
-            .map_err(Error::call("log in"))?;
-        logged_in(response)
+        result.map(LoggedIn::Token).or_else(LoggedIn::despite)
     }
 
     /// The secret ID of an AppRole. Its file may contain a token that wraps it.
@@ -193,56 +200,22 @@ impl Authenticator {
 
     /// The secret ID that a token wraps, if this path has created the token.
     async fn unwrapped(&self, wrapping: &str, creator: &str) -> Result<Zeroizing<String>, Error> {
-        let body = json!({ "token": wrapping });
-        let found = self.client.write("sys/wrapping/lookup", body).await;
-        let found = found.map_err(Error::call("look up the token that wraps the secret ID"))?;
-        let data = found.and_then(|secret| secret.data).unwrap_or_default();
-        if data.get("creation_path").and_then(Json::as_str) != Some(creator) {
+        let token = Token::new(wrapping);
+        let found = self.client.wrapping().creation_path(&token).await;
+        if found.map_err(Error::sdk("look up the token that wraps the secret ID"))? != creator {
             return Err(Error::invalid(
                 "the token in secret_id_file_path was not created by secret_id_response_wrapping_path; somebody may have \
                  read the secret ID",
             ));
         }
-        let client = self.client.with_token(Token::new(wrapping));
-        let unwrapped = client.write("sys/wrapping/unwrap", json!({})).await;
-        let unwrapped = unwrapped.map_err(Error::call("unwrap the secret ID"))?;
-        let data = unwrapped.and_then(|secret| secret.data).unwrap_or_default();
+        let unwrapped = self.client.wrapping().unwrap(&token).await;
+        let data = unwrapped
+            .map_err(Error::sdk("unwrap the secret ID"))?
+            .data
+            .unwrap_or_default();
         let secret_id = data.get("secret_id").and_then(Json::as_str);
         Ok(Zeroizing::new(secret_id.unwrap_or_default().to_owned()))
     }
-}
-
-/// What the answer to a login contains.
-fn logged_in(response: Response) -> Result<LoggedIn, Error> {
-    if response.is_wrapped() {
-        let info = response
-            .body
-            .and_then(|mut body| body.get_mut("wrap_info").map(Json::take));
-        return Ok(LoggedIn::Wrapped(info.unwrap_or_default()));
-    }
-    let secret = response.secret().map_err(Error::call("log in"))?;
-    let auth = secret.and_then(|secret| secret.auth).map(LoggedIn::Token);
-    auth.ok_or_else(|| Error::invalid("cannot log in: the response has no token"))
-}
-
-/// What a token that exists is good for.
-async fn found(client: &Client, token: Token) -> Result<LoggedIn, Error> {
-    let found = client
-        .with_token(token.clone())
-        .token_auth()
-        .lookup_self()
-        .await;
-    let found = found.map_err(Error::call("use the token"))?;
-    Ok(LoggedIn::Token(Auth {
-        client_token: token,
-        accessor: String::new(),
-        policies: Vec::new(),
-        lease_duration: found.get("ttl").and_then(Json::as_u64).unwrap_or(0),
-        renewable: found
-            .get("renewable")
-            .and_then(Json::as_bool)
-            .unwrap_or(false),
-    }))
 }
 
 /// Reads a credential, and removes its file if asked to. Without a file, the one that was read last is used.

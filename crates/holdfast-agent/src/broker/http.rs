@@ -27,6 +27,7 @@ use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::sync::watch;
 use zeroize::Zeroizing;
 
@@ -64,6 +65,26 @@ struct Secret {
     hidden: Vec<Zeroizing<String>>,
 }
 
+/// A client of the user's API, which is not the cluster.
+fn api_client(options: &BrokerOptions) -> Result<reqwest::Client, Error> {
+    let mut builder = reqwest::Client::builder()
+        .tls_backend_rustls()
+        .redirect(reqwest::redirect::Policy::none())
+        .no_proxy()
+        .connect_timeout(Duration::from_secs(5))
+        .pool_idle_timeout(Duration::from_secs(60));
+    let invalid = |error| Error::invalid(format!("cannot set up TLS with this CA: {error}"));
+    let trust = Connection {
+        authority: options.to_ca.clone(),
+        ..Connection::default()
+    };
+    if let Some(pem) = trust.authority_pem()? {
+        builder =
+            builder.tls_certs_only(reqwest::Certificate::from_pem_bundle(&pem).map_err(invalid)?);
+    }
+    builder.build().map_err(invalid)
+}
+
 impl Api {
     pub(super) fn new(
         options: &BrokerOptions,
@@ -89,12 +110,8 @@ impl Api {
         if !base.path().ends_with('/') {
             base.set_path(&format!("{}/", base.path()));
         }
-        let connection = Connection {
-            authority: options.to_ca.clone(),
-            ..Connection::default()
-        };
         Ok(Self {
-            http: connection.http(false)?,
+            http: api_client(options)?,
             base,
             credential,
             sources,

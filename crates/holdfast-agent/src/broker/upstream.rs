@@ -3,16 +3,16 @@
 use super::BrokerOptions;
 use crate::error::Error;
 use crate::socket::Stream;
-use rustix::net::sockopt;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, ServerName};
+use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// A silent database is asked for a sign of life after this time, then nine times at this interval.
@@ -73,12 +73,12 @@ impl Upstream {
                 let stream = TcpStream::connect((host.as_str(), *port)).await?;
                 stream.set_nodelay(true)?;
                 // Applications cannot find out that the database is gone: their connections end here.
-                sockopt::set_socket_keepalive(&stream, true)?;
-                sockopt::set_tcp_keepidle(&stream, KEEPALIVE_IDLE)?;
-                sockopt::set_tcp_keepintvl(&stream, KEEPALIVE_PERIOD)?;
+                let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE);
+                SockRef::from(&stream)
+                    .set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE_PERIOD))?;
                 Box::new(stream)
             }
-            Place::Unix(path) => Box::new(UnixStream::connect(path).await?),
+            Place::Unix(path) => Box::new(holdfast_os::connect_socket(path).await?),
         })
     }
 

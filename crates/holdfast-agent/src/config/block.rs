@@ -264,6 +264,11 @@ impl Block {
         Ok(blocks.pop())
     }
 
+    /// The names of the settings that are left.
+    pub(super) fn keys(&self) -> Vec<String> {
+        self.members.iter().map(|it| it.key.clone()).collect()
+    }
+
     /// All blocks with this name, and their labels.
     pub(super) fn labelled(&mut self, setting: &str) -> Result<Vec<Labelled>, ConfigError> {
         let mut all = Vec::new();
@@ -273,11 +278,7 @@ impl Block {
                 Node::List(items) => items.iter().all(|item| matches!(item, Node::Object(_))),
                 _ => false,
             };
-            let labels: Vec<String> = block
-                .members
-                .iter()
-                .map(|member| member.key.clone())
-                .collect();
+            let labels = block.keys();
             let has_labels = !labels.is_empty()
                 && !labels.iter().any(|label| label == "config")
                 && block.members.iter().all(|member| is_block(&member.value));

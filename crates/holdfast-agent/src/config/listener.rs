@@ -1,8 +1,9 @@
 //! The proxy: where it listens, and what it caches.
 
 use super::block::Block;
-use super::{ConfigError, TokenUse};
+use super::{ConfigError, HttpSettings, TokenUse};
 use crate::file::Owner;
+use rustls::SupportedCipherSuite;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,6 +18,7 @@ pub(crate) struct Listener {
     pub(crate) requires_header: bool,
     /// Whether clients can stop the agent.
     pub(crate) can_quit: bool,
+    pub(crate) http: HttpSettings,
 }
 
 pub(crate) enum Address {
@@ -38,7 +40,8 @@ pub(crate) struct TlsFiles {
     pub(crate) key: PathBuf,
     /// Clients need a certificate of these CAs.
     pub(crate) client_authority: Option<PathBuf>,
-    pub(crate) allows_tls12: bool,
+    /// They also determine the protocol versions.
+    pub(crate) cipher_suites: Vec<SupportedCipherSuite>,
 }
 
 /// What the proxy keeps.
@@ -61,24 +64,29 @@ pub(super) fn read(root: &mut Block) -> Result<Vec<Listener>, ConfigError> {
             }
             Some(_) => return Err(block.invalid("role is default or metrics_only")),
         }
-        block.without_effect(&["telemetry"], "the agent has no metrics");
-        let address = match kind.as_str() {
+        let address = match kind.to_ascii_lowercase().as_str() {
             "tcp" => tcp(&mut block)?,
             "unix" => {
+                if tls(&mut block, false)?.is_some() {
+                    let text = "a unix listener has no TLS; set tls_disable = true, and limit access with socket_mode";
+                    return Err(block.invalid(text));
+                }
                 let path = block.required("address")?;
                 unix(&mut block, path.trim_start_matches("unix://").to_owned())?
             }
             _ => return Err(block.invalid("the type of a listener must be tcp or unix")),
         };
         let mut can_quit = false;
-        if let Some(mut api) = block.block("agent_api")? {
-            can_quit = api.flag("enable_quit")?.unwrap_or(false);
+        let apis = [block.block("agent_api")?, block.block("proxy_api")?];
+        for mut api in apis.into_iter().flatten() {
+            can_quit |= api.flag("enable_quit")?.unwrap_or(false);
             api.end()?;
         }
         listeners.push(Listener {
             address,
             requires_header: block.flag("require_request_header")?.unwrap_or(false),
             can_quit,
+            http: HttpSettings::read(&mut block)?,
         });
         block.end()?;
     }
@@ -100,43 +108,68 @@ fn tcp(block: &mut Block) -> Result<Address, ConfigError> {
         .ok()
         .and_then(|mut all| all.next());
     let address = address.ok_or_else(|| block.invalid("address is not HOST:PORT"))?;
-    let is_plain = block.flag("tls_disable")?.unwrap_or(false);
+    let tls = tls(block, true)?;
+    if tls.is_none() && !address.ip().is_loopback() {
+        block.warn("without TLS, others on the network can read secrets and tokens");
+    }
+    Ok(Address::Tcp { address, tls })
+}
+
+fn tls(block: &mut Block, is_default: bool) -> Result<Option<TlsFiles>, ConfigError> {
     let files = (block.file("tls_cert_file")?, block.file("tls_key_file")?);
-    let allows_tls12 = match block.name("tls_min_version")?.as_deref() {
-        None | Some("tls10" | "tls11" | "tls12") => true,
-        Some("tls13") => false,
-        Some(_) => return Err(block.invalid("tls_min_version is tls12 or tls13")),
-    };
+    let is_plain = block.flag("tls_disable")? == Some(true) || !is_default && files == (None, None);
+    let cipher_suites = cipher_suites(block)?;
     let client_authority = block.file("tls_client_ca_file")?;
     let client_authority = match block.flag("tls_require_and_verify_client_cert")? {
-        Some(true) if client_authority.is_none() => {
-            return Err(
-                block.invalid("tls_require_and_verify_client_cert needs tls_client_ca_file")
-            );
+        Some(true) if is_plain || client_authority.is_none() => {
+            let text = "tls_require_and_verify_client_cert needs tls_client_ca_file and TLS; remove it to accept all clients";
+            return Err(block.invalid(text));
         }
         Some(true) => client_authority,
         _ => None,
     };
     let unasked = "clients are asked for a certificate only if one is required";
     block.without_effect(&["tls_disable_client_certs"], unasked);
-    let tls = match files {
-        _ if is_plain => None,
-        (Some(certificate), Some(key)) => Some(TlsFiles {
-            certificate,
-            key,
-            client_authority,
-            allows_tls12,
-        }),
-        _ => {
-            return Err(
-                block.invalid("tls_cert_file and tls_key_file are needed, or tls_disable = true")
-            );
-        }
-    };
-    if tls.is_none() && !address.ip().is_loopback() {
-        block.warn("without TLS, others on the network can read secrets and tokens");
+    match files {
+        _ if is_plain => Ok(None),
+        _ if cipher_suites.is_empty() => Err(block.invalid(
+            "tls_min_version, tls_max_version and tls_cipher_suites leave no cipher suite of TLS 1.2 or 1.3",
+        )),
+        (Some(certificate), Some(key)) => Ok(Some(TlsFiles { certificate, key, client_authority, cipher_suites })),
+        _ => Err(block.invalid("tls_cert_file and tls_key_file are needed, or tls_disable = true")),
     }
-    Ok(Address::Tcp { address, tls })
+}
+
+/// As in Go, `tls_cipher_suites` restricts only TLS 1.2.
+fn cipher_suites(block: &mut Block) -> Result<Vec<SupportedCipherSuite>, ConfigError> {
+    let mut minor = |key, default| match block.name(key)?.as_deref() {
+        None => Ok(default),
+        Some("tls10" | "tls11") => Ok(1),
+        Some("tls12") => Ok(2),
+        Some("tls13") => Ok(3),
+        Some(_) => Err(block.invalid(&format!("{key} is tls12 or tls13"))),
+    };
+    let versions = minor("tls_min_version", 2)?..=minor("tls_max_version", 3)?;
+    let mut names = block.names("tls_cipher_suites")?;
+    names.retain(|name| !name.is_empty());
+    let is_called = |suite: &SupportedCipherSuite, name: &String| {
+        let own = format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
+        own == *name || own == format!("{name}_SHA256")
+    };
+    let mut suites = rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES.to_vec();
+    for name in &names {
+        if !suites.iter().any(|suite| is_called(suite, name)) {
+            block.warn(&format!("tls_cipher_suites: {name} is not offered"));
+        }
+    }
+    suites.retain(|suite| {
+        let is_listed = names.is_empty() || names.iter().any(|name| is_called(suite, name));
+        match suite.tls13() {
+            Some(_) => versions.contains(&3),
+            None => versions.contains(&2) && is_listed,
+        }
+    });
+    Ok(suites)
 }
 
 /// A path, or an address that only this machine can reach.

@@ -5,6 +5,7 @@ mod azure;
 mod block;
 mod envoy;
 mod files;
+mod http_settings;
 mod listener;
 mod template;
 
@@ -14,7 +15,6 @@ use crate::template::Source;
 use block::{Block, Report};
 use holdfast_hcl::Member;
 use std::ffi::OsString;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,6 +22,7 @@ use std::time::Duration;
 pub(crate) use auth::{AutoAuth, Encryption, Method, Sink};
 pub(crate) use block::duration;
 pub(crate) use envoy::{Certificate, Envoy};
+pub(crate) use http_settings::HttpSettings;
 pub(crate) use listener::{Address, Cache, Listener, TlsFiles};
 pub(crate) use template::{EnvTemplate, Exec, FileTemplate, TemplateText, Wait};
 
@@ -185,7 +186,7 @@ impl Config {
             Method::Password { path, .. } => path,
             _ => return None,
         };
-        let mode = std::fs::metadata(file).ok()?.permissions().mode();
+        let mode = holdfast_os::access(&std::fs::metadata(file).ok()?)?.mode;
         let file = file.display();
         (mode & 0o004 != 0).then(|| {
             format!("all users of this machine can read the credential in {file}: chmod 600 {file}")

@@ -4,7 +4,7 @@ use super::block::{Block, duration};
 use super::{Command, ConfigError, Source};
 use crate::file::Owner;
 use crate::signals;
-use rustix::process::Signal;
+use holdfast_os::Signal;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -150,7 +150,7 @@ fn text(block: &mut Block, name: &str) -> Result<TemplateText, ConfigError> {
     Ok(TemplateText {
         source: Source {
             name: name.to_owned(),
-            text: contents.unwrap_or_default(),
+            text: contents.unwrap_or_default().into(),
             delimiters: Some((or(left, "{{"), or(right, "}}"))),
             fails_on_missing_key: block.flag("error_on_missing_key")?.unwrap_or(false),
             denied,

@@ -1,6 +1,7 @@
 //! Configurations from the documentation of Vault Agent and OpenBao Agent.
 
 use super::*;
+use std::os::unix::fs::PermissionsExt as _;
 
 fn parse(text: &str) -> Result<Config, String> {
     Config::parse(text).map_err(|error| error.to_string())
@@ -66,7 +67,7 @@ fn typical_configuration_is_read() {
     let [one, two] = config.templates.as_slice() else {
         panic!("two templates")
     };
-    assert!(one.source.source.text.starts_with("{{ with secret"));
+    assert!(one.source.source.text.starts_with(b"{{ with secret"));
     assert_eq!(one.command.as_ref().unwrap().len(), 3);
     assert_eq!(
         (one.mode, one.command_time),
@@ -153,6 +154,26 @@ fn credential_that_all_users_can_read_is_reported() {
         let mode = std::fs::Permissions::from_mode(mode);
         std::fs::set_permissions(file.path(), mode).unwrap();
         assert_eq!(config.exposed_credential().is_some(), is_reported);
+    }
+}
+
+#[test]
+fn listener_restrictions_are_enforced_or_refused() {
+    let files = r#"tls_cert_file = "c" tls_key_file = "k""#;
+    let with = |keys: &str| parse(&format!(r#"listener "tcp" {{ {files} {keys} }}"#));
+    let keys = r#"tls_max_version = "tls12" redact_version = true cluster_address = "a"
+      tls_cipher_suites = "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_RSA_WITH_RC4_128_SHA""#;
+    let config = with(keys).unwrap();
+    assert_eq!(config.warnings.len(), 3);
+    let address = &config.listeners[0].address;
+    assert!(matches!(address, Address::Tcp { tls: Some(tls), .. } if tls.cipher_suites.len() == 1));
+    for keys in [
+        r#"tls_max_version = "tls11""#,
+        r#"tls_require_and_verify_client_cert = true tls_client_ca_file = "a" tls_disable = true"#,
+        r#"custom_response_headers { "ok" = { "A" = ["b"] } }"#,
+    ] {
+        let error = with(keys).err().unwrap();
+        assert!(error.contains(keys.split(' ').next().unwrap()), "{error}");
     }
 }
 

@@ -11,7 +11,7 @@
 mod cache;
 pub(crate) mod upstream;
 
-use crate::config::{Address, Config, TokenUse};
+use crate::config::{Address, Config, HttpSettings, TokenUse};
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::login::Login;
@@ -69,8 +69,8 @@ struct Shared {
 }
 
 /// What a listener allows.
-#[derive(Clone, Copy)]
 struct Rules {
+    http: HttpSettings,
     requires_header: bool,
     can_quit: bool,
     /// Whether only this machine can connect, without TLS.
@@ -95,6 +95,7 @@ impl Proxy {
         let mut sockets = Vec::new();
         for listener in std::mem::take(&mut config.listeners) {
             let rules = Rules {
+                http: listener.http,
                 requires_header: listener.requires_header,
                 can_quit: listener.can_quit,
                 is_local: matches!(
@@ -126,8 +127,8 @@ impl Proxy {
             tasks.spawn(Arc::clone(answers).renew_leases());
         }
         let sockets = sockets.into_iter().map(|(socket, rules)| {
-            let shared = Arc::clone(&shared);
-            socket.serve(move |stream| requests(stream, Arc::clone(&shared), rules))
+            let (shared, rules) = (Arc::clone(&shared), Arc::new(rules));
+            socket.serve(move |stream| requests(stream, Arc::clone(&shared), Arc::clone(&rules)))
         });
         tokio::select! {
             _ = join_all(sockets) => {}
@@ -139,14 +140,25 @@ impl Proxy {
 
 /// Serves the requests of one connection. Failures are the client's. HTTP/2 is not offered, because its idle
 /// connections would stay open.
-async fn requests(stream: Stream, shared: Arc<Shared>, rules: Rules) {
+async fn requests(stream: Stream, shared: Arc<Shared>, rules: Arc<Rules>) {
+    let head_time = rules.http.head_time.unwrap_or(HEAD_TIME);
     let service = service_fn(move |request: Request<Incoming>| {
-        let shared = Arc::clone(&shared);
-        async move { Ok::<_, Infallible>(shared.answer(request, rules).await) }
+        let (shared, rules) = (Arc::clone(&shared), Arc::clone(&rules));
+        async move {
+            let time = rules.http.response_time.unwrap_or(Duration::MAX);
+            let late = "max_request_duration or http_write_timeout has passed; the request may have taken effect";
+            let response = timeout(time, shared.answer(request, &rules)).await;
+            let mut response =
+                response.unwrap_or_else(|_| refusal(StatusCode::GATEWAY_TIMEOUT, late));
+            rules
+                .http
+                .add_headers(response.status(), response.headers_mut());
+            Ok::<_, Infallible>(response)
+        }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIME)
+        .header_read_timeout(head_time)
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
     if let Err(error) = connection.await {
@@ -156,7 +168,7 @@ async fn requests(stream: Stream, shared: Arc<Shared>, rules: Rules) {
 
 impl Shared {
     /// Answers one request.
-    async fn answer(&self, mut request: Request<Incoming>, rules: Rules) -> Response<Body> {
+    async fn answer(&self, mut request: Request<Incoming>, rules: &Rules) -> Response<Body> {
         if let Err(why) = holdfast_sanitize::check_host(&request) {
             return refusal(StatusCode::BAD_REQUEST, why);
         }
@@ -175,6 +187,18 @@ impl Shared {
                 "missing the header X-Vault-Request: true",
             );
         }
+        if rules.http.requires_forwarded_for && !parts.headers.contains_key("x-forwarded-for") {
+            return refusal(
+                StatusCode::BAD_REQUEST,
+                "missing the header X-Forwarded-For",
+            );
+        }
+        let tokens = [TOKEN, http::header::AUTHORIZATION].map(|name| parts.headers.get_all(name));
+        let longest = tokens.into_iter().flatten().map(HeaderValue::len).max();
+        if rules.http.token_bytes.is_some() && longest > rules.http.token_bytes {
+            let text = "the token is longer than max_token_header_size";
+            return refusal(StatusCode::BAD_REQUEST, text);
+        }
         let is_of_page = is_of_page(&parts.headers, rules.is_local);
         let path = parts.uri.path();
         if let Some(own) = path
@@ -184,11 +208,13 @@ impl Shared {
             let can_quit = rules.can_quit && !is_of_page;
             return self.own(&parts.method, own, can_quit);
         }
-        let body = timeout(BODY_TIME, Limited::new(body, BODY_BYTES_MAX).collect()).await;
+        let bytes_max = BODY_BYTES_MAX.min(rules.http.body_bytes.unwrap_or(usize::MAX));
+        let time = rules.http.body_time.unwrap_or(BODY_TIME);
+        let body = timeout(time, Limited::new(body, bytes_max).collect()).await;
         let Ok(Ok(body)) = body else {
             return refusal(
                 StatusCode::PAYLOAD_TOO_LARGE,
-                "the body is larger than 32 MiB or incomplete",
+                "the body is larger than 32 MiB or max_request_size, or incomplete",
             );
         };
         let mut forward = Forward {
@@ -342,7 +368,7 @@ fn is_local_host(host: &HeaderValue) -> bool {
 fn unreachable_cluster() -> Response<Body> {
     refusal(
         StatusCode::BAD_GATEWAY,
-        "the agent cannot reach the cluster",
+        "the agent cannot reach the cluster; a write may or may not have been carried out",
     )
 }
 

@@ -1,16 +1,15 @@
-//! Sends requests to the cluster, unchanged. If a node cannot be reached, the next one is tried.
+//! Sends requests to the cluster, unchanged.
 
 use crate::connection::Connection;
 use crate::error::Error;
 use bytes::Bytes;
-use holdfast_client::unix_socket;
+use holdfast_client::Client;
 use http::header::{
     CONNECTION, CONTENT_LENGTH, HOST, HeaderName, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
 };
 use http::{HeaderMap, Method, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use reqwest::Body;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -51,71 +50,23 @@ impl Answer {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Unreachable;
 
-pub(super) struct Upstream {
-    http: reqwest::Client,
-    /// For requests that open WebSockets.
-    http1: reqwest::Client,
-    addresses: Vec<String>,
-    /// The address that answered last.
-    preferred: AtomicUsize,
-}
+pub(super) struct Upstream(Client);
 
 impl Upstream {
     pub(super) fn new(connection: &Connection) -> Result<Self, Error> {
-        // Reports invalid addresses.
-        connection.client(None)?;
-        let named = connection.named()?;
-        let addresses = connection.addresses.iter();
-        let addresses =
-            addresses.map(|address| named.as_ref().map_or(&**address, |one| one.address()));
-        Ok(Self {
-            http: connection.http(false)?,
-            http1: connection.http(true)?,
-            addresses: addresses
-                .map(|address| match unix_socket(address) {
-                    Some(_) => "http://localhost".to_owned(),
-                    None => address.trim_end_matches('/').to_owned(),
-                })
-                .collect(),
-            preferred: AtomicUsize::new(0),
-        })
+        connection.client(None).map(Self)
     }
 
-    /// Sends a request to the first node that answers. Another node gets it only if it was not sent, or if it reads.
     pub(super) async fn send(&self, forward: &Forward) -> Result<reqwest::Response, Unreachable> {
-        let count = self.addresses.len();
-        let first = self.preferred.load(Ordering::Relaxed);
-        let reads = is_read(&forward.method);
-        let http = match forward.headers.contains_key(UPGRADE) {
-            true => &self.http1,
-            false => &self.http,
-        };
-        let mut last = None;
-        for at in (first..first + count).map(|at| at % count) {
-            let address = self.addresses.get(at).map_or("", String::as_str);
-            let request = http
-                .request(
-                    forward.method.clone(),
-                    format!("{address}{}", forward.target),
-                )
-                .headers(forward.headers.clone())
-                .body(forward.body.clone());
-            match timeout(ANSWER_TIME, request.send()).await {
-                // A sealed node or one without a leader; others may be better off.
-                Ok(Ok(response))
-                    if reads && response.status() == StatusCode::SERVICE_UNAVAILABLE =>
-                {
-                    last = Some(response);
-                }
-                Ok(Ok(response)) => {
-                    self.preferred.store(at, Ordering::Relaxed);
-                    return Ok(response);
-                }
-                Ok(Err(error)) if reads || error.is_connect() => {}
-                Ok(Err(_)) | Err(_) => return Err(Unreachable),
-            }
-        }
-        last.ok_or(Unreachable)
+        let request = http::Request::builder()
+            .method(&forward.method)
+            .uri(&forward.target);
+        let mut request = request
+            .body(forward.body.clone())
+            .map_err(|_| Unreachable)?;
+        request.headers_mut().clone_from(&forward.headers);
+        let response = timeout(ANSWER_TIME, self.0.forward(request)).await;
+        response.ok().and_then(Result::ok).ok_or(Unreachable)
     }
 }
 

@@ -21,8 +21,6 @@ use holdfast_client::Client;
 use identity::{Identity, SignRequest};
 use ssh_key::encoding::{self, Decode as _, Decoder, Encode as _};
 use std::ffi::OsString;
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -90,10 +88,7 @@ impl SshAgent {
         let directory = match &socket {
             Some(_) => None,
             None => {
-                let made = tempfile::Builder::new()
-                    .prefix("holdfast-ssh-")
-                    .permissions(Permissions::from_mode(0o700))
-                    .tempdir();
+                let made = holdfast_os::runtime_dir(&std::env::temp_dir(), "holdfast-ssh-");
                 Some(made.map_err(Error::io("create a directory"))?)
             }
         };

@@ -3,14 +3,12 @@
 use super::library::{Hosted, done};
 use super::{RenderError, Source};
 use crate::file::{Owner, Written};
-use crate::output_file::Destination;
 use crate::sources::{Query, Sources};
+use holdfast_os::{Destination, os_string};
 use holdfast_template::{Call, Fault, Map, MapKind, Outcome, Value, format_time};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
 use std::io::{self, Read as _};
-use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
@@ -108,7 +106,7 @@ fn present_content(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 fn variable(call: &Call<'_>) -> Option<Vec<u8>> {
-    std::env::var_os(OsStr::from_bytes(call.bytes(0))).map(|value| value.into_vec())
+    std::env::var_os(os_string(call.bytes(0))).map(|value| value.into_encoded_bytes())
 }
 
 fn timestamp(call: &Call<'_>) -> Outcome {
@@ -195,7 +193,7 @@ fn plugin(host: &Host, call: &Call<'_>) -> Outcome {
         .map(<[u8]>::trim_ascii)
         .filter(|one| !one.is_empty());
     let mut command = tokio::process::Command::new(name);
-    command.args(arguments.map(OsStr::from_bytes));
+    command.args(arguments.map(os_string));
     command.stdin(Stdio::null()).kill_on_drop(true);
     let output = async { tokio::time::timeout(PLUGIN_TIME_MAX, command.output()).await };
     let why = match host.runtime.block_on(output) {

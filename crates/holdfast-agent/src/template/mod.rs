@@ -19,6 +19,7 @@ mod yaml;
 use crate::error::Error;
 use crate::sources::Sources;
 use holdfast_template::{Budget, Limits, Settings, Syntax, Template, Value};
+use holdfast_text::{DecodeError, LineEnds};
 use host::Host;
 use library::Library;
 use std::path::PathBuf;
@@ -38,7 +39,7 @@ const DEPTH_MAX: usize = 100;
 pub(crate) struct Source {
     /// For messages.
     pub(crate) name: String,
-    pub(crate) text: String,
+    pub(crate) text: Vec<u8>,
     /// Delimiters of actions; `{{` and `}}` by default.
     pub(crate) delimiters: Option<(String, String)>,
     pub(crate) fails_on_missing_key: bool,
@@ -71,6 +72,24 @@ impl RenderError {
 }
 
 impl Source {
+    /// Takes the content of a file. UTF-16 is converted; line ends and other encodings are a part of the output.
+    pub(crate) fn set_text(&mut self, bytes: &[u8]) -> Result<(), DecodeError> {
+        let hides_actions = || {
+            let (text, left) = (String::from_utf8_lossy(bytes), self.syntax().left);
+            text.replace('\0', "").matches(left).count() > text.matches(left).count()
+        };
+        self.text = match holdfast_text::decode(bytes, LineEnds::Keep) {
+            Ok(text) => text.as_bytes().to_vec(),
+            // Actions in UTF-32 or damaged UTF-16 would be copied instead of run.
+            Err(error) if hides_actions() => return Err(error),
+            Err(_) => bytes
+                .strip_prefix(b"\xef\xbb\xbf")
+                .unwrap_or(bytes)
+                .to_vec(),
+        };
+        Ok(())
+    }
+
     /// Reports syntax errors, and functions that are unknown or not supported.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let parsed = Template::parse(&self.text, self.syntax(), &Library(None));
@@ -89,7 +108,8 @@ impl Source {
     /// The text of each action.
     fn actions(&self) -> impl Iterator<Item = &str> {
         let Syntax { left, right, .. } = self.syntax();
-        let actions = self.text.split(left).skip(1);
+        let parts = self.text.utf8_chunks();
+        let actions = parts.flat_map(move |part| part.valid().split(left).skip(1));
         actions.filter_map(move |rest| Some(rest.split_once(right)?.0.trim_matches(['-', ' '])))
     }
 

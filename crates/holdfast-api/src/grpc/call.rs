@@ -1,11 +1,12 @@
 //! Shared by all gRPC methods: builds an [`Incoming`] from metadata and a path, and a message or a status from the
 //! answer.
 
+use super::failure::{CallFailure, status_of};
 use crate::dispatch::{Dispatch, Origin};
 use crate::http_front::request_id;
 use crate::{headers, status};
 use holdfast_barrier::Freshness;
-use holdfast_contract::{Incoming, Operation, Refusal, Reply};
+use holdfast_contract::{Client, Incoming, Operation, Refusal, Reply};
 use holdfast_proto::v1::{Consistency, consistency::Want};
 use holdfast_types::CanonPath;
 use serde_json::{Map, Value as Json};
@@ -13,15 +14,8 @@ use tonic::{Request, Status};
 
 /// The parts of a request that are not in its message.
 pub(super) struct Caller {
-    headers: http::HeaderMap,
-    origin: Origin,
-}
-
-impl Caller {
-    /// What the request occupies.
-    pub(super) fn into_origin(self) -> Origin {
-        self.origin
-    }
+    pub(super) headers: http::HeaderMap,
+    pub(super) origin: Origin,
 }
 
 /// An operation on a path.
@@ -31,6 +25,8 @@ pub(super) struct Call {
     pub(super) query: Vec<(String, String)>,
     pub(super) body: Map<String, Json>,
     pub(super) consistency: Option<Consistency>,
+    /// See [`Client::kv_v2_mount_segments`].
+    pub(super) kv_v2_mount_segments: Option<u16>,
 }
 
 impl Call {
@@ -41,6 +37,7 @@ impl Call {
             query: Vec::new(),
             body: Map::new(),
             consistency: None,
+            kv_v2_mount_segments: None,
         }
     }
 
@@ -89,13 +86,14 @@ impl Outcome {
     /// The answer's data, or the status of the refusal.
     pub(super) fn data(self) -> Result<(Map<String, Json>, u64), Status> {
         let index = self.index;
-        match self.result {
-            Ok(reply) => Ok((reply.data.unwrap_or_default(), index)),
-            Err(refusal) => {
-                status::log(&refusal, &self.request_id);
-                Err(status_of(&refusal))
-            }
-        }
+        Ok((self.reply()?.data.unwrap_or_default(), index))
+    }
+
+    pub(super) fn reply(self) -> Result<Reply, Status> {
+        self.result.map_err(|refusal| {
+            status::log(&refusal, &self.request_id);
+            CallFailure::new(&refusal, (self.index > 0).then_some(self.index)).into()
+        })
     }
 }
 
@@ -105,7 +103,7 @@ fn incoming(caller: &Caller, call: Call) -> Result<Incoming, Refusal> {
         return Err(Refusal::field("path", "must not end in '/'"));
     }
     if headers::wrap_ttl(&caller.headers)?.is_some() {
-        let text = "header X-Vault-Wrap-TTL: is not supported by gRPC";
+        let text = "header X-Vault-Wrap-TTL: is not supported by this gRPC method; use Api.Call";
         return Err(Refusal::Invalid(text.to_owned()));
     }
     Ok(Incoming {
@@ -116,7 +114,10 @@ fn incoming(caller: &Caller, call: Call) -> Result<Incoming, Refusal> {
         token: headers::token(&caller.headers)?,
         body: call.body,
         query: call.query,
-        client: headers::client(caller.headers.clone(), &caller.origin),
+        client: Client {
+            kv_v2_mount_segments: call.kv_v2_mount_segments,
+            ..headers::client(caller.headers.clone(), &caller.origin)
+        },
         freshness: match call.consistency.and_then(|consistency| consistency.want) {
             Some(Want::Stale(true)) => Freshness::Stale,
             Some(Want::BoundedMs(age)) => Freshness::BoundedMs(age),
@@ -126,15 +127,9 @@ fn incoming(caller: &Caller, call: Call) -> Result<Incoming, Refusal> {
     })
 }
 
-/// The status of a refusal, from the table that HTTP uses too.
-pub(super) fn status_of(refusal: &Refusal) -> Status {
-    let text = status::message(refusal).unwrap_or_else(|| "not found".to_owned());
-    Status::new(status::of(refusal).grpc, text)
-}
-
 /// The status when the pipeline's answer lacks a member, which is a bug in the server.
 pub(super) fn malformed() -> Status {
-    Status::internal("internal error")
+    status_of(&Refusal::Internal("malformed answer"))
 }
 
 /// A member of an answer by name; empty when absent.

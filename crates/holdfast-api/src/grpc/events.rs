@@ -1,31 +1,32 @@
 //! Changes of secrets as a stream.
 
-use super::call::{Call, execute, split, status_of};
-use crate::dispatch::{Dispatch, Origin};
-use crate::events::SEND_TIME;
-use futures::stream::{self, BoxStream};
-use holdfast_contract::{Event, News, Notice, Notices, Operation, Refusal};
+use super::call::{Call, execute, malformed, split};
+use super::failure::status_of;
+use super::relay::{Messages, relay};
+use crate::dispatch::Dispatch;
+use futures::stream;
+use holdfast_contract::{Event, News, Notice, Operation};
 use holdfast_proto::v1::subscribe_response::News as Sent;
 use holdfast_proto::v1::{Change, Compacted, SubscribeRequest, SubscribeResponse, events_server};
+use holdfast_request::index;
 use std::sync::Arc;
-use tokio::sync::mpsc;
-use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 pub(super) struct Events(pub(super) Arc<Dispatch>);
 
 #[tonic::async_trait]
 impl events_server::Events for Events {
-    type SubscribeStream = BoxStream<'static, Result<SubscribeResponse, Status>>;
+    type SubscribeStream = Messages<SubscribeResponse>;
 
     async fn subscribe(
         &self,
         request: Request<SubscribeRequest>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        let (caller, wanted) = split(request);
+        let (mut caller, wanted) = split(request);
         let path = format!("sys/events/subscribe/{}", wanted.r#type);
         let mut call = Call::new(Operation::Read, path).query("json", "true");
-        for (name, value) in [("path", wanted.path), ("index", wanted.index)] {
+        let after = wanted.index.parse().map_or(wanted.index, index::encode);
+        for (name, value) in [("path", wanted.path), ("index", after)] {
             if !value.is_empty() {
                 call = call.query(name, value);
             }
@@ -33,50 +34,17 @@ impl events_server::Events for Events {
         for namespace in wanted.namespaces {
             call = call.query("namespaces", namespace);
         }
-        let outcome = execute(&self.0, &caller, call).await?;
-        let mut reply = outcome.result.map_err(|refusal| status_of(&refusal))?;
-        let notices = reply.notices.take();
-        let notices = notices.ok_or_else(|| status_of(&Refusal::Internal("no events")))?;
-        Ok(Response::new(send(notices, caller.into_origin())))
+        let reply = execute(&self.0, &caller, call).await?.reply()?;
+        let notices = reply.notices.ok_or_else(malformed)?;
+        let state = (notices, caller.origin.connection.in_use());
+        let messages = stream::unfold(state, |(mut notices, connection)| async move {
+            let next = notices.next().await.map_err(|refusal| status_of(&refusal));
+            Some((next.map(message), (notices, connection)))
+        });
+        // Subscriptions have limits of their own.
+        caller.origin.place = None;
+        Ok(Response::new(relay(Box::pin(messages), caller.origin)))
     }
-}
-
-/// The messages. The connection stays open for them.
-fn send(
-    mut notices: Box<dyn Notices>,
-    origin: Origin,
-) -> BoxStream<'static, Result<SubscribeResponse, Status>> {
-    let held = (origin.running, origin.connection.in_use());
-    let mut stopping = origin.stopping;
-    let (sender, receiver) = mpsc::channel(1);
-    // Nobody polls the stream while the client does not receive. The task then ends the subscription and frees the connection.
-    tokio::spawn(async move {
-        loop {
-            let next = tokio::select! {
-                () = sender.closed() => break,
-                _ = stopping.changed() => {
-                    Err(Refusal::Unavailable("this node is stopping".to_owned()))
-                }
-                notice = notices.next() => notice,
-            };
-            let is_last = next.is_err();
-            let next = next.map(message).map_err(|refusal| status_of(&refusal));
-            let sent = timeout(SEND_TIME, sender.send(next)).await;
-            if is_last || !matches!(sent, Ok(Ok(()))) {
-                break;
-            }
-        }
-        drop(held);
-    });
-    Box::pin(stream::unfold(Some(receiver), |receiver| async move {
-        let mut receiver = receiver?;
-        if let Some(next) = receiver.recv().await {
-            return Some((next, Some(receiver)));
-        }
-        let text = "the client received too slowly; subscribe again";
-        let refusal = Refusal::Unavailable(text.to_owned());
-        Some((Err(status_of(&refusal)), None))
-    }))
 }
 
 fn message(notice: Notice) -> SubscribeResponse {

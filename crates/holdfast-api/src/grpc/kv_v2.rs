@@ -1,6 +1,7 @@
 //! KV version 2: get, put, list, delete.
 
-use super::call::{Call, execute, flag, malformed, number, split, status_of, text};
+use super::call::{Call, execute, flag, malformed, number, split, text};
+use super::failure::status_of;
 use crate::body::json_object;
 use crate::dispatch::Dispatch;
 use holdfast_contract::{Operation, Refusal};
@@ -8,6 +9,7 @@ use holdfast_proto::v1::{
     DeleteRequest, DeleteResponse, GetRequest, GetResponse, ListRequest, ListResponse, PutRequest,
     PutResponse, VersionMetadata, kv_v2_server,
 };
+use holdfast_types::CanonPath;
 use serde_json::{Map, Value as Json, json};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -18,7 +20,7 @@ pub(super) struct KvV2(pub(super) Arc<Dispatch>);
 impl kv_v2_server::KvV2 for KvV2 {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let (caller, wanted) = split(request);
-        let mut call = Call::new(Operation::Read, at(&wanted.mount, "data", &wanted.path)?);
+        let mut call = at(Operation::Read, &wanted.mount, "data", &wanted.path)?;
         if wanted.version > 0 {
             call = call.query("version", wanted.version.to_string());
         }
@@ -37,7 +39,7 @@ impl kv_v2_server::KvV2 for KvV2 {
         let (caller, wanted) = split(request);
         let secret = json_object(wanted.data_json.as_bytes())
             .map_err(|why| status_of(&in_field("data_json", &why)))?;
-        let mut call = Call::new(Operation::Write, at(&wanted.mount, "data", &wanted.path)?);
+        let mut call = at(Operation::Write, &wanted.mount, "data", &wanted.path)?;
         call.body.insert("data".to_owned(), Json::Object(secret));
         if let Some(cas) = wanted.cas {
             call.body
@@ -52,10 +54,7 @@ impl kv_v2_server::KvV2 for KvV2 {
 
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
         let (caller, wanted) = split(request);
-        let mut call = Call::new(
-            Operation::List,
-            at(&wanted.mount, "metadata", &wanted.path)?,
-        );
+        let mut call = at(Operation::List, &wanted.mount, "metadata", &wanted.path)?;
         if !wanted.after.is_empty() {
             call = call.query("after", wanted.after);
         }
@@ -82,9 +81,9 @@ impl kv_v2_server::KvV2 for KvV2 {
     ) -> Result<Response<DeleteResponse>, Status> {
         let (caller, wanted) = split(request);
         let call = if wanted.versions.is_empty() {
-            Call::new(Operation::Delete, at(&wanted.mount, "data", &wanted.path)?)
+            at(Operation::Delete, &wanted.mount, "data", &wanted.path)?
         } else {
-            let mut call = Call::new(Operation::Write, at(&wanted.mount, "delete", &wanted.path)?);
+            let mut call = at(Operation::Write, &wanted.mount, "delete", &wanted.path)?;
             call.body
                 .insert("versions".to_owned(), Json::from(wanted.versions));
             call
@@ -94,8 +93,8 @@ impl kv_v2_server::KvV2 for KvV2 {
     }
 }
 
-/// The path of a secret's route. It is parsed after mount and path are joined, so neither can leave the mount.
-fn at(mount: &str, kind: &str, path: &str) -> Result<String, Status> {
+/// A call of a secret's route. Its path is parsed after mount and path are joined, so neither can leave the mount.
+fn at(operation: Operation, mount: &str, kind: &str, path: &str) -> Result<Call, Status> {
     let mount = mount.trim_matches('/');
     if mount.is_empty() {
         return Err(status_of(&Refusal::field("mount", "is required")));
@@ -103,10 +102,16 @@ fn at(mount: &str, kind: &str, path: &str) -> Result<String, Status> {
     if path.is_empty() && kind != "metadata" {
         return Err(status_of(&Refusal::field("path", "is required")));
     }
-    Ok(if path.is_empty() {
+    let path = if path.is_empty() {
         format!("{mount}/{kind}")
     } else {
         format!("{mount}/{kind}/{path}")
+    };
+    let mount = CanonPath::parse(mount)
+        .map_err(|why| status_of(&Refusal::field("mount", &why.to_string())))?;
+    Ok(Call {
+        kv_v2_mount_segments: Some(mount.segments().count().try_into().unwrap_or(u16::MAX)),
+        ..Call::new(operation, path)
     })
 }
 

@@ -1,5 +1,6 @@
 //! Renders an answer as an HTTP response: envelope, errors, headers.
 
+use crate::grpc::CallFailure;
 use crate::status;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -24,6 +25,12 @@ const INVALID_TOKEN: &str = "2 errors occurred:\n\t* permission denied\n\t* inva
 /// The response to an answer.
 pub fn response(answer: Answer) -> Response<Bytes> {
     let rendered = match &answer.result {
+        Ok(reply) if reply.is_nested => {
+            // A string cannot hold a binary body, so that stays in its envelope.
+            let body = String::from_utf8(success(reply, &answer).body)
+                .unwrap_or_else(|_| json!(Envelope::of(reply, &answer, false)).to_string());
+            success(&Reply::json(json!({ "response": body })), &answer)
+        }
         Ok(reply) => success(reply, &answer),
         Err(refusal) => {
             status::log(refusal, &answer.request_id);
@@ -31,6 +38,10 @@ pub fn response(answer: Answer) -> Response<Bytes> {
         }
     };
     let mut response = finish(rendered);
+    if let Err(refusal) = &answer.result {
+        let failure = CallFailure::new(refusal, answer.index);
+        response.extensions_mut().insert(failure);
+    }
     if answer.is_local {
         let local = HeaderValue::from_static("local");
         response.headers_mut().insert("x-holdfast-read", local);

@@ -119,12 +119,7 @@ fn token_answer_has_all_members() {
         metadata: Some(vec![("k".to_owned(), "v".to_owned())]),
         lease_duration_s: 3600,
         renewable: true,
-        entity_id: String::new(),
-        is_batch: false,
-        orphan: false,
-        num_uses: 0,
-        identity_policies: Vec::new(),
-        mfa: None,
+        ..AuthReply::default()
     };
     let (_, text) = rendered(Ok(Reply {
         auth: Some(auth),

@@ -1,11 +1,13 @@
 //! gRPC on the same port as HTTP.
 
-use crate::scripted::{client, node, send, unsealed};
+use crate::scripted::{client, node, scripted, send, unsealed};
+use holdfast_api::Limits;
+use holdfast_proto::v1::api_client::ApiClient;
 use holdfast_proto::v1::health_client::HealthClient;
 use holdfast_proto::v1::kv_v2_client::KvV2Client;
 use holdfast_proto::v1::seal_client::SealClient;
 use holdfast_proto::v1::{
-    CheckRequest, Consistency, DeleteRequest, GetRequest, ListRequest, PutRequest,
+    CallRequest, CheckRequest, Consistency, DeleteRequest, GetRequest, ListRequest, PutRequest,
     SealStatusRequest, consistency::Want,
 };
 use hyper_util::client::legacy::Client;
@@ -13,6 +15,9 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use serde_json::Value as Json;
 use tonic::{Code, Request};
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient as StandardHealthClient;
+use tonic_types::StatusExt as _;
 
 type Channel = Client<HttpConnector, tonic::body::Body>;
 
@@ -172,6 +177,57 @@ async fn refusals_have_grpc_codes() {
             "{refused}"
         );
     }
+}
+
+#[tokio::test]
+async fn put_is_refused_unless_mount_names_a_version_2_mount() {
+    let served = node().await;
+    let token = unsealed(&served).await;
+    let origin: http::Uri = served.url("").parse().unwrap();
+    let mut kv = KvV2Client::with_origin(channel(), origin.clone());
+    let mut api = ApiClient::with_origin(channel(), origin);
+    for mount in ["cubbyhole", "secret/data", "secret/metadata"] {
+        let put = PutRequest {
+            mount: mount.to_owned(),
+            path: "a".to_owned(),
+            data_json: "{}".to_owned(),
+            cas: None,
+        };
+        let refused = kv.put(with_token(&token, put)).await.unwrap_err();
+        assert_eq!(refused.code(), Code::FailedPrecondition, "{mount}");
+        let read = CallRequest {
+            method: "GET".to_owned(),
+            path: format!("{mount}/data/a"),
+            ..CallRequest::default()
+        };
+        let absent = api.call(with_token(&token, read)).await.err().unwrap();
+        assert_eq!(absent.get_details_error_info().unwrap().reason, "NOT_FOUND");
+    }
+}
+
+#[tokio::test]
+async fn health_watch_gives_its_place_to_a_new_request() {
+    let limits = Limits {
+        open_requests: 2,
+        ..Limits::default()
+    };
+    let (served, _) = scripted(limits).await;
+    let mut health = StandardHealthClient::with_origin(channel(), served.url("").parse().unwrap());
+    let server = HealthCheckRequest::default;
+    let mut watch = health.watch(server()).await.unwrap().into_inner();
+    assert!(watch.message().await.unwrap().is_some());
+    health.check(server()).await.unwrap();
+    assert_eq!(watch.message().await.unwrap_err().code(), Code::Unavailable);
+}
+
+#[tokio::test]
+async fn message_that_is_shorter_than_it_claims_is_refused() {
+    let (served, _) = scripted(Limits::default()).await;
+    let request = client()
+        .post(served.url("/holdfast.v1.Api/Call"))
+        .header("content-type", "application/grpc")
+        .body(vec![0, 1, 0, 0, 0]);
+    assert_eq!(send(request).await.1["grpc-status"], "3");
 }
 
 #[tokio::test]

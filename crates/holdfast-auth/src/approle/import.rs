@@ -184,7 +184,7 @@ fn secret_id_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Ref
 }
 
 impl SecretIdDescription {
-    fn checked(self, imported_ms: u64) -> Result<(String, SecretId), Refusal> {
+    fn checked(self, ctx: &Context<'_>) -> Result<(String, SecretId), Refusal> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
         if short("accessor", &self.accessor)?.is_empty() || !self.accessor.bytes().all(is_plain) {
             let text = "must consist of letters, digits and hyphens";
@@ -201,14 +201,15 @@ impl SecretIdDescription {
             metadata: secret_id::limited(self.metadata.into_iter().collect())?,
             cidrs: self.cidrs,
             token_cidrs: self.token_cidrs,
-            imported_ms,
+            imported_ms: ctx.stamp_ms(),
+            after_restore: ctx.txn.restore_id(),
         };
         Ok((self.accessor, secret_id))
     }
 }
 
 fn put_secret_id(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
-    let (accessor, given) = described::<SecretIdDescription>(data)?.checked(ctx.stamp_ms())?;
+    let (accessor, given) = described::<SecretIdDescription>(data)?.checked(ctx)?;
     let target = target(ctx, key)?;
     let target = target.ok_or_else(|| Refusal::Invalid("its role has not moved".to_owned()))?;
     let role_key = &target.role.key;

@@ -73,7 +73,7 @@ fn verify(ctx: &mut Context<'_>, role_id: &str, secret_id: &str) -> Result<Optio
         }
         metadata.clone_from(&secret.metadata);
     }
-    if !allowed || !settings.admits(ctx.client.ip()) {
+    if !allowed {
         return Ok(None);
     }
     if let Some((accessor, secret)) = &found {

@@ -5,7 +5,7 @@ use super::role::{self, Role};
 use crate::requests::names_below;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::{Appended, FormatGate, Name, Stored, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, Stored, TxnError};
 use holdfast_contract::{
     Call, Context, Refusal, Reply, check_networks, contains_networks, value_of,
 };
@@ -36,14 +36,21 @@ pub(super) struct SecretId {
     pub(super) token_cidrs: Vec<String>,
     /// 0 = not imported.
     pub(super) imported_ms: u64,
+    pub(super) after_restore: RestoreId,
 }
 
 impl Stored for SecretId {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::VAULT_MIGRATION,
-        members: &["imported_ms"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: FormatGate::VAULT_MIGRATION,
+            members: &["imported_ms"],
+        },
+        Appended {
+            format: FormatGate::RESTORE_IDS,
+            members: &["after_restore"],
+        },
+    ];
 }
 
 impl SecretId {
@@ -110,7 +117,9 @@ pub(super) fn load(
         return Ok(None);
     };
     let credential = credential(ctx, role_key, accessor);
-    let ended = ctx.txn.has_ended(&credential, found.known_since_ms())?;
+    let ended = ctx
+        .txn
+        .has_ended(&credential, found.after_restore, found.known_since_ms())?;
     Ok((!ended).then_some(found))
 }
 
@@ -143,7 +152,11 @@ fn end(
     // With limited uses it is invalid after a restore in any case, see `may_be_used_up`.
     if secret_id.uses == 0 {
         let credential = credential(ctx, role_key, accessor);
-        ctx.txn.end_credential(&credential, secret_id.expires_ms)?;
+        ctx.txn.end_credential(
+            &credential,
+            secret_id.known_since_ms(),
+            secret_id.expires_ms,
+        )?;
     }
     remove(ctx, role_key, accessor, secret_id)
 }
@@ -161,7 +174,10 @@ pub(super) fn end_if_valid(
 
 /// Whether a snapshot was restored since the secret ID was created, so that its remaining logins are not known.
 pub(super) fn may_be_used_up(ctx: &Context<'_>, secret_id: &SecretId) -> bool {
-    secret_id.uses > 0 && ctx.txn.was_restored_since(secret_id.known_since_ms())
+    secret_id.uses > 0
+        && ctx
+            .txn
+            .predates_restore(secret_id.after_restore, secret_id.known_since_ms())
 }
 
 /// Counts logins.
@@ -224,6 +240,7 @@ fn add(ctx: &mut Context<'_>, call: &Call, role: &Role, text: &str) -> Result<Re
         let text = "exists already (SecretID is already registered)";
         return Err(Refusal::field("secret_id", text));
     }
+    secret_id.after_restore = ctx.txn.restore_id();
     secret_id.created_ms = ctx.stamp_ms();
     secret_id.updated_ms = secret_id.created_ms;
     if secret_id.ttl_s > 0 {
@@ -297,6 +314,7 @@ fn requested(call: &Call, role: &Role) -> Result<SecretId, Refusal> {
         cidrs: networks("cidr_list", &role.secret_id_cidrs)?,
         token_cidrs: networks("token_bound_cidrs", &role.settings.bound_cidrs)?,
         imported_ms: 0,
+        after_restore: RestoreId::default(),
     })
 }
 
@@ -306,7 +324,7 @@ fn metadata(call: &Call) -> Result<Vec<(String, String)>, Refusal> {
         None => return Ok(Vec::new()),
         Some(Json::String(text)) if text.trim().is_empty() => return Ok(Vec::new()),
         Some(Json::String(text)) => {
-            let decoded = STANDARD.decode(text).ok();
+            let decoded = STANDARD.decode(text.replace(['\r', '\n'], "")).ok();
             let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
             let text = decoded.as_ref().unwrap_or(text).trim();
             if text.starts_with('{') {

@@ -279,7 +279,7 @@ impl WhoSigned {
 
 fn decode(encoded: Option<&str>) -> Option<String> {
     let encoded = encoded.filter(|text| text.len() <= PART_BYTES_MAX)?;
-    String::from_utf8(STANDARD.decode(encoded).ok()?).ok()
+    String::from_utf8(STANDARD.decode(encoded.replace(['\r', '\n'], "")).ok()?).ok()
 }
 
 /// The headers with lower-case names: an object, or its JSON text, possibly in base64. Each has one value.

@@ -352,6 +352,7 @@ fn enroll(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if is_new {
         take_key(ctx, &presented.key, &name)?;
         device.key.clone_from(&presented.key);
+        device.after_restore = ctx.txn.restore_id();
         device.enrolled_ms = ctx.stamp_ms();
         device.expires_ms = next_end_ms(ctx)?;
         tokens::create_user_root(ctx.txn, ctx.namespace, ctx.mount.id, &name)?;
@@ -406,7 +407,11 @@ fn known(
     let device = load(ctx, name)?.ok_or_else(refused)?;
     let is_current = device.key == presented.key && device.expires_ms > ctx.now_ms();
     let credential = credential(ctx, &device);
-    if !is_current || ctx.txn.has_ended(&credential, device.enrolled_ms)? {
+    if !is_current
+        || ctx
+            .txn
+            .has_ended(&credential, device.after_restore, device.enrolled_ms)?
+    {
         return Err(refused());
     }
     Ok((name.to_owned(), device))
@@ -484,7 +489,8 @@ fn revoke(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let device = load(ctx, name)?.ok_or(Refusal::NotFound)?;
     if !device.key.is_empty() {
         let credential = credential(ctx, &device);
-        ctx.txn.end_credential(&credential, device.expires_ms)?;
+        ctx.txn
+            .end_credential(&credential, device.enrolled_ms, device.expires_ms)?;
         tokens::revoke_user(ctx.txn, ctx.mount.id, name)?;
         let owner = key_owner(ctx, &device.key);
         ctx.txn.delete(&owner)?;

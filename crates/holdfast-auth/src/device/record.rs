@@ -2,7 +2,7 @@
 
 use super::code;
 use crate::requests::names_below;
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, Stored};
 use holdfast_contract::{Call, Context, LastRead, Object, Refusal, Reply, TokenSettings};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -26,10 +26,15 @@ pub(super) struct Device {
     pub(super) expires_ms: u64,
     /// The key is in a TPM that was verified.
     pub(super) hardware_bound: bool,
+    pub(super) after_restore: RestoreId,
 }
 
 impl Stored for Device {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: FormatGate::RESTORE_IDS,
+        members: &["after_restore"],
+    }];
 }
 
 /// The device that has a key, stored under the key. Otherwise a revoked device could go on under another name.

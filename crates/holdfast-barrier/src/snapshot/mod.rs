@@ -2,6 +2,7 @@
 
 mod archive;
 mod carried;
+mod decrypt;
 mod format;
 mod reader;
 mod restore;
@@ -10,6 +11,7 @@ mod writer;
 
 pub use archive::unpacked;
 pub use carried::Carry;
+pub use decrypt::DecryptedRecords;
 pub use format::{SnapshotEnd, SnapshotError, SnapshotHeader};
 pub use reader::{Snapshot, SnapshotReader};
 pub use restore::{Keep, RestoreError, Restorer};

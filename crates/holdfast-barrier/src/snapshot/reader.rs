@@ -11,7 +11,6 @@ use holdfast_types::RecordHeader;
 use holdfast_types::limits::KEY_BYTES_MAX;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
-use std::os::unix::fs::FileExt;
 
 /// Reads a snapshot part by part, and checks everything that can be checked without keys.
 pub struct SnapshotReader<R> {
@@ -166,23 +165,9 @@ fn decode(mut body: &[u8]) -> Result<Vec<(Key, Row)>, SnapshotError> {
 
 /// The rows of the part at this offset, in a file that was checked before.
 pub(super) fn rows_at(file: &File, offset: u64) -> Result<Vec<(Key, Row)>, SnapshotError> {
-    let mut source = At { file, offset };
+    let mut source = holdfast_os::ReadAt { file, offset };
     let (_, body) = read_part(&mut source, &mut blake3::Hasher::new())?;
     decode(&body)
-}
-
-/// Reads a file from an offset, whatever others read.
-struct At<'a> {
-    file: &'a File,
-    offset: u64,
-}
-
-impl Read for At<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let length = self.file.read_at(buffer, self.offset)?;
-        self.offset += length as u64;
-        Ok(length)
-    }
 }
 
 fn read_part(

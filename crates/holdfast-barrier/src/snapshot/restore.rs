@@ -21,13 +21,13 @@ use super::writer::{RecordSource, SnapshotWriter};
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
 use crate::instance::Instance;
-use crate::restored::Restored;
+use crate::restored::{RestoreId, Restored};
 use crate::seal::{SealConfig, ShareSeal, put_seal};
 use crate::txn::TxnError;
 use futures::stream::{self, TryStreamExt};
 use holdfast_machine::{
-    Command, Delete, Key, Malformed, Outcome, ProposeError, Put, Row, Space, StorageFault,
-    SystemKey, Transaction, Unavailable, View, Write,
+    Command, Delete, FormatGate, Key, Malformed, Outcome, ProposeError, Put, Row, Space,
+    StorageFault, SystemKey, Transaction, Unavailable, View, Write,
 };
 use holdfast_types::{ClusterId, TxnId};
 use serde::{Deserialize, Serialize};
@@ -441,16 +441,22 @@ impl Barrier {
         self.environment().fill(&mut salt);
         let (restored, writes) = {
             let view = self.replica().view()?;
-            let restored = Restored {
+            let mut restored = Restored {
                 salt,
                 at_ms: view.position().time_ms,
                 snapshot_index: snapshot.header.index,
                 snapshot_ms: snapshot.header.time_ms,
+                id: RestoreId::default(),
+                latest_stamp_ms: 0,
             };
-            let before = Restored::of(&*view)?.map_or(0, |(_, written_at)| written_at);
+            let (previous, before) = Restored::of(&*view)?.unzip();
+            if FormatGate::RESTORE_IDS.is_open_at(view.format()?) {
+                let random = u64::from_be_bytes(std::array::from_fn(|at| salt[at]));
+                restored.identify(previous.as_ref(), random);
+            }
             let mut writes = vec![
                 remove(SystemKey::Restore.to_bytes(), marked_at),
-                put(SystemKey::Restored, before, restored.encode()),
+                put(SystemKey::Restored, before.unwrap_or(0), restored.encode()),
                 put(SystemKey::SealConfig, 0, snapshot.config.clone()),
                 put(SystemKey::Keyring, 0, snapshot.keyring.clone()),
                 Write::Put(put_seal(&*view)?),

@@ -149,8 +149,8 @@ async fn old_keys_are_erased_when_no_record_uses_them() {
         let Some(next) = step.next else { break };
         from = next;
     }
-    // One record has the namespace's key, one the transcripts of ceremonies.
-    assert_eq!((changed, cluster.terms()), (302, BTreeSet::from([3])));
+    // One record has the namespace's key, one the transcripts of ceremonies, one the proofs of custody.
+    assert_eq!((changed, cluster.terms()), (303, BTreeSet::from([3])));
     let mut txn = one.begin_local().unwrap();
     assert_eq!(txn.reencrypt(&[]).unwrap().changed, 0);
     assert!(!txn.has_writes());

@@ -150,6 +150,42 @@ async fn restore_brings_back_the_state_but_no_tokens() {
     assert_eq!(node.get("b").await.unwrap(), "new");
 }
 
+#[tokio::test]
+async fn credentials_end_whatever_the_clocks_say() {
+    let (origin, mut node) = (Node::unsealed().await, Node::unsealed().await);
+    node.share.clone_from(&origin.share);
+    let restore = async |file: &[u8]| {
+        node.restore(file, FORCED).await.unwrap();
+        node.unseal().await;
+        node.begin().await
+    };
+    // The origin's clock is ahead of the other cluster's, and the issuing node's is further ahead.
+    let ahead_ms = node.begin().await.stamp_ms() + 1_800_000;
+    origin.replica.set_time_ms(ahead_ms - 2_000);
+    origin.put("a", "old").await;
+    let old = origin.begin().await.restore_id();
+
+    let mut txn = restore(&origin.save()).await;
+    let first = txn.restore_id();
+    assert!(txn.predates_restore(old, ahead_ms) && !txn.predates_restore(first, 0));
+    txn.end_credential("destroyed", ahead_ms, 0).unwrap();
+    node.barrier.commit(txn, SOON).await.unwrap();
+
+    let mut txn = restore(&node.save()).await;
+    let second = txn.restore_id();
+    assert!(txn.predates_restore(first, ahead_ms));
+    assert!(txn.has_ended("destroyed", first, ahead_ms).unwrap());
+    assert!(!txn.has_ended("kept", old, ahead_ms).unwrap());
+    let mut txn = node.begin().await;
+    assert!(txn.end_restored_credentials().unwrap());
+    node.barrier.commit(txn, SOON).await.unwrap();
+    assert!(node.begin().await.has_ended("kept", old, u64::MAX).unwrap());
+
+    let mut txn = restore(&node.save()).await;
+    assert!(txn.has_ended("kept", old, ahead_ms).unwrap());
+    assert!(!txn.has_ended("newer", second, 0).unwrap());
+}
+
 /// Fails after some bytes.
 struct Breaking<'a>(&'a [u8]);
 

@@ -122,6 +122,7 @@ fn connection(global: Global) -> Result<Connection, Failure> {
     Ok(Connection {
         timeout: timeout.map_err(|why| Failure::local(format!("VAULT_CLIENT_TIMEOUT {why}")))?,
         retries: retries.map_err(|_| Failure::local("VAULT_MAX_RETRIES must be a number"))?,
+        proxy: Some(dialect.proxy(&|name| std::env::var(name).ok())?),
         addresses: global.addr,
         namespace: global.namespace,
         authority: global.ca_cert,

@@ -15,9 +15,7 @@ use holdfast_transport::ClusterAuthority;
 use holdfast_types::NodeId;
 use holdfast_types::limits::NODES_MAX;
 use serde_json::{Value as Json, json};
-use std::fs::Permissions;
 use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 #[derive(Subcommand)]
@@ -155,11 +153,7 @@ impl Certs {
     pub(crate) fn run(self, out: Output) -> Result<(), Failure> {
         let nodes = self.requested_nodes()?;
         let directory = &self.out;
-        std::fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory)
-            .map_err(cannot("create", directory))?;
+        holdfast_os::create_private_dir(directory, true).map_err(cannot("create", directory))?;
         // Check all files first, so that a refused command writes nothing.
         for node in &nodes {
             for path in [cert_file(directory, node.id), key_file(directory, node.id)] {
@@ -263,9 +257,7 @@ fn write_public(path: &Path, text: &str) -> std::io::Result<()> {
     let output = OutputFile::open(path, WriteMode::New)?;
     output.as_file().write_all(text.as_bytes())?;
     if output.is_atomic() {
-        output
-            .as_file()
-            .set_permissions(Permissions::from_mode(0o644))?;
+        holdfast_os::set_mode(output.as_file(), 0o644)?;
     }
     output.finish()
 }
@@ -274,6 +266,7 @@ fn write_public(path: &Path, text: &str) -> std::io::Result<()> {
 mod tests {
     use super::*;
     use crate::dialect::Dialect;
+    use std::os::unix::fs::PermissionsExt as _;
 
     fn certs(directory: &Path, nodes: Option<u64>, node: &[&str]) -> Result<(), String> {
         let certs = Certs {

@@ -13,6 +13,7 @@ use crate::session::Session;
 use crate::token_file;
 use clap::{Args, ValueEnum};
 use holdfast_client::{Client, Request, Response, Token};
+use holdfast_os::HOME;
 use serde_json::{Map, Value as Json, json};
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
@@ -364,9 +365,11 @@ async fn second_factor(client: &Client, response: Response) -> Result<Response, 
 }
 
 fn store(token: &Token, dialect: Dialect) -> Result<PathBuf, Failure> {
-    let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
+    let home = std::env::var_os(HOME).filter(|home| !home.is_empty());
     let home = home.ok_or_else(|| {
-        Failure::local("HOME is not set, so the token cannot be stored; use --no-store")
+        Failure::local(format!(
+            "{HOME} is not set, so the token cannot be stored; use --no-store"
+        ))
     })?;
     token_file::write(&PathBuf::from(home), token, dialect)
 }

@@ -125,15 +125,12 @@ fn show(page: &str, code: Option<&str>, opens: bool) {
     if let Some(code) = code {
         print_stderr(&format!("and enter the code {code}\n"));
     }
-    let set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    let program = match std::env::var_os("BROWSER") {
-        Some(browser) if !browser.is_empty() => browser,
-        _ if cfg!(target_os = "macos") => "open".into(),
-        _ if set("DISPLAY") || set("WAYLAND_DISPLAY") => "xdg-open".into(),
-        _ => return,
-    };
-    if opens {
-        let mut command = Command::new(program);
+    // The server chooses the address, and macOS and Windows would also start a program that it names.
+    let is_safe =
+        cfg!(target_os = "linux") || page.starts_with("https://") || page.starts_with("http://");
+    let chosen = std::env::var_os("BROWSER").filter(|browser| !browser.is_empty());
+    let browser = chosen.map(Command::new).or_else(holdfast_os::browser);
+    if let Some(mut command) = browser.filter(|_| opens && is_safe) {
         command.arg(page).stdin(Stdio::null());
         // The user can open the address by hand.
         drop(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn());

@@ -8,8 +8,6 @@ use crate::session::Session;
 use clap::Subcommand;
 use holdfast_client::Request;
 use holdfast_types::MountId;
-use qrcode::QrCode;
-use qrcode::render::unicode::Dense1x2;
 use serde_json::{Value as Json, json};
 
 #[derive(Subcommand)]
@@ -88,14 +86,7 @@ async fn enroll(session: &Session, method: &str, user: Option<&str>) -> Result<(
     if session.out.is_json() {
         return session.out.body(response.body.as_ref());
     }
-    if let Ok(code) = QrCode::new(url) {
-        // Apps expect dark modules on a light ground; terminals are dark.
-        let mut image = code.render::<Dense1x2>();
-        image
-            .dark_color(Dense1x2::Light)
-            .light_color(Dense1x2::Dark);
-        session.out.line(&image.build())?;
-    }
+    session.out.line(&crate::output::qr_code(url))?;
     let whose = user.map_or_else(String::new, |user| format!(" of {user}"));
     session.out.line(&format!(
         "Scan the code with the authenticator app{whose}, or enter this URL. It contains the TOTP secret and is not shown again.\n\n{url}"

@@ -13,6 +13,7 @@ mod dashboard;
 mod debug;
 mod device;
 mod external_plugin;
+mod gameday;
 mod import;
 mod incident;
 mod inventory;
@@ -90,6 +91,9 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Operator(operator::Operator),
     Ceremony(ceremony::Ceremony),
+    /// Rehearse a failure on a running cluster, and write a report.
+    #[command(subcommand)]
+    Gameday(holdfast_gameday::GamedayCommand),
     /// Read and write secrets in a KV engine, version 1 or 2.
     #[command(subcommand)]
     Kv(kv::Kv),
@@ -185,7 +189,7 @@ impl Command {
     pub(crate) const fn starts_programs(&self) -> bool {
         matches!(
             self,
-            Self::Run(_) | Self::Agent(_) | Self::Proxy(_) | Self::SshAgent(_)
+            Self::Run(_) | Self::Agent(_) | Self::Proxy(_) | Self::SshAgent(_) | Self::Gameday(_)
         )
     }
 }
@@ -206,7 +210,11 @@ fn dispatch(cli: Cli, server: ServerCommands, hardening: &Hardening) -> Result<E
         | Command::Dev
         | Command::Operator(operator::Operator::MigrateData)
         | Command::Pkcs11Worker => server.dispatch(&cli.matches, global, hardening),
+        Command::Agent(_) | Command::Kubernetes(_) if cfg!(not(target_os = "linux")) => {
+            Err(Failure::local("this command needs Linux"))
+        }
         Command::Agent(c) => c.run(global),
+        Command::Gameday(c) => gameday::run(c, global),
         Command::Completion(c) => local(c.run(server, out)),
         Command::Man(c) => local(c.run(server, out)),
         Command::Version => local(out.line(&out.dialect().version())),

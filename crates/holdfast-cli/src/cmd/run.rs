@@ -84,6 +84,9 @@ pub(super) fn variable(text: &str) -> Result<Variable, String> {
 
 impl Run {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, Failure> {
+        if self.files && cfg!(not(target_os = "linux")) {
+            return Err(Failure::local("--files needs Linux, for its tmpfs"));
+        }
         holdfast_agent::start_logging("warn", session.out.is_json());
         let options = RunOptions {
             command: self.command,

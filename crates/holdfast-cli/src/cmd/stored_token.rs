@@ -6,6 +6,7 @@ use crate::session::Session;
 use crate::token_file;
 use clap::{Args, Subcommand};
 use holdfast_client::{Request, Token};
+use holdfast_os::HOME;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -25,8 +26,8 @@ pub(crate) enum Print {
 
 impl Logout {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
-        let home = PathBuf::from(home.ok_or_else(|| Failure::local("HOME is not set"))?);
+        let home = std::env::var_os(HOME).filter(|home| !home.is_empty());
+        let home = PathBuf::from(home.ok_or_else(|| Failure::local(format!("{HOME} is not set")))?);
         let dialect = session.dialect();
         let text = match token_file::read_login(&home, dialect) {
             None => "No token is stored.",

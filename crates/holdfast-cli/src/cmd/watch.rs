@@ -23,7 +23,7 @@ pub(crate) struct Watch {
 
 impl Watch {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let mut watch = session.client.watch(&self.path);
+        let mut watch = session.client.watch(&self.path).without_polling();
         if let Some(index) = self.after {
             watch = watch.after(index);
         }

@@ -31,7 +31,7 @@ pub const GROUPS: [(&str, &str); 8] = [
     ),
     (
         "Operate a cluster",
-        "server cluster operator ceremony dashboard monitor debug version-history",
+        "server cluster operator ceremony gameday dashboard monitor debug version-history",
     ),
 ];
 /// The description of a program without the server.

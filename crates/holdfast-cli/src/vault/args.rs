@@ -4,12 +4,13 @@ use clap::{Arg, Command};
 use std::ffi::OsString;
 
 /// Vault's flags that have another name here.
-const RENAMED: [(&str, &str); 5] = [
+const RENAMED: [(&str, &str); 6] = [
     ("ns", "namespace"),
     ("header", "request-header"),
     ("dev-root-token-id", "root-token"),
     ("dev-listen-address", "listen"),
     ("dev-tls", "tls"),
+    ("dev-skip-init", "sealed"),
 ];
 /// Boolean flags whose value `false` has an effect, with the flag that has this effect.
 const NEGATED: [(&str, &str); 2] = [
@@ -17,13 +18,18 @@ const NEGATED: [(&str, &str); 2] = [
     ("tls-skip-verify", "--no-skip-verify"),
 ];
 /// Boolean flags that ask for what happens anyway, or for something that Holdfast does not have.
-const WITHOUT_EFFECT: [&str; 5] = [
+const WITHOUT_EFFECT: [&str; 8] = [
     "renewable",
     "dev",
-    "dev-no-store-token",
+    "dev-ha",
+    "dev-transactional",
+    "dev-plugin-init",
+    "exit-on-core-shutdown",
     "non-interactive",
     "policy-override",
 ];
+/// Each of these flags makes `server` a development server.
+const DEV_MODES: [&str; 5] = ["dev", "dev-tls", "dev-ha", "dev-kv-v1", "dev-no-kv"];
 /// Flags for which an empty value means the default. Scripts pass variables that may be empty.
 const EMPTY_IS_DEFAULT: [&str; 9] = [
     "address", "ca-cert", "ca-path", "field", "format", "mode", "mount", "path", "role",
@@ -31,7 +37,10 @@ const EMPTY_IS_DEFAULT: [&str; 9] = [
 
 /// Gives each flag two dashes and its value after `=`. `root` says which flags take a value.
 pub(crate) fn translated(root: &Command, mut args: Vec<OsString>) -> Vec<OsString> {
-    let is_dev = args.iter().any(|arg| arg == "-dev" || arg == "-dev-tls");
+    let mut flags = args.iter().filter_map(|arg| flag(arg.to_str()?));
+    let is_dev = flags.any(|(name, value)| {
+        DEV_MODES.contains(&name) && value.is_none_or(|value| boolean(value) == Some(true))
+    });
     if let Some(first) = args.get_mut(1) {
         match first.to_str() {
             Some("-v" | "-version" | "--version") => *first = "version".into(),
@@ -173,6 +182,7 @@ mod tests {
                 "status --no-skip-verify --bogus -h",
             ),
             ("server -dev -dev-root-token-id r", "dev --root-token=r"),
+            ("server -dev=false", "server"),
             ("run -- ls -all", "run -- ls -all"),
             ("-v", "version"),
         ] {

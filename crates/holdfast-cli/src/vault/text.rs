@@ -147,6 +147,7 @@ pub(crate) fn refusal(refusal: &ServerRefusal) -> String {
     let errors = refusal
         .errors
         .iter()
+        .chain(&refusal.warnings)
         .map(|error| error.replace('\n', "\n  "));
     let errors: String = errors.map(|error| format!("\n* {error}")).collect();
     format!(

@@ -39,11 +39,11 @@ impl Chain {
     pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> Self {
         let mut envs = HashMap::new();
         for (name, value) in variables {
-            if (name.starts_with("AWS_") || name == "HOME") && !value.is_empty() {
+            if (name.starts_with("AWS_") || name == holdfast_os::HOME) && !value.is_empty() {
                 envs.insert(name, value);
             }
         }
-        let home_dir = envs.get("HOME").map(PathBuf::from);
+        let home_dir = envs.get(holdfast_os::HOME).map(PathBuf::from);
         let context = Context::new()
             .with_env(StaticEnv { home_dir, envs })
             .with_file_read(Files)

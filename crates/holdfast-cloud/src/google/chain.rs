@@ -139,6 +139,7 @@ impl Chain {
     fn gcloud_file(&self) -> Option<PathBuf> {
         let folder = match self.variable("CLOUDSDK_CONFIG") {
             Some(folder) => PathBuf::from(folder),
+            None if cfg!(windows) => Path::new(self.variable("APPDATA")?).join("gcloud"),
             None => Path::new(self.variable("HOME")?).join(".config/gcloud"),
         };
         let path = folder.join("application_default_credentials.json");

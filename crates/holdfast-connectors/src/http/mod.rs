@@ -16,7 +16,7 @@
 mod retry;
 
 use crate::gate;
-use crate::outbound::{self, Filter, Proxy};
+use crate::outbound::{self, Filter, HostPort, Proxy};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use data_encoding::HEXLOWER;
@@ -340,6 +340,12 @@ impl Request {
         let host = url.host_str().unwrap_or_default().to_owned();
         let filter = Filter::current()?;
         let proxy = filter.proxy(url).await?;
+        for hop in [url.as_str(), proxy.as_ref().map_or("", |proxy| &proxy.url)] {
+            if let Err(why) = outbound::check_blocked(|| HostPort::of(hop)).await {
+                let why = why.to_string();
+                return Err(Error::Failed { host, why });
+            }
+        }
         let route = proxy.as_ref().map_or("", |_| " (through the proxy)");
         let failed = |why: reqwest::Error| match refusal(&why) {
             Some(refusal) => refusal.into(),

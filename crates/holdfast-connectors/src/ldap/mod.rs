@@ -246,6 +246,7 @@ impl Connection {
                 Err(outbound::Error::Unresolved(_)) => {
                     Error::Connect("cannot resolve its name".to_owned())
                 }
+                Err(why @ outbound::Error::Blocked) => Error::Connect(why.to_string()),
                 Err(_) => Error::Outbound,
             };
         }

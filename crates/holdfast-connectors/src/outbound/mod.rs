@@ -6,10 +6,12 @@
 //! - Whatever is shared between askers, such as pooled connections and cached documents, is keyed by their `Filter`.
 //! - The error text of another system reaches a tenant only through `quote`.
 
+mod blocked;
 mod identity;
 mod proxy;
 mod rules;
 
+pub use blocked::{HostPort, check_blocked, set_blocked};
 pub(crate) use identity::{check_identity, send_for_identity};
 pub(crate) use proxy::Proxy;
 pub use proxy::ProxyError;
@@ -51,6 +53,9 @@ pub enum Error {
     /// The name has no address.
     #[error("cannot resolve the name {0}")]
     Unresolved(String),
+    /// A game day has made the address unreachable.
+    #[error("a game day fault blocks the address")]
+    Blocked,
     /// The work runs outside the scope of an [`Asker`]: a bug.
     #[error("connection refused, because it is not known which namespace asks for it")]
     NoAsker,
@@ -172,7 +177,10 @@ pub(crate) async fn connect<C, E, F: Future<Output = Result<C, E>>>(
 ) -> Result<Result<C, E>, Error> {
     let filter = Filter::current()?;
     let addresses = match target {
-        Target::Tcp(host, port) => filter.addresses(host, port).await?,
+        Target::Tcp(host, port) => {
+            check_blocked(|| Some(HostPort(host.to_owned(), port))).await?;
+            filter.addresses(host, port).await?
+        }
         Target::Socket => filter.check_socket().map(|()| Vec::new())?,
     };
     let opened = Box::pin(open(addresses)).await;

@@ -248,6 +248,7 @@ impl Seal {
 /// A file with a secret, without white space around it. It must be private.
 fn read_secret(path: &Path) -> Result<Zeroizing<String>, Error> {
     let failed = |why: std::io::Error| Error::File(path.to_owned(), why.to_string());
+    #[cfg(unix)]
     if !holdfast_text::is_private(&std::fs::metadata(path).map_err(failed)?) {
         let text = format!("others can read it; run: chmod 600 {}", path.display());
         return Err(Error::File(path.to_owned(), text));

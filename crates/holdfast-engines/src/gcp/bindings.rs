@@ -1,6 +1,6 @@
 //! The roles of a roleset or static account, on each resource.
 
-use data_encoding::BASE64;
+use data_encoding::BASE64_MIME;
 use holdfast_access::labelled_lists;
 use holdfast_barrier::{FormatGate, TxnError};
 use holdfast_connectors::google::Resource;
@@ -18,7 +18,7 @@ pub(super) type Bindings = BTreeMap<String, Vec<String>>;
 /// Parses bindings, also in base 64.
 pub(super) fn parse(ctx: &Context<'_>, text: &str) -> Result<Bindings, Refusal> {
     let invalid = |what: &str| Refusal::field("bindings", what);
-    let decoded = BASE64.decode(text.trim().as_bytes()).ok();
+    let decoded = BASE64_MIME.decode(text.trim().as_bytes()).ok();
     let decoded = decoded.and_then(|decoded| String::from_utf8(decoded).ok());
     let text = decoded.as_deref().unwrap_or(text);
     let mut bindings = Bindings::new();

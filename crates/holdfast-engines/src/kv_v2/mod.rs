@@ -57,7 +57,7 @@ pub(crate) static KV_V2: Kind = Kind::new(
 )
 .version("2")
 .path_hint(
-    "Invalid path for a versioned K/V secrets engine. Read and write secrets below data/, and list them below metadata/. The `kv` commands add these segments.",
+    "Invalid path for a versioned K/V secrets engine. Read and write secrets below data/, and list them below metadata/. The `kv` commands, such as `kv put`, add these segments.",
 )
 .stored(&browse::STORED)
 .imports(&[import::IMPORTS])

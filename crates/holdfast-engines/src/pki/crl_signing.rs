@@ -152,7 +152,8 @@ fn entry(item: &Json) -> Result<(String, RevokedCert), &'static str> {
 fn extensions(list: Option<&Json>) -> Result<Extensions, &'static str> {
     let malformed = "extensions must be a list of objects with an OID as id, a boolean as critical, and a value in base64";
     let parse = |item: &Json| {
-        let value = BASE64.decode(item["value"].as_str()?.as_bytes()).ok()?;
+        let value = item["value"].as_str()?.replace(['\r', '\n'], "");
+        let value = BASE64.decode(value.as_bytes()).ok()?;
         Some(Extension {
             extn_id: ObjectIdentifier::new(item["id"].as_str()?).ok()?,
             critical: item.get("critical").map_or(Some(false), Json::as_bool)?,

@@ -109,6 +109,7 @@ fn put_otp(ctx: &mut Context<'_>, hash: &str, data: &Json) -> Result<(), Refusal
         role: given.role,
         created_ms: ctx.stamp_ms(),
         expires_ms: given.expires_ms,
+        after_restore: ctx.txn.restore_id(),
     };
     let name = unused(ctx, hash);
     Ok(ctx.txn.store(&name, &record)?)

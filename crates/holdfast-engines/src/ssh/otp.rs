@@ -10,7 +10,7 @@ use crate::support::named::Named;
 use crate::support::object;
 use crate::support::storage::Singleton;
 use data_encoding::HEXLOWER;
-use holdfast_barrier::{Name, ScanGuard, Stored};
+use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, ScanGuard, Stored};
 use holdfast_contract::{
     Call, Context, Field, Guard, Lease, LeaseHandlers, Method, NewLease, Refusal, Reply, Route,
     admits,
@@ -95,10 +95,15 @@ pub(super) struct Unused {
     /// Milliseconds since the Unix epoch.
     pub(super) created_ms: u64,
     pub(super) expires_ms: u64,
+    pub(super) after_restore: RestoreId,
 }
 
 impl Stored for Unused {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: FormatGate::RESTORE_IDS,
+        members: &["after_restore"],
+    }];
 }
 
 #[derive(Serialize, Deserialize)]
@@ -176,6 +181,7 @@ fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         role: call.param("name").to_owned(),
         created_ms: ctx.stamp_ms(),
         expires_ms: ctx.stamp_ms().saturating_add(valid_ms),
+        after_restore: ctx.txn.restore_id(),
     };
     let name = unused(ctx, &hash(&password));
     ctx.txn.store(&name, &record)?;
@@ -198,7 +204,10 @@ fn verify(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = ctx.txn.load::<Unused>(&name)?;
     let found = found.filter(|found| ctx.now_ms() < found.expires_ms);
     // After a restore it is not known whether it was used.
-    let found = found.filter(|found| !ctx.txn.was_restored_since(found.created_ms));
+    let found = found.filter(|found| {
+        !ctx.txn
+            .predates_restore(found.after_restore, found.created_ms)
+    });
     let found = found.ok_or_else(|| Refusal::Invalid("OTP not found".to_owned()))?;
     ctx.txn.delete(&name)?;
     Ok(Reply::json(json!({

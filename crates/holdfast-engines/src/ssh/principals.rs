@@ -7,14 +7,25 @@ use holdfast_contract::{Fields, Identity, Refusal};
 
 /// Characters of identity values that could name more users or hosts than one.
 const FORBIDDEN: &[char] = &['*', '?', '!', ','];
+const FORBIDDEN_IN_LIST: &[char] = &['*', '?', '!'];
 
 /// The entries of a setting, with the caller's values if it contains templates. Entries without a value are left out.
 fn filled(entries: &[String], is_template: bool, identity: Option<&Identity>) -> Vec<String> {
     if !is_template {
         return entries.to_vec();
     }
-    let fill = |entry: &String| templates::fill(entry, identity, FORBIDDEN);
-    entries.iter().filter_map(fill).collect()
+    let mut names = Vec::new();
+    for entry in entries {
+        // Beside other text, a list would escape it: `ops-` and `a,root` give `root`.
+        if templates::is_administered_value(entry) {
+            let list = templates::fill(entry, identity, FORBIDDEN_IN_LIST).unwrap_or_default();
+            let listed = list.split(',').map(str::trim);
+            names.extend(listed.filter(|name| !name.is_empty()).map(str::to_owned));
+        } else {
+            names.extend(templates::fill(entry, identity, FORBIDDEN));
+        }
+    }
+    names
 }
 
 /// The user of requests that name none.
@@ -132,6 +143,18 @@ mod tests {
         assert!(!allowed(&role, false, &["a\nb"]));
         role.allow_empty_principals = true;
         assert!(allowed(&role, false, &[]));
+    }
+
+    #[test]
+    fn only_a_whole_entry_from_an_administrator_can_be_a_list() {
+        let identity = Identity {
+            name: "ann,root".to_owned(),
+            metadata: vec![("ssh".to_owned(), "web, deploy,".to_owned())],
+            ..Identity::default()
+        };
+        let entries = "{{identity.entity.metadata.ssh}} x{{identity.entity.metadata.ssh}} {{identity.entity.name}}";
+        let names = filled(&list(entries), true, Some(&identity));
+        assert_eq!(names, ["web", "deploy"]);
     }
 
     #[test]

@@ -70,7 +70,7 @@ pub(crate) fn hash_of(call: &Call) -> Result<Hash, Refusal> {
 }
 
 impl Options {
-    fn read(call: &Call) -> Result<Self, Refusal> {
+    fn read(call: &Call, key: &Key) -> Result<Self, Refusal> {
         let text = |name: &str| call.fields.text(name).unwrap_or_default();
         let prehashed = call.fields.boolean("prehashed").unwrap_or(false);
         let hash = match hash_name(call) {
@@ -81,12 +81,19 @@ impl Options {
             }
             _ => Some(hash_of(call)?),
         };
+        let may_be_rsa = match key.algorithm {
+            Algorithm::Asymmetric(KeyType::Ed25519) | Algorithm::MlDsa(_) => false,
+            Algorithm::Asymmetric(kind) => kind.curve_bytes().is_none(),
+            _ => true,
+        };
         Ok(Self {
             hash,
             prehashed,
             pkcs1: match text("signature_algorithm") {
                 "" | "pss" => false,
                 "pkcs1v15" => true,
+                // Only RSA has a padding. Spring Vault sends the name of the hash function for ECDSA.
+                _ if !may_be_rsa => false,
                 _ => {
                     return Err(Refusal::field(
                         "signature_algorithm",
@@ -342,8 +349,8 @@ fn check_type(key: &Key, options: Options) -> Result<(), Refusal> {
 pub(super) fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let batch = Batch::of(call)?.always("key_version", 0);
     let name = call.param("name");
-    let options = Options::read(call)?;
     let key = key::usable_for(ctx, name, "signing")?;
+    let options = Options::read(call, &key)?;
     check_type(&key, options)?;
     // Vault reads the version from the request, not from the items.
     let for_all = Item::Single(&call.fields).key_version()?;
@@ -408,8 +415,8 @@ pub(super) fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 pub(super) fn verify(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let batch = Batch::of(call)?.always("valid", false);
     let name = call.param("name");
-    let options = Options::read(call)?;
     let key = key::usable_for(ctx, name, "signature verification")?;
+    let options = Options::read(call, &key)?;
     let tasks = batch.each(|item| {
         let (signature, hmac) = (item.text("signature")?, item.text("hmac")?);
         match (signature, hmac) {

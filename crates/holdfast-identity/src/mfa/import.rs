@@ -63,6 +63,9 @@ fn remove_method(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct EnforcementDescription {
+    /// For `sys/migration`.
+    #[serde(default, rename = "accessors_by_type")]
+    _accessors_by_type: Object,
     id: String,
     /// As for the route.
     fields: Object,

@@ -2,7 +2,7 @@
 
 use super::{Codes, root};
 use crate::store::new_id;
-use holdfast_barrier::{Name, Stored, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, Stored, TxnError};
 use holdfast_contract::{Call, Context, Login, Refusal, mounts};
 use holdfast_lease::{Expiring, schedule, unschedule};
 use holdfast_types::{CanonPath, MountId, NamespaceId};
@@ -21,10 +21,15 @@ pub struct PendingLogin {
     /// The path of the login request.
     pub path: String,
     due_ms: u64,
+    after_restore: RestoreId,
 }
 
 impl Stored for PendingLogin {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: FormatGate::RESTORE_IDS,
+        members: &["after_restore"],
+    }];
 }
 
 /// A pending login with the codes that should complete it.
@@ -58,6 +63,7 @@ pub(super) fn store(
         login: login.clone(),
         path: path.as_str().to_owned(),
         due_ms: ctx.stamp_ms().saturating_add(PATIENCE_MS),
+        after_restore: ctx.txn.restore_id(),
     };
     ctx.txn.store(&name(ctx.namespace, &id), &pending)?;
     schedule(ctx.txn, ctx.namespace, pending.due_ms, &entry(&id))?;
@@ -79,7 +85,10 @@ pub fn resume(ctx: &mut Context<'_>, call: &Call) -> Result<Resumed, Refusal> {
     let pending = pending.filter(|pending| pending.due_ms > ctx.now_ms());
     let pending = pending.ok_or_else(unknown)?;
     // After a restore it is not known whether it was completed.
-    if ctx.txn.was_restored_since(pending.due_ms - PATIENCE_MS) {
+    if ctx
+        .txn
+        .predates_restore(pending.after_restore, pending.due_ms - PATIENCE_MS)
+    {
         return Err(unknown());
     }
     ctx.txn.delete(&name)?;

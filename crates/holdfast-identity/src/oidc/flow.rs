@@ -60,13 +60,11 @@ const REQUEST: &[Field] = &[
         "Opaque value that is returned unchanged.",
     ),
     public("nonce", FieldKind::Text, "Becomes a claim of the ID token."),
-    Field::refused(
+    public(
         "max_age",
         FieldKind::Duration,
-        "0",
-        "The time of the last login is not checked. Give tokens a short TTL instead.",
-    )
-    .public(),
+        "Maximum age of the caller's token, unless 0. The ID token gets its creation time as `auth_time`.",
+    ),
     // With the method `plain` it is the verifier itself.
     Field::new("code_challenge", FieldKind::Text, "The PKCE challenge."),
     public(
@@ -250,7 +248,18 @@ fn new_code(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if !client.admits(ctx, identity)? {
         return Ok(failure("access_denied", "the client is not assigned to the user").reply());
     }
-    let given = format!("{}.{}", identity.id, random_text(ctx, 43));
+    let mut given = format!("{}.{}", identity.id, random_text(ctx, 43));
+    if let Some(max_age) = call.fields.duration("max_age") {
+        let token = &ctx.caller.ok_or(Refusal::Denied)?.token;
+        let record = holdfast_access::tokens::find(ctx, token)?.ok_or(Refusal::Denied)?;
+        let age_ms = ctx.now_ms().saturating_sub(record.created_ms);
+        if !max_age.is_zero() && u128::from(age_ms) > max_age.as_millis() {
+            let text = "the login is older than max_age: log in again";
+            return Ok(failure("max_age_violation", text).reply());
+        }
+        // The code's hash authenticates this third part, which becomes `auth_time`.
+        given = format!("{given}.{}", record.created_ms / 1000);
+    }
     code.hash = ctx.txn.token_hmac(given.as_bytes());
     code.expires_ms = ctx.now_ms().saturating_add(CODE_MS);
     let name = codes_name(ctx, &client.id).with(identity.id.clone());
@@ -488,6 +497,9 @@ fn issue(
     id.extend(of_scopes(ctx, &code.scopes, identity)?);
     id.insert("at_hash".to_owned(), key.half_hash(&access).into());
     id.insert("c_hash".to_owned(), key.half_hash(given).into());
+    if let Some(Ok(auth_time)) = given.split('.').nth(2).map(str::parse::<u64>) {
+        id.insert("auth_time".to_owned(), auth_time.into());
+    }
     if !code.nonce.is_empty() {
         id.insert("nonce".to_owned(), code.nonce.as_str().into());
     }

@@ -35,7 +35,7 @@ pub(crate) fn check(given: &str) -> Result<String, Refusal> {
             "is longer than {TEMPLATE_BYTES_MAX} bytes"
         )));
     }
-    let decoded = STANDARD.decode(given.trim()).ok();
+    let decoded = STANDARD.decode(given.trim().replace(['\r', '\n'], "")).ok();
     let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
     let template = decoded.unwrap_or_else(|| given.to_owned());
     if template.trim().is_empty() {

@@ -11,18 +11,16 @@ use crate::api::ApiServer;
 use crate::connection::Connection;
 use attributes::Attributes;
 use fetch::{Fetcher, Found};
+use holdfast_os::UnixListener;
 use holdfast_proto::secrets_store::csi_driver_provider_server::{
     CsiDriverProvider, CsiDriverProviderServer,
 };
 use holdfast_proto::secrets_store::{
     File, MountRequest, MountResponse, ObjectVersion, VersionRequest, VersionResponse,
 };
-use std::fs::Permissions;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -53,7 +51,7 @@ pub async fn serve(
     let (stopper, stopped) = watch::channel(());
     let mut serving = JoinSet::new();
     for socket in sockets {
-        let listener = listen(socket)?;
+        let listener = listen(socket).await?;
         tracing::info!(socket = %socket.display(), "csi provider listening");
         let mut stopped = stopped.clone();
         let serve = axum::serve(listener, services.clone())
@@ -69,8 +67,8 @@ pub async fn serve(
 }
 
 /// Only root can use the socket, as the driver does.
-fn listen(socket: &Path) -> io::Result<UnixListener> {
-    if std::os::unix::net::UnixStream::connect(socket).is_ok() {
+async fn listen(socket: &Path) -> io::Result<UnixListener> {
+    if holdfast_os::connect_socket(socket).await.is_ok() {
         let text = format!(
             "another provider serves {}: uninstall it, or omit this socket",
             socket.display()
@@ -82,9 +80,7 @@ fn listen(socket: &Path) -> io::Result<UnixListener> {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let listener = UnixListener::bind(socket)?;
-    std::fs::set_permissions(socket, Permissions::from_mode(0o600))?;
-    Ok(listener)
+    holdfast_os::bind_socket(socket, 0o600, [None; 2])
 }
 
 struct Provider {
@@ -153,9 +149,12 @@ mod tests {
     async fn socket_is_replaced_only_if_nobody_serves_it() {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("vault.sock");
-        let other = listen(&socket).unwrap();
-        assert_eq!(listen(&socket).unwrap_err().kind(), ErrorKind::AddrInUse);
+        let other = listen(&socket).await.unwrap();
+        assert_eq!(
+            listen(&socket).await.unwrap_err().kind(),
+            ErrorKind::AddrInUse
+        );
         drop(other);
-        assert!(socket.exists() && listen(&socket).is_ok());
+        assert!(socket.exists() && listen(&socket).await.is_ok());
     }
 }

@@ -68,11 +68,16 @@ fn each(
 ) -> Result<(), Error> {
     for name in mount.view.names(stored) {
         let key = format!("{path}{name}");
-        out.attempt(&key, |out| {
+        let convert = |out: &mut Out<'_>| {
             let record = mount.view.record(&format!("{stored}{name}"))?;
             let description = describe(&key, record.unwrap_or_default(), out)?;
             out.import(label, RECORD, &key, description)
-        })?;
+        };
+        // These methods also admit users without a record, whose policies may deny something.
+        match mount.kind.as_str() {
+            "ldap" | "github" => out.attempt_restriction(&key, convert)?,
+            _ => out.attempt(&key, convert)?,
+        }
     }
     Ok(())
 }

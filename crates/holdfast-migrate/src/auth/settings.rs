@@ -54,11 +54,13 @@ pub(super) fn token_fields(record: &mut Record) -> Result<Json, Error> {
             networks.iter_mut().for_each(remove_port);
         }
     }
-    fields["token_type"] = match record.get::<u8>("token_type")? {
-        0 => "default",
-        // 3 and 4 are `default-service` and `default-batch`. A login cannot ask for the other type.
-        1 | 3 => "service",
-        2 | 4 => "batch",
+    // Vault 1.1 stored the name.
+    let stored = record.take("token_type").to_string();
+    fields["token_type"] = match stored.trim_matches('"') {
+        "null" | "" | "0" | "default" => "default",
+        // A login cannot ask for the other type than the default.
+        "1" | "service" | "3" | "default-service" => "service",
+        "2" | "batch" | "4" | "default-batch" => "batch",
         _ => return Err(refused("its token_type is unknown")),
     }
     .into();

@@ -4,12 +4,24 @@ use crate::Error;
 use holdfast_hcl::{Member, Node};
 
 /// The keys that have not been taken. Has no `Debug`, because their values may be credentials.
+#[derive(Clone, Default)]
 pub(super) struct Block(Vec<Member>);
 
-pub(super) fn parse(text: &str) -> Result<Block, Error> {
-    let members = holdfast_hcl::read_config(text).map(Block);
-    members
-        .map_err(|why| Error::Config(format!("the configuration is not valid HCL or JSON: {why}")))
+/// Keys that a later file does not replace. Of the TTLs, Vault takes the longest, so each is examined.
+const CUMULATIVE: [&str; 4] = ["listener", "seal", "default_lease_ttl", "max_lease_ttl"];
+
+/// Merges files, each a name and a text, as Vault does: a later key replaces an earlier one, unless it is empty.
+pub(super) fn parse(files: &[(&str, &str)]) -> Result<Block, Error> {
+    let mut all = Vec::<Member>::new();
+    for (name, text) in files {
+        let mut later = holdfast_hcl::read_config(text)
+            .map_err(|why| Error::Config(format!("{name} is not valid HCL or JSON: {why}")))?;
+        later.retain(|new| !matches!(&new.value, Node::Text(text) if text.is_empty()));
+        let stays = |key: &str| CUMULATIVE.contains(&key) || later.iter().all(|new| new.key != key);
+        all.retain(|old| stays(&old.key));
+        all.append(&mut later);
+    }
+    Ok(Block(all))
 }
 
 /// In JSON, a block can be a list of objects.

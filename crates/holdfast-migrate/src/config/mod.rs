@@ -10,7 +10,8 @@ mod tests;
 use crate::{Error, Remark};
 use block::{Block, parse};
 use serde_json::Value as Json;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use url::Url;
 
 const HEADER: &str = "\
@@ -90,12 +91,31 @@ pub struct Translated {
     pub omitted: Vec<Remark>,
 }
 
-/// Translates a configuration in HCL or JSON.
+/// The files that Vault reads for `-config=PATH`, in alphabetical order.
+///
+/// # Errors
+/// When a directory cannot be listed.
+pub fn files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut files = Vec::new();
+    for entry in path.read_dir()? {
+        let (name, file) = entry.map(|entry| (entry.file_name(), entry.path()))?;
+        let is_config = (file.extension()).is_some_and(|end| end == "hcl" || end == "json");
+        let is_editors_lock = name.as_encoded_bytes().starts_with(b".#");
+        files.extend((is_config && !is_editors_lock && !file.is_dir()).then_some(file));
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// Translates a configuration: the names and texts of its files in HCL or JSON, in order.
 ///
 /// # Errors
 /// When the text is malformed, or has no listener, storage or seal.
-pub fn translate(text: &str) -> Result<Translated, Error> {
-    let mut vault = parse(text)?;
+pub fn translate(files: &[(&str, &str)]) -> Result<Translated, Error> {
+    let mut vault = parse(files)?;
     let mut listeners = vault.labeled("listener");
     let storages = ["storage", "backend", "ha_storage"].map(|key| vault.labeled(key));
     let seals = vault.labeled("seal");
@@ -108,16 +128,24 @@ pub fn translate(text: &str) -> Result<Translated, Error> {
         toml: HEADER.to_owned(),
         omitted: Vec::new(),
     };
-    let first = listeners.iter().position(|(label, _)| label == "tcp");
-    let listener = first.map(|at| listeners.remove(at).1);
-    out.node(&mut vault, listener.map_or_else(|| parse(""), Ok)?);
+    let tcp = (0..listeners.len()).filter(|at| listeners[*at].0 == "tcp");
+    let public = tcp.min_by_key(|at| {
+        let mut listener = listeners[*at].1.clone();
+        let address = listener.parsed("address", socket);
+        let is_local = address.is_none_or(|(listen, _)| listen.ip().is_loopback());
+        (is_local, listener.flag("tls_disable") == Some(true))
+    });
+    let listener = public.map(|at| listeners.remove(at).1);
+    out.node(&mut vault, listener.unwrap_or_default());
     for (label, _) in listeners {
         out.omit(
             &format!("listener \"{label}\""),
-            "a node has one TCP listener; the first one was translated",
+            "a node has one TCP listener; a public address was preferred, and then TLS",
         );
     }
     out.log(&mut vault);
+    out.section("[telemetry]");
+    out.set("vault_metrics", true);
     if let Some(directory) = vault.text("plugin_directory") {
         out.section("[plugins]");
         out.comment("Only database plugins run.");
@@ -155,12 +183,24 @@ pub fn translate(text: &str) -> Result<Translated, Error> {
     Ok(out)
 }
 
-/// Holdfast listens on IP addresses only.
-fn socket(text: &str) -> Option<SocketAddr> {
-    match text.rsplit_once(':')? {
-        ("", port) => format!("0.0.0.0:{port}").parse().ok(),
-        ("localhost", port) => format!("127.0.0.1:{port}").parse().ok(),
-        _ => text.parse().ok(),
+/// Where to listen, and the host if it is a name or a template: Holdfast listens on IP addresses only.
+fn socket(text: &str) -> Option<(SocketAddr, Option<String>)> {
+    let (host, port) = text.trim().rsplit_once(':')?;
+    let (ip, name) = match (host, text.trim().parse()) {
+        (_, Ok(address)) => return Some((address, None)),
+        ("", _) => ([0; 4], None),
+        _ if host.contains(['/', '@']) && !host.contains('{') => return None,
+        _ if host.eq_ignore_ascii_case("localhost") => ([127, 0, 0, 1], None),
+        _ => ([0; 4], Some(host.to_owned())),
+    };
+    Some(((ip, port.parse::<u16>().ok()?).into(), name))
+}
+
+/// The address under which others reach a listener.
+fn advertised((listen, host): &(SocketAddr, Option<String>)) -> String {
+    match host {
+        Some(host) if !host.contains('{') => format!("{host}:{}", listen.port()),
+        _ => listen.to_string(),
     }
 }
 
@@ -212,10 +252,21 @@ impl Translated {
     }
 
     fn node(&mut self, vault: &mut Block, mut listener: Block) {
-        let default = SocketAddr::new(IpAddr::from([127, 0, 0, 1]), 8200);
-        let listen = listener.parsed("address", socket).unwrap_or(default);
-        let next = SocketAddr::new(listen.ip(), listen.port().wrapping_add(1));
-        let peer_listen = listener.parsed("cluster_address", socket).unwrap_or(next);
+        let default = (SocketAddr::from(([127, 0, 0, 1], 8200)), None);
+        let own = listener.parsed("address", socket).unwrap_or(default);
+        let listen = own.0;
+        let next = (
+            SocketAddr::new(listen.ip(), listen.port().wrapping_add(1)),
+            own.1.clone(),
+        );
+        let own_peer = listener.parsed("cluster_address", socket).unwrap_or(next);
+        for (key, (_, host)) in [("address", &own), ("cluster_address", &own_peer)] {
+            if host.is_some() {
+                let why =
+                    "a node listens on an IP address; replace 0.0.0.0, which is every interface";
+                self.omit(&format!("listener.{key}"), why);
+            }
+        }
         let wants_plain = listener.flag("tls_disable") == Some(true);
         let is_plain = wants_plain && listen.ip().is_loopback();
         let is_name = |name: &str| {
@@ -226,7 +277,13 @@ impl Translated {
         let name = vault.parsed("cluster_name", |name| {
             is_name(name).then(|| name.to_owned())
         });
-        let api = vault.parsed("api_addr", host_and_port);
+        let with_scheme = |url: &str| {
+            Some((
+                Url::parse(url).ok()?.scheme() == "http",
+                host_and_port(url)?,
+            ))
+        };
+        let (is_http, api) = vault.parsed("api_addr", with_scheme).unzip();
         let peer = vault.parsed("cluster_addr", host_and_port);
         self.section("[node]");
         self.set("id", 1);
@@ -238,21 +295,30 @@ impl Translated {
             self.comment("Check these addresses: other nodes and clients must reach them.");
         }
         self.set("id", 1);
-        self.set("peer_addr", peer.unwrap_or_else(|| peer_listen.to_string()));
-        let scheme = if is_plain { "http" } else { "https" };
-        self.set(
-            "api_addr",
-            format!("{scheme}://{}", api.unwrap_or_else(|| listen.to_string())),
-        );
+        self.set("peer_addr", peer.unwrap_or_else(|| advertised(&own_peer)));
+        let scheme = match (is_http, is_plain) {
+            (Some(true) | None, true) => "http",
+            (Some(true), false) => {
+                self.omit("api_addr", "the listener uses TLS, so http became https");
+                "https"
+            }
+            _ => "https",
+        };
+        let api = api.unwrap_or_else(|| advertised(&own));
+        self.set("api_addr", format!("{scheme}://{api}"));
         self.section("[peer]");
         self.comment("Nodes talk to each other over UDP, not TCP.");
-        self.set("listen", peer_listen.to_string());
+        self.set("listen", own_peer.0.to_string());
         self.set("ca_file", "ca.pem");
         self.set("cert_file", "node-1.pem");
         self.set("key_file", "node-1.key");
         self.section("[api]");
         self.set("listen", listen.to_string());
         self.proxies(&mut listener);
+        self.tls(listener, wants_plain, is_plain);
+    }
+
+    fn tls(&mut self, mut listener: Block, wants_plain: bool, is_plain: bool) {
         let files = (
             listener.text("tls_cert_file"),
             listener.text("tls_key_file"),

@@ -119,7 +119,7 @@ impl Client {
             )));
         };
         let text = holdfast_text::read(file).map_err(|why| failed(&why.to_string()))?;
-        let mut blocks = parse(&text)
+        let mut blocks = parse(&[("the configuration", &text)])
             .map_err(|why| failed(&why.to_string()))?
             .labeled("seal");
         blocks.retain(|(label, _)| label == name);

@@ -1,6 +1,27 @@
 //! Translations of Vault's configuration files.
 
-use super::translate;
+/// `---` separates files.
+fn translate(text: &str) -> Result<super::Translated, crate::Error> {
+    let files: Vec<_> = text.split("---").map(|text| ("file", text)).collect();
+    super::translate(&files)
+}
+
+#[test]
+fn merged_files_keep_schemes_host_names_and_the_public_listener() {
+    let local = r#"api_addr = "https://v" listener "tcp" { tls_disable = 1 }"#;
+    let named = r#"listener "tcp" { address = "v2:8300" }"#;
+    for (later, expected, omitted) in [
+        (r#"api_addr = """#, r#"api_addr = "https://v:443""#, 0),
+        (r#"api_addr = "http://w""#, r#"api_addr = "http://w:80""#, 0),
+        (named, r#"peer_addr = "v2:8301""#, 3),
+        (named, "listen = \"0.0.0.0:8300\"\ntls.cert_file", 3),
+        ("", "vault_metrics = true", 0),
+    ] {
+        let out = translate(&format!("{local}---{later}")).unwrap();
+        assert!(out.toml.contains(expected), "{out:?}");
+        assert_eq!(out.omitted.len(), omitted, "{out:?}");
+    }
+}
 
 #[test]
 fn hcl_and_json_give_the_same_file_without_credentials() {
@@ -78,4 +99,14 @@ fn other_files_are_refused() {
             "{text}"
         );
     }
+}
+
+#[test]
+fn directory_has_the_files_that_vault_reads() {
+    let dir = tempfile::tempdir().unwrap();
+    let all = ["a.json", "b.hcl", ".#b.hcl", "vault.env"].map(|name| dir.path().join(name));
+    for file in &all {
+        std::fs::write(file, "").unwrap();
+    }
+    assert_eq!(super::files(dir.path()).unwrap(), all[..2]);
 }

@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::item::Out;
-use crate::record::Record;
+use crate::record::{Record, is_zero};
 use crate::source::{Mount, Namespace};
 use crate::view::View;
 use data_encoding::HEXLOWER;
@@ -22,6 +22,8 @@ pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
     // How a role can refer to the issuer that moves.
     let mut references = vec![String::new(), "default".to_owned()];
     out.attempt("config/ca", |out| authority(view, &mut references, out))?;
+    let is_rsa = half(view, "config/ca_public_key", "public_key")
+        .is_ok_and(|key| key.starts_with("ssh-rsa"));
     for name in view.names("roles/") {
         let path = format!("roles/{name}");
         out.attempt(&path, |out| {
@@ -32,7 +34,7 @@ pub(crate) fn convert(mount: &Mount<'_>, out: &mut Out<'_>) -> Result<(), Error>
             }
             // Without this permission of OpenBao, the role allows less.
             let allows_commas: bool = record.get("allow_commas_in_identity_templates")?;
-            out.write("SSH roles", &path, role(record)?)?;
+            out.write("SSH roles", &path, role(record, is_rsa)?)?;
             if allows_commas {
                 let what = format!("{path}: field allow_commas_in_identity_templates");
                 out.omit(&what, "Holdfast has no such setting");
@@ -150,7 +152,7 @@ fn authority(
 }
 
 /// The route replaces the whole role, and its defaults are Go's zero values.
-fn role(mut record: Record) -> Result<Json, Error> {
+fn role(mut record: Record, has_rsa_ca: bool) -> Result<Json, Error> {
     let mut body = json!({});
     record.copy(&mut body, &FIELDS.split_whitespace().collect::<Vec<_>>())?;
     for name in ["ttl", "max_ttl"] {
@@ -160,8 +162,15 @@ fn role(mut record: Record) -> Result<Json, Error> {
         }
     }
     let backdated = record.seconds("not_before_duration")?;
+    let version: u64 = record.get("role_version")?;
+    if body["key_type"] == "otp" {
+        body["algorithm_signer"] = "".into();
+    } else if version < 2 && has_rsa_ca && is_zero(&body["algorithm_signer"]) {
+        // Vault stores this when it next reads the role.
+        body["algorithm_signer"] = "ssh-rsa".into();
+    }
     // Older roles are backdated by the default.
-    if record.get::<u64>("role_version")? >= 3 {
+    if version >= 3 {
         body["not_before_duration"] = backdated.into();
     }
     let mut lengths: BTreeMap<String, Json> = record.get("allowed_user_key_types_lengths")?;

@@ -7,12 +7,10 @@ use crate::source::{Mount, Namespace};
 use crate::view::View;
 use crate::{Error, auth};
 use data_encoding::BASE64URL_NOPAD;
+use holdfast_types::CanonPath;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The auth methods whose alias names ignore case in Holdfast.
-const CASELESS: [&str; 6] = ["userpass", "ldap", "github", "kerberos", "radius", "token"];
 
 /// The labels and imports of names and aliases.
 struct Owner {
@@ -60,6 +58,10 @@ struct Conversion<'a> {
     seen: Seen,
     /// Numbers of aliases that stay behind, by the accessor of their mount.
     left: BTreeMap<String, u64>,
+    /// The identity templates in the namespace's policies, without their braces.
+    templates: BTreeSet<String>,
+    /// Whether a policy may deny a path with the name of an entity.
+    denies_by_name: bool,
 }
 
 pub(super) fn convert(
@@ -79,7 +81,17 @@ pub(super) fn convert(
             .collect(),
         seen: Seen::default(),
         left: BTreeMap::new(),
+        templates: BTreeSet::new(),
+        denies_by_name: false,
     };
+    let policies = namespace.view.below("sys/policy/");
+    // The conversion of policies reports those that cannot be read.
+    let text = |name: &str| policies.record(name).ok()??.text("Raw").ok();
+    for text in policies.names("").filter_map(text) {
+        all.denies_by_name |= text.contains("identity.entity.name") && text.contains("deny");
+        let found = text.split("{{").filter_map(|it| it.split_once("}}"));
+        all.templates.extend(found.map(|it| it.0.trim().to_owned()));
+    }
     each(view, "packer/buckets/", out, |entity: Entity, out| {
         out.attempt(&format!("entity {}", entity.id), |out| {
             all.entity(&entity, out)?;
@@ -129,9 +141,9 @@ fn each<T: prost::Message + Default>(
 ) -> Result<(), Error> {
     for number in view.names(prefix) {
         let key = format!("{prefix}{number}");
-        out.attempt(&key, |out| {
+        out.attempt_restriction(&key, |out| {
             for message in unpack::<T>(view, &key)? {
-                out.attempt(&key, |out| convert(message?, out))?;
+                out.attempt_restriction(&key, |out| convert(message?, out))?;
             }
             Ok(())
         })?;
@@ -153,11 +165,20 @@ impl Conversion<'_> {
 
     fn entity(&mut self, entity: &Entity, out: &mut Out<'_>) -> Result<(), Error> {
         self.admit(&ENTITY, &entity.id, &entity.namespace_id)?;
+        let escapes = self.denies_by_name
+            && self
+                .seen
+                .has(&[ENTITY.names.1, &alias_digest(entity.name.trim())]);
+        if escapes {
+            let why =
+                "it is disabled, because it loses its name and a policy may deny paths by name";
+            out.omit(&format!("entity {}", entity.id), why);
+        }
         let data = json!({
             "fields": {
                 "metadata": entity.metadata,
                 "policies": entity.policies,
-                "disabled": entity.disabled,
+                "disabled": entity.disabled || escapes,
                 "external_id": entity.external_id,
             },
             "created_ms": milliseconds(entity.created),
@@ -168,6 +189,15 @@ impl Conversion<'_> {
         self.name(&ENTITY, &entity.id, &entity.name, out)?;
         for alias in &entity.aliases {
             self.alias(&ENTITY, &entity.id, alias, out)?;
+            let metadata = alias.metadata.iter();
+            let values = metadata.map(|(key, value)| (format!("metadata.{key}"), value));
+            for (part, value) in values.chain([("name".to_owned(), &alias.name)]) {
+                let template = format!("identity.entity.aliases.{}.{part}", alias.mount_accessor);
+                if value.contains('/') && self.templates.contains(&template) {
+                    let why = "it contains a slash, so a policy's path needs metadata with `| segments N`; see the guide to policies";
+                    out.note(&format!("{template} of entity {}", entity.id), why);
+                }
+            }
         }
         Ok(())
     }
@@ -201,7 +231,7 @@ impl Conversion<'_> {
         out: &mut Out<'_>,
     ) -> Result<(), Error> {
         let kind = owner.kind;
-        if self.seen.add(&[owner.names.1, &name.trim().to_lowercase()]) {
+        if self.seen.add(&[owner.names.1, &alias_digest(name.trim())]) {
             return out.import(
                 owner.names.0,
                 owner.names.1,
@@ -236,18 +266,6 @@ impl Conversion<'_> {
             *self.left.entry(accessor.to_owned()).or_default() += 1;
             return Ok(());
         };
-        let name = if CASELESS.contains(&mount.kind.as_str()) {
-            alias.name.to_lowercase()
-        } else {
-            alias.name.clone()
-        };
-        if !self.seen.add(&[label, accessor, &name]) {
-            out.omit(
-                &format!("alias {} of {} {id}", alias.id, owner.kind),
-                "another alias has the same mount and name, and gets its logins; merge or delete the duplicates in Vault",
-            );
-            return Ok(());
-        }
         let data = json!({
             "fields": {
                 "name": alias.name,
@@ -304,6 +322,16 @@ impl Conversion<'_> {
     }
 }
 
+/// The same for all names that Holdfast takes for one alias. `holdfast-identity` computes it too.
+#[must_use]
+pub fn alias_digest(name: &str) -> String {
+    let lower: String = name
+        .chars()
+        .flat_map(|c| c.to_lowercase().take(1))
+        .collect();
+    BASE64URL_NOPAD.encode(&Sha256::digest(CanonPath::normalise(&lower).as_bytes()))
+}
+
 /// The name is hashed, because that of an AppRole alias is the role ID.
 fn alias_key(alias: &Alias) -> String {
     let hash = Sha256::digest(format!("{}/{}", alias.mount_accessor, alias.name));
@@ -344,11 +372,13 @@ mod tests {
             self.0.push(omission.what);
         }
 
-        fn note(&mut self, _: Remark) {}
+        fn note(&mut self, note: Remark) {
+            self.0.push(note.what);
+        }
     }
 
     #[test]
-    fn first_duplicate_keeps_its_name_and_alias() {
+    fn first_duplicate_keeps_its_name() {
         let view = View::new(&Empty, "");
         let mount = Mount {
             path: "auth/people/".to_owned(),
@@ -369,9 +399,11 @@ mod tests {
             mounts: BTreeMap::from([("acc", &mount)]),
             seen: Seen::default(),
             left: BTreeMap::new(),
+            templates: ["identity.entity.aliases.acc.name".to_owned()].into(),
+            denies_by_name: true,
         };
         let mut lines = Lines::default();
-        for (id, name) in [("1", "ann"), ("2", "Ann")] {
+        for (id, name) in [("1", "ann"), ("2", "Ann"), ("3", "a/b")] {
             let (id, name) = (id.to_owned(), name.to_owned());
             let alias = Alias {
                 id: format!("a{id}"),
@@ -389,9 +421,10 @@ mod tests {
                 .unwrap();
         }
         assert_eq!(lines.0[..3], ["entities", "entity names", "entity aliases"]);
+        assert!(lines.0.last().unwrap().ends_with("acc.name of entity 3"));
         assert_eq!(
-            lines.0[3..],
-            ["entities", "name Ann of entity 2", "alias a2 of entity 2"]
+            lines.0[3..6],
+            ["entity 2", "entities", "name Ann of entity 2"]
         );
     }
 }

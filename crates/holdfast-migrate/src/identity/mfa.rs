@@ -43,7 +43,7 @@ pub(super) fn convert(
     }
     for holder in holders() {
         for id in holder.view.names(ENFORCEMENTS) {
-            out.attempt(&format!("mfa/login-enforcement with the ID {id}"), |out| {
+            out.attempt_restriction(&format!("mfa/login-enforcement with the ID {id}"), |out| {
                 let mut found: Enforcement =
                     read(&holder.view, &format!("{ENFORCEMENTS}{id}"))?.unwrap_or_default();
                 let home = home(holder, &found.namespace_id);
@@ -55,7 +55,7 @@ pub(super) fn convert(
                     }
                     found.name = format!("{}-{home}", found.name);
                 }
-                enforcement(&found, &moved, out)
+                enforcement(namespace, &found, &moved, out)
             })?;
         }
     }
@@ -116,6 +116,7 @@ fn method(id: &str, found: Method, out: &mut Out<'_>) -> Result<(), Error> {
 
 /// It moves also without its methods, or its logins would need no second factor.
 fn enforcement(
+    namespace: &Namespace<'_>,
     found: &Enforcement,
     moved: &BTreeSet<String>,
     out: &mut Out<'_>,
@@ -126,8 +127,17 @@ fn enforcement(
             "none of its methods moves to this namespace, so its logins are refused until you give it a TOTP method",
         );
     }
+    let mut by_type = json!({});
+    for kind in &found.kinds {
+        let mounts = namespace
+            .mounts
+            .iter()
+            .filter(|mount| mount.kind == *kind && mount.path.starts_with("auth/"));
+        by_type[kind] = mounts.map(|mount| mount.accessor.as_str()).collect();
+    }
     let data = json!({
         "id": found.id,
+        "accessors_by_type": by_type,
         "fields": {
             "mfa_method_ids": found.methods,
             "auth_method_accessors": found.accessors,

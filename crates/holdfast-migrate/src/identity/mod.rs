@@ -5,6 +5,8 @@ mod mfa;
 mod oidc;
 mod stored;
 
+pub use entities::alias_digest;
+
 use crate::Error;
 use crate::item::Out;
 use crate::source::{Namespace, Source};

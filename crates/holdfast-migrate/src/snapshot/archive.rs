@@ -10,7 +10,6 @@ use serde_json::Value as Json;
 use sha2::{Digest, Sha256};
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::FileExt;
 
 /// Maximum size in bytes of the state in a snapshot of Vault, which is that of a file in a plain tar archive.
 const STATE_BYTES_MAX: u64 = 8 << 30;
@@ -66,8 +65,9 @@ impl State {
     pub(super) fn value_at(&self, position: usize) -> Result<Vec<u8>, Error> {
         let entry = &self.entries[position];
         let mut value = vec![0; entry.length];
-        self.values
-            .read_exact_at(&mut value, entry.offset)
+        let (file, offset) = (&self.values, entry.offset);
+        holdfast_os::ReadAt { file, offset }
+            .read_exact(&mut value)
             .map_err(spool_failed)?;
         Ok(value)
     }

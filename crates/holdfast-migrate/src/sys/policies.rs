@@ -49,24 +49,39 @@ pub fn stand_in_policy() -> serde_json::Value {
 pub(super) fn convert(namespace: &View<'_>, out: &mut Out<'_>) -> Result<(), Error> {
     let acl = namespace.below("sys/policy/");
     for name in acl.names("") {
-        out.attempt(&format!("policies/acl/{name}"), |out| {
+        let path = format!("policies/acl/{name}");
+        let convert = |out: &mut Out<'_>| {
             let mut record = acl.record(name)?.unwrap_or_default();
-            let text = record.text("Raw")?;
-            if FIXED.contains(&name) || is_initial_policy(name, &text) {
+            let mut text = record.text("Raw")?;
+            if name == "default" && is_initial_policy(name, &text) {
+                // As an item, it conflicts with a text that was changed in Holdfast, or overwrites it.
+                holdfast_access::DEFAULT_POLICY.clone_into(&mut text);
+            } else if FIXED.contains(&name) || is_initial_policy(name, &text) {
                 return Ok(());
             }
+            let rewritten = super::policy_text::rewritten(&text);
+            if rewritten.is_some() {
+                out.note(&path, "it was rewritten as Vault applies it: without rules with unknown templates, and with repeated attributes joined");
+            }
             let data = json!({
-                "text": text,
+                "text": rewritten.unwrap_or(text),
                 "expires_ms": record.time_ms("Expiration")?,
                 "cas_required": record.get::<bool>("CASRequired")?,
             });
             record.ignore(&["Name", "Version", "DataVersion", "Templated", "Modified"]);
-            if let Err(why) = record.finish() {
-                out.import("policies", "policy", name, stand_in_policy())?;
-                return Err(why);
-            }
+            record.finish()?;
             out.import("policies", "policy", name, data)
-        })?;
+        };
+        match convert(out) {
+            Err(Error::Record(why)) => {
+                out.omit(
+                    &path,
+                    &format!("{why}; its tokens have no access until you write it"),
+                );
+                out.import("policies", "policy", name, stand_in_policy())?;
+            }
+            result => result?,
+        }
     }
     let passwords = namespace.below("sys/password_policy/");
     for name in passwords.names("") {

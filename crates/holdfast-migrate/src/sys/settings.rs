@@ -21,9 +21,9 @@ const ALWAYS_AUDITED: [&str; 3] = ["correlation-id", "user-agent", "x-correlatio
 /// The request headers that CORS always allows. Vault stores them before the operator's.
 const ALWAYS_ALLOWED: &str = "Content-Type X-Requested-With X-Vault-AWS-IAM-Server-ID X-Vault-MFA \
     X-Vault-No-Request-Forwarding X-Vault-Wrap-Format X-Vault-Wrap-TTL X-Vault-Policy-Override Authorization X-Vault-Token";
-/// The options of audit devices whose values cannot be credentials.
-const PUBLIC_OPTIONS: &str = "address elide_list_responses facility file_path format hmac_accessor log_raw mode prefix \
-    socket_type tag write_timeout";
+/// The options of audit devices that Holdfast accepts, and whose values cannot be credentials.
+const PUBLIC_OPTIONS: &str =
+    "address elide_list_responses facility file_path mode path socket_type tag write_timeout";
 
 type Step = fn(&View<'_>, &mut Out<'_>) -> Result<(), Error>;
 
@@ -64,23 +64,24 @@ fn audit_devices(root: &View<'_>, out: &mut Out<'_>) -> Result<(), Error> {
         for mut device in tables::entries(root, table)? {
             let (path, kind) = (device.text("path")?, device.text("type")?);
             let mut words = vec![format!("--path={}", path.trim_end_matches('/')), kind];
-            let mut first = "";
+            let (mut first, mut dropped) = ("", Vec::new());
             for (name, value) in device.get::<BTreeMap<String, String>>("options")? {
-                if name == "file_path" && value.starts_with('/') && !value.starts_with("/dev/") {
+                if name.ends_with("path") && value.starts_with('/') && !value.starts_with("/dev/") {
                     first = "add its directory to audit.allowed_directories on each node, and ";
                 }
-                let is_public = PUBLIC_OPTIONS.split_whitespace().any(|known| known == name);
-                words.push(format!(
-                    "{name}={}",
-                    if is_public { value.as_str() } else { "VALUE" }
-                ));
+                if PUBLIC_OPTIONS.split(' ').any(|known| known == name) {
+                    words.push(format!("{name}={value}"));
+                } else {
+                    dropped.push(format!("its option {name} is left out; "));
+                }
             }
             let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
             let why = format!(
-                "audit devices do not move; {first}enable it with: holdfast audit enable {}",
+                "audit devices do not move; {}{first}enable it with: holdfast audit enable {}",
+                dropped.concat(),
                 words.join(" ")
             );
-            out.note(&format!("audit/{path}"), &why);
+            out.omit(&format!("audit/{path}"), &why);
         }
     }
     Ok(())

@@ -69,6 +69,9 @@ pub struct Config {
     /// External database plugins.
     #[serde(default, skip_serializing_if = "is_default")]
     pub plugins: PluginSection,
+    /// Game days.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub gameday: GameDaySection,
     /// How much work this node accepts at once.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: LimitSection,
@@ -286,6 +289,15 @@ pub struct AuditSection {
     pub allowed_directories: Vec<PathBuf>,
 }
 
+/// Faults are started through the API, but only the operator allows them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct GameDaySection {
+    /// Lets tokens with `sudo` on `sys/gameday/faults` isolate this node, or block one of its outgoing addresses, for a
+    /// limited time. A reload applies it, and turning it off ends the node's faults.
+    pub allow_faults: bool,
+}
+
 /// Plugins are registered through the API, but only the operator chooses their directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -317,6 +329,9 @@ pub struct TelemetrySection {
     /// Whether the leader checks every minute that a write reaches all nodes. The metrics
     /// `holdfast_probe_*` report the result.
     pub probe: bool,
+    /// Whether `sys/metrics` also has the `vault_*` metrics that common alerts and dashboards use.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub vault_metrics: bool,
 }
 
 impl Default for TelemetrySection {
@@ -325,6 +340,7 @@ impl Default for TelemetrySection {
             otlp_endpoint: None,
             trace_share: 1.0,
             probe: true,
+            vault_metrics: false,
         }
     }
 }

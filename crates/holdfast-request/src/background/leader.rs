@@ -17,7 +17,7 @@ use crate::base::{migration, outbound};
 use crate::features::anomalies;
 use crate::features::lockout;
 use crate::seal::keyring;
-use crate::telemetry::inventory::Inventory;
+use crate::telemetry::{inventory::Inventory, vault};
 use futures::stream::{FuturesUnordered, StreamExt};
 use holdfast_access::{Budget, Revoked, expire_token};
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
@@ -125,6 +125,7 @@ pub(crate) async fn run_leader(
         )),
         failures::supervise(base, "sync", || sync::run_sync(base, &leads)),
         failures::supervise(base, "sweep", || stranded_leases::run_sweeps(base, &leads)),
+        failures::supervise(base, "counts", || vault::run_counts(base, &leads)),
         failures::supervise(base, "hourly", || run_hourly(base, inventory, &leads))
     );
 }

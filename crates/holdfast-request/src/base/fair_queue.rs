@@ -53,6 +53,8 @@ struct LaneState {
     /// Only in lanes with a limit per source.
     running_by_source: BTreeMap<Source, usize>,
     round: u64,
+    /// Set from a timeout until nobody waits; see [`LaneTicket::time_out`].
+    length_max: Option<usize>,
     waiting: BTreeMap<LanePosition, LaneWaiter>,
     rounds_by_source: BTreeSet<(Source, u64)>,
 }
@@ -119,7 +121,12 @@ impl LaneState {
     fn remove(&mut self, position: LanePosition) -> Option<LaneWaiter> {
         let waiter = self.waiting.remove(&position)?;
         self.rounds_by_source.remove(&(waiter.source, position.0));
+        self.length_max.take_if(|_| self.waiting.is_empty());
         Some(waiter)
+    }
+
+    fn remove_last(&mut self) -> Option<LaneWaiter> {
+        self.remove(*self.waiting.last_key_value()?.0)
     }
 }
 
@@ -131,8 +138,7 @@ impl<L> LaneTable<L> {
                 .lanes
                 .values_mut()
                 .max_by_key(|lane| lane.waiting.len());
-            let last = longest.and_then(|lane| lane.remove(*lane.waiting.last_key_value()?.0));
-            let Some(last) = last else {
+            let Some(last) = longest.and_then(LaneState::remove_last) else {
                 return false;
             };
             self.used -= last.weight;
@@ -186,6 +192,9 @@ impl<L: Ord + Copy> FairQueue<L> {
                 table.arrivals,
             );
             table.used += weight;
+            if lane.length_max.is_some_and(|max| lane.waiting.len() > max) {
+                table.used -= lane.remove_last().map_or(0, |last| last.weight);
+            }
             table.make_room(0);
             LaneTicketState::Waiting(position, grant)
         };
@@ -241,6 +250,17 @@ impl<L: Ord> LaneTicket<L> {
             };
         }
         matches!(self.state, LaneTicketState::Running)
+    }
+
+    /// Gives up after waiting too long. The lane is thus longer than it can serve in time. Until it is empty, it holds a
+    /// quarter as many requests, so that the others are refused at once instead of after the same wait.
+    pub fn time_out(self) {
+        if let Some(lane) = self.table.lock().lanes.get_mut(&self.name)
+            && !lane.waiting.is_empty()
+        {
+            lane.length_max
+                .get_or_insert((lane.waiting.len() / 4).max(lane.permits.total));
+        }
     }
 }
 
@@ -314,6 +334,23 @@ mod tests {
         drop((flood, others));
         let table = queue.0.lock();
         assert!(table.used == 0 && table.lanes.is_empty());
+    }
+
+    #[test]
+    fn timeout_shortens_a_lane_until_it_is_empty() {
+        let queue = FairQueue::new(100);
+        let arrive = |from| join(&queue, 'a', ONE, from);
+        let mut tickets = Vec::from([1; 9].map(arrive));
+        tickets.remove(1).time_out();
+        tickets.truncate(2);
+        tickets.extend([1, 1].map(arrive));
+        assert_eq!(states(&mut tickets), "gwwr");
+        tickets.push(arrive(2));
+        assert_eq!(states(&mut tickets), "gwrrw");
+        tickets.truncate(1);
+        tickets.extend([1; 4].map(arrive));
+        assert_eq!(states(&mut tickets), "gwwww");
+        assert_eq!(queue.0.lock().used, 4);
     }
 
     #[test]

@@ -16,7 +16,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Load {
     connections: Gauge,
     connections_max: Gauge,
-    requests: Gauge,
+    pub(crate) requests: Gauge,
     requests_max: Gauge,
     waiting: Gauge,
     turned_away: Counter,

@@ -1,6 +1,7 @@
 //! Counters and histograms, which are updated when something happens. `telemetry` exports them.
 
 use super::load::Load;
+use super::vault_metrics::VaultMetrics;
 use holdfast_contract::{Class, Kind, Operation, Refusal, Reply};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
@@ -124,6 +125,7 @@ pub(crate) struct Metrics {
     /// Linearizable reads of clients that used the read index. The replica counts the local ones.
     pub(crate) quorum_reads: Counter,
     pub(crate) load: Load,
+    pub(crate) vault: Option<Box<VaultMetrics>>,
 }
 
 impl Metrics {
@@ -140,6 +142,7 @@ impl Metrics {
             background_failures: Family::default(),
             quorum_reads: Counter::default(),
             load: Load::default(),
+            vault: None,
         };
         // From the start, so that the first failure is an increase.
         for outcome in ["ok", "failed", "given_up"] {
@@ -203,6 +206,11 @@ impl Metrics {
         let latency = self.latency.get_or_create(&ClassLabel { class });
         latency.observe(request.took.as_secs_f64());
         drop(latency);
+        match &self.vault {
+            Some(vault) if request.is_login => vault.logins.lock().observe(request.took, false),
+            Some(vault) => vault.requests.lock().observe(request.took, false),
+            None => {}
+        }
         if let (true, Some(kind)) = (request.is_login, request.kind)
             && let Some(outcome) = login_outcome(request.result, outcome)
         {

@@ -58,10 +58,10 @@ pub(crate) fn own_data_name(mount: MountId) -> Name {
     ledger().with("own data").with(mount.to_string())
 }
 
-/// Notes that a client has written to a migrated secrets engine.
+/// Notes that a client has written to a migrated mount.
 pub(crate) fn note_write(ctx: &mut Context<'_>, operation: Operation) -> Result<(), TxnError> {
     let writes = matches!(operation, Operation::Write | Operation::Patch) && ctx.txn.has_writes();
-    if !writes || ctx.mount.is_auth() || ctx.mount.is_builtin() {
+    if !writes || ctx.mount.is_builtin() {
         return Ok(());
     }
     // This adds nothing to the log entries of a cluster without a migration. A migration writes the mount's entry.
@@ -75,7 +75,7 @@ pub(crate) fn note_write(ctx: &mut Context<'_>, operation: Operation) -> Result<
     Ok(())
 }
 
-fn is_held(txn: &mut Txn, mount: MountId) -> Result<bool, TxnError> {
+pub(crate) fn is_held(txn: &mut Txn, mount: MountId) -> Result<bool, TxnError> {
     let is_running = load(txn)?.is_some_and(|migration| !migration.is_finishing);
     Ok(is_running && txn.contains(&mount_name(mount))?)
 }

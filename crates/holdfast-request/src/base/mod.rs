@@ -11,7 +11,9 @@ pub(crate) mod migration;
 pub(crate) mod outbound;
 pub(crate) mod request;
 mod shared_step;
+pub(crate) mod suspension;
 pub(crate) mod transactions;
+pub(crate) mod vault_metrics;
 pub(crate) mod waiting;
 
 use fair_queue::FairQueue;

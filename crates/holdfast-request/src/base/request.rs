@@ -1,5 +1,6 @@
 //! A request, and the authentication of its token.
 
+use holdfast_access::TokenRecord;
 use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{
     AUTHORIZATION, Caller, Client, Compatibility, Fields, Incoming, Matched, Method, Operation,
@@ -9,6 +10,7 @@ use holdfast_types::CanonPath;
 use serde_json::{Map, Value as Json};
 use std::borrow::Cow;
 use std::net::IpAddr;
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The approvals with which a request is carried out.
@@ -101,22 +103,22 @@ pub(crate) fn takes_directory(matched: &Matched) -> bool {
 
 pub(crate) fn authenticate(txn: &mut Txn, request: &Request) -> Result<Caller, Refusal> {
     let token = request.token.as_deref().ok_or(Refusal::Denied)?;
-    authenticate_token(txn, token, request.client.ip())
+    Ok(authenticate_token(txn, token, request.client.ip())?.0)
 }
 
 pub(crate) fn authenticate_token(
     txn: &mut Txn,
     token: &str,
     address: Option<IpAddr>,
-) -> Result<Caller, Refusal> {
-    let mut caller = holdfast_access::authenticate(txn, token, address)?;
+) -> Result<(Caller, Arc<TokenRecord>), Refusal> {
+    let (mut caller, record) = holdfast_access::authenticate(txn, token, address)?;
     if !caller.entity_id.is_empty() {
         caller.identity = holdfast_identity::load(txn, caller.home.id, &caller.entity_id)?;
         if let Some(identity) = &caller.identity {
             add_policies(&mut caller.policies, &identity.policies);
         }
     }
-    Ok(caller)
+    Ok((caller, record))
 }
 
 /// Adds the policies of an identity to those of its token.

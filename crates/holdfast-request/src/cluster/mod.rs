@@ -1,5 +1,6 @@
 //! The members of the cluster, their state, and snapshots.
 
+pub(crate) mod gameday;
 pub(crate) mod members;
 pub(crate) mod own_state;
 pub(crate) mod settings;

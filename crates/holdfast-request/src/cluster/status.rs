@@ -55,7 +55,8 @@ pub(crate) fn health(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
         "replication_performance_mode": "disabled",
         "replication_dr_mode": "disabled",
         "server_time_utc": base.barrier.environment().wall_ms() / 1000,
-        "version": api_version(&base.info.version),
+        // Clients split this version at its dots, and expect three parts.
+        "version": format!("{API_VERSION}+holdfast-{}", base.info.version.replace('.', "-")),
         "enterprise": false,
         "echo_duration_ms": leader.and_then(|leader| leader.rtt_us).unwrap_or(0) / 1000,
         "clock_skew_ms": leader.and_then(|leader| leader.clock_skew_ms).unwrap_or(0),
@@ -140,6 +141,11 @@ pub(crate) async fn step_down(barrier: &Barrier, fields: &Fields) -> Result<Repl
         && member(&barrier.replica().status(), to).is_none()
     {
         return Err(Refusal::field("node_id", "is not a member"));
+    }
+    // As in Vault, the only node stays the leader.
+    let status = barrier.replica().status();
+    if status.members.len() == 1 && status.leader == Some(status.node) {
+        return Ok(Reply::none());
     }
     let done = barrier.replica().step_down(to, CLUSTER_ACTION_TIME).await;
     done.map(|()| Reply::none())

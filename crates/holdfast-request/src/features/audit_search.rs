@@ -46,7 +46,7 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         ),
         text(
             "operation",
-            "`read`, `list`, `scan`, `update`, `patch` or `delete`.",
+            "`read`, `list`, `scan`, `update` (includes `create`), `patch` or `delete`.",
         ),
         Field::new(
             "accessor",
@@ -98,7 +98,7 @@ fn query(fields: &Fields, now_ms: u64) -> Result<Query, Refusal> {
             .ok_or_else(|| Refusal::field("limit", &format!("must be 1 to {FOUND_MAX}")))?,
     };
     let operation = match &*text("operation") {
-        // The capability of a policy, which records do not distinguish.
+        // Older records call every write `update`, so all three names find all writes.
         "create" | "write" => "update".to_owned(),
         known @ ("" | "read" | "list" | "scan" | "update" | "patch" | "delete") => known.to_owned(),
         _ => return Err(Refusal::field("operation", "is not an operation")),

@@ -6,6 +6,7 @@
 
 use super::State;
 use crate::base::request::Request;
+use crate::cluster::gameday::faults;
 use crate::cluster::{members, snapshots, status};
 use crate::core::Core;
 use crate::features::audit_search;
@@ -20,7 +21,7 @@ use holdfast_contract::{
 /// The route of an action.
 pub(super) struct NodeRoute {
     matched: Matched,
-    action: NodeAction,
+    pub(super) action: NodeAction,
 }
 
 impl NodeRoute {
@@ -100,14 +101,21 @@ impl Core {
             NodeAction::SealStatus => seal::seal_status(base),
             NodeAction::ShareSet => recipients::share_set(base),
             NodeAction::Ceremony(action) => {
-                ceremonies::act_in_ceremony(base, action, fields, client.ip()).await
+                ceremonies::act_in_ceremony(self, action, fields, request).await
             }
-            NodeAction::Seal => seal::seal_cluster(barrier).await,
+            NodeAction::Seal => {
+                // An isolated node would not learn of the seal, and keep its keys.
+                let sealed = seal::seal_cluster(base, request);
+                tokio::join!(biased; sealed, faults::end(base, &self.faults)).0
+            }
+            NodeAction::Faults => faults::list(base, &self.faults).await,
+            NodeAction::BeginFault => Box::pin(faults::begin(base, &self.faults, fields)).await,
+            NodeAction::EndFaults => Ok(faults::end(base, &self.faults).await),
             NodeAction::AutomaticSeals => automatic::automatic_seals(base).await,
             NodeAction::AddAutomaticSeal => automatic::add_automatic_seal(base, fields).await,
             NodeAction::RemoveAutomaticSeal => automatic::remove_automatic_seal(base, fields).await,
             NodeAction::RecoveryPlan => recovery::recovery_plan(base),
-            NodeAction::Recover => recovery::recover(base, fields).await,
+            NodeAction::Recover => recovery::recover(base, fields, request).await,
             NodeAction::Health => status::health(base, fields),
             NodeAction::Leader => Ok(Reply::bare(status::leader(barrier))),
             NodeAction::HaStatus => status::ha_status(base, &self.own_state).map(Reply::doubled),
@@ -116,7 +124,10 @@ impl Core {
             NodeAction::Members(action) => {
                 members::act_on_members(base, &self.observed, &self.own_state, action, fields).await
             }
-            NodeAction::SaveSnapshot => snapshots.send_snapshot(base),
+            NodeAction::SaveSnapshot => match fields.text("name") {
+                Some(schedule) => snapshots.send_saved(base, schedule).await,
+                None => snapshots.send_snapshot(base),
+            },
             NodeAction::RestoreSnapshot { force } => {
                 snapshots
                     .restore_snapshot(base, client, Restorer::Operator { force })
@@ -143,6 +154,7 @@ impl Core {
                     devices: &self.devices,
                     probes: &self.probes,
                     inventory: &self.inventory,
+                    observed: &self.observed,
                 }))
             }
         }

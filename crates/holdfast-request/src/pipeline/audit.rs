@@ -17,13 +17,14 @@ use crate::base::transactions::DEADLINE;
 use crate::core::Core;
 use crate::sys;
 use holdfast_audit::{
-    Checkpoint, Device, Entry, Hasher, Mount, Record, Settings, Subject, newest, store_checkpoint,
-    write,
+    Checkpoint, Device, Entry, Hasher, Mount, PolicyResult, Record, Settings, Subject,
+    TokenDetails, newest, store_checkpoint, write,
 };
 use holdfast_barrier::{Barrier, CommitError, Freshness, Txn};
 use holdfast_contract::{Effect, Matched, Namespace, Operation, Refusal, Reply};
 use std::sync::Arc;
 use tokio::sync::mpsc::Receiver;
+use tokio::time::Instant;
 
 /// Attempts to store a checkpoint. The next one replaces it.
 const STORE_ATTEMPTS: usize = 3;
@@ -52,6 +53,8 @@ pub(super) struct Trail {
     writes: bool,
     /// The result does not depend on the records.
     exempt: bool,
+    /// What the records say. `None` once a part of the request is committed, which makes it final.
+    pub(super) policy_result: Option<PolicyResult>,
 }
 
 /// A device's record of the request.
@@ -90,6 +93,7 @@ impl Trail {
             copies: Vec::new(),
             writes: false,
             exempt: false,
+            policy_result: None,
         }
     }
 }
@@ -106,6 +110,13 @@ impl Core {
         trail.writes |= txn.has_writes();
         if trail.generation != seen.audit.generation {
             Box::pin(self.record_request(trail, txn, seen, when)).await?;
+        } else if (trail.policy_result.as_ref()).is_some_and(|old| *old != seen.policy_result) {
+            // The record of the response describes the last attempt, which may have lost a race to create.
+            trail.policy_result = Some(seen.policy_result.clone());
+            for at in 0..trail.copies.len() {
+                let Copy { hasher, device, .. } = &trail.copies[at];
+                trail.copies[at].record = self.record(trail, seen, hasher, device.entry());
+            }
         }
         if seen.request.path.as_str().starts_with("sys/audit/") && when.refusal().is_none() {
             Box::pin(self.check_new_devices(trail, txn, seen)).await?;
@@ -122,6 +133,7 @@ impl Core {
     ) -> Result<(), Refusal> {
         trail.generation = seen.audit.generation;
         trail.namespace = Arc::clone(&seen.namespace);
+        trail.policy_result = Some(seen.policy_result.clone());
         trail.exempt = is_exempt(seen.request);
         let node = || self.barrier().replica().status().node;
         let devices = self.devices.follow(&seen.audit, || {
@@ -134,6 +146,7 @@ impl Core {
             // Not in the request's transaction, whose writes do not depend on this scan.
             Ok::<_, Refusal>((node(), newest(&mut self.base.begin_local()?)?))
         })?;
+        let started = Instant::now();
         let stored = match devices {
             Ok(devices) => {
                 let copies = devices.iter().map(|device| {
@@ -162,6 +175,9 @@ impl Core {
             }
             Err(why) => Err(why),
         };
+        if let Some(vault) = &self.base.metrics.vault {
+            (vault.audit_requests.lock()).observe(started.elapsed(), stored.is_err());
+        }
         match stored {
             Ok(()) => Ok(()),
             Err(_) if trail.exempt => {
@@ -190,7 +206,16 @@ impl Core {
         let headers = &seen.audit.headers;
         let subject = subject(trail, seen.request, &seen.namespace, mount, headers);
         let subject = Subject {
-            caller: seen.caller.as_ref(),
+            caller: seen.caller.as_deref(),
+            token_details: seen.token.as_deref().map(|token| TokenDetails {
+                policies: &token.policies,
+                metadata: &token.meta,
+                is_batch: token.is_batch(),
+                ttl_s: token.ttl_s,
+                created_ms: Some(token.created_ms),
+                uses: token.num_uses,
+            }),
+            policy_result: Some(&seen.policy_result),
             path: &seen.path,
             ..subject
         };
@@ -281,13 +306,21 @@ impl Core {
             return result;
         }
         let now_ms = self.barrier().environment().wall_ms();
+        let (started, has_request) = (Instant::now(), trail.copies[0].unwritten.is_some());
         let lines = |copy: &mut Copy| {
             let line = copy.record.response_line(&result, &copy.hasher, now_ms);
             let lines = copy.unwritten.take().into_iter().chain([line]);
             (Arc::clone(&copy.device), lines.collect())
         };
         let lines = trail.copies.iter_mut().map(lines).collect();
-        let Err(why) = Box::pin(write(lines, false)).await else {
+        let stored = Box::pin(write(lines, false)).await;
+        if let Some(vault) = &self.base.metrics.vault {
+            let request = has_request.then_some(&vault.audit_requests);
+            for summary in request.into_iter().chain([&vault.audit_responses]) {
+                summary.lock().observe(started.elapsed(), stored.is_err());
+            }
+        }
+        let Err(why) = stored else {
             return result;
         };
         if trail.exempt {
@@ -349,6 +382,8 @@ fn subject<'a>(
         query: &request.query,
         client: &request.client,
         caller: None,
+        token_details: None,
+        policy_result: None,
         headers,
         approved_by: (request.approved.as_ref()).map_or(&[], |approved| &approved.by),
     }

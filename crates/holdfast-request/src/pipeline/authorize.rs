@@ -2,6 +2,7 @@
 
 use crate::base::request::takes_directory;
 use holdfast_access::{Acl, Capability, ControlGroup, Inputs, Missing};
+use holdfast_audit::PolicyResult;
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Call, Context, Guard, Matched, Operation, Refusal};
 use holdfast_types::CanonPath;
@@ -9,46 +10,51 @@ use holdfast_types::CanonPath;
 const READ_PARAMETERS: &str = "allowed_parameters, denied_parameters or required_parameters of the policy's rule for this path do not allow the query of this read";
 
 /// Checks the caller's policies on the normalized path that the handler uses. Returns
-/// the approvals that the request needs.
+/// the approvals that the request needs, and fills in `audited`.
 pub(super) fn authorize(
     barrier: &Barrier,
     ctx: &mut Context<'_>,
     acl: &Acl,
     matched: &Matched,
     call: &Call,
+    mut audited: Option<&mut PolicyResult>,
 ) -> Result<ControlGroup, Refusal> {
-    let no_approval = ControlGroup::default();
     // A key holder needs no token.
     if matched.route.guard == Guard::KeyHolder
         && let Some(share) = call.fields.text("key")
         && barrier.check_share(share).is_ok()
     {
-        return Ok(no_approval);
+        return Ok(ControlGroup::default());
     }
-    if !matched.route.guard.needs_policy() || acl.is_root() {
-        return Ok(no_approval);
+    if !matched.route.guard.needs_policy() || acl.is_root() && audited.is_none() {
+        return Ok(ControlGroup::default());
+    }
+    let exists = match (call.operation, matched.route.exists) {
+        (Operation::Write, Some(exists)) => exists(ctx, call),
+        _ => Ok(true),
+    };
+    if let Some(result) = &mut audited {
+        result.creates = matches!(exists, Ok(false));
+        if acl.is_root() {
+            result.granting.push("root".to_owned());
+            return Ok(ControlGroup::default());
+        }
     }
     let sudo = matched.route.guard != Guard::Token;
-    let path = format!("{}{}", ctx.mount.path, call.path);
-    let path = CanonPath::parse(path.trim_end_matches('/'))
-        .map_err(|why| Refusal::Invalid(why.to_string()))?;
     let listing = matches!(call.operation, Operation::List | Operation::Scan);
-    let path = if listing || call.path.is_directory() && takes_directory(matched) {
-        path.into_directory()
-    } else {
-        path
-    };
+    let is_directory = listing || call.path.is_directory() && takes_directory(matched);
+    let path = full_path(&ctx.mount.path, call, is_directory)?;
     let inputs = Inputs {
         route: matched.route,
         fields: &call.fields,
         wrap_ttl: ctx.client.wrap_ttl,
     };
     let permit = |any: &[Capability]| {
-        let permitted = any.iter().find(|capability| {
-            let decision = acl.check(&path, **capability, &inputs);
-            decision.allowed && (!sudo || decision.sudo)
+        let permitted = any.iter().find_map(|capability| {
+            let found = acl.explain(&path, *capability, &inputs);
+            (found.missing.is_none() && (!sudo || found.sudo)).then_some((*capability, found))
         });
-        permitted.copied().ok_or_else(|| {
+        permitted.ok_or_else(|| {
             let is_read = call.operation == Operation::Read;
             match is_read.then(|| acl.explain(&path, Capability::Read, &inputs).missing) {
                 Some(Some(Missing::Parameter(_) | Missing::Value(_))) => {
@@ -58,11 +64,7 @@ pub(super) fn authorize(
             }
         })
     };
-    let exists = match (call.operation, matched.route.exists) {
-        (Operation::Write, Some(exists)) => exists(ctx, call),
-        _ => Ok(true),
-    };
-    let used = match exists {
+    let (used, explanation) = match exists {
         Ok(true) => permit(&capabilities(call.operation)[..1])?,
         Ok(false) => permit(&[Capability::Create])?,
         Err(Refusal::Txn(fault)) => return Err(fault.into()),
@@ -72,11 +74,21 @@ pub(super) fn authorize(
             return Err(refusal);
         }
     };
+    if let Some(result) = audited {
+        result.granting = explanation.granting(used).map(str::to_owned).collect();
+    }
     let used = [used, Capability::Sudo];
     let used = if sudo { &used[..] } else { &used[..1] };
     let (mfa_methods, approvals) = acl.demands(&path, listing, used);
     holdfast_identity::check_request(ctx, &mfa_methods)?;
     Ok(approvals)
+}
+
+fn full_path(mount: &str, call: &Call, is_directory: bool) -> Result<CanonPath, Refusal> {
+    match CanonPath::parse(format!("{mount}{}", call.path).trim_end_matches('/')) {
+        Ok(path) if is_directory => Ok(path.into_directory()),
+        parsed => parsed.map_err(|why| Refusal::Invalid(why.to_string())),
+    }
 }
 
 /// The capabilities that an operation may require. The first one applies if the target exists.

@@ -2,13 +2,13 @@
 
 use super::authorize::{authorize, capabilities};
 use super::steps::{self, Access};
-use crate::base::request::{Request, authenticate};
+use crate::base::request::{Request, authenticate_token};
 use crate::base::transactions::WRITE_AGE_MS_MAX;
 use crate::base::{migration, outbound};
 use crate::core::Core;
 use crate::sys;
-use holdfast_access::{Acl, acl_of_caller};
-use holdfast_audit::Settings;
+use holdfast_access::{Acl, TokenRecord, acl_of_caller};
+use holdfast_audit::{PolicyResult, Settings};
 use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{
     Call, Caller, Class, Context, Effect, Fields, Guard, Kind, Lookups, Matched, MountEntry,
@@ -18,6 +18,11 @@ use holdfast_contract::{
 use holdfast_lease::LeaseId;
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use std::sync::Arc;
+
+const WRONG_MOUNT_TYPE: Refusal = Refusal::Precondition {
+    reason: "WRONG_MOUNT_TYPE",
+    text: "field \"mount\": is not a KV version 2 mount; use Api.Call for other mounts",
+};
 
 /// The result of an evaluation.
 pub(super) struct Evaluated {
@@ -85,7 +90,9 @@ pub(super) struct Seen<'a> {
     pub(super) route: Option<&'static Route>,
     /// Whether the route accepts logins.
     pub(super) is_login: bool,
-    pub(super) caller: Option<Caller>,
+    pub(super) caller: Option<Arc<Caller>>,
+    pub(super) token: Option<Arc<TokenRecord>>,
+    pub(super) policy_result: PolicyResult,
 }
 
 impl<'a> Seen<'a> {
@@ -101,6 +108,8 @@ impl<'a> Seen<'a> {
             route: None,
             is_login: false,
             caller: None,
+            token: None,
+            policy_result: PolicyResult::default(),
         }
     }
 
@@ -160,7 +169,11 @@ impl Evaluation<'_, '_> {
             .seen
             .kind
             .ok_or(Refusal::Internal("unknown mount kind"))?;
-        let matched = match route_call(kind.routes, self.seen.request.operation, &rest) {
+        if !fits_mount(self.seen.request, kind, &rest) {
+            return Err(self.unrouted(WRONG_MOUNT_TYPE)?.into());
+        }
+        let routes = steps::routes(self.txn, self.seen.request, kind, &rest)?;
+        let matched = match route_call(routes, self.seen.request.operation, &rest) {
             Ok(matched) => matched,
             Err(refusal) => {
                 let refusal = kind.explain(self.seen.request.operation, refusal);
@@ -190,7 +203,7 @@ impl Evaluation<'_, '_> {
             }
             Guard::Token | Guard::Sudo | Guard::AnyToken => Some(self.authenticate()?),
         };
-        let evaluated = self.handle(&mount, &matched, caller.as_ref());
+        let evaluated = self.handle(&mount, &matched, caller.as_deref());
         if self.lookups.is_waiting() {
             // Other lookups go on during a pause, so that operators can log in. Changes need a linearizable evaluation anyway.
             if self.lookups.work() == Some(Work::Change) && self.txn.is_linearizable() {
@@ -214,6 +227,7 @@ impl Evaluation<'_, '_> {
             .strip_prefix(in_path.unwrap_or_default().trim_matches('/'));
         let mut any = capabilities(request.operation).iter();
         let permitted = path.is_some_and(|path| any.any(|requested| acl.allows(&path, *requested)));
+        self.seen.policy_result.allowed = permitted;
         Ok(if permitted { refusal } else { Refusal::Denied })
     }
 
@@ -288,10 +302,11 @@ impl Evaluation<'_, '_> {
         }
     }
 
-    fn authenticate(&mut self) -> Result<Caller, Refusal> {
-        let caller = authenticate(self.txn, self.seen.request)?;
-        self.seen.caller = Some(caller.clone());
-        Ok(caller)
+    fn authenticate(&mut self) -> Result<Arc<Caller>, Refusal> {
+        let token = self.seen.request.token.as_deref().ok_or(Refusal::Denied)?;
+        let (caller, record) = authenticate_token(self.txn, token, self.seen.request.client.ip())?;
+        self.seen.token = Some(record);
+        Ok(Arc::clone(self.seen.caller.insert(Arc::new(caller))))
     }
 
     fn rights(&mut self, caller: Option<&Caller>, guard: Guard) -> Result<Acl, Refusal> {
@@ -315,7 +330,7 @@ impl Evaluation<'_, '_> {
         let (call, decoded) = self.call(matched);
         let acl = self.rights(caller, matched.route.guard)?;
         let acl = acl.with_names(&matched.names(&mount.path));
-        let (base, seen) = (&self.core.base, &*self.seen);
+        let (base, seen) = (&self.core.base, &mut *self.seen);
         let mut ctx = Context {
             txn: self.txn,
             mount,
@@ -329,7 +344,11 @@ impl Evaluation<'_, '_> {
             lookups: self.lookups,
             denies: &|path| acl.denies(path),
         };
-        let needed = authorize(&base.barrier, &mut ctx, &acl, matched, &call)?;
+        // A request to `sys/` may enable the first device.
+        let is_audited = !seen.audit.devices.is_empty() || mount.id == mounts::SYSTEM;
+        let result = is_audited.then_some(&mut seen.policy_result);
+        let needed = authorize(&base.barrier, &mut ctx, &acl, matched, &call, result)?;
+        seen.policy_result.allowed = true;
         let warnings = decoded?;
         if let Some(held) = steps::after_authorization(&mut ctx, seen, matched, &call, needed)? {
             return Ok(seen.result(held));
@@ -383,6 +402,15 @@ impl Evaluation<'_, '_> {
     }
 }
 
+/// Whether the request was routed to the mount that its client requires. The transaction has read
+/// the mount, so the commit fails if it is replaced meanwhile.
+fn fits_mount(request: &Request, kind: &Kind, rest: &CanonPath) -> bool {
+    request.client.kv_v2_mount_segments.is_none_or(|segments| {
+        (kind.name, kind.version) == ("kv", "2")
+            && usize::from(segments) + rest.segments().count() == request.path.segments().count()
+    })
+}
+
 /// Whether an error shows that the namespace of a request exists.
 fn reveals_namespace(refusal: &Refusal, route: Option<&Route>) -> bool {
     match refusal {
@@ -394,6 +422,7 @@ fn reveals_namespace(refusal: &Refusal, route: Option<&Route>) -> bool {
         | Refusal::Misdirected(_)
         | Refusal::DeniedWith(_)
         | Refusal::Gone(_)
+        | Refusal::Precondition { .. }
         | Refusal::Unsupported
         | Refusal::Upstream(_) => true,
         _ => false,

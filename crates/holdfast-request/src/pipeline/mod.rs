@@ -43,11 +43,12 @@ use evaluate::{Evaluated, Evaluation, Next, Seen, Stop, first_freshness};
 use freshness::{lookup_needs_linearizable, may_send};
 use holdfast_audit::Settings;
 use holdfast_barrier::{Contended, Freshness, Txn};
-use holdfast_contract::{Incoming, Kind, MountEntry, Refusal, Reply, is_revocation};
+use holdfast_contract::{Incoming, Kind, MountEntry, NodeAction, Refusal, Reply, is_revocation};
 use holdfast_machine::Priority;
 use holdfast_types::{NamespaceId, hyphenated};
 use std::sync::Arc;
 use steps::{Disclosed, RateState, Then, Totals};
+use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::Instant;
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
@@ -78,8 +79,9 @@ struct State {
     attempts: Attempts,
     trail: Trail,
     disclosed: Disclosed,
-    /// Whether the local state suffices if there is no leader. See [`NodeRoute::shows_the_node`].
-    works_without_leader: bool,
+    local_state: LocalState,
+    /// Delays this node's isolation until the request has its response.
+    answering: Option<OwnedRwLockReadGuard<()>>,
     /// Whether the next linearizable attempt may use a read lease. A request gets one such attempt.
     may_use_lease: bool,
     /// The kind of the request's mount.
@@ -92,6 +94,16 @@ struct State {
     index: Option<u64>,
     is_local: bool,
     rate: Option<RateState>,
+}
+
+/// When the local state suffices for a request.
+#[derive(PartialEq, Eq)]
+enum LocalState {
+    Never,
+    /// See [`NodeRoute::shows_the_node`].
+    WithoutLeader,
+    /// However old it is: the request ends this node's isolation.
+    Always,
 }
 
 /// How an attempt ended, unless the request was refused.
@@ -149,7 +161,8 @@ impl Core {
             attempts: first_attempt(&request),
             trail: Trail::new(&request_id),
             disclosed: Disclosed::default(),
-            works_without_leader: false,
+            local_state: LocalState::Never,
+            answering: None,
             may_use_lease: false,
             kind: None,
             is_login: false,
@@ -203,8 +216,19 @@ impl Core {
         {
             return Ok(reply);
         }
+        if self.is_drill_copy {
+            return Err(Refusal::Sealed);
+        }
         state.may_use_lease = node_route.is_none() && request.approved.is_none();
-        state.works_without_leader = node_route.is_some_and(|route| route.shows_the_node());
+        let action = node_route.map(|route| (route.action, route.shows_the_node()));
+        state.local_state = match action {
+            Some((NodeAction::EndFaults, _)) if self.faults.is_isolated() => LocalState::Always,
+            Some((NodeAction::EndFaults, _) | (_, true)) => LocalState::WithoutLeader,
+            _ => LocalState::Never,
+        };
+        if let Some((NodeAction::BeginFault, _)) = action {
+            state.answering = Some(Arc::clone(&self.faults.answering).read_owned().await);
+        }
         let mut totals = Totals::default();
         let (mut progress, mut has_effect) = (None, false);
         loop {
@@ -223,6 +247,7 @@ impl Core {
                 }
             };
             state.mount_type = evaluated.mount_type;
+            state.trail.policy_result = None;
             match steps::after_commit(self, request, evaluated, &mut totals, &mut state.disclosed)
                 .await?
             {
@@ -312,6 +337,9 @@ impl Core {
     /// Begins the transaction of an attempt. The flag is false if there is no leader, and the local
     /// state stands in.
     async fn begin(&self, state: &mut State) -> Result<(Txn, bool), Refusal> {
+        if state.local_state == LocalState::Always {
+            return Ok((self.base.begin_local()?, false));
+        }
         let attempts = &mut state.attempts;
         if attempts.fresh == Freshness::Linearizable
             && std::mem::take(&mut state.may_use_lease)
@@ -321,7 +349,7 @@ impl Core {
         }
         let left = attempts.left();
         let (txn, has_leader) = match self.base.begin_attempt(attempts).await {
-            Err(Refusal::Unavailable(_)) if state.works_without_leader => {
+            Err(Refusal::Unavailable(_)) if state.local_state == LocalState::WithoutLeader => {
                 (self.base.begin(Freshness::Stale, left).await?, false)
             }
             begun => (begun?, true),

@@ -6,7 +6,7 @@ pub(super) use crate::features::quotas::RateState;
 
 use super::evaluate::{Evaluated, Next, Seen};
 use crate::base::request::{Request, authenticate};
-use crate::base::{Base, migration, outbound};
+use crate::base::{Base, migration, outbound, suspension};
 use crate::core::Core;
 use crate::features::idempotency::{self, Idempotent, Prepared};
 use crate::features::{
@@ -15,7 +15,7 @@ use crate::features::{
 use holdfast_access::{Acl, ControlGroup, tokens};
 use holdfast_barrier::Txn;
 use holdfast_contract::{
-    Call, Context, FollowUp, Guard, Matched, Operation, Progress, Refusal, Reply, Route,
+    Call, Context, FollowUp, Guard, Kind, Matched, Operation, Progress, Refusal, Reply, Route,
     SecretRead, mounts,
 };
 use holdfast_identity::Codes;
@@ -30,7 +30,24 @@ pub(super) fn before_routing(
     core.limiter.limit(&core.base, request, rate)
 }
 
-/// Holds back a request that needs approvals. The reply then contains its wrapping token.
+/// The routes that can serve a path within a mount.
+pub(super) fn routes(
+    txn: &mut Txn,
+    request: &Request,
+    kind: &Kind,
+    path: &CanonPath,
+) -> Result<&'static [&'static [Route]], Refusal> {
+    if (request.operation, kind.name, path.as_str()) == (Operation::Read, "cubbyhole", "response")
+        && let Some(token) = &request.token
+        && holdfast_access::find_wrapping_token(txn, token)?.is_some()
+    {
+        return Ok(wrapping::routes::CUBBYHOLE_ROUTES);
+    }
+    Ok(kind.routes)
+}
+
+/// Refuses a client that a migration has suspended, and holds back a request that needs approvals.
+/// The reply then contains its wrapping token.
 pub(super) fn after_authorization(
     ctx: &mut Context<'_>,
     seen: &Seen<'_>,
@@ -38,6 +55,7 @@ pub(super) fn after_authorization(
     call: &Call,
     needed: ControlGroup,
 ) -> Result<Option<Reply>, Refusal> {
+    suspension::check_request(ctx, &call.path)?;
     approvals::hold(ctx, seen.request, matched, call, needed)
 }
 
@@ -111,6 +129,7 @@ fn follow_up(
         Some(FollowUp::Login(login)) => {
             let codes = Codes::from_headers(ctx.client);
             login::token(ctx, login, path, &codes, reply)?;
+            migration::note_write(ctx, call.operation)?;
             Next::Nothing
         }
         Some(FollowUp::Lease(lease)) => {

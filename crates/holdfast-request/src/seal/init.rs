@@ -3,12 +3,15 @@
 use super::automatic;
 use super::ceremonies::new_shares;
 use super::count;
+use super::holders::naming::{NEEDS_FORMAT, NewHolders};
 use super::recipients::{self, ShownShares};
 use crate::base::Base;
 use crate::base::bootstrap;
 use crate::cluster::settings::display_name;
 use crate::cluster::status::CLUSTER_ACTION_TIME;
-use holdfast_barrier::{CommitError, Completed, InitError, InitOptions, Share, Txn, TxnError};
+use holdfast_barrier::{
+    CommitError, Completed, FormatGate, InitError, InitOptions, Share, Txn, TxnError,
+};
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_recipients::Recipient;
 use holdfast_types::NamespaceId;
@@ -29,11 +32,12 @@ pub(crate) async fn initialize(base: &Base, fields: &Fields) -> Result<Reply, Re
         return Err(Refusal::Invalid(InitError::Already.to_string()));
     }
     let names = automatic::share_names(&base.barrier, fields)?;
+    let named = NewHolders::parse(fields.texts("holders").unwrap_or_default())?;
     let options = InitOptions {
         cluster_name: display_name(fields)?
             .unwrap_or(&base.info.cluster_name)
             .to_owned(),
-        shares: count(fields, names.shares)?,
+        shares: named.count(fields, names.shares, names.pgp_keys)?,
         threshold: count(fields, names.threshold)?,
     };
     let holders = recipients::of_shares(fields, names.pgp_keys, options.shares)?;
@@ -44,12 +48,16 @@ pub(crate) async fn initialize(base: &Base, fields: &Fields) -> Result<Reply, Re
         .initialize_for(&options, CLUSTER_ACTION_TIME, |txn, shares| {
             bootstrap::write(txn, NamespaceId::ROOT, &base.kinds)?;
             root_token = holdfast_access::create_root_token(txn)?;
-            record_init(txn, &options, shares, &holders)?;
+            if !named.0.is_empty() && !txn.supports(FormatGate::KEY_HOLDERS)? {
+                return Err(InitError::Options("holders", NEEDS_FORMAT));
+            }
+            named.enroll(txn, shares)?;
+            record_init(txn, &options, shares, &named, &holders)?;
             if let Some(holder) = token_holder {
                 root_token = recipients::encrypt_token(&holder, &root_token)
                     .map_err(|_| InitError::Options("root_token_pgp_key", UNUSABLE_KEY))?;
             }
-            keys = ShownShares::new(shares, &holders)
+            keys = ShownShares::new(shares, &named.recipients(&holders))
                 .map_err(|_| InitError::Options(names.pgp_keys, UNUSABLE_KEY))?;
             Ok(())
         })
@@ -69,6 +77,7 @@ pub(crate) async fn initialize(base: &Base, fields: &Fields) -> Result<Reply, Re
     made[names.hex] = json!(keys.hex);
     made[names.base64] = json!(keys.base64);
     made["root_token"] = Json::from(root_token.as_str());
+    named.show(&mut made, "holders");
     Ok(Reply::bare(made))
 }
 
@@ -77,9 +86,10 @@ fn record_init(
     txn: &mut Txn,
     options: &InitOptions,
     shares: &[Share],
+    named: &NewHolders,
     holders: &[Recipient],
 ) -> Result<(), TxnError> {
-    let recipients: Vec<String> = holders.iter().map(Recipient::fingerprint).collect();
+    let recipients = named.fingerprints(holders);
     let ceremony = json!({
         "kind": "init",
         "shares": options.shares,
@@ -88,7 +98,7 @@ fn record_init(
     });
     txn.record_ceremony(Completed {
         ceremony: ceremony.to_string(),
-        result: new_shares(shares, &recipients).to_string(),
+        result: new_shares(shares, &recipients, named).to_string(),
         required: 0,
         participants: Vec::new(),
     })

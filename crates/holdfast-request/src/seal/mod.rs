@@ -3,20 +3,32 @@
 
 pub(crate) mod automatic;
 pub(crate) mod ceremonies;
+pub(crate) mod holders;
 pub(crate) mod init;
 pub(crate) mod keyring;
 pub(crate) mod recipients;
 pub(crate) mod recovery;
 
 use crate::base::Base;
+use crate::base::request::{Request, authenticate};
 use crate::cluster::status::{CLUSTER_ACTION_TIME, api_version};
-use holdfast_barrier::{Barrier, CommitError, SealStatus};
+use holdfast_barrier::{CommitError, Completed, SealStatus};
 use holdfast_contract::{Fields, Refusal, Reply};
 use serde_json::{Value as Json, json};
 
 /// `sys/seal`.
-pub(crate) async fn seal_cluster(barrier: &Barrier) -> Result<Reply, Refusal> {
-    let sealed = barrier.seal_cluster(CLUSTER_ACTION_TIME).await;
+pub(crate) async fn seal_cluster(base: &Base, request: &Request) -> Result<Reply, Refusal> {
+    let caller = (base.begin_local()).and_then(|mut txn| authenticate(&mut txn, request));
+    let done = Completed {
+        ceremony: json!({ "kind": "seal" }).to_string(),
+        result: json!({ "by": caller.ok().map(|caller| caller.display_name) }).to_string(),
+        required: 0,
+        participants: Vec::new(),
+    };
+    let sealed = base
+        .barrier
+        .seal_with_transcript(done, CLUSTER_ACTION_TIME)
+        .await;
     // This node is sealed, and the others may be: the client must check before it retries.
     sealed.map_err(|why| CommitError::Unknown(why.to_string()))?;
     Ok(Reply::none())

@@ -3,7 +3,7 @@
 use crate::base::Base;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::Share;
+use holdfast_barrier::{SealConfig, Share};
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_recipients::{EncryptError, RECIPIENTS_MAX, Recipient};
 use serde_json::json;
@@ -74,7 +74,7 @@ pub(crate) struct ShownShares {
 
 impl ShownShares {
     /// Encrypts each share to its recipient, if there are any. The plaintext is then the share in hexadecimal.
-    pub(crate) fn new(shares: &[Share], recipients: &[Recipient]) -> Result<Self, EncryptError> {
+    pub(crate) fn new(shares: &[Share], recipients: &[&Recipient]) -> Result<Self, EncryptError> {
         let mut shown = Self::default();
         for (at, share) in shares.iter().enumerate() {
             let bytes = if recipients.is_empty() {
@@ -90,14 +90,19 @@ impl ShownShares {
     }
 }
 
+pub(crate) fn initialized(base: &Base) -> Result<SealConfig, Refusal> {
+    let config = base.barrier.config().map_err(|why| base.fault(&why))?;
+    config.ok_or_else(|| Refusal::Unavailable("Vault is not initialized".to_owned()))
+}
+
 /// What is needed to check a share without sending it. Public.
 pub(crate) fn share_set(base: &Base) -> Result<Reply, Refusal> {
-    let config = base.barrier.config().map_err(|why| base.fault(&why))?;
-    let config =
-        config.ok_or_else(|| Refusal::Unavailable("Vault is not initialized".to_owned()))?;
+    let config = initialized(base)?;
     Ok(Reply::bare(json!({
         "cluster_id": config.cluster.to_string(),
+        "fingerprint": hex::encode(config.active.shares.fingerprint()),
         "active": config.active.shares,
         "next": config.next.map(|next| next.shares),
+        "retired": config.retired,
     })))
 }

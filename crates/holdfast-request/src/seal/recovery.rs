@@ -1,11 +1,14 @@
 //! Recovery from a loss of quorum. There is no leader, so tokens cannot be checked: key holders
 //! authorize it.
 
+use super::ceremonies::shown_participants;
+use super::holders::relay;
 use crate::base::Base;
+use crate::base::request::Request;
 use holdfast_barrier::{Approved, Barrier, Completed, UnsealError};
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_machine::{RecoveryMember, RecoveryPlan};
-use holdfast_types::rfc3339;
+use holdfast_types::{NodeId, rfc3339};
 use serde_json::{Value as Json, json};
 
 pub(crate) fn recovery_plan(base: &Base) -> Result<Reply, Refusal> {
@@ -22,15 +25,28 @@ pub(crate) fn recovery_plan(base: &Base) -> Result<Reply, Refusal> {
         "members": members,
         "approvals": approved.count,
         "required": approved.required,
+        "participants": shown_participants(&base.barrier.recovery_participants(&plan.id)),
     })))
 }
 
-pub(crate) async fn recover(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+pub(crate) async fn recover(
+    base: &Base,
+    fields: &Fields,
+    request: &Request,
+) -> Result<Reply, Refusal> {
     let required = |name: &'static str| {
         let given = fields.text(name);
         given.ok_or_else(|| Refusal::field(name, "is required"))
     };
     let (approved_plan, share) = (required("plan")?, required("key")?);
+    if let Some(node) = fields.integer("node_id") {
+        // Without a valid share there is no traffic between nodes.
+        (base.barrier.check_share(share)).map_err(|why| not_approved(base, &why))?;
+        let node = u64::try_from(node).ok().map(NodeId);
+        if let Some(reply) = relay::to_node(base, "node_id", node, request).await? {
+            return Ok(reply);
+        }
+    }
     let replica = base.barrier.replica();
     let plan = replica.plan_recovery().map_err(Refusal::Invalid)?;
     if plan.id != approved_plan {
@@ -61,7 +77,7 @@ async fn record_recovery(barrier: &Barrier, plan: &RecoveryPlan, required: u8) {
         ceremony: json!({ "kind": "recover", "id": plan.id }).to_string(),
         result: result.to_string(),
         required,
-        participants: barrier.recovery_participants(),
+        participants: barrier.recovery_participants(&plan.id),
     };
     barrier.record_completed(done).await;
 }

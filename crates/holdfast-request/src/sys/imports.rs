@@ -256,10 +256,18 @@ fn replace(ctx: &mut Context<'_>, old: &MountEntry, new: &MountEntry) -> Result<
     Ok(mounts::replace(ctx.txn, ctx.namespace, new)?)
 }
 
-/// The leader revokes the leases and deletes the data.
+/// The leader revokes the leases and deletes the data. It must not find the aliases: if the source has moved the mount,
+/// the accessor comes back at another path, and otherwise the migration removes them.
 fn remove_mount(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
     match mounts::at(ctx.txn, ctx.namespace, key)? {
-        Some(entry) if !entry.is_builtin() => Ok(removal::begin(ctx.txn, ctx.namespace, &entry)?),
+        Some(entry) if !entry.is_builtin() => {
+            mounts::unmark_imported(ctx.txn, ctx.namespace, &entry.accessor)?;
+            let anonymous = MountEntry {
+                accessor: entry.id.to_string(),
+                ..MountEntry::clone(&entry)
+            };
+            Ok(removal::begin(ctx.txn, ctx.namespace, &anonymous)?)
+        }
         _ => Ok(()),
     }
 }
@@ -272,6 +280,8 @@ fn policy_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusa
     let name = policy_name(key)?;
     let stored = policies::load(ctx.txn, ctx.namespace, &name)?;
     let written = stored.filter(|stored| !name.is_built_in() || stored.version > 1);
+    let written = written
+        .filter(|stored| !name.is_default() || stored.text != holdfast_access::DEFAULT_POLICY);
     Ok(written.map(|stored| json!([stored.text, stored.ends_ms, stored.cas_required])))
 }
 

@@ -18,7 +18,7 @@ pub(crate) mod versions;
 mod visible;
 
 use crate::background;
-use crate::cluster::{members, settings, snapshots};
+use crate::cluster::{gameday, members, settings, snapshots};
 use crate::features::{
     anomalies, approvals, audit_search, capabilities, events, incident, leases, lockout, login,
     migration, quotas, wrapping,
@@ -33,6 +33,8 @@ pub(crate) static NODE_ROUTES: &[&[Route]] = &[
     diagnostics::ROUTES,
     automatic::routes::ROUTES,
     ceremonies::routes::ROUTES,
+    crate::seal::holders::ROUTES,
+    gameday::faults::ROUTES,
     members::routes::NODE_ROUTES,
     snapshots::routes::NODE_ROUTES,
 ];
@@ -49,9 +51,12 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         members::routes::NODE_ROUTES,
         members::routes::ROUTES,
         settings::ROUTES,
+        gameday::faults::ROUTES,
+        gameday::results::ROUTES,
         snapshots::routes::NODE_ROUTES,
         snapshots::schedule::ROUTES,
         ceremonies::routes::ROUTES,
+        crate::seal::holders::ROUTES,
         mounts::ROUTES,
         visible::ROUTES,
         declarations::ROUTES,

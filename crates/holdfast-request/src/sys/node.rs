@@ -32,6 +32,7 @@ pub(crate) static ROUTES: &[Route] = &[
             )
             .public(),
             crate::cluster::settings::DISPLAY_NAME,
+            crate::seal::holders::naming::HOLDERS,
             Field::inert("stored_shares", FieldKind::Integer, "0", "Auto-unseal uses its own key and stores no shares."),
             Field::new(
                 "pgp_keys",
@@ -204,6 +205,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 FieldKind::Text,
                 "The share of a key holder who approves the plan. It is not stored.",
             ),
+            Field::new("node_id", FieldKind::Integer, "The node that has the plan, if it may be another one.").public(),
         ],
         Guard::Open,
         &[
@@ -222,7 +224,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "internal/specs/openapi",
         "Returns the OpenAPI 3 document of this API.",
         &[
-            Field::inert("context", FieldKind::Text, "\"\"", "Operations have no IDs to append it to."),
+            Field::inert("context", FieldKind::Text, "\"\"", "Operation IDs are unique without it."),
             Field::new(
                 "generic_mount_paths",
                 FieldKind::Boolean,

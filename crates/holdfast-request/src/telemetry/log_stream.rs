@@ -134,7 +134,7 @@ impl Stream {
         if txn.age_ms().unwrap_or(u64::MAX).min(txn.clock_lag_ms()) > self.behind_ms_max {
             return Err("this node has no contact to the cluster");
         }
-        let caller = authenticate_token(&mut txn, &self.token, self.address);
+        let caller = authenticate_token(&mut txn, &self.token, self.address).map(|it| it.0);
         let acl = caller.and_then(|caller| acl_of_caller(&mut txn, &caller, ""));
         let acl = acl.map_err(|refusal| match refusal {
             Refusal::Denied => "the token has expired or was revoked",

@@ -3,7 +3,7 @@
 //!
 //! Labels have a limited number of values: fixed texts, IDs of nodes and of audit devices, the
 //! region of this node, and some classes of secrets. They never contain a path, a token, or another
-//! name that a user has chosen.
+//! name that a user has chosen. Those of [`vault`] also have the names of the cluster and of namespaces.
 
 pub(crate) mod host;
 pub(crate) mod in_flight;
@@ -13,6 +13,7 @@ pub(crate) mod probe;
 mod process;
 mod sheet;
 mod state;
+pub(crate) mod vault;
 
 pub(crate) use state::Sources;
 
@@ -28,13 +29,16 @@ pub(crate) fn scrape(sources: &Sources<'_>) -> Reply {
     let counted = &sources.base.metrics.registry;
     let encoded = [counted, &state::measure(sources), &process::measure()]
         .into_iter()
-        .try_for_each(|registry| encode_registry(&mut text, registry))
-        .and_then(|()| encode_eof(&mut text));
-    if encoded.is_err() {
+        .try_for_each(|registry| encode_registry(&mut text, registry));
+    let (ended, content_type) = match &sources.base.metrics.vault {
+        Some(own) => (vault::append(&mut text, sources, own), vault::CONTENT_TYPE),
+        None => (encode_eof(&mut text), CONTENT_TYPE),
+    };
+    if encoded.and(ended).is_err() {
         text.clear();
     }
     Reply {
         form: Form::Text,
-        ..Reply::json(json!({ "text": text, "content_type": CONTENT_TYPE }))
+        ..Reply::json(json!({ "text": text, "content_type": content_type }))
     }
 }

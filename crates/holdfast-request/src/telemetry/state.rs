@@ -7,9 +7,11 @@ use super::inventory::Inventory;
 use super::probe::Probes;
 use super::sheet::{Labels, Sheet, label};
 use crate::base::Base;
+use crate::cluster::members::Observed;
 use crate::cluster::own_state::Certificates;
 use crate::cluster::snapshots::schedule;
 use crate::features::anomalies::Accesses;
+use crate::seal::holders::custody::Roster;
 use holdfast_audit::Devices;
 use holdfast_barrier::{Barrier, Tally, Txn, TxnError};
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
@@ -26,6 +28,7 @@ pub(crate) struct Sources<'a> {
     pub(crate) devices: &'a Devices,
     pub(crate) probes: &'a Probes,
     pub(crate) inventory: &'a Inventory,
+    pub(crate) observed: &'a Observed,
 }
 
 pub(super) fn measure(sources: &Sources<'_>) -> Registry {
@@ -70,6 +73,7 @@ fn node(sheet: &mut Sheet, base: &Base, certificates: Certificates, status: &Rep
         "1 if this node is sealed",
         base.barrier.is_sealed(),
     );
+    key_holders(sheet, base);
     let seals = base.barrier.seal_health().into_iter();
     sheet.numbers(
         "auto_unseal_healthy",
@@ -92,6 +96,19 @@ fn node(sheet: &mut Sheet, base: &Base, certificates: Certificates, status: &Rep
         "Expiry time of this node's certificates, since the Unix epoch",
         expiry,
     );
+}
+
+fn key_holders(sheet: &mut Sheet, base: &Base) {
+    let txn = base.barrier.begin_local().ok();
+    let txn = txn.filter(|txn| txn.supports(holdfast_barrier::FormatGate::KEY_HOLDERS) == Ok(true));
+    let roster = txn.and_then(|mut txn| Roster::of(&mut txn).ok());
+    let (proven, wanted) = roster.map(|roster| roster.proven()).unzip();
+    let plain = |count| (Vec::new(), count);
+    let help =
+        "Key holders who have proved custody of their share, or used it, in the last 90 days";
+    sheet.numbers("key_holders_proven", help, None, proven.map(plain));
+    let help = "Key holders who should have: the threshold plus one, or all if there are no more";
+    sheet.numbers("key_holders_wanted", help, None, wanted.map(plain));
 }
 
 fn raft(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {

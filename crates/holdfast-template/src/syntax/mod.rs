@@ -37,12 +37,17 @@ pub struct Template {
 }
 
 impl Template {
-    /// Parses a text, in time and memory proportional to its length.
+    /// Parses a text, in time and memory proportional to its length. Bytes that are not UTF-8 can
+    /// occur outside actions and in comments.
     ///
     /// # Errors
     /// When the syntax is wrong, or a function or variable is unknown.
-    pub fn parse(text: &str, syntax: Syntax<'_>, functions: &dyn Functions) -> Result<Self, Error> {
-        parser::parse(text, syntax, functions)
+    pub fn parse(
+        text: impl AsRef<[u8]>,
+        syntax: Syntax<'_>,
+        functions: &dyn Functions,
+    ) -> Result<Self, Error> {
+        parser::parse(text.as_ref(), syntax, functions)
     }
 }
 

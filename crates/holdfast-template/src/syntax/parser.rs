@@ -12,6 +12,8 @@ const NESTING_MAX: usize = 64;
 /// Maximum number of variables that are in scope at one place of a template.
 const VARIABLES_MAX: usize = 1024;
 const SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
+/// Has one byte, so that offsets stay the same, and no meaning in the syntax.
+const SUBSTITUTE: char = '\x1a';
 
 type Parsed<T> = Result<T, Error>;
 
@@ -27,6 +29,8 @@ enum Stop {
 struct Parser<'a> {
     syntax: Syntax<'a>,
     functions: &'a dyn Functions,
+    source: &'a [u8],
+    /// The unread end of `source`, with [`SUBSTITUTE`] for each byte that is not UTF-8.
     rest: &'a str,
     line: usize,
     depth: usize,
@@ -35,11 +39,21 @@ struct Parser<'a> {
     defined: BTreeMap<String, Vec<Node>>,
 }
 
-pub(super) fn parse(text: &str, syntax: Syntax<'_>, functions: &dyn Functions) -> Parsed<Template> {
+pub(super) fn parse(
+    source: &[u8],
+    syntax: Syntax<'_>,
+    functions: &dyn Functions,
+) -> Parsed<Template> {
+    let mut text = String::with_capacity(source.len());
+    for chunk in source.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().map(|_| SUBSTITUTE));
+    }
     let mut parser = Parser {
         syntax,
         functions,
-        rest: text,
+        source,
+        rest: &text,
         line: 1,
         depth: 0,
         is_in_range: false,
@@ -71,6 +85,10 @@ fn is_blank(nodes: &[Node]) -> bool {
 impl<'a> Parser<'a> {
     fn wrong(&self, what: &'static str) -> Error {
         Error::new(self.line, "", what)
+    }
+
+    fn unread_bytes(&self) -> &'a [u8] {
+        &self.source[self.source.len() - self.rest.len()..]
     }
 
     fn advance(&mut self, length: usize) -> &'a str {
@@ -146,7 +164,7 @@ impl<'a> Parser<'a> {
     fn nodes(&mut self) -> Parsed<(Vec<Node>, Stop)> {
         let mut nodes = Vec::new();
         loop {
-            let line = self.line;
+            let (line, bytes) = (self.line, self.unread_bytes());
             let mut text =
                 self.advance(self.rest.find(self.syntax.left).unwrap_or(self.rest.len()));
             let has_action = self.take(self.syntax.left);
@@ -156,7 +174,7 @@ impl<'a> Parser<'a> {
                 self.advance(2);
             }
             if !text.is_empty() {
-                let kind = Kind::Text(text.as_bytes().into());
+                let kind = Kind::Text(bytes[..text.len()].into());
                 nodes.push(Node { line, kind });
             }
             if !has_action {
@@ -457,6 +475,11 @@ impl<'a> Parser<'a> {
             false => literal::number(self.rest, self.syntax.is_lenient),
         };
         let (value, length) = read.map_err(|what| self.wrong(what))?;
+        if str::from_utf8(&self.unread_bytes()[..length]).is_err() {
+            return Err(
+                self.wrong(r"a string is not UTF-8; write other bytes as escapes such as \xe9")
+            );
+        }
         self.advance(length);
         Ok(value)
     }

@@ -37,8 +37,12 @@ pub(super) async fn answer(
         .map(|(why, checks)| Row::new(&checks.join(", "), "").note(why));
     let unchecked = List::new("Not checked", "").rows(unchecked);
     let passed = Shown::new("").text("Passed", &report.passed.join(", "));
+    let dated = |(kind, date): &(&str, String)| Row::new(kind, "/ui/admin/game-days").note(date);
+    let rehearsed =
+        List::new("Last passed rehearsals", "").rows(report.rehearsed.iter().map(dated));
     Page::new("Production checklist")
         .with(&findings)
+        .with_if(!report.rehearsed.is_empty(), &rehearsed)
         .with_if(!reasons.is_empty(), &unchecked)
         .with_if(!report.passed.is_empty(), &passed)
         .with(&Command::new("", "operator check"))
@@ -48,11 +52,12 @@ pub(super) async fn answer(
 fn row(check: &str, found: &Finding) -> Row {
     let page = match check {
         "voters" | "nodes" | "places" => "/ui/admin/members",
-        "key shares" => "/ui/key-holders",
+        "key shares" | "key holders" => "/ui/key-holders",
         "automatic seals" => "/ui/admin/seal",
         "backups" => "/ui/admin/snapshots",
         "root tokens" => "/ui/admin/tokens",
         "leases" => "/ui/admin/leases",
+        "game days" => "/ui/admin/game-days",
         "audit" => "/ui/admin/audit",
         _ => "",
     };
@@ -117,6 +122,8 @@ async fn collect(client: Client<'_>) -> Result<Facts, Failure> {
         schedules: schedules(client).await,
         leases: read(client, "sys/leases/count").await,
         jobs: list(read(client, "sys/jobs").await, "parked"),
+        holders: read(client, "sys/ceremonies/holders").await,
+        game_days: read(client, "sys/gameday/results").await,
         migration: read(client, "sys/migration").await.unwrap_or_default(),
     })
 }

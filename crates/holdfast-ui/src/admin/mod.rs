@@ -6,6 +6,7 @@ pub(crate) mod calls;
 mod checklist;
 mod credentials;
 mod fields;
+mod game_days;
 mod leases;
 mod members;
 mod mounts;
@@ -37,6 +38,7 @@ pub(crate) async fn answer(browser: &Browser<'_>, path: &str) -> Result<Reply, F
         "checklist" => Box::pin(checklist::answer(browser, client, rest)).await,
         "credentials" => Box::pin(credentials::answer(browser, client, rest)).await,
         "engines" => Box::pin(mounts::answer(browser, client, &mounts::ENGINES)).await,
+        "game-days" if rest.is_empty() => Box::pin(game_days::answer(browser, client)).await,
         "leases" => Box::pin(leases::answer(browser, client, rest)).await,
         "members" => Box::pin(members::answer(browser, client, rest)).await,
         "namespaces" => Box::pin(namespaces::answer(browser, client, rest)).await,

@@ -104,11 +104,16 @@ static SECRETS: [Tile; 4] = [
 ];
 
 /// Only in the root namespace.
-static CLUSTER: [Tile; 5] = [
+static CLUSTER: [Tile; 6] = [
     tile(
         ("Production checklist", "check", "/ui/admin/checklist"),
         "What this cluster still needs.",
         &[("read", "sys/ha-status")],
+    ),
+    tile(
+        ("Game days", "check", "/ui/admin/game-days"),
+        "Rehearsals of failover and restore.",
+        &[("read", "sys/gameday/results")],
     ),
     tile(
         ("Members", "nodes", "/ui/admin/members"),

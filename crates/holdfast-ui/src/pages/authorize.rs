@@ -74,7 +74,8 @@ pub(crate) async fn answer(
     let client = checked["data"]["name"].as_str().unwrap_or_default();
 
     let prompts: Vec<&str> = query.get("prompt").split(' ').collect();
-    let is_known = checked["data"]["authenticated"] == true && !prompts.contains(&"login");
+    let needs_login = prompts.contains(&"login") || query.get("max_age") == "0";
+    let is_known = checked["data"]["authenticated"] == true && !needs_login;
     let session = session.filter(|_| is_known);
     if prompts.contains(&"none") {
         let error = match session {
@@ -102,6 +103,9 @@ pub(crate) async fn answer(
         Err(failure) if failure.data["error"].is_string() => failure.data,
         answer => answer?,
     };
+    if answer["error"] == "max_age_violation" {
+        return Ok(redirect(&sign_in(browser, provider)));
+    }
     lead_back(browser, client, &answer)
 }
 
@@ -112,8 +116,14 @@ fn sign_in(browser: &Browser<'_>, provider: Provider<'_>) -> String {
             .extend_pairs(fields)
             .finish()
     };
-    // Signing in does what `prompt` asks for.
-    let fields = browser.query.below("");
+    // Signing in does what `prompt` asks for. The user then needs a minute to confirm, whatever `max_age` is.
+    let fields = browser
+        .query
+        .below("")
+        .map(|(name, value)| match (name, value.parse::<u8>()) {
+            ("max_age", Ok(..60)) => (name, "60"),
+            _ => (name, value),
+        });
     let fields = encode(fields.filter(|(name, _)| *name != "prompt").collect());
     let page = browser.address.split('?').next().unwrap_or_default();
     let next = format!("{page}?{fields}");

@@ -3,12 +3,14 @@
 //! The first run creates them. Later runs reuse them, because the cluster stores the addresses of its members.
 
 use super::DevArgs;
+use super::relay::{self, Relay};
 use anyhow::{Context, bail, ensure};
 use holdfast_cli::new_file::{OutputFile, WriteMode, replace};
 use holdfast_transport::ClusterAuthority;
 use holdfast_types::NodeId;
 use holdfast_types::limits::NODES_MAX;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::io::ErrorKind;
@@ -37,6 +39,8 @@ pub(super) struct State {
     pub(super) root_token: Option<String>,
     /// Certificate of the authority in PEM; absent without TLS.
     pub(super) ca_cert: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) relay: Option<Relay>,
 }
 
 /// State of a node.
@@ -46,6 +50,9 @@ pub(super) struct NodeState {
     /// URL of its API.
     pub(super) api_addr: String,
     peer_addr: SocketAddr,
+    /// Absent without `--regions`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) region: Option<String>,
     /// Process ID; absent before the server runs.
     pub(super) pid: Option<u32>,
     data_dir: PathBuf,
@@ -85,6 +92,16 @@ impl Files {
 }
 
 impl State {
+    /// The value of `--regions` with which the cluster was created, or 0.
+    pub(super) fn regions(&self) -> usize {
+        BTreeSet::from_iter(self.nodes.iter().filter_map(|node| node.region.as_ref())).len()
+    }
+
+    /// Whether a quorum is left without the largest region.
+    pub(super) fn survives_region_loss(&self) -> bool {
+        2 * self.nodes.len().div_ceil(self.regions().max(1)) < self.nodes.len()
+    }
+
     /// Reads a state file, if it exists.
     fn read(file: &Path) -> anyhow::Result<Option<Self>> {
         let text = match fs::read(file) {
@@ -115,6 +132,10 @@ impl State {
             "--nodes: the cluster in {dir} has {count} nodes; omit the flag"
         );
         ensure!(
+            args.regions.is_none_or(|it| it == self.regions() as u64),
+            "--regions: the cluster in {dir} was created with other regions; omit the flag"
+        );
+        ensure!(
             !args.tls || self.ca_cert.is_some(),
             "--tls: the cluster in {dir} was created without TLS; omit the flag"
         );
@@ -122,7 +143,9 @@ impl State {
             let (id, peer) = (node.id, node.peer_addr);
             let api = node.api_addr.split_once("://").map(|(_, address)| address);
             let api: SocketAddr = api.context("no URL")?.parse()?;
-            let wanted = args.listen.filter(|wanted| id == 1 && wanted.port() != 0);
+            let wanted = args
+                .listen()?
+                .filter(|wanted| id == 1 && wanted.port() != 0);
             ensure!(
                 wanted.is_none_or(|wanted| client_address(wanted) == api),
                 "--listen: the cluster in {dir} uses {api}; omit the flag"
@@ -150,30 +173,28 @@ pub(super) fn remove(file: &Path) -> anyhow::Result<()> {
 
 /// Creates certificates and configurations. The first node's API uses the requested address, everything else a free port.
 fn create(dir: &Path, args: &DevArgs) -> anyhow::Result<State> {
-    let count = args.nodes.unwrap_or(1);
-    ensure!(
-        (1..=NODES_MAX as u64).contains(&count),
-        "--nodes must be 1 to {NODES_MAX}"
-    );
+    let count = node_count(args)?;
     let listen = args
-        .listen
+        .listen()?
         .unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 8200)));
-    ensure!(
-        args.tls || listen.ip().is_loopback(),
-        "--listen {listen}: plain HTTP is allowed only on loopback addresses; add --tls"
-    );
+    let is_exposed = !args.tls && !listen.ip().is_loopback();
+    let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
     let scheme = if args.tls { "https" } else { "http" };
     // All sockets stay open until every port is chosen, so that no port is chosen twice.
     let mut sockets = Vec::new();
     let mut nodes = Vec::new();
     for id in 1..=count {
-        let port = if id == 1 { listen.port() } else { 0 };
-        let api = bind_api(SocketAddr::new(listen.ip(), port))?;
+        let api = bind_api(match id {
+            1 => listen,
+            _ if is_exposed => loopback,
+            _ => SocketAddr::new(listen.ip(), 0),
+        })?;
         let peer = UdpSocket::bind("127.0.0.1:0").context("cannot find a free port")?;
         nodes.push(NodeState {
             id,
             api_addr: format!("{scheme}://{}", client_address(api.local_addr()?)),
             peer_addr: peer.local_addr()?,
+            region: (args.regions).map(|all| format!("region-{}", (id - 1) * all / count + 1)),
             pid: None,
             data_dir: dir.join(format!("data-{id}")),
         });
@@ -182,22 +203,47 @@ fn create(dir: &Path, args: &DevArgs) -> anyhow::Result<State> {
     let mut members = String::new();
     for node in &nodes {
         let (id, peer, api) = (node.id, node.peer_addr, &node.api_addr);
+        let region = node.region.as_deref().unwrap_or("local");
         write!(
             members,
-            "\n[[cluster.members]]\nid = {id}\npeer_addr = \"{peer}\"\napi_addr = \"{api}\"\nregion = \"local\"\n"
+            "\n[[cluster.members]]\nid = {id}\npeer_addr = \"{peer}\"\napi_addr = \"{api}\"\nregion = \"{region}\"\n"
         )?;
     }
+    let mut relay = None;
     for (id, (api, _)) in (1..).zip(&sockets) {
-        let text = configuration(id, api.local_addr()?, args.tls, &members);
+        let listen = api.local_addr()?;
+        let text = if id == 1 && (is_exposed || args.dialect.is_vault()) {
+            let node = bind_api(loopback)?.local_addr()?;
+            relay = Some(Relay { listen, node });
+            let proxy = format!(
+                "proxy_protocol_authorized_addrs = [\"{}\"]\n",
+                relay::SOURCE
+            );
+            configuration(id, node, args.tls, &members) + &proxy
+        } else {
+            configuration(id, listen, args.tls, &members)
+        };
         OutputFile::save(&dir.join(format!("node{id}.toml")), WriteMode::Public, text)?;
     }
-    let ca_cert = create_certificates(dir, count, args.tls.then_some(listen))?;
+    let ca_cert = create_certificates(dir, count, listen, args)?;
     Ok(State {
         nodes,
         unseal_keys: Vec::new(),
         root_token: None,
         ca_cert: args.tls.then_some(ca_cert),
+        relay,
     })
+}
+
+fn node_count(args: &DevArgs) -> anyhow::Result<u64> {
+    let regions = args.regions.unwrap_or(1);
+    let count = args.nodes.unwrap_or(2 * regions - 1);
+    ensure!(
+        (1..=NODES_MAX as u64).contains(&count),
+        "--nodes must be 1 to {NODES_MAX}"
+    );
+    ensure!(count >= regions, "--nodes must be at least --regions");
+    Ok(count)
 }
 
 fn bind_api(wanted: SocketAddr) -> anyhow::Result<TcpListener> {
@@ -240,6 +286,9 @@ ca_file = "certs/ca.pem"
 cert_file = "certs/node-{id}.pem"
 key_file = "certs/node-{id}.key"
 
+[gameday]
+allow_faults = true
+
 [api]
 listen = "{listen}"
 tls = {tls}
@@ -248,7 +297,12 @@ tls = {tls}
 }
 
 /// Creates the authority and the certificates. Returns the authority's certificate; its key is not stored.
-fn create_certificates(dir: &Path, count: u64, api: Option<SocketAddr>) -> anyhow::Result<String> {
+fn create_certificates(
+    dir: &Path,
+    count: u64,
+    listen: SocketAddr,
+    args: &DevArgs,
+) -> anyhow::Result<String> {
     let certs = dir.join("certs");
     // Certificates of an interrupted first run belong to no cluster.
     if certs.exists() {
@@ -265,13 +319,14 @@ fn create_certificates(dir: &Path, count: u64, api: Option<SocketAddr>) -> anyho
     for id in 1..=count {
         issued.push((format!("node-{id}"), authority.issue_node(NodeId(id), &[])?));
     }
-    if let Some(listen) = api {
+    if args.tls {
         let mut names = ["localhost", "127.0.0.1", "::1"]
             .map(str::to_owned)
             .to_vec();
         if !listen.ip().is_loopback() && !listen.ip().is_unspecified() {
             names.push(listen.ip().to_string());
         }
+        names.extend_from_slice(&args.vault.dev_tls_san);
         issued.push(("api".to_owned(), authority.issue_api(&names)?));
     }
     for (name, pair) in issued {
@@ -292,19 +347,6 @@ fn create_certificates(dir: &Path, count: u64, api: Option<SocketAddr>) -> anyho
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn plain_http_needs_loopback() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut args = DevArgs {
-            listen: Some(SocketAddr::from(([0, 0, 0, 0], 0))),
-            ..DevArgs::default()
-        };
-        let error = create(dir.path(), &args).err().unwrap().to_string();
-        assert!(error.contains("--tls"), "{error}");
-        args.tls = true;
-        assert!(create(dir.path(), &args).is_ok());
-    }
 
     #[test]
     fn damaged_state_file_is_not_quoted() {

@@ -5,17 +5,19 @@
 
 mod files;
 mod nodes;
+mod relay;
 mod startup;
+mod vault;
 
 use anyhow::Context;
 use clap::Args;
 use files::Files;
 use holdfast_cli::dialect::Dialect;
 use holdfast_cli::new_file::OutputFile;
-use holdfast_cli::output::Output;
+use holdfast_cli::output::{Output, print_stderr};
 use nodes::Nodes;
 use std::io::{IsTerminal, stderr, stdin, stdout};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -30,10 +32,14 @@ pub(crate) struct DevArgs {
     /// Number of nodes [default: 1, or the number in the data directory].
     #[arg(long, value_name = "N")]
     nodes: Option<u64>,
+    /// Spread the nodes over this many regions, with an audit device and read leases, ready for
+    /// `holdfast gameday`. Without --nodes, the last region has one node and the others have two.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=5))]
+    regions: Option<u64>,
     /// API address of the first node; the others use free ports [default: 127.0.0.1:8200].
     #[arg(long, value_name = "ADDR", env = "VAULT_DEV_LISTEN_ADDRESS")]
     #[arg(hide_env_values = true)]
-    listen: Option<SocketAddr>,
+    listen: Option<String>,
     /// Persist the cluster in this directory. By default, its data is deleted on exit.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -57,21 +63,54 @@ pub(crate) struct DevArgs {
         hide_env_values = true
     )]
     root_token: Option<String>,
+    /// Run for this game day plan, and stop when it closes standard input.
+    #[arg(long, hide = true, value_parser = ["restore", "quorum-loss"])]
+    drill: Option<String>,
+    #[command(flatten)]
+    vault: vault::VaultArgs,
+    #[arg(skip)]
+    dialect: Dialect,
+}
+
+impl DevArgs {
+    /// Resolves `--listen`, preferring IPv4. As in Go, a port alone means all addresses.
+    fn listen(&self) -> anyhow::Result<Option<SocketAddr>> {
+        let Some(text) = &self.listen else {
+            return Ok(None);
+        };
+        let host = if text.starts_with(':') { "0.0.0.0" } else { "" };
+        let found = format!("{host}{text}").to_socket_addrs();
+        let found = found.with_context(|| format!("--listen {text}: expected HOST:PORT"))?;
+        Ok(found.min_by_key(SocketAddr::is_ipv6))
+    }
 }
 
 /// Runs until SIGINT or SIGTERM, until its terminal is closed, or until all servers have exited.
-pub(crate) fn run(args: &DevArgs) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(mut args: DevArgs, dialect: Dialect) -> anyhow::Result<ExitCode> {
+    args.dialect = dialect;
+    // Scripts pass variables that may be empty.
+    let given =
+        |flag: Option<String>, name| flag.filter(|it| !it.is_empty()).or(dialect.variable(name));
+    args.listen = given(args.listen, "DEV_LISTEN_ADDRESS");
+    args.root_token = given(args.root_token, "DEV_ROOT_TOKEN_ID");
+    args.vault.complete(dialect)?;
     holdfast_memory::keep_new_files_private();
     // The servers exit with the thread that started them. With a single-threaded runtime that is the main thread.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    runtime.block_on(serve(args))
+    runtime.block_on(serve(&args))
 }
 
 async fn serve(args: &DevArgs) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     let mut signals = Signals::register()?;
+    if args.drill.is_some() {
+        std::thread::spawn(|| {
+            drop(std::io::copy(&mut stdin(), &mut std::io::sink()));
+            rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::TERM)
+        });
+    }
     anyhow::ensure!(
         !(args.sealed && args.root_token.is_some()),
         "--root-token cannot be combined with --sealed"
@@ -80,14 +119,25 @@ async fn serve(args: &DevArgs) -> anyhow::Result<ExitCode> {
         files::remove(file)?;
     }
     let mut files = Files::open(args)?;
-    let mut nodes = Nodes::start(&mut files, args.read_leases)?;
+    let mut relaying = None;
+    if let Some(relay @ relay::Relay { listen, .. }) = files.state.relay {
+        let listener = tokio::net::TcpListener::bind(listen).await;
+        relaying = Some(relay.serve(listener.with_context(|| format!("--listen {listen}"))?));
+        if !listen.ip().is_loopback() && files.state.ca_cert.is_none() {
+            print_stderr(&format!(
+                "warning: plain HTTP on {listen}: others on the network can connect, and read tokens and secrets in transit"
+            ));
+        }
+    }
+    let mut nodes = Nodes::start(&mut files, args)?;
     let ready = tokio::select! {
         ready = prepare(args, &mut files, &mut nodes) => Some(ready),
         () = signals.stopped() => None,
     };
     let code = if let Some(ready) = ready {
         ready?;
-        print_summary(&files, args.sealed, started.elapsed())?;
+        let _relay = relaying.map(tokio::spawn);
+        print_summary(&files, args, started.elapsed())?;
         watch(&mut nodes, &mut signals).await
     } else {
         ExitCode::SUCCESS
@@ -105,9 +155,10 @@ async fn serve(args: &DevArgs) -> anyhow::Result<ExitCode> {
 async fn prepare(args: &DevArgs, files: &mut Files, nodes: &mut Nodes) -> anyhow::Result<()> {
     startup::await_responses(&files.state, nodes).await?;
     if !args.sealed {
-        startup::unseal(files, nodes, args.root_token.as_deref()).await?;
+        startup::unseal(files, nodes, args).await?;
     }
     files.save()?;
+    args.vault.publish(files, args.dialect)?;
     match &args.state_file {
         Some(file) => files.state.write(file).context("--state-file"),
         None => Ok(()),
@@ -143,7 +194,8 @@ fn report(text: &str) {
 }
 
 /// Prints addresses, keys and next steps. The keys can be shown: a development cluster protects nothing.
-fn print_summary(files: &Files, sealed: bool, took: Duration) -> std::io::Result<()> {
+fn print_summary(files: &Files, args: &DevArgs, took: Duration) -> anyhow::Result<()> {
+    let (sealed, is_vault) = (args.sealed, args.dialect.is_vault());
     let mut out = OutputFile::messages();
     let state = &files.state;
     let count = state.nodes.len();
@@ -156,13 +208,15 @@ fn print_summary(files: &Files, sealed: bool, took: Duration) -> std::io::Result
     )?;
     for node in &state.nodes {
         let pid = node.pid.unwrap_or_default();
+        let region = node.region.as_ref();
+        let region = region.map_or_else(String::new, |name| format!("   {name}"));
         writeln!(
             out,
-            "  node {}       {}   pid {pid}",
+            "  node {}       {}   pid {pid}{region}",
             node.id, node.api_addr
         )?;
     }
-    for key in &state.unseal_keys {
+    for key in state.unseal_keys.iter().filter(|_| !is_vault) {
         writeln!(out, "  unseal key   {key}")?;
     }
     let lifetime = if files.temporary.is_some() {
@@ -188,17 +242,29 @@ fn print_summary(files: &Files, sealed: bool, took: Duration) -> std::io::Result
         let ca = files.dir.join("certs/ca.pem");
         writeln!(out, "  export VAULT_CACERT='{}'", ca.display())?;
     }
-    if !sealed {
+    if is_vault {
+        vault::print_lines(state, args.dialect)?;
+    } else if !sealed && !args.vault.dev_no_kv {
         // As the user has called it, because it may not be in PATH.
         let program = std::env::args().next().unwrap_or_default();
         writeln!(out, "\n  {program} kv get secret/hello")?;
         writeln!(out, "  {program} kv put secret/db user=app password=s3cret")?;
         writeln!(out, "  {program} operator members")?;
+        if state.survives_region_loss() {
+            let plan = "region-loss --confirm dev --report region-loss.html";
+            writeln!(out, "  {program} gameday run {plan}")?;
+        } else if state.regions() > 0 {
+            writeln!(
+                out,
+                "\nThe loss of region-1 would cost the quorum. For a game day, use --regions 3 alone."
+            )?;
+        }
     }
     writeln!(
         out,
         "\nNot for production: the keys are printed above. Press Ctrl-C to stop."
-    )
+    )?;
+    Ok(())
 }
 
 /// What a signal asks for.

@@ -2,6 +2,7 @@
 //!
 //! Each has its own process group, so that Ctrl-C reaches only this process, which then stops them in order.
 
+use super::DevArgs;
 use super::files::Files;
 use anyhow::Context;
 use holdfast_cli::new_file::{OutputFile, WriteMode};
@@ -22,19 +23,26 @@ pub(super) struct Nodes(Vec<Node>);
 
 struct Node {
     id: u64,
-    log: PathBuf,
+    /// `None` for standard error.
+    log: Option<PathBuf>,
     child: Child,
     exited: bool,
 }
 
 impl Nodes {
     /// Starts all servers. Call this on the main thread: the servers exit with the thread that started them.
-    pub(super) fn start(files: &mut Files, read_leases: bool) -> anyhow::Result<Self> {
+    pub(super) fn start(files: &mut Files, args: &DevArgs) -> anyhow::Result<Self> {
         let mut started = Self(Vec::new());
         for node in &mut files.state.nodes {
             let id = node.id;
-            let log = files.dir.join(format!("node{id}.log"));
-            let child = spawn(&files.dir.join(format!("node{id}.toml")), &log, read_leases);
+            let own = (!args.dialect.is_vault()).then(|| files.dir.join(format!("node{id}.log")));
+            let log = args.vault.log_file.clone().or(own);
+            let child = spawn(
+                &files.dir.join(format!("node{id}.toml")),
+                log.as_deref(),
+                args.read_leases || node.region.is_some(),
+                args,
+            );
             let child = child.with_context(|| format!("cannot start node {id}"))?;
             node.pid = Some(child.id());
             started.0.push(Node {
@@ -53,12 +61,16 @@ impl Nodes {
         for node in self.0.iter_mut().filter(|node| !node.exited) {
             if let Ok(Some(status)) = node.child.try_wait() {
                 node.exited = true;
-                let text = std::fs::read_to_string(&node.log).unwrap_or_default();
+                let Some(log) = &node.log else {
+                    exited.push(format!("node {} exited ({status})", node.id));
+                    continue;
+                };
+                let text = std::fs::read_to_string(log).unwrap_or_default();
                 let lines: Vec<&str> = text.lines().collect();
                 exited.push(format!(
                     "node {} exited ({status}); log: {}\n{}",
                     node.id,
-                    node.log.display(),
+                    log.display(),
                     lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
                 ));
             }
@@ -110,10 +122,12 @@ impl Drop for Nodes {
     }
 }
 
-fn spawn(config: &Path, log: &Path, read_leases: bool) -> anyhow::Result<Child> {
-    let log = OutputFile::open(log, WriteMode::Append)?
-        .as_file()
-        .try_clone()?;
+fn spawn(
+    config: &Path,
+    log: Option<&Path>,
+    read_leases: bool,
+    args: &DevArgs,
+) -> anyhow::Result<Child> {
     let mut command = Command::new(std::env::current_exe()?);
     // The variables of a real node must not give these nodes its data directory or its ports.
     for name in holdfast_node::variables_in_use() {
@@ -122,15 +136,21 @@ fn spawn(config: &Path, log: &Path, read_leases: bool) -> anyhow::Result<Child> 
         }
     }
     // Not in the configuration, which later runs reuse.
+    args.vault.configure(&mut command)?;
     if read_leases {
         command.env("HOLDFAST_CLUSTER_READ_LEASES", "true");
+    }
+    if let Some(log) = log {
+        let log =
+            OutputFile::open(log, WriteMode::Append).with_context(|| log.display().to_string())?;
+        command.stdout(log.as_file().try_clone()?);
+        command.stderr(log.as_file().try_clone()?);
     }
     let child = command
         .args(["server", "--die-with-parent", "--config"])
         .arg(config)
+        .args((args.drill.as_deref() == Some("restore")).then_some("--restore-drill"))
         .stdin(Stdio::null())
-        .stdout(log.try_clone()?)
-        .stderr(log)
         .process_group(0)
         .spawn()?;
     Ok(child)

@@ -3,6 +3,7 @@
 //! Each step polls a condition. It fails with the last error at its deadline, and at once if a server exits. On a busy
 //! machine, a write can take effect although its request failed, so every step can be repeated.
 
+use super::DevArgs;
 use super::files::{Files, NodeState, State};
 use super::nodes::Nodes;
 use anyhow::{Context, bail};
@@ -34,7 +35,7 @@ pub(super) async fn await_responses(state: &State, nodes: &mut Nodes) -> anyhow:
 pub(super) async fn unseal(
     files: &mut Files,
     nodes: &mut Nodes,
-    root_token: Option<&str>,
+    args: &DevArgs,
 ) -> anyhow::Result<()> {
     let first = files.state.nodes.first().context("there are no nodes")?;
     let first = client(&files.state, first)?;
@@ -71,15 +72,28 @@ pub(super) async fn unseal(
         .await?;
     }
     let root = first.with_token(Token::new(token.as_str()));
-    enable_kv(&root, nodes).await?;
-    if is_new {
-        let (secrets, hello) = (root.kv2("secret"), json!({ "from": "holdfast dev" }));
-        until("the first secret", nodes, async || {
-            secrets.put("hello", &hello, None).await
+    let hello = json!({ "from": "holdfast dev" });
+    let (version, path, body) = match args.vault.dev_kv_v1 {
+        true => ("1", "secret/hello", hello),
+        false => ("2", "secret/data/hello", json!({ "data": hello })),
+    };
+    if !args.vault.dev_no_kv {
+        enable_kv(&root, nodes, version).await?;
+    }
+    if is_new && files.state.regions() > 0 {
+        until("the audit device", nodes, async || {
+            enable_audit(&root).await
         })
         .await?;
     }
-    match root_token {
+    // Tests that were written for Vault expect an empty mount.
+    if is_new && !args.vault.dev_no_kv && !args.dialect.is_vault() {
+        until("the first secret", nodes, async || {
+            root.write(path, body.clone()).await
+        })
+        .await?;
+    }
+    match args.root_token.as_deref() {
         Some(wanted) if wanted != token => replace_token(files, nodes, &root, wanted).await,
         _ => Ok(()),
     }
@@ -87,8 +101,12 @@ pub(super) async fn unseal(
 
 /// A client of one node, without a token.
 fn client(state: &State, node: &NodeState) -> anyhow::Result<Client> {
+    let address = match (state.relay, node.api_addr.split_once(':')) {
+        (Some(relay), Some((scheme, _))) if node.id == 1 => format!("{scheme}://{}", relay.node),
+        _ => node.api_addr.clone(),
+    };
     let mut builder = Client::builder()
-        .addr(&node.api_addr)
+        .addr(&address)
         .attempts(1)
         .timeout(STEP_MAX);
     if let Some(ca) = &state.ca_cert {
@@ -97,8 +115,8 @@ fn client(state: &State, node: &NodeState) -> anyhow::Result<Client> {
     Ok(builder.build()?)
 }
 
-/// Mounts KV version 2 at `secret/`, if it is not mounted yet.
-async fn enable_kv(root: &Client, nodes: &mut Nodes) -> anyhow::Result<()> {
+/// Mounts KV at `secret/`, if it is not mounted yet.
+async fn enable_kv(root: &Client, nodes: &mut Nodes, version: &str) -> anyhow::Result<()> {
     let is_mounted = async || {
         let mounts = root.sys().mounts().await;
         mounts.map(|mounts| mounts.contains_key("secret/"))
@@ -107,7 +125,7 @@ async fn enable_kv(root: &Client, nodes: &mut Nodes) -> anyhow::Result<()> {
         if is_mounted().await? {
             return Ok(());
         }
-        let settings = json!({ "type": "kv", "options": { "version": "2" }, "description": "key/value secrets" });
+        let settings = json!({ "type": "kv", "options": { "version": version }, "description": "key/value secrets" });
         let enabled = root.sys().enable("secret", settings).await;
         if enabled.is_err() && is_mounted().await? {
             return Ok(());
@@ -115,6 +133,17 @@ async fn enable_kv(root: &Client, nodes: &mut Nodes) -> anyhow::Result<()> {
         enabled
     })
     .await
+}
+
+/// Enables a file audit device, if it is not enabled yet.
+async fn enable_audit(root: &Client) -> Result<(), CallError> {
+    let devices = root.read("sys/audit").await?;
+    let devices = devices.and_then(|it| it.data).unwrap_or_default();
+    if !devices.contains_key("file/") {
+        let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
+        root.write("sys/audit/file", device).await?;
+    }
+    Ok(())
 }
 
 /// Creates the requested root token, stores it, and revokes the previous one.

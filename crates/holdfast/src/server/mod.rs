@@ -87,6 +87,9 @@ pub(crate) struct ServerArgs {
     /// Exit when the parent process exits. For development clusters and tests.
     #[arg(long, hide = true)]
     die_with_parent: bool,
+    /// Be the throwaway node of the game day plan `restore`.
+    #[arg(long, hide = true, requires = "config")]
+    restore_drill: bool,
 }
 
 impl ServerArgs {
@@ -129,6 +132,11 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
     log_hardening(hardening);
     if let Err(error) = holdfast_memory::raise_nofile_limit() {
         tracing::warn!(%error, "cannot raise the open file limit");
+    }
+    if args.restore_drill {
+        let ended = runtime.block_on(Box::pin(holdfast_node::run_restore_drill(config)));
+        ended.map_err(anyhow::Error::from_boxed)?;
+        return Ok(ExitCode::SUCCESS);
     }
     let reload = Arc::new(Notify::new());
     let (started, running) = watch::channel(config.clone());

@@ -31,7 +31,8 @@ fn agent_check_reads_templates() {
     for (template, expected) in [
         (utf16("{{ with secret \"a\" }}\n{{ end }}\n"), ""),
         (utf16("{{ with secret \"a\" }}\n"), "template out"),
-        (b"a\ncaf\xe9".to_vec(), "line 2: the encoding is not UTF-8"),
+        (b"a\ncaf\xe9".to_vec(), ""),
+        (b"a\n{{ `\xe9` }}".to_vec(), "line 2: a string is not UTF-8"),
     ] {
         let files = [("agent.hcl", &config[..]), ("in", &template[..])];
         let (is_valid, errors) = run(&files, &["agent", "--check", "--config", "agent.hcl"]);

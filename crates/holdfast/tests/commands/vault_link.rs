@@ -84,3 +84,14 @@ fn scripts_for_vault_run_unchanged() {
     }
     assert!(differences.is_empty(), "{differences}");
 }
+
+#[test]
+fn dev_server_takes_vaults_flags_and_is_ready_at_its_first_response() {
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_holdfast"), home.join("vault")).unwrap();
+    let script = include_str!("vault_dev.sh");
+    let output = shell(home, script).output().unwrap();
+    let trace = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{trace}");
+}

@@ -1,10 +1,8 @@
 //! The command itself: dry runs, repeated runs, conflicts and crashes.
 
 use super::source::Move;
-use holdfast_tests::{binary, eventually};
+use holdfast_tests::{Http, eventually};
 use serde_json::{Value as Json, json};
-use std::io::Write as _;
-use std::process::{Command, Stdio};
 
 /// The sum of one column of a report.
 fn total(report: &Json, column: &str) -> u64 {
@@ -65,6 +63,7 @@ async fn dry_run_predicts_and_later_runs_bring_only_changes() {
     );
     assert_eq!(value(&run, "a").await, "canary 2");
 
+    assert_eq!(run.run(&[&old, "--overwrite"], &shares).code, 0);
     assert_eq!(run.run(&["--dry-run", "finish"], "").code, 1);
     assert_eq!(run.run(&["status"], "").json["state"], "running");
     assert_eq!(run.run(&["finish"], "").json["finished"], true);
@@ -144,18 +143,7 @@ async fn killed_run_is_completed_by_the_next() {
     for number in 0..SECRETS {
         write(&run, &number.to_string(), &large).await;
     }
-    let mut child = Command::new(binary())
-        .args(["migrate", &run.snapshot()])
-        .env("HOLDFAST_ADDR", &run.cluster.nodes[0].api)
-        .env("HOLDFAST_TOKEN", &run.cluster.keys.root_token)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .spawn()
-        .expect("holdfast");
-    let mut input = child.stdin.take().expect("standard input");
-    let shares = run.shares[..2].join("\n");
-    input.write_all(shares.as_bytes()).expect("the shares");
-    drop(input);
+    let mut child = run.spawn(&[&run.snapshot()], &run.shares[..2].join("\n"));
     eventually("the first secrets", || async {
         run.new.list("kv/").await.status == 200
     })
@@ -176,7 +164,7 @@ async fn policy_that_stays_behind_denies_access_until_it_is_written() {
         return;
     };
     let block = r#"path "kv/prod" { capabilities = ["deny"] }"#;
-    let unknown = r#"path "kv/{{identity.entity.typo}}" { capabilities = ["read"] }"#;
+    let unknown = r#"path "kv/{{time.now}}" { capabilities = ["read"] }"#;
     let allow = r#"path "kv/*" { capabilities = ["read"] }"#;
     for (path, body) in [
         ("sys/mounts/kv", json!({ "type": "kv" })),
@@ -213,4 +201,73 @@ async fn policy_that_stays_behind_denies_access_until_it_is_written() {
     run.migrate(&[], 4);
     client.get("kv/prod").await.expect(403);
     client.get("kv/test").await.expect(200);
+}
+
+#[tokio::test]
+async fn records_of_vault_1_1_move() {
+    let Some(run) = Move::start().await else {
+        return;
+    };
+    let file = run.home.path().join("old.snap").display().to_string();
+    std::fs::write(&file, include_bytes!("vault-1.1/vault.snap")).expect("a file");
+    let report = run.run(&[&file], include_str!("vault-1.1/unseal-key")).json;
+    let omitted = report["omitted"].as_array().expect("a list").iter();
+    let omitted: Vec<_> = omitted.map(|one| &one["what"]).collect();
+    assert_eq!(omitted, ["ssh/roles/ca (SSH roles)"], "{report}");
+    for role in ["app", "batch"] {
+        let body = json!({ "role_id": role, "secret_id": "secret" });
+        let client = client(&run.new, "auth/approle/login", body).await;
+        client.get("kv/a").await.expect(200);
+        client.get("kv/denied").await.expect(403);
+    }
+    let bound = json!({ "token_bound_cidrs": "10.0.0.0/8" });
+    run.new.post("auth/approle/role/app", bound).await;
+    let body = json!({ "role_id": "app", "secret_id": "secret" });
+    let elsewhere = client(&run.new, "auth/approle/login", body).await;
+    elsewhere.get("kv/a").await.expect(403);
+    assert_eq!(run.run(&["status"], "").json["last_run"], "incomplete");
+    assert_eq!(run.run(&["finish"], "").code, 2);
+    assert_eq!(run.run(&["finish", "--force"], "").code, 0);
+}
+
+async fn client(server: &Http, path: &str, body: Json) -> Http {
+    let answer = server.post(path, body).await.expect(200).body;
+    server.with_token(answer["auth"]["client_token"].as_str().expect("a token"))
+}
+
+#[tokio::test]
+async fn operator_keeps_access_and_learns_of_a_rehearsal() {
+    let Some(mut run) = with_secrets(&["a"]).await else {
+        return;
+    };
+    let rule = |list: &str| json!({ "policy": format!("path \"*\" {{ policy = {list:?} }}") });
+    let (login, policy) = ("auth/ops/login/ann", "sys/policies/acl/admin");
+    let user = json!({ "password": "canary", "policies": "admin" });
+    let kind = json!({ "type": "userpass" });
+    run.new.post(policy, rule("sudo")).await;
+    run.new.post("sys/auth/ops", kind.clone()).await;
+    run.new.post("auth/ops/users/ann", user.clone()).await;
+    let token = run.new.post(login, user.clone()).await.body["auth"]["client_token"].take();
+    run.cluster.keys.root_token = token.as_str().expect("a token").to_owned();
+
+    run.write("sys/auth/people", kind).await;
+    for path in ["sys/auth/people/tune", "sys/auth/token/tune"] {
+        run.write(path, json!({ "max_lease_ttl": "1h" })).await;
+    }
+    let totp = run.write("identity/mfa/method/totp", json!({ "issuer": "a" }));
+    let id = totp.await["data"]["method_id"].take();
+    let all = json!({ "mfa_method_ids": [id], "auth_method_types": ["userpass"] });
+    run.write("identity/mfa/login-enforcement/all", all).await;
+    run.migrate(&[], 0);
+    run.new.delete("kv/a").await.expect(204);
+    assert!(run.migrate(&[], 0)["notes"].to_string().contains("kv/a"));
+    run.write(policy, rule("read")).await;
+    run.write("sys/policies/acl/default", rule("deny")).await;
+    run.migrate(&["--overwrite"], 4);
+    let operator = client(&run.new, login, user).await;
+    assert_eq!(run.run(&["finish", "--force"], "").code, 0);
+    let keys = operator.get("auth/token/imported-batch-keys").await.body;
+    let hour = |name: &str| keys["data"][name].as_str()?[11..13].parse::<u8>().ok();
+    let next = (hour("issued_until").expect("a time") + 1) % 24;
+    assert_eq!(hour("expire_time"), Some(next));
 }

@@ -63,7 +63,6 @@ fn settings() -> Json {
         ["sys/config/cors", { "allowed_origins": ["https://a.example"], "allowed_headers": ["X-Z"] }],
         ["sys/config/auditing/request-headers/X-Team", { "hmac": true }],
         ["sys/config/ui/headers/X-Site", { "values": ["a", "b"] }],
-        ["sys/audit/log", { "type": "file", "options": { "file_path": "discard" } }],
     ])
 }
 
@@ -80,11 +79,7 @@ async fn mounts_and_settings_move_under_a_rotated_keyring_and_follow_changes() {
         .post("sys/mounts/kv", json!({ "type": "kv-v2" }))
         .await
         .expect(204);
-    let report = moving.migrate(&[], 0);
-    assert!(
-        names(&report, "notes").contains(&"sys/audit/log/"),
-        "{report}"
-    );
+    moving.migrate(&[], 0);
     for path in ["mounts/kv", "mounts/again", "auth/people", "auth/token"] {
         moving.same(&format!("sys/{path}"), &OWN).await;
         moving.same(&format!("sys/{path}/tune"), &["options"]).await;

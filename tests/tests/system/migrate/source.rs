@@ -5,7 +5,7 @@ use holdfast_tests::{Cluster, Http, Process, binary, client_program, eventually,
 use serde_json::{Value as Json, json};
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
 pub(super) struct Move {
@@ -96,8 +96,8 @@ impl Move {
         file.display().to_string()
     }
 
-    /// Runs `holdfast migrate ARGS --json`, which must print neither a share nor the word `canary`.
-    pub(super) fn run(&self, args: &[&str], stdin: &str) -> Ran {
+    /// Starts `holdfast migrate ARGS --json`.
+    pub(super) fn spawn(&self, args: &[&str], stdin: &str) -> Child {
         let mut child = Command::new(binary())
             .arg("migrate")
             .args(args)
@@ -113,7 +113,12 @@ impl Move {
         let mut input = child.stdin.take().expect("standard input");
         // A command that refuses the file does not read the shares.
         let _unread = input.write_all(stdin.as_bytes());
-        drop(input);
+        child
+    }
+
+    /// Runs that command, which must print neither a share nor the word `canary`.
+    pub(super) fn run(&self, args: &[&str], stdin: &str) -> Ran {
+        let child = self.spawn(args, stdin);
         let done = child.wait_with_output().expect("holdfast");
         let text =
             String::from_utf8_lossy(&[done.stdout.as_slice(), &done.stderr].concat()).into_owned();

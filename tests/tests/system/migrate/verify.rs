@@ -1,202 +1,96 @@
-//! `holdfast migrate verify`.
+//! What `verify`, `replay` and a dry run tell before the switch.
+//!
+//! | Line of a script | Meaning |
+//! |---|---|
+//! | `old STATUS METHOD PATH [BODY]` | A request to Vault, or with `new` to Holdfast. `old:TOKEN` uses another token. |
+//! | `wait PATH` | Waits until Vault can read the path. |
+//! | `migrate CODE FLAGS`, `run CODE ARGS` | `holdfast migrate` with a new snapshot, or with a subcommand. |
+//! | `let NAME POINTER`, `has POINTER PATTERN` | Keeps or checks a part of the last result, without its quotes. |
+//! | `sh COMMAND` | A command that must succeed. |
 
-use super::source::{Move, Ran};
-use holdfast_tests::binary;
-use serde_json::{Value as Json, json};
-use std::process::Command;
+use super::source::Move;
+use crate::vault::plan::matches;
+use holdfast_tests::{binary, eventually};
+use serde_json::Value as Json;
 
-fn verify(it: &Move, flags: &[&str], code: i32) -> Ran {
-    let ran = it.run(
-        &[&["verify", "--against", it.address.as_str()], flags].concat(),
-        "",
-    );
-    assert_eq!(ran.code, code, "{}", ran.text);
-    ran
-}
-
-async fn fill(it: &Move) {
-    for (path, body) in [
-        ("sys/mounts/one", json!({ "type": "kv" })),
-        (
-            "sys/mounts/two",
-            json!({ "type": "kv", "options": { "version": "2" }, "config": { "max_lease_ttl": "1h" } }),
-        ),
-        ("sys/mounts/transit", json!({ "type": "transit" })),
-        ("sys/mounts/pki", json!({ "type": "pki" })),
-        ("sys/mounts/ssh", json!({ "type": "ssh" })),
-        ("sys/auth/approle", json!({ "type": "approle" })),
-        (
-            "sys/policies/acl/app",
-            json!({ "policy": r#"path "one/*" { capabilities = ["read"] }"# }),
-        ),
-        ("one/a/b", json!({ "canary-name": "canary" })),
-        ("transit/keys/k", json!({ "type": "ed25519" })),
-        (
-            "pki/root/generate/internal",
-            json!({ "common_name": "ca", "key_type": "ec" }),
-        ),
-        (
-            "pki/roles/any",
-            json!({ "allow_any_name": true, "key_type": "ec" }),
-        ),
-        (
-            "ssh/roles/otp",
-            json!({ "key_type": "otp", "default_user": "u", "cidr_list": "192.0.2.0/24" }),
-        ),
-        ("ssh/creds/otp", json!({ "ip": "192.0.2.1" })),
-        ("auth/approle/role/app", json!({ "token_policies": "app" })),
-        ("auth/approle/role/app/secret-id", json!({})),
-        ("auth/token/roles/app", json!({ "allowed_policies": "app" })),
-    ] {
-        it.write(path, body).await;
-    }
-    let leaf = it
-        .write(
-            "pki/issue/any",
-            json!({ "common_name": "leaf", "ttl": "1h" }),
-        )
-        .await;
-    it.write(
-        "pki/revoke",
-        json!({ "serial_number": leaf["data"]["serial_number"] }),
-    )
-    .await;
-    holdfast_tests::eventually("the KV mount to start", || async {
-        it.old.get("two/config").await.status == 200
-    })
-    .await;
-    for value in ["canary-1", "canary-2", "canary-3"] {
-        it.write("two/data/a/b", json!({ "data": { "canary-name": value } }))
-            .await;
-    }
-    it.write("two/delete/a/b", json!({ "versions": [1] })).await;
+#[tokio::test]
+async fn checks_name_what_clients_would_notice() {
+    follow(include_str!("rehearsal.txt")).await;
 }
 
 #[tokio::test]
 async fn complete_migration_agrees_and_each_later_change_is_named() {
-    let Some(it) = Move::start().await else {
-        return;
-    };
-    fill(&it).await;
-    let token = it
-        .write("auth/token/create/app", json!({ "ttl": "1h" }))
-        .await["auth"]
-        .take();
-    let before = verify(&it, &[], 3).json["differences"].to_string();
-    assert!(
-        before.contains("sys/mounts/two/") && before.contains("acl/app"),
-        "{before}"
-    );
-    it.migrate(&[], 0);
-    assert!(verify(&it, &[], 0).json["compared"].as_u64() > Some(30));
-
-    it.write("one/a/b", json!({ "canary-other": "canary" }))
-        .await;
-    it.write("sys/mounts/two/tune", json!({ "max_lease_ttl": "2h" }))
-        .await;
-    it.write("auth/approle/role/app", json!({ "token_num_uses": 3 }))
-        .await;
-    it.write("transit/keys/new", json!({})).await;
-    it.write(
-        "auth/token/revoke",
-        json!({ "token": token["client_token"] }),
-    )
-    .await;
-    it.new
-        .post("one/own", json!({ "a": "canary" }))
-        .await
-        .expect(204);
-    it.new
-        .post("two/delete/a/b", json!({ "versions": [2] }))
-        .await
-        .expect(204);
-    let found = verify(&it, &[], 3).json["differences"].take();
-    let line = |one: &Json| {
-        format!("{} {} {}", one["path"], one["state"], one["fields"][0]).replace('"', "")
-    };
-    let mut found: Vec<String> = found.as_array().expect("a list").iter().map(line).collect();
-    // Its times differ too.
-    found.retain(|line| !line.starts_with("two/metadata/a/b different"));
-    let revoked = format!(
-        "auth/token/accessors/{} extra null",
-        token["accessor"].as_str().expect("an accessor")
-    );
-    assert_eq!(
-        found,
-        [
-            "auth/approle/role/app different token_num_uses",
-            revoked.as_str(),
-            "one/a/b different data",
-            "one/own extra null",
-            "sys/mounts/two/ different config",
-            "transit/keys/new missing null",
-            "two/data/a/b?version=2 missing null",
-        ]
-    );
+    follow(include_str!("verify-changes.txt")).await;
 }
 
 #[tokio::test]
 async fn unreadable_paths_and_confused_servers_are_errors() {
+    follow(include_str!("verify-errors.txt")).await;
+}
+
+async fn follow(script: &str) {
     let Some(it) = Move::start().await else {
         return;
     };
-    it.write("sys/mounts/one", json!({ "type": "kv" })).await;
-    it.write("one/hidden", json!({ "a": "canary" })).await;
-    let policy = r#"
-        path "*" { capabilities = ["read", "list", "update", "sudo"] }
-        path "sys/leases/lookup" { capabilities = ["list", "update", "sudo"] }
-        path "one/hidden" { capabilities = ["deny"] }"#;
-    it.write("sys/policies/acl/reader", json!({ "policy": policy }))
-        .await;
-    it.migrate(&[], 0);
-    let token = it
-        .write("auth/token/create", json!({ "policies": ["reader"] }))
-        .await;
-    let file = it.home.path().join("token");
-    std::fs::write(
-        &file,
-        token["auth"]["client_token"].as_str().expect("a token"),
-    )
-    .expect("a file");
-    let ran = verify(&it, &["--from-token-file", &file.display().to_string()], 4);
-    assert_eq!(
-        ran.json["unread"],
-        json!([{ "path": "one/hidden", "why": "the source denies the token access" }])
-    );
-
-    let holdfast = it.cluster.nodes[0].api.as_str();
-    for (source, target, words) in [
-        (holdfast, holdfast, "names a Holdfast server"),
-        (holdfast, it.address.as_str(), "swap them"),
-        (
-            it.address.as_str(),
-            it.address.as_str(),
-            "names no Holdfast server",
-        ),
-    ] {
-        let ran = it.run(&["verify", "--against", source, "--addr", target], "");
-        assert!(ran.code == 1 && ran.text.contains(words), "{}", ran.text);
+    let mut values = vec![("$VAULT".to_owned(), it.address.clone())];
+    values.push(("$HOME".to_owned(), it.home.path().display().to_string()));
+    values.push(("$TARGET".to_owned(), it.cluster.nodes[0].api.clone()));
+    let mut last = Json::Null;
+    for line in script.lines() {
+        let fill = |line: String, (name, value): &(String, String)| line.replace(name, value);
+        let line = values.iter().fold(line.to_owned(), fill);
+        let words: Vec<&str> = line.split(' ').collect();
+        let found = |at| {
+            last.pointer(at)
+                .unwrap_or(&Json::Null)
+                .to_string()
+                .replace('"', "")
+        };
+        match words[..] {
+            ["" | "#", ..] => {}
+            ["wait", path] => {
+                eventually(path, || async { it.old.get(path).await.status == 200 }).await
+            }
+            ["let", name, at] => values.push((name.to_owned(), found(at))),
+            ["has", at, ref text @ ..] => {
+                assert!(matches(&text.join(" "), &found(at)), "{line}\n{last}")
+            }
+            ["migrate", code, ref flags @ ..] => {
+                last = it.migrate(flags, code.parse().expect("a code"))
+            }
+            ["run", code, ref args @ ..] => {
+                let ran = it.run(args, "");
+                assert_eq!(ran.code.to_string(), code, "{line}\n{}", ran.text);
+                last = ran.json;
+                last["text"] = ran.text.into();
+            }
+            ["sh", ..] => {
+                let mut shell = std::process::Command::new("sh");
+                shell.env("HOLDFAST", binary());
+                shell.env("HOLDFAST_ADDR", &it.cluster.nodes[0].api);
+                shell.env("VAULT_TOKEN", &it.root_token);
+                assert!(
+                    shell
+                        .args(["-c", &line[3..]])
+                        .status()
+                        .expect("sh")
+                        .success()
+                );
+            }
+            _ => {
+                let (server, token) = words[0].split_once(':').unwrap_or((words[0], ""));
+                let http = if server == "old" { &it.old } else { &it.new };
+                let own = (!token.is_empty()).then(|| http.with_token(token));
+                let body = serde_json::from_str(&words[4..].join(" ")).ok();
+                let sent = own
+                    .as_ref()
+                    .unwrap_or(http)
+                    .try_send(words[2], words[3], body)
+                    .await
+                    .expect("a response");
+                assert_eq!(sent.status.as_str(), words[1], "{line}\n{}", sent.body);
+                last = sent.body;
+            }
+        }
     }
-
-    // VAULT_TOKEN is not sent to Holdfast, where this one would be allowed everything.
-    let mut command = Command::new(binary());
-    command
-        .env_clear()
-        .env("HOME", it.home.path())
-        .env("VAULT_TOKEN", &it.cluster.keys.root_token);
-    command.args([
-        "migrate",
-        "verify",
-        "--against",
-        it.address.as_str(),
-        "--addr",
-        holdfast,
-        "--from-token-file",
-    ]);
-    let done = command.arg(&file).output().expect("holdfast");
-    let text = String::from_utf8_lossy(&done.stdout);
-    assert!(
-        text.contains("sys/mounts was not compared: Holdfast"),
-        "{text}"
-    );
 }

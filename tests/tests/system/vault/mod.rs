@@ -4,7 +4,7 @@ mod compare;
 mod decisions;
 mod declarations;
 mod differences;
-mod plan;
+pub(crate) mod plan;
 mod routes;
 pub(crate) mod server;
 mod terraform;

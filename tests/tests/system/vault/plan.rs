@@ -43,7 +43,7 @@ pub(super) struct Plan {
 }
 
 /// Whether a text matches a pattern in which `*` stands for any text and `|` separates alternatives.
-pub(super) fn matches(pattern: &str, text: &str) -> bool {
+pub(crate) fn matches(pattern: &str, text: &str) -> bool {
     pattern
         .split('|')
         .any(|pattern| match pattern.split_once('*') {

@@ -142,6 +142,10 @@ async fn routes_that_vault_has_too_answer_as_vault_does() {
         }
         compared += 1;
     }
+    let directory = cluster.nodes[0].data.join("audit");
+    let directories = [vault.home.path(), twin.home.path(), &directory];
+    let logs = [0, 1, 2].map(|at| (&sides[at].root, directories[at]));
+    report.found.extend(super::audit::compare(logs).await);
     let unlisted = unlisted(&report.found);
     let Report {
         requests, accepted, ..

@@ -8,18 +8,19 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
-const ROOT_TOKEN: &str = "root-of-the-comparison";
+pub(crate) const ROOT_TOKEN: &str = "root-of-the-comparison";
 const ISOLATED: &str = "HOLDFAST_TEST_IS_ISOLATED";
 
 /// A Vault development server.
-pub(super) struct Vault {
+pub(crate) struct Vault {
+    pub(crate) address: String,
     pub(super) root: Http,
     _process: Process,
-    _home: TempDir,
+    pub(super) home: TempDir,
 }
 
 impl Vault {
-    pub(super) async fn start(programs: &Path) -> Self {
+    pub(crate) async fn start(programs: &Path) -> Self {
         let home = TempDir::new().expect("a directory");
         let listen = format!("127.0.0.1:{}", free_port());
         let mut command = program(&programs.join("vault"), home.path());
@@ -29,16 +30,18 @@ impl Vault {
             .arg(format!("-dev-root-token-id={ROOT_TOKEN}"))
             .stdout(Stdio::null());
         let process = Process::start(command, &home.path().join("log"));
-        let root = Http::new(&format!("http://{listen}")).with_token(ROOT_TOKEN);
+        let address = format!("http://{listen}");
+        let root = Http::new(&address).with_token(ROOT_TOKEN);
         eventually("Vault to start", || async {
             let answer = root.try_send("GET", "secret/config", None).await;
             answer.is_ok_and(|answer| answer.status == 200)
         })
         .await;
         Self {
+            address,
             root,
             _process: process,
-            _home: home,
+            home,
         }
     }
 }

@@ -4,6 +4,7 @@
 //! batch/keys            → BatchKeys
 //! batch/namespace/ID    → BatchNamespace   for Vault's ID of a namespace
 //! batch/parent/HMAC     → BatchParent      for a root token that stays in Vault
+//! batch/excluded/ID/NAME                   for a policy that is not from Vault
 //! ```
 //! Whoever has those keys can forge a token. So a token must say that it was created before the migration finished, never
 //! has the policy `root`, and ends with the keys, which are deleted one maximum TTL later.
@@ -17,9 +18,9 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
-    Call, Context, Guard, Method, MountEntry, Refusal, Reply, Route, described, mounts,
+    Call, Context, Guard, Method, MountTokenType, Refusal, Reply, Route, described, mounts,
 };
 use holdfast_types::{NamespaceId, rfc3339};
 use prost::Message as _;
@@ -35,6 +36,8 @@ const UNFINISHED_MS_MAX: u64 = 90 * DAY_MS;
 const FINISHED_MS_MAX: u64 = 366 * DAY_MS;
 /// Maximum number of keys of Vault's barrier that are imported for its batch tokens.
 const TERMS_MAX: usize = 10_000;
+/// Maximum number of migrated namespaces with which Vault's keys can be kept for less than 32 days.
+const NAMESPACES_MAX: usize = 500;
 /// Number of records that the removal of the keys deletes at once. The leader deletes the rest.
 const DELETED_AT_ONCE: usize = 100;
 
@@ -62,10 +65,15 @@ struct BatchKeys {
     issued_until_ms: u64,
     /// How long the keys are kept after that.
     kept_ms: u64,
+    after_restore: RestoreId,
 }
 
 impl Stored for BatchKeys {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: FormatGate::RESTORE_IDS,
+        members: &["after_restore"],
+    }];
 }
 
 #[derive(Serialize, Deserialize)]
@@ -211,7 +219,9 @@ pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, Tx
     };
     // Like all other tokens, these end when a snapshot is restored.
     let keys = txn.load::<BatchKeys>(&name(KEYS))?;
-    let Some(keys) = keys.filter(|keys| !txn.was_restored_since(keys.imported_ms)) else {
+    let Some(keys) =
+        keys.filter(|keys| !txn.predates_restore(keys.after_restore, keys.imported_ms))
+    else {
         return Ok(None);
     };
     let Some(mut entry) = keys.decrypt(text) else {
@@ -231,6 +241,11 @@ pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, Tx
             record.parent = Some(token_key(txn, &parent));
         }
     }
+    for policy in &record.policies {
+        if txn.contains(&exclusion_name(record.namespace, policy))? {
+            return Ok(None);
+        }
+    }
     let has_valid_parent = match &record.parent {
         Some(parent) => validate(txn, parent.clone())?.is_some(),
         None => true,
@@ -248,6 +263,22 @@ pub fn close_batch_keys(txn: &mut Txn) -> Result<(), TxnError> {
     };
     let mut keys = (*known).clone();
     keys.issued_until_ms = keys.issued_until_ms.min(txn.stamp_ms());
+    let guard =
+        ScanGuard::Tolerated("the tokens of a namespace that moves meanwhile may end early");
+    let homes = txn.read_below::<BatchNamespace>(
+        &name(ALL).with("namespace"),
+        &mut Vec::new(),
+        NAMESPACES_MAX + 1,
+        guard,
+    )?;
+    if homes.len() <= NAMESPACES_MAX {
+        keys.kept_ms = 0;
+    }
+    for (_, home) in homes {
+        if txn.has_namespace(home.id)? {
+            keys.kept_ms = keys.kept_ms.max(longest_ttl_ms(txn, home.id)?);
+        }
+    }
     keys.store(txn)
 }
 
@@ -276,6 +307,7 @@ pub(super) fn put_keys(ctx: &mut Context<'_>, _: &str, data: &Json) -> Result<()
         imported_ms: ctx.stamp_ms(),
         issued_until_ms: ctx.stamp_ms().saturating_add(UNFINISHED_MS_MAX),
         kept_ms: known.map_or(mounts::SYSTEM_TTL_S * 1000, |known| known.kept_ms),
+        after_restore: ctx.txn.restore_id(),
     };
     Ok(keys.store(ctx.txn)?)
 }
@@ -295,15 +327,40 @@ pub(super) fn remove_keys(ctx: &mut Context<'_>, _: &str) -> Result<(), Refusal>
     Ok(delete_at(ctx.txn, ALL, Some(known.end_ms()), to_ms)?)
 }
 
+/// The longest TTL of a batch token of the token store or of a migrated auth method.
+fn longest_ttl_ms(txn: &mut Txn, namespace: NamespaceId) -> Result<u64, TxnError> {
+    let mut longest_s = 0;
+    for mount in mounts::some(txn, namespace, usize::MAX)? {
+        let may_issue = mount.is_auth() && mount.token_type != MountTokenType::Service;
+        if mount.max_ttl_s() > longest_s
+            && (mount.id == mounts::TOKEN
+                || may_issue && mounts::is_imported(txn, namespace, &mount.accessor)?)
+        {
+            longest_s = mount.max_ttl_s();
+        }
+    }
+    Ok(longest_s.saturating_mul(1000).min(FINISHED_MS_MAX))
+}
+
+fn exclusion_name(namespace: NamespaceId, policy: &str) -> Name {
+    part_name("excluded", &namespace.to_string()).with(policy)
+}
+
+pub(super) fn put_exclusion(ctx: &mut Context<'_>, policy: &str, _: &Json) -> Result<(), Refusal> {
+    let name = exclusion_name(ctx.namespace, policy);
+    Ok(ctx.txn.put(&name, Zeroizing::default())?)
+}
+
+pub(super) fn remove_exclusion(ctx: &mut Context<'_>, policy: &str) -> Result<(), Refusal> {
+    Ok(ctx.txn.delete(&exclusion_name(ctx.namespace, policy))?)
+}
+
 /// Also keeps the keys for as long as the namespace's auth methods can issue tokens for.
 pub(super) fn put_namespace(ctx: &mut Context<'_>, id: &str, _: &Json) -> Result<(), Refusal> {
     let Some(known) = ctx.txn.load::<BatchKeys>(&name(KEYS))? else {
         return Ok(());
     };
-    let all = mounts::some(ctx.txn, ctx.namespace, usize::MAX)?.into_iter();
-    let methods = all.filter(MountEntry::is_auth);
-    let longest_s = methods.map(|mount| mount.max_ttl_s()).max().unwrap_or(0);
-    let kept_ms = longest_s.saturating_mul(1000).min(FINISHED_MS_MAX);
+    let kept_ms = longest_ttl_ms(ctx.txn, ctx.namespace)?;
     if kept_ms > known.kept_ms {
         let mut keys = (*known).clone();
         keys.kept_ms = kept_ms;
@@ -361,6 +418,7 @@ mod tests {
             imported_ms: now_ms,
             issued_until_ms: now_ms,
             kept_ms: HOUR_MS,
+            after_restore: RestoreId::default(),
         };
         node.commit(|txn| {
             keys.store(txn).unwrap();

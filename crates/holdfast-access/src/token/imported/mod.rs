@@ -32,6 +32,12 @@ pub(crate) static IMPORTS: &[Import] = &[
         remove: batch::remove_namespace,
     },
     Import {
+        name: "batch exclusion",
+        state: no_state,
+        put: batch::put_exclusion,
+        remove: batch::remove_exclusion,
+    },
+    Import {
         name: "batch parent",
         state: no_state,
         put: batch::put_parent,

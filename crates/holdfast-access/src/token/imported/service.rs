@@ -112,8 +112,17 @@ impl History {
 }
 
 /// Vault's accessors are longer than ours.
-const fn is_imported(accessor: &str) -> bool {
+#[must_use]
+pub const fn is_imported(accessor: &str) -> bool {
     accessor.len() > ACCESSOR_LEN
+}
+
+/// Whether the imported token with this accessor was revoked or used up here.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn was_revoked(txn: &mut Txn, accessor: &str) -> Result<bool, TxnError> {
+    Ok(History::load(txn, accessor)?.revoked)
 }
 
 /// An empty record for a token that the migration has removed, until the token's records are deleted.

@@ -50,7 +50,7 @@ impl Case {
         Some(Self {
             written: written.to_owned(),
             source: Source {
-                text,
+                text: text.into(),
                 delimiters: Some((left.to_owned(), right.to_owned())),
                 fails_on_missing_key: is_strict,
                 ..Source::default()

@@ -17,9 +17,21 @@ async fn render(source: &Source, sources: &Arc<Sources>) -> Result<String, Strin
 
 fn source(text: &str) -> Source {
     Source {
-        text: text.to_owned(),
+        text: text.into(),
         ..Source::default()
     }
+}
+
+#[tokio::test]
+async fn bytes_that_are_not_utf8_are_copied() {
+    let (mut template, sources) = (source(""), mock::sources());
+    let text = b"\xe9\x1a\0 {{- /* \xfc */}}{{ if 1 }}\xe2\x82{{ 2 }}{{ end }}\xc3\xa9\xff";
+    template.set_text(text).unwrap();
+    let rendered = template.render(&sources).await.unwrap();
+    assert_eq!(*rendered, b"\xe9\x1a\0\xe2\x822\xc3\xa9\xff");
+    template.set_text(b"{{ `\xe9` }}").unwrap();
+    assert!(template.check().is_err());
+    assert!(template.set_text(b"mixed {\0{\0.\0}\0}\0").is_err());
 }
 
 #[tokio::test]

@@ -85,7 +85,7 @@ impl Export<'_> {
         if text.is_empty() {
             return Ok(());
         }
-        let name = name.replace('/', "-");
+        let name = name.replace(holdfast_os::NOT_IN_FILE_NAMES, "-");
         let mut file = self.dir.join(format!("{name}.hcl"));
         // The mounts `a/b` and `a-b` would have the same file.
         let mut number = 2;
@@ -109,7 +109,7 @@ impl Export<'_> {
     }
 
     fn write_policy(&self, name: &str, text: &str) -> Result<(), Failure> {
-        if name.contains('/') {
+        if name.contains(holdfast_os::NOT_IN_FILE_NAMES) {
             print_stderr(&format!(
                 "not exported, because its name is not a valid file name: policy {name}"
             ));

@@ -14,7 +14,6 @@ use holdfast_client::Request;
 use serde_json::{Value as Json, json};
 use std::fs::File;
 use std::io::{BufRead, BufReader, stdin};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -256,7 +255,7 @@ impl Tail {
         let Some(path) = self.file.filter(|_| self.follow) else {
             return Ok(());
         };
-        let inode = |path: &Path| std::fs::metadata(path).map(|meta| meta.ino()).ok();
+        let inode = |path: &Path| Some(holdfast_os::file_id(&path.metadata().ok()?));
         let mut opened = inode(&path);
         loop {
             while read_line(&mut *from, &mut line)? && line.ends_with(b"\n") {
@@ -300,8 +299,8 @@ fn shown(line: &[u8]) -> Option<String> {
         text("/auth/display_name"),
         text("/request/remote_address"),
     );
-    if record.get("error").is_some() {
-        shown.push_str(&format!("  {}", text("/error")));
+    if let Some(Json::String(why)) = record.get("error").or(record.get("outcome")) {
+        shown.push_str(&format!("  {}", why.escape_debug()));
     }
     Some(shown)
 }

@@ -23,7 +23,7 @@ pub(crate) struct Search {
     /// End time, in the same formats as --since.
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Only this operation: read, list, scan, update, patch or delete.
+    /// Only this operation: read, list, scan, update (includes create), patch or delete.
     #[arg(long)]
     operation: Option<String>,
     /// Only requests by this entity, given by name or ID.

@@ -62,6 +62,13 @@ pub(super) fn set_of(sets: &Json, share: &str) -> Result<(&'static str, ShareSet
             return Ok((state, set, share));
         }
     }
+    let retired: Vec<ShareSet> =
+        serde_json::from_value(sets["retired"].clone()).unwrap_or_default();
+    let has_it = |set: &ShareSet| matches!(set.check(&share), ShareCheck::Member { .. });
+    if retired.iter().any(has_it) {
+        let text = "this share is no longer valid: a rekey has retired it. Use your new share.";
+        return Err(Failure::local(text));
+    }
     let active = read_set(sets, "active")
         .ok_or_else(|| Failure::local("there is no share set: the cluster is not initialized"))?;
     Err(Failure::local(format!(

@@ -18,8 +18,8 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// How often, and at which interval, a node is asked again that does not know a nonce yet.
-const LAG_RETRIES: usize = 5;
-const LAG_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const LAG_RETRIES: usize = 5;
+pub(super) const LAG_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The flags that the holder has typed, each with the parameter of the ceremony and its value.
 #[derive(Default)]

@@ -1,6 +1,6 @@
 //! Ceremonies in plain words.
 
-use crate::output::plain_text;
+use crate::output::{one_line, plain_text};
 use crate::response::{elements, list};
 use holdfast_audit::report_digest;
 use holdfast_types::format_go_duration;
@@ -16,12 +16,15 @@ pub(super) fn title(kind: &Json) -> &'static str {
         "verify-shares" => "Verify the new key shares",
         "generate-root" => "Generate a root token",
         "recover" => "Recover from quorum loss",
+        "proof" => "Proof of custody",
+        "seal" => "Seal the cluster",
+        "cancel" => "Cancellation",
         _ => "Unknown ceremony; upgrade the holdfast CLI",
     }
 }
 
 /// What happens when enough holders have taken part.
-pub(super) fn explain(pending: &Json) -> String {
+pub(crate) fn explain(pending: &Json) -> String {
     let ceremony = &pending["ceremony"];
     let text = |name: &str| plain_text(&ceremony[name]);
     let required = plain_text(&pending["required"]);
@@ -31,16 +34,18 @@ pub(super) fn explain(pending: &Json) -> String {
             "{when} these nodes are unsealed and serve requests: {}.",
             list(&pending["sealed_nodes"])
         ),
-        "rekey" => format!("{when} new shares are created:\n{}", new_shares(ceremony)),
+        "rekey" => format!("{when} new shares are created:\n{}", new_shares(pending)),
         "verify-shares" => format!(
-            "There are {} new shares (threshold: {}), which do not replace the previous ones yet. Once every new holder has verified theirs, the previous shares become invalid. Enter your new share.",
+            "There are {} new shares (threshold: {}), which do not replace the previous ones yet. Once every new holder has verified theirs, the previous shares become invalid. This takes your new share.",
             text("shares"),
             plain_text(&pending["new_threshold"])
         ),
         "generate-root" => {
-            let who = match ceremony["recipient"].as_str() {
-                Some(recipient) => format!("It is encrypted to {recipient}."),
-                None => {
+            let name = pending["recipient_name"].as_str().map(one_line);
+            let who = match (name, ceremony["recipient"].as_str().map(one_line)) {
+(Some(name), Some(key)) => format!("It is encrypted to {name} ({key})."),
+(Some(one), None) | (None, Some(one)) => format!("It is encrypted to {one}."),
+                (None, None) => {
                     "It is encoded with the one-time password (OTP) of the key holder who starts the ceremony."
                         .to_owned()
                 }
@@ -58,17 +63,32 @@ pub(super) fn explain(pending: &Json) -> String {
 }
 
 /// All parameters of a rekey, one on each line.
-fn new_shares(rekey: &Json) -> String {
+fn new_shares(pending: &Json) -> String {
+    let rekey = &pending["ceremony"];
     let recipients = elements(&rekey["recipients"]);
     let mut lines = vec![
         format!("  Shares:        {}", rekey["shares"]),
         format!("  Threshold:     {}", rekey["threshold"]),
     ];
-    lines.extend(
-        recipients
-            .iter()
-            .map(|one| format!("  Encrypted to:  {}", plain_text(one))),
-    );
+    let current = elements(&pending["current"]);
+    for one in recipients.iter().map(plain_text) {
+        let is_new = !current.is_empty() && current.iter().all(|now| now["fingerprint"] != one);
+        let label = if is_new { "New holder:" } else { "Key holder:" };
+        lines.push(one_line(&match pending["names"][&one].as_str() {
+            _ if rekey["named"] != true => format!("  Encrypted to:  {one}"),
+            name => format!("  {label}    {}  {}", grouped(&one), name.unwrap_or("")),
+        }));
+    }
+    for one in current
+        .iter()
+        .filter(|one| one["name"].is_string() && !recipients.contains(&one["fingerprint"]))
+    {
+        let [keys, name] = ["fingerprint", "name"].map(|at| plain_text(&one[at]));
+        lines.push(one_line(&format!(
+            "  Removed:       {}  {name}",
+            grouped(&keys)
+        )));
+    }
     if recipients.is_empty() {
         let who = "nobody; the holder who submits the last share sees all in plaintext";
         lines.push(format!("  Encrypted to:  {who}"));
@@ -85,6 +105,21 @@ fn new_shares(rekey: &Json) -> String {
     lines.push(format!("  Backup:        {backup}"));
     lines.extend(repeated_recipients(rekey));
     lines.join("\n")
+}
+
+/// Names by fingerprint. These are computed here, so a name appears only if the ceremony covers it.
+pub(super) fn proposed_names(proposed: &Json) -> Json {
+    let key = |key: &Json| [&key["kind"], &key["recipient"]].map(plain_text).join(":");
+    let entry = |one: &Json| {
+        let keys: Vec<String> = elements(&one["keys"]).iter().map(key).collect();
+        let name = plain_text(&one["name"]);
+        (digest(&format!("{name}={}", keys.join(","))), name)
+    };
+    elements(proposed).iter().map(entry).collect()
+}
+
+fn digest(text: &str) -> String {
+    report_digest(text.as_bytes()).chars().take(32).collect()
 }
 
 /// A warning for each recipient of several shares.
@@ -115,12 +150,11 @@ pub(super) fn lifetime(seconds: &Json) -> String {
 
 /// Identifies everything that the holders agree to. Computed here, so that a server cannot show one thing and name another.
 pub(super) fn fingerprint(ceremony: &Json) -> String {
-    let digest = report_digest(ceremony.to_string().as_bytes());
-    grouped(digest.get(..32).unwrap_or_default())
+    grouped(&digest(&ceremony.to_string()))
 }
 
 /// Separates the digits into groups of four.
-pub(super) fn grouped(digits: &str) -> String {
+pub(crate) fn grouped(digits: &str) -> String {
     let groups = digits.as_bytes().chunks(4).map(String::from_utf8_lossy);
     groups.collect::<Vec<_>>().join(" ")
 }

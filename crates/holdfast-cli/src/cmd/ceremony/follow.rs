@@ -1,10 +1,11 @@
 //! Shows who takes part in a ceremony.
 
+use super::consent::{LAG_INTERVAL, LAG_RETRIES};
 use super::holders::Holders;
-use super::join::STATE;
+use super::join::{STATE, offer_recovery};
 use crate::failure::Failure;
 use crate::output::{plain_text, print_stderr};
-use crate::response::list;
+use crate::response::{elements, list};
 use crate::session::Session;
 use holdfast_client::Request;
 use serde_json::{Value as Json, json};
@@ -24,15 +25,14 @@ pub(super) fn show_participants(
     names: &Holders,
 ) -> Result<(), Failure> {
     let required = plain_text(&pending["required"]);
-    let Some(participants) = pending["participants"].as_array() else {
-        let approvals = plain_text(&pending["approvals"]);
-        let text = format!("{approvals} of {required} holders have approved.");
-        return session.out.line(&text);
+    let participants = elements(&pending["participants"]);
+    let (count, done) = match pending["approvals"].as_u64() {
+        Some(count) => (count, "approved"),
+        None => (participants.len() as u64, "taken part"),
     };
-    let count = participants.len();
-    session
-        .out
-        .line(&format!("{count} of {required} holders have taken part."))?;
+    let absent = names.to_call(participants);
+    let text = format!("{count} of {required} holders have {done}.{absent}");
+    session.out.line(&text)?;
     if participants.is_empty() {
         return Ok(());
     }
@@ -63,9 +63,9 @@ pub(super) async fn follow(
     };
     let mut seen = shares(joined);
     let mut is_first = true;
-    let (mut failures, mut sealed_rounds) = (0, 0);
+    let (mut failures, mut sealed_rounds, mut lags) = (0, 0, 0);
     loop {
-        let state = match session.client.call(Request::get(STATE)).await {
+        let mut state = match session.client.call(Request::get(STATE)).await {
             Ok(response) => response.body.unwrap_or_default(),
             Err(error) if failures == FAILURES_MAX => return Err(error.into()),
             Err(_) => {
@@ -75,11 +75,25 @@ pub(super) async fn follow(
             }
         };
         failures = 0;
-        let mut pending = state["pending"].as_array().into_iter().flatten();
-        let Some(pending) = pending.find(|one| one["ceremony"] == *ceremony) else {
-            return ended(session, &state, ceremony);
+        let plan = state["recovery"].clone();
+        if ceremony["kind"] == "recover" {
+            offer_recovery(&mut state, &plan, None);
+        }
+        let is_same = |one: &Json| one["kind"] == ceremony["kind"] && one["id"] == ceremony["id"];
+        let mut pending = elements(&state["pending"]).iter();
+        let Some(pending) = pending.find(|one| is_same(&one["ceremony"])) else {
+            // A node can lag, and a recovery has no plan while it elects the leader.
+            let is_led = state["has_leader"] == true;
+            match outcome(&state, ceremony) {
+                Err(_) if lags < LAG_RETRIES => lags += 1,
+                text => return session.out.done(text?),
+            }
+            tokio::time::sleep(if is_led { LAG_INTERVAL } else { 3 * INTERVAL }).await;
+            continue;
         };
-        if ceremony["kind"] == "unseal" && state["sealed"] == json!(false) {
+        lags = 0;
+        let now = shares(pending);
+        if ceremony["kind"] == "unseal" && state["sealed"] == false && now.is_empty() {
             sealed_rounds += 1;
             if sealed_rounds == SEALED_ROUNDS {
                 let nodes = list(&pending["sealed_nodes"]);
@@ -90,18 +104,18 @@ pub(super) async fn follow(
             tokio::time::sleep(INTERVAL).await;
             continue;
         }
-        let now = shares(pending);
         for share in now.difference(&seen).flatten() {
             let name = names.of(&json!(share));
             let name = name.map_or_else(String::new, |name| format!(" ({name})"));
-            session.out.line(&format!(
-                "Share {share}{name} was submitted: {} of {}.",
+            session.out.done(&format!(
+                "Share {share}{name} was submitted: {} of {}.{}",
                 now.len(),
-                plain_text(&pending["required"])
+                plain_text(&pending["required"]),
+                names.to_call(elements(&pending["participants"]))
             ))?;
         }
         seen = now;
-        if std::mem::take(&mut is_first) {
+        if std::mem::take(&mut is_first) && !session.out.is_json() {
             print_stderr(
                 "Waiting for the other key holders. You can exit with Ctrl-C; your share still counts.",
             );
@@ -110,17 +124,18 @@ pub(super) async fn follow(
     }
 }
 
-fn ended(session: &Session, state: &Json, ceremony: &Json) -> Result<(), Failure> {
-    if ceremony["kind"] == "unseal" {
-        return session.out.line("All nodes are unsealed.");
-    }
-    let completed = state["completed"].as_array();
-    if completed.is_some_and(|completed| completed.contains(&ceremony["id"])) {
-        return session.out.line(
+fn outcome(state: &Json, ceremony: &Json) -> Result<&'static str, Failure> {
+    match ceremony["kind"].as_str() {
+        Some("unseal") => Ok("All nodes are unsealed."),
+        Some("recover") if state["has_leader"] == true => Ok("The cluster has a leader again."),
+        _ if !elements(&state["completed"]).contains(&ceremony["id"]) => Err(Failure::local(
+            "the ceremony did not complete: it was canceled or restarted, or has expired",
+        )),
+        _ if ceremony["verify"] == true => {
+            Ok("The new shares wait for verification by their holders.")
+        }
+        _ => Ok(
             "Complete. Save the signed transcript with `holdfast ceremony transcript`, and check it with `holdfast ceremony verify`.",
-        );
+        ),
     }
-    Err(Failure::local(
-        "the ceremony did not complete: it was canceled or restarted, or has expired",
-    ))
 }

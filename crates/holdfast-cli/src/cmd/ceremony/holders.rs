@@ -1,7 +1,8 @@
-//! The names of key holders: the PGP fingerprints or age recipients to which their shares were encrypted.
+//! The names of key holders, or else the PGP fingerprints or age recipients to which their shares were encrypted.
 
 use super::check::read_set;
 use super::transcript::fetch;
+use crate::output::one_line;
 use crate::response::elements;
 use crate::session::Session;
 use serde_json::{Value as Json, json};
@@ -12,6 +13,22 @@ use std::collections::BTreeMap;
 pub(super) struct Holders(BTreeMap<u64, String>);
 
 impl Holders {
+    pub(super) fn read(shares: &Json) -> Self {
+        let names = elements(shares).iter().filter_map(|one| {
+            let name = one["name"].as_str().or(one["recipient"].as_str())?;
+            Some((one["share"].as_u64()?, one_line(name)))
+        });
+        Self(names.collect())
+    }
+
+    /// A sentence with those who have not taken part, after a space. Empty if none is known.
+    pub(super) fn to_call(&self, participants: &[Json]) -> String {
+        let mut absent = self.0.clone();
+        absent.retain(|share, _| participants.iter().all(|one| one["share"] != *share));
+        let names = absent.into_values().reduce(|all, name| all + ", " + &name);
+        names.map_or_else(String::new, |names| format!(" Waiting for: {names}."))
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -42,11 +59,5 @@ pub(super) async fn holders(
     let lines = file.lines().map(serde_json::from_str::<Json>);
     let mut lines = lines.filter_map(Result::ok);
     let made = lines.find(|line| has(line, "share_sets_after") && !has(line, "share_sets_before"));
-    let made = made.unwrap_or_default();
-    let shares = elements(&made["result"]["new_shares"]).iter();
-    let names = shares.filter_map(|one| {
-        let name = one["recipient"].as_str()?.to_owned();
-        Some((one["share"].as_u64()?, name))
-    });
-    Holders(names.collect())
+    Holders::read(&made.unwrap_or_default()["result"]["new_shares"])
 }

@@ -1,50 +1,77 @@
 //! `holdfast ceremony join`.
 
+use super::channel::HolderChannel;
 use super::check::{read_set, set_of};
 use super::describe::{explain, fingerprint, grouped, title};
 use super::follow::{follow, show_participants};
 use super::holders::holders;
+use super::link;
+use super::named::KeyFlags;
 use crate::cmd::operator::{generate_root, recover, rekey, unseal};
 use crate::failure::Failure;
 use crate::input;
-use crate::output::plain_text;
+use crate::output::{one_line, plain_text};
 use crate::response::elements;
 use crate::session::Session;
 use clap::Args;
-use holdfast_client::{Client, Request};
 use serde_json::{Value as Json, json};
 
 /// What waits for key holders. Anyone may ask for it.
-pub(super) const STATE: &str = "sys/ceremonies";
+pub(crate) const STATE: &str = "sys/ceremonies";
+pub(super) const KINDS: [&str; 5] = [
+    "unseal",
+    "rekey",
+    "verify-shares",
+    "generate-root",
+    "recover",
+];
+pub(super) const NOTHING: &str = "No ceremony is pending. Start one with `holdfast operator rekey` or `holdfast operator generate-root`.";
 
 /// Take part in the pending ceremony.
 ///
 /// Shows what the ceremony will do, who has taken part, and fingerprints to compare with the other
-/// holders. Then prompts for your share and follows the progress until it completes. With --json,
-/// only prints the pending ceremonies.
-#[derive(Args, Default)]
+/// holders. Then prompts for your share, or with --key for confirmation, and follows the progress.
+/// With --json, only prints the pending ceremonies, unless you pass --key and --yes.
+#[derive(Args)]
 pub(super) struct Join {
     /// Key share, or `-` for standard input. Prompted for if omitted.
-    share: Option<String>,
-    /// Ceremony to join if several are pending.
-    #[arg(long, value_parser = ["unseal", "rekey", "verify-shares", "generate-root", "recover"])]
-    kind: Option<String>,
+    #[arg(conflicts_with = "key")]
+    pub(super) share: Option<String>,
+    #[command(flatten)]
+    pub(super) flags: JoinFlags,
 }
 
-impl Join {
-    pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+#[derive(Args, Default, PartialEq)]
+pub(super) struct JoinFlags {
+    /// Ceremony to join if several are pending. `recover` also starts a recovery.
+    #[arg(long, value_parser = KINDS)]
+    kind: Option<String>,
+    #[command(flatten)]
+    holder: KeyFlags,
+    /// Exit after your part, without waiting for the other key holders.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+impl JoinFlags {
+    pub(super) async fn run(self, session: &Session, given: Option<&str>) -> Result<(), Failure> {
+        let kind = self.kind.as_deref();
+        if let Some(key) = &self.holder.key {
+            let channel = HolderChannel::open(session, key).await?;
+            if session.out.is_json() && !self.holder.yes {
+                return session.out.json(&channel.status);
+            }
+            let mut intent = self.holder.intent(kind, false);
+            intent.follows = !self.no_wait;
+            return intent.run(channel).await;
+        }
         let mut state = session.get(STATE).await?;
-        let sealed = sealed_node(session, &state, self.kind.as_deref()).await;
-        let session = sealed.as_ref().map_or(session, |(session, _)| session);
-        if let Some((_, seen)) = &sealed {
-            state.clone_from(seen);
-        }
-        let recovery = started_recovery(session, &state).await;
-        if let (Some((_, plan)), Some(pending)) = (&recovery, state["pending"].as_array_mut()) {
-            // Nothing else can be completed without a majority.
-            pending.retain(|one| one["ceremony"]["kind"] == "unseal");
-            pending.push(describe_recovery(plan));
-        }
+        let recovery = match state["has_leader"] == true {
+            true => None,
+            false => recover::find_plan(session, false).await.ok(),
+        };
+        let plan = recovery.as_ref().map(|(_, plan)| plan);
+        offer_recovery(&mut state, plan.unwrap_or(&Json::Null), kind);
         if session.out.is_json() {
             return session.out.json(&state);
         }
@@ -54,24 +81,22 @@ impl Join {
         }
         let sets = session.get("sys/share-set").await?;
         show_cluster(session, &state, &sets)?;
-        let Some(pending) = choose(&state, self.kind.as_deref())? else {
-            return session.out.line(
-                "No ceremony is pending. Start one with `holdfast operator rekey` or `holdfast operator generate-root`.",
-            );
+        let Some(pending) = choose(&state, kind)? else {
+            return session.out.line(NOTHING);
         };
         let ceremony = &pending["ceremony"];
-        let plan = recovery.as_ref().map(|(_, plan)| plan);
         introduce(session, pending, plan)?;
         let mut names = holders(session, pending, &sets, None).await;
-        if lacks_participants(&state, pending) {
+        // An unsealed node of an earlier release does not know who has given a share.
+        if ceremony["kind"] == "unseal" && state["sealed"] == false && state["named"].is_null() {
             session.out.line(
                 "Only sealed nodes know the unseal progress. Pass one of them in --addr to see it.",
             )?;
         } else {
             show_participants(session, pending, &names)?;
         }
-
-        let share = input::secret(self.share.as_deref(), "Your share (hidden): ")?;
+        link::offer(session, &plain_text(&ceremony["kind"])).await;
+        let share = input::secret(given, "Your share (hidden): ")?;
         // A share of another cluster is not sent.
         set_of(&sets, &share)?;
         if names.is_empty() {
@@ -86,17 +111,31 @@ impl Join {
             ("generate-root", _) => generate_root::contribute(session, id, None, &share).await?,
             ("rekey", _) => rekey::contribute(session, id, &share).await?,
             ("verify-shares", _) => rekey::verify(session, id, &share).await?,
-            _ => {
-                return Err(Failure::local("this ceremony needs a newer holdfast CLI"));
-            }
+            _ => return Err(Failure::local("this ceremony needs a newer holdfast CLI")),
         }
         drop(share);
+        if self.no_wait {
+            return Ok(());
+        }
         follow(session, pending, &names).await
     }
 }
 
+/// Refuses an earlier release, which would ignore names.
+pub(crate) async fn require_names(session: &Session) -> Result<(), Failure> {
+    if session.prints_curl() || session.get(STATE).await?["named"].is_boolean() {
+        return Ok(());
+    }
+    let text = "this server has neither named key holders nor proofs of custody: upgrade it";
+    Err(Failure::local(text))
+}
+
 /// Shows what will happen, and what to compare with the other holders.
-fn introduce(session: &Session, pending: &Json, plan: Option<&Json>) -> Result<(), Failure> {
+pub(super) fn introduce(
+    session: &Session,
+    pending: &Json,
+    plan: Option<&Json>,
+) -> Result<(), Failure> {
     let ceremony = &pending["ceremony"];
     session.out.heading(title(&ceremony["kind"]))?;
     session.out.line(&explain(pending))?;
@@ -114,54 +153,24 @@ fn introduce(session: &Session, pending: &Json, plan: Option<&Json>) -> Result<(
     )
 }
 
-/// Whether the node that answered is not one of those that wait for shares, so that it does not know who has given one.
-fn lacks_participants(state: &Json, pending: &Json) -> bool {
-    pending["ceremony"]["kind"] == "unseal" && state["sealed"] == false
-}
-
-/// A node that waits for shares, and what it says, if the node that answered is not one.
-async fn sealed_node(
-    session: &Session,
-    state: &Json,
-    kind: Option<&str>,
-) -> Option<(Session, Json)> {
-    let pending = choose(state, kind).ok()??;
-    // A recovery needs all nodes.
-    if !lacks_participants(state, pending) || state["has_leader"] != true {
-        return None;
+/// Lists a recovery as pending only if a key holder has approved it, or this one asks for it.
+pub(super) fn offer_recovery(state: &mut Json, plan: &Json, kind: Option<&str>) {
+    let Some(Json::Array(pending)) = state.get_mut("pending").filter(|_| plan.is_object()) else {
+        return;
+    };
+    pending.retain(|one| one["ceremony"]["kind"] != "recover");
+    if plan["approvals"].as_u64() > Some(0) || kind == Some("recover") {
+        // Nothing else can be completed without a majority.
+        pending.retain(|one| one["ceremony"]["kind"] == "unseal");
+        pending.push(json!({
+            "ceremony": { "kind": "recover", "id": plan["plan"] }, "required": plan["required"],
+            "approvals": plan["approvals"], "participants": plan["participants"],
+        }));
     }
-    for node in session.at_each_address().ok()? {
-        let Ok(answer) = node.client.call(Request::get(STATE)).await else {
-            continue;
-        };
-        let seen = answer.body.unwrap_or_default();
-        if seen["sealed"] == true {
-            return Some((node, seen));
-        }
-    }
-    None
 }
 
-/// A recovery that a key holder has approved. Only the node with the most complete log knows of it.
-async fn started_recovery(session: &Session, state: &Json) -> Option<(Client, Json)> {
-    if state["has_leader"] == json!(true) {
-        return None;
-    }
-    let found = recover::find_plan(session, false).await.ok()?;
-    let approvals = found.1["approvals"].as_u64();
-    (approvals > Some(0)).then_some(found)
-}
-
-fn describe_recovery(plan: &Json) -> Json {
-    json!({
-        "ceremony": { "kind": "recover", "id": plan["plan"] },
-        "required": plan["required"],
-        "approvals": plan["approvals"],
-    })
-}
-
-fn show_cluster(session: &Session, state: &Json, sets: &Json) -> Result<(), Failure> {
-    let name = plain_text(&state["cluster_name"]);
+pub(super) fn show_cluster(session: &Session, state: &Json, sets: &Json) -> Result<(), Failure> {
+    let name = one_line(&plain_text(&state["cluster_name"]));
     let id = plain_text(&state["cluster_id"]);
     let active = read_set(sets, "active");
     let fingerprint = active.map(|set| grouped(&hex::encode(set.fingerprint())));
@@ -171,7 +180,7 @@ fn show_cluster(session: &Session, state: &Json, sets: &Json) -> Result<(), Fail
     ))
 }
 
-fn choose<'a>(state: &'a Json, kind: Option<&str>) -> Result<Option<&'a Json>, Failure> {
+pub(super) fn choose<'a>(state: &'a Json, kind: Option<&str>) -> Result<Option<&'a Json>, Failure> {
     let pending = elements(&state["pending"]);
     let is_asked = |one: &&Json| kind.is_none_or(|kind| one["ceremony"]["kind"] == kind);
     let found: Vec<&Json> = pending.iter().filter(is_asked).collect();

@@ -3,7 +3,7 @@
 use super::describe::{fingerprint, grouped, lifetime, title};
 use crate::failure::{Failure, cannot};
 use crate::output::plain_text;
-use crate::response::list;
+use crate::response::{elements, list};
 use crate::session::Session;
 use clap::Args;
 use holdfast_audit::SignedTranscripts;
@@ -40,8 +40,8 @@ impl Verify {
                 "time": signed.time, "key": signed.key, "compared": is_known, "transcripts": transcripts,
             }));
         }
-        for transcript in &transcripts {
-            show(session, transcript)?;
+        for (at, transcript) in transcripts.iter().enumerate() {
+            show(session, transcript, &transcripts[at + 1..])?;
         }
         let time = &signed.time;
         session.out.line(&if is_known {
@@ -81,9 +81,32 @@ impl Verify {
     }
 }
 
-fn show(session: &Session, transcript: &Json) -> Result<(), Failure> {
-    let ceremony = &transcript["ceremony"];
-    let mut rows = vec![row("Completed", plain_text(&transcript["time"]))];
+/// A rekey that needs verification has only created shares. The later entries say what became of them.
+fn outcome(ceremony: &Json, later: &[Json]) -> &'static str {
+    let ending = |one: &Json| {
+        let kinds = [&one["kind"], &one["cancelled"]["kind"]].map(Json::as_str);
+        match kinds {
+            [Some("verify-shares"), _] => Some("Approved, and later verified"),
+            [_, Some("rekey" | "verify-shares")] => Some("Approved, but later canceled"),
+            [Some("rekey"), _] => Some("Approved, but never verified"),
+            _ => None,
+        }
+    };
+    match later.iter().find_map(|one| ending(&one["ceremony"])) {
+        _ if ceremony["kind"] == "cancel" => "Canceled",
+        _ if ceremony["verify"] != true => "Completed",
+        ending => ending.unwrap_or("Approved, but not verified"),
+    }
+}
+
+fn share_with_name(one: &Json) -> String {
+    let name = one["name"].as_str().map(|name| format!(" ({name})"));
+    plain_text(&one["share"]) + &name.unwrap_or_default()
+}
+
+fn show(session: &Session, transcript: &Json, later: &[Json]) -> Result<(), Failure> {
+    let (ceremony, time) = (&transcript["ceremony"], plain_text(&transcript["time"]));
+    let mut rows = vec![row(outcome(ceremony, later), time)];
     let result = &transcript["result"];
     let known = ["kind", "id", "new_shares"];
     let objects = [ceremony, result].into_iter().filter_map(Json::as_object);
@@ -92,6 +115,7 @@ fn show(session: &Session, transcript: &Json) -> Result<(), Failure> {
         let value = match value {
             Json::Array(_) => list(value),
             Json::Null => continue,
+            one if name == "cancelled" => format!("{}, {}", title(&one["kind"]), fingerprint(one)),
             value if name == "ttl" => lifetime(value),
             value => plain_text(value),
         };
@@ -99,11 +123,11 @@ fn show(session: &Session, transcript: &Json) -> Result<(), Failure> {
             rows.push(row(name, value));
         }
     }
-    let participants = transcript["participants"].as_array().into_iter().flatten();
-    for one in participants {
-        let (share, node) = (plain_text(&one["share"]), &one["node_id"]);
+    for one in elements(&transcript["participants"]) {
+        let (share, node) = (share_with_name(one), &one["node_id"]);
+        let is_proof = ceremony["kind"] == "proof";
         rows.push(row(
-            "Share given",
+            if is_proof { "Share" } else { "Share given" },
             if node.is_null() {
                 share
             } else {
@@ -112,10 +136,9 @@ fn show(session: &Session, transcript: &Json) -> Result<(), Failure> {
             },
         ));
     }
-    let made = result["new_shares"].as_array();
-    for one in made.into_iter().flatten() {
+    for one in elements(&result["new_shares"]) {
         let recipient = one["recipient"].as_str().map(|name| format!(" for {name}"));
-        let share = plain_text(&one["share"]);
+        let share = share_with_name(one);
         rows.push(row("New share", share + &recipient.unwrap_or_default()));
     }
     let names = if transcript["share_sets_before"] == transcript["share_sets_after"] {

@@ -5,9 +5,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use holdfast_agent::{OutputFile, WriteMode};
 use holdfast_scan::{Masker, Redactor, Scanner};
-use std::fs::DirBuilder;
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 const PART_BYTES: usize = 64 * 1024;
@@ -30,7 +28,7 @@ impl Archive {
         let file = if compress {
             OutputFile::open(&path, WriteMode::New).map(Some)
         } else {
-            DirBuilder::new().mode(0o700).create(&path).map(|()| None)
+            holdfast_os::create_private_dir(&path, false).map(|()| None)
         };
         let file = file.map_err(cannot("create", &path))?;
         Ok(Self { path, file })
@@ -94,10 +92,7 @@ fn write_directory(root: &Path, files: &[(String, Vec<u8>)]) -> io::Result<()> {
     for (name, content) in files {
         let path = root.join(name);
         let parent = path.parent().unwrap_or(root);
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(parent)?;
+        holdfast_os::create_private_dir(parent, true)?;
         OutputFile::save(&path, WriteMode::New, content)?;
     }
     Ok(())

@@ -82,7 +82,13 @@ impl SourceAccess {
             .from_namespace
             .clone()
             .or_else(|| variable("NAMESPACE"));
+        let proxy = holdfast_client::HttpProxy::from_variables(
+            &|name| std::env::var(name).ok(),
+            &["VAULT_"],
+        )
+        .map_err(|error| Failure::local(error.to_string()))?;
         let mut builder = Client::builder()
+            .proxy(proxy.unwrap_or_default())
             .addr(address)
             .namespace(namespace.unwrap_or_default())
             .token(self.token()?);

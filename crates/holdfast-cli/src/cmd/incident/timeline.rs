@@ -153,6 +153,7 @@ impl Timeline {
             return Ok(());
         }
         let result = match (text("/type"), text("/error")) {
+            _ if !text("/outcome").is_empty() => text("/outcome"),
             ("response", "") => "ok",
             (_, "") => "no response",
             (_, error) => error,

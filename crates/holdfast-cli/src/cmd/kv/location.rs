@@ -44,7 +44,7 @@ pub(crate) fn suggestion(mount: &Mount, path: &str, dialect: Dialect) -> String 
     };
     match location.filter(is_for_kv) {
         Some(location) => format!(
-            ". For KV version 2, use `holdfast kv get {}`",
+            ". For KV version 2, use `holdfast kv get {}` or `kv put`",
             quoted(&location.shown())
         ),
         None => String::new(),

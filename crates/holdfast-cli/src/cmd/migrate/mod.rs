@@ -3,9 +3,13 @@
 //! The snapshot is converted twice, so that its items never have to fit into memory. The first pass compares their
 //! digests with the server's ledger, before anything is written. The second one sends those that differ.
 
+mod affected;
+mod fallback;
 mod open;
 mod plan;
+mod policy_names;
 pub(super) mod progress;
+mod replay;
 mod report;
 mod send;
 mod stream;
@@ -51,6 +55,9 @@ pub(crate) struct Migrate {
     /// Replace what was created, changed or deleted in Holdfast.
     #[arg(long)]
     overwrite: bool,
+    /// Let migrated records have Holdfast's policy of this name, unless --overwrite replaces it. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    keep_policy: Vec<String>,
     /// Also move Vault's root tokens.
     #[arg(long)]
     root_tokens: bool,
@@ -65,8 +72,18 @@ enum Command {
     Status,
     /// Read the same paths from Vault and from Holdfast, and compare them without showing a value.
     ///
-    /// Exits with 3 if something differs, and with 4 if something could not be compared.
+    /// Ranks each difference as wider, narrower or cosmetic. One of unknown effect counts as wider.
+    /// Exits with 3 if one is not cosmetic, and with 4 if something could not be compared.
     Verify(Box<verify::VerifyArgs>),
+    /// Show which requests of Vault's audit log Holdfast would refuse, newly allow or not support.
+    ///
+    /// Checks them against the migrated mounts, policies and entities, and sends none of them.
+    /// Exits with 3 if there are such requests, and otherwise with 4 if some could not be judged.
+    Replay {
+        /// Audit logs in JSON, which may be compressed with gzip; `-` is standard input.
+        #[arg(required = true, value_name = "AUDIT_LOG")]
+        logs: Vec<PathBuf>,
+    },
     /// End the migration, and start rotating and revoking credentials in other systems.
     ///
     /// Stop Vault first. Afterwards, Vault's copies of rotated credentials are no longer valid.
@@ -74,12 +91,15 @@ enum Command {
         /// Skip the confirmation prompt, which only appears in a terminal.
         #[arg(long, short)]
         yes: bool,
+        /// Finish although the last run was interrupted or incomplete, and admit the suspended clients.
+        #[arg(long)]
+        force: bool,
     },
     /// Print the holdfast.toml that is equivalent to a Vault configuration.
     ///
     /// Exits with 4 if a setting has no equivalent.
     Config {
-        /// Vault's configuration, in HCL or JSON.
+        /// Vault's configuration in HCL or JSON, or a directory of .hcl and .json files.
         file: PathBuf,
     },
 }
@@ -88,7 +108,8 @@ impl Migrate {
     /// Refuses arguments that a subcommand would ignore. Runs it if it needs no server.
     pub(crate) fn run_offline(&self, out: Output) -> Result<Option<ExitCode>, Failure> {
         let has_files = self.file.is_some() || self.seal.is_some();
-        let has_flags = self.dry_run || self.overwrite || self.root_tokens;
+        let has_flags =
+            self.dry_run || self.overwrite || self.root_tokens || !self.keep_policy.is_empty();
         match &self.command {
             Some(_) if has_files || has_flags => Err(Failure::local(
                 "a snapshot and its flags cannot be used with a subcommand",
@@ -104,7 +125,8 @@ impl Migrate {
             None => Box::pin(self.migrate(&root)).await,
             Some(Command::Status) => status(&root).await,
             Some(Command::Verify(verify)) => Box::pin(verify.run(session)).await,
-            Some(Command::Finish { yes }) => finish(&root, yes).await,
+            Some(Command::Replay { logs }) => Box::pin(replay::run(&root, &logs)).await,
+            Some(Command::Finish { yes, force }) => finish(&root, yes, force).await,
             Some(Command::Config { file }) => translate(&file, session.out),
         }
     }
@@ -115,7 +137,7 @@ impl Migrate {
         // A sealed cluster answers "Vault is sealed", which here reads as if it were the source.
         let hint = "This concerns the target, Holdfast. The token needs `sudo` on sys/migration and sys/migration/*.";
         let checked = session.call(Request::get(STATUS)).await;
-        checked.map_err(|failure| failure.with_hint(hint))?;
+        let status = data_of(&checked.map_err(|failure| failure.with_hint(hint))?);
         let (snapshot, index) = open::snapshot(&file, self.seal.as_deref()).await?;
         let options = Options {
             root_tokens: self.root_tokens,
@@ -127,26 +149,50 @@ impl Migrate {
             "dry_run": self.dry_run,
         });
         let mut sender = Sender::new(session, settings, Report::new(self.dry_run));
-        sender.announce(true).await?;
+        sender.check().await?;
         let mut plan = Plan::of(&snapshot, options, &mut sender.report)?;
-        let removals = plan.compare(session, &snapshot, self.overwrite).await?;
-        sender.announce(self.dry_run).await?;
+        // If the token may not read Holdfast's audit devices, those of the source stay in the report.
+        let devices = session.get("sys/audit").await.unwrap_or_default();
+        sender.report.omitted.retain(|remark| {
+            let device = remark.what.strip_prefix("sys/audit/");
+            device.is_none_or(|path| devices["data"][path].is_null())
+        });
+        let (report, kept) = (&mut sender.report, &self.keep_policy);
+        report.kept.extend(kept.iter().cloned());
+        let was_interrupted = status["last_run"] == "begun";
+        let removals = plan
+            .compare(session, &snapshot, self.overwrite, was_interrupted, report)
+            .await?;
+        let mut exclusions = Vec::new();
+        for (namespace, names) in &plan.policies {
+            exclusions.extend(
+                names
+                    .check(session, namespace, self.overwrite, kept, report)
+                    .await?,
+            );
+        }
+        if !report.conflicts.is_empty() && !self.dry_run {
+            report.stopped = true;
+            // What an earlier run has moved may have these policies already.
+            if status["state"] == "running" {
+                report.suspended.insert(fallback::EVERYBODY.to_owned());
+                sender.begin().await?;
+            }
+            return sender.report.print(session.out);
+        }
         let sent = async {
-            sender.remove(removals).await?;
             let total = plan.changed();
-            if total == 0 {
-                return Ok(());
+            if total > 0 || !removals.is_empty() {
+                sender.begin().await?;
             }
-            let mut progress = Progress::new("items sent", Some(total));
-            let (mut batches, converting) = stream::start(snapshot, options, plan);
-            while let Some(batch) = batches.recv().await {
-                sender.put(&batch).await?;
-                progress.add(batch.len());
+            sender.remove(removals).await?;
+            if !self.dry_run {
+                sender.put(&exclusions).await?;
             }
-            let converted = converting.await;
-            let converted =
-                converted.map_err(|error| Failure::caused_by("the conversion failed", &error))?;
-            converted.map_err(failed)
+            if total > 0 {
+                send_items(&mut sender, snapshot, options, plan).await?;
+            }
+            sender.end().await
         };
         let sent: Result<(), Failure> = sent.await;
         sent.map_err(|failure| match self.dry_run {
@@ -180,15 +226,28 @@ async fn status(session: &Session) -> Result<ExitCode, Failure> {
         Some("finishing") => "The migration has ended. If `holdfast migrate finish` was interrupted, run it again.".to_owned(),
         _ => "No migration is in progress.".to_owned(),
     })?;
+    if let Some(run) = status["last_run"].as_str() {
+        session.out.line(match run {
+            "complete" => "The last run was complete.",
+            "begun" => "The last run is incomplete: it was interrupted, or is still going on.",
+            _ => "The last run is incomplete: it left records behind.",
+        })?;
+    }
+    for path in status["suspended"].as_array().into_iter().flatten() {
+        let effect = fallback::suspension_effect(&one_line(&plain_text(path)));
+        session
+            .out
+            .line(&format!("Until a run resolves this, {effect}."))?;
+    }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn finish(session: &Session, yes: bool) -> Result<ExitCode, Failure> {
+async fn finish(session: &Session, yes: bool, force: bool) -> Result<ExitCode, Failure> {
     input::confirm(
         "Finish the migration? Holdfast then rotates and revokes credentials in other systems, so Vault must be stopped.",
         yes || !std::io::stdin().is_terminal(),
     )?;
-    let request = Request::post("sys/migration/finish", json!({}));
+    let request = Request::post("sys/migration/finish", json!({ "force": force }));
     let result = data_of(&session.call(request).await?);
     if session.out.is_json() {
         session.out.json(&result)?;
@@ -202,7 +261,13 @@ async fn finish(session: &Session, yes: bool) -> Result<ExitCode, Failure> {
 }
 
 fn translate(file: &Path, out: Output) -> Result<ExitCode, Failure> {
-    let translated = config::translate(&input::file_text(file)?)
+    let mut files = Vec::new();
+    for path in config::files(file).map_err(crate::failure::cannot("read", file))? {
+        let name = path.file_name().unwrap_or_default().display().to_string();
+        files.push((name, input::file_text(&path)?));
+    }
+    let files: Vec<_> = files.iter().map(|it| (&*it.0, it.1.as_str())).collect();
+    let translated = config::translate(&files)
         .map_err(|error| Failure::local(one_line(&format!("{}: {error}", file.display()))))?;
     if out.is_json() {
         out.json(&json!({ "toml": translated.toml, "omitted": translated.omitted }))?;
@@ -213,4 +278,21 @@ fn translate(file: &Path, out: Output) -> Result<ExitCode, Failure> {
         }
     }
     Ok(exit_code(translated.omitted.is_empty()))
+}
+
+/// The second pass.
+async fn send_items(
+    sender: &mut Sender<'_>,
+    snapshot: holdfast_migrate::Snapshot,
+    options: Options,
+    plan: Plan,
+) -> Result<(), Failure> {
+    let mut progress = Progress::new("items sent", Some(plan.changed()));
+    let (mut batches, converting) = stream::start(snapshot, options, plan);
+    while let Some(batch) = batches.recv().await {
+        sender.put(&batch).await?;
+        progress.add(batch.len());
+    }
+    let crashed = |error| Failure::caused_by("the conversion failed", &error);
+    converting.await.map_err(crashed)?.map_err(failed)
 }

@@ -1,6 +1,9 @@
 //! The first pass: finds the items that differ from the server's ledger, and those that the source has deleted.
 
+use super::affected::Differences;
 use super::failed;
+use super::fallback::{EVERYBODY, STAND_IN};
+use super::policy_names::PolicyNames;
 use super::progress::Progress;
 use super::report::Report;
 use super::send::{Id, Line, retried};
@@ -8,6 +11,7 @@ use crate::failure::Failure;
 use crate::response::data_of;
 use crate::session::Session;
 use holdfast_client::Request;
+use holdfast_contract::normal_name;
 use holdfast_migrate::{Error, Item, Options, Remark, Sink, Snapshot};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -16,13 +20,28 @@ use std::collections::btree_map::Entry;
 /// Maximum size in bytes of one item of a migration, as JSON.
 const ITEM_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// The items of a snapshot, by the hash of their IDs.
+const COLLISION: &str = "another record or a policy has this name in another case or Unicode form, which is the same name in Holdfast; rename or delete one in Vault";
+const DIFFERS: &str =
+    "it was changed or deleted in Holdfast, and stays so; --overwrite restores Vault's version";
+
+type IdHash = [u8; 16];
+
+/// The items of a snapshot.
 #[derive(Default)]
-pub(super) struct Plan(BTreeMap<[u8; 16], Planned>);
+pub(super) struct Plan {
+    items: BTreeMap<IdHash, Planned>,
+    /// The full paths of the mounts, by accessor.
+    mounts: BTreeMap<String, String>,
+    /// By namespace.
+    pub(super) policies: BTreeMap<String, PolicyNames>,
+}
 
 pub(super) struct Planned {
     pub(super) digest: [u8; 16],
     pub(super) is_changed: bool,
+    /// See [`Line`].
+    pub(super) is_known: bool,
+    pub(super) refusal: Option<&'static str>,
 }
 
 /// An entry of the server's ledger.
@@ -35,6 +54,12 @@ struct Known {
     label: String,
     digest: String,
     order: (u64, u32),
+    accessor: Option<String>,
+    /// Whether the record was changed or deleted in Holdfast.
+    #[serde(default)]
+    differs: bool,
+    /// What else has happened to it there.
+    change: Option<String>,
 }
 
 impl Plan {
@@ -47,11 +72,13 @@ impl Plan {
         let mut digests = Digests {
             snapshot,
             plan: Self::default(),
+            differences: Differences::load()?,
+            variants: BTreeMap::new(),
             report,
             progress: Progress::new("items converted", None),
         };
         snapshot.convert(options, &mut digests).map_err(failed)?;
-        Ok(digests.plan)
+        Ok(digests.without_collisions())
     }
 
     /// Reads the ledger. Returns the removals, each before those of the items that it depends on.
@@ -62,12 +89,18 @@ impl Plan {
         session: &Session,
         snapshot: &Snapshot,
         overwrite: bool,
+        was_interrupted: bool,
+        report: &mut Report,
     ) -> Result<Vec<Line>, Failure> {
         let mut progress = Progress::new("items compared", None);
-        let mut removals = Vec::new();
+        let (mut removals, mut members) = (Vec::new(), Vec::new());
         let mut after = Some(String::new());
         while let Some(cursor) = after {
-            let request = |_| Request::get("sys/migration/ledger").query("after", cursor.as_str());
+            let request = |_| {
+                Request::get("sys/migration/ledger")
+                    .query("after", cursor.as_str())
+                    .query("changes", "true")
+            };
             let page = data_of(&retried(session, request).await?);
             for line in page["entries"].as_str().unwrap_or_default().lines() {
                 let known: Known = serde_json::from_str(line)
@@ -78,53 +111,126 @@ impl Plan {
                     import: known.import,
                     key: known.key,
                 };
-                match self.0.get_mut(&id.hash(snapshot)) {
-                    Some(item) => {
+                let hash = id.hash(snapshot);
+                members.extend((id.import == "member").then_some(hash));
+                // The operator has replaced it, as the report asked.
+                let is_written = id.import == "policy" && known.digest == STAND_IN && known.differs;
+                report.kept.extend(is_written.then(|| id.place() + &id.key));
+                // A mount must release its accessor before it can have another path.
+                let path = known
+                    .accessor
+                    .and_then(|accessor| self.mounts.get(&accessor));
+                let has_moved =
+                    path.is_some_and(|path| Some(path) != id.described_mount().as_ref());
+                match self.items.get_mut(&hash) {
+                    Some(item) if item.refusal.is_none() && !has_moved => {
                         item.is_changed = overwrite || known.digest != hex::encode(item.digest);
+                        item.is_known = true;
+                        let stays = (known.differs && !item.is_changed).then_some(DIFFERS);
+                        let changes = known.change.as_deref().into_iter().chain(stays);
+                        report
+                            .notes
+                            .extend(changes.map(|why| id.remark(&known.label, why)));
                     }
-                    None => removals.push((known.order, Line::removal(id, known.label))),
+                    _ => removals.push((known.order, Line::removal(id, known.label))),
                 }
                 progress.add(1);
             }
             after = page["next"].as_str().map(str::to_owned);
+        }
+        // The removal of a group's alias ends its memberships.
+        if was_interrupted
+            || removals
+                .iter()
+                .any(|(_, line)| line.id.import == "group-alias")
+        {
+            for hash in members {
+                self.items
+                    .entry(hash)
+                    .and_modify(|item| item.is_changed = true);
+            }
         }
         removals.sort_unstable_by_key(|(order, _)| *order);
         Ok(removals.into_iter().rev().map(|(_, line)| line).collect())
     }
 
     pub(super) fn changed(&self) -> usize {
-        self.0.values().filter(|item| item.is_changed).count()
+        self.items.values().filter(|item| item.is_changed).count()
     }
 
     /// `None` for an item that was left out or taken before.
     pub(super) fn take(&mut self, hash: &[u8; 16]) -> Option<Planned> {
-        self.0.remove(hash)
+        self.items.remove(hash)
     }
 }
 
 struct Digests<'a> {
     snapshot: &'a Snapshot,
     plan: Plan,
+    differences: Differences,
+    /// The IDs that are not in normal form, by that form.
+    variants: BTreeMap<IdHash, Vec<IdHash>>,
     report: &'a mut Report,
     progress: Progress,
+}
+
+impl Digests<'_> {
+    /// Refuses all items that share a name in Holdfast: the one that moved would serve the clients of the others.
+    fn without_collisions(mut self) -> Plan {
+        for (namespace, names) in &self.plan.policies {
+            for (name, _) in names.dangling() {
+                let id = Id {
+                    namespace: namespace.clone(),
+                    mount: "sys/".to_owned(),
+                    import: "policy".to_owned(),
+                    key: normal_name(name),
+                };
+                self.variants
+                    .entry(id.hash(self.snapshot))
+                    .or_default()
+                    .push(IdHash::default());
+            }
+        }
+        for (normal, mut same) in self.variants {
+            same.extend(self.plan.items.contains_key(&normal).then_some(normal));
+            for hash in same.iter().filter(|_| same.len() > 1) {
+                self.plan
+                    .items
+                    .entry(*hash)
+                    .and_modify(|item| item.refusal = Some(COLLISION));
+            }
+        }
+        self.plan
+    }
 }
 
 impl Sink for Digests<'_> {
     fn item(&mut self, item: Item) -> Result<(), Error> {
         let (id, data) = (Id::of(&item), item.data.to_string());
-        match self.plan.0.entry(id.hash(self.snapshot)) {
-            _ if data.len() > ITEM_BYTES_MAX => {
-                let remark = id.remark(item.label, "it is too large");
-                self.report.omitted.push(remark);
-            }
+        let affected = self.differences.affecting(&id, &item);
+        self.report.affected.extend(affected);
+        let policies = self.plan.policies.entry(id.namespace.clone()).or_default();
+        policies.add(&id, &item);
+        let too_large = (data.len() > ITEM_BYTES_MAX).then_some("it is too large");
+        let refusal = policies.reaches_anew(&id).then_some(COLLISION);
+        let accessor = item.data["accessor"].as_str().map(str::to_owned);
+        self.plan.mounts.extend(accessor.zip(id.described_mount()));
+        match self.plan.items.entry(id.hash(self.snapshot)) {
             Entry::Occupied(_) => {
                 let remark = id.remark(item.label, "another record has the same name");
                 self.report.omitted.push(remark);
             }
             Entry::Vacant(free) => {
+                let key = id.normal_key(&item.data);
+                if key != id.key {
+                    let normal = Id { key, ..id }.hash(self.snapshot);
+                    self.variants.entry(normal).or_default().push(*free.key());
+                }
                 free.insert(Planned {
                     digest: self.snapshot.digest(data.as_bytes()),
                     is_changed: true,
+                    is_known: false,
+                    refusal: refusal.or(too_large),
                 });
                 self.report.count(item.label).unchanged += 1;
             }
@@ -135,6 +241,15 @@ impl Sink for Digests<'_> {
 
     fn omit(&mut self, omission: Remark) {
         self.report.omitted.push(omission);
+    }
+
+    fn lose_restriction(&mut self, mount: &str) {
+        let path = if mount.ends_with("identity/") {
+            EVERYBODY
+        } else {
+            mount
+        };
+        self.report.suspended.insert(path.to_owned());
     }
 
     fn note(&mut self, note: Remark) {

@@ -1,13 +1,14 @@
 //! The report of a migration: how much has moved, and the name of everything that has not.
 
 use super::exit_code;
+use super::fallback;
 use super::send::Line;
 use crate::failure::Failure;
 use crate::output::{Output, one_line};
 use holdfast_migrate::Remark;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 /// What became of an item.
@@ -24,6 +25,8 @@ pub(super) enum Verdict {
     /// It is refused, whatever the other items are.
     Invalid(String),
     Refused(String),
+    /// It was refused, and something that fails closed has its place.
+    Substituted(String),
     /// In a dry run: it was refused, perhaps because the items before it were not written.
     Uncertain(String),
     /// A dry run cannot evaluate it.
@@ -42,8 +45,17 @@ pub(super) struct Report {
     pub(super) dry_run: bool,
     counts: BTreeMap<String, Count>,
     pub(super) omitted: Vec<Remark>,
-    conflicts: Vec<Remark>,
+    pub(super) conflicts: Vec<Remark>,
     pub(super) notes: Vec<Remark>,
+    /// The records that behave differently in Holdfast by design.
+    pub(super) affected: Vec<Remark>,
+    /// The paths whose clients the server refuses after the run.
+    pub(super) suspended: BTreeSet<String>,
+    /// The policies whose version in Holdfast the operator has chosen, with their namespaces unless that applies to all.
+    #[serde(skip)]
+    pub(super) kept: BTreeSet<String>,
+    /// The run ended before its first item.
+    pub(super) stopped: bool,
     /// The numbers of items whose mounts have not moved, by mount.
     #[serde(skip)]
     blocked: BTreeMap<String, usize>,
@@ -75,8 +87,18 @@ impl Report {
         self.add(line, verdict);
     }
 
-    pub(super) fn add(&mut self, line: &Line, verdict: Verdict) {
-        let remark = |why: &str| line.id.remark(&line.label, why);
+    pub(super) fn add(&mut self, line: &Line, mut verdict: Verdict) {
+        let id = &line.id;
+        let remark = |why: &str| id.remark(&line.label, why);
+        if matches!(verdict, Verdict::Conflict(_))
+            && id.import == "policy"
+            && self.kept.contains(&id.key)
+        {
+            let why =
+                "as you chose, Vault's clients get Holdfast's version of it, which may allow more";
+            return self.notes.push(remark(why));
+        }
+        self.suspend(line, &mut verdict);
         match verdict {
             Verdict::Moved(warnings) => {
                 self.count(&line.label).moved += 1;
@@ -86,9 +108,28 @@ impl Report {
             Verdict::Removed => self.count(&line.label).removed += 1,
             Verdict::Conflict(why) => self.conflicts.push(remark(&why)),
             Verdict::Blocked => *self.blocked.entry(line.id.place()).or_default() += 1,
-            Verdict::Invalid(why) | Verdict::Refused(why) => self.omitted.push(remark(&why)),
+            Verdict::Invalid(why) | Verdict::Refused(why) | Verdict::Substituted(why) => {
+                self.omitted.push(remark(&why))
+            }
             Verdict::Uncertain(why) => self.add_unchecked(line, Some(remark(&why))),
             Verdict::Unchecked => self.add_unchecked(line, None),
+        }
+    }
+
+    fn suspend(&mut self, line: &Line, verdict: &mut Verdict) {
+        let (is_stale, why) = match verdict {
+            Verdict::Conflict(why) if why.contains("deleted or revoked in Holdfast") => {
+                (false, why)
+            }
+            // The operator has written it, because it cannot move.
+            Verdict::Conflict(_) if self.kept.contains(&(line.id.place() + &line.id.key)) => return,
+            Verdict::Conflict(why) => (true, why),
+            Verdict::Invalid(why) | Verdict::Refused(why) => (line.is_known, why),
+            _ => return,
+        };
+        if let Some(path) = fallback::suspension(line, is_stale) {
+            *why = format!("{why}; {}", fallback::suspension_effect(&path));
+            self.suspended.insert(path);
         }
     }
 
@@ -101,6 +142,8 @@ impl Report {
 
     /// Returns the exit code.
     pub(super) fn print(mut self, out: Output) -> Result<ExitCode, Failure> {
+        self.counts
+            .retain(|label, _| !label.is_empty() && !self.stopped);
         for (what, count) in std::mem::take(&mut self.blocked) {
             let why = format!("the mount has not moved, so its records stay behind ({count})");
             self.omitted.push(Remark { what, why });
@@ -113,6 +156,7 @@ impl Report {
             );
             self.notes.push(Remark { what, why });
         }
+        self.affected.sort_by(|a, b| a.why.cmp(&b.why));
         if out.is_json() {
             out.json(&json!(self))?;
         } else {
@@ -121,8 +165,8 @@ impl Report {
         Ok(exit_code(self.is_complete()))
     }
 
-    fn is_complete(&self) -> bool {
-        self.omitted.is_empty() && self.conflicts.is_empty()
+    pub(super) fn is_complete(&self) -> bool {
+        self.omitted.is_empty() && self.conflicts.is_empty() && self.blocked.is_empty()
     }
 
     fn print_text(&self, out: Output) -> Result<(), Failure> {
@@ -136,6 +180,12 @@ impl Report {
             false => ["Kind", "Moved", "Unchanged", "Removed"],
         };
         out.table(&headings, &rows.collect::<Vec<Vec<String>>>())?;
+        for same in self.affected.chunk_by(|a, b| a.why == b.why) {
+            out.line(&format!("\nDeliberate difference. {}", same[0].why))?;
+            for remark in same {
+                out.line(&format!("  {}", one_line(&remark.what)))?;
+            }
+        }
         for (title, remarks) in [
             ("Notes", &self.notes),
             ("Conflicts", &self.conflicts),
@@ -149,15 +199,27 @@ impl Report {
             }
         }
         if !self.conflicts.is_empty() {
-            out.line("\nTo keep a mount of Holdfast beside Vault's, move it first with `holdfast auth move` or `holdfast secrets move`.\n--overwrite replaces conflicts with Vault's version, including the policies of your own token, but no auth method that has aliases.")?;
+            out.line("\nTo keep a mount of Holdfast beside Vault's, move it first with `holdfast auth move` or `holdfast secrets move`.\n--overwrite replaces conflicts with Vault's version, except the policies of your own token and auth methods that have aliases.")?;
+        }
+        for path in &self.suspended {
+            out.line(&one_line(&format!(
+                "{}, {}.",
+                if self.dry_run {
+                    "After a real run"
+                } else {
+                    "Until a run resolves this"
+                },
+                fallback::suspension_effect(path)
+            )))?;
         }
         out.line(match (self.dry_run, self.is_complete()) {
             (true, _) => "\nThis was a dry run: nothing was written.",
+            _ if self.stopped => "\nNothing has moved. Resolve the conflicts, and run the command again.",
             (false, true) => {
                 "\nEverything has moved. Next: `holdfast migrate verify`, switch the clients, then `holdfast migrate finish`."
             }
             (false, false) => {
-                "\nThe migration is incomplete. If an earlier run has moved one of these records, that version remains."
+                "\nThe migration is incomplete. Correct these records and run the command again, or `holdfast migrate finish` needs --force."
             }
         })
     }

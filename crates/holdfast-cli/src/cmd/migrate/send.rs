@@ -1,12 +1,15 @@
 //! Sends items to `sys/migration/import`, in order. The ledger makes every request safe to repeat.
 
+use super::fallback::{self, EVERYBODY};
 use super::progress::Progress;
 use super::report::{Report, Verdict};
 use crate::failure::Failure;
 use crate::response::data_of;
 use crate::session::Session;
 use holdfast_client::{CallError, Request, Response};
-use holdfast_migrate::{Action, Item, Remark, Snapshot, stand_in_policy};
+use holdfast_contract::normal_name;
+use holdfast_migrate::{Action, Item, Remark, Snapshot};
+use holdfast_types::CanonPath;
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -75,11 +78,13 @@ impl Id {
         }
     }
 
-    /// Whether it grants access, and its removal grants none.
-    fn is_role(&self) -> bool {
-        let folder = self.key.split_once('/').map(|(folder, _)| folder);
-        let is_certificate = folder == Some("certs") && self.mount.starts_with("auth/");
-        is_certificate || matches!(folder, Some("role" | "roles"))
+    /// The key in the form in which Holdfast compares it.
+    pub(super) fn normal_key(&self, data: &Json) -> String {
+        match (self.mount.as_str(), self.import.as_str()) {
+            (_, "entity-alias" | "group-alias") => fallback::login_key(data),
+            ("auth/token/", "") | ("sys/", "policy") => normal_name(&self.key),
+            _ => CanonPath::normalise(&self.key).into_owned(),
+        }
     }
 
     fn is_in_builtin_mount(&self) -> bool {
@@ -93,6 +98,10 @@ pub(super) struct Line {
     pub(super) id: Id,
     pub(super) label: String,
     pub(super) text: String,
+    /// An earlier run has moved a version of it.
+    pub(super) is_known: bool,
+    /// Why it must not be sent.
+    pub(super) refusal: Option<&'static str>,
 }
 
 impl Line {
@@ -107,22 +116,24 @@ impl Line {
             fields[name] = Json::from(value.as_str());
         }
         let text = fields.to_string();
-        Self { id, label, text }
+        Self {
+            id,
+            label,
+            text,
+            is_known: false,
+            refusal: None,
+        }
     }
 
     pub(super) fn removal(id: Id, label: String) -> Self {
-        Self::new(id, label, json!({ "remove": true }))
+        Self {
+            is_known: true,
+            ..Self::new(id, label, json!({ "remove": true }))
+        }
     }
 
-    /// What keeps the refusal of this item from widening access: a policy may deny what others grant, and a role that an
-    /// earlier run has imported lacks the restriction for which it is refused now.
-    fn substitute(&self) -> Option<Self> {
-        let (id, label) = (self.id.clone(), self.label.clone());
-        if id.mount == "sys/" && id.import == "policy" {
-            let fields = json!({ "digest": "stand-in", "data": stand_in_policy() });
-            return Some(Self::new(id, label, fields));
-        }
-        id.is_role().then(|| Self::removal(id, label))
+    pub(super) fn data(&self) -> Json {
+        serde_json::from_str::<Json>(&self.text).unwrap_or_default()["data"].take()
     }
 }
 
@@ -148,31 +159,76 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Fails if the server does not accept this snapshot. Unless `only_check` is set, it refuses older ones from now on.
-    pub(super) async fn announce(&self, only_check: bool) -> Result<(), Failure> {
+    /// Fails if the server does not accept this snapshot.
+    pub(super) async fn check(&self) -> Result<(), Failure> {
         let mut body = self.settings.clone();
-        body["dry_run"] = Json::from(only_check);
-        retried(self.session, |_| import(body.clone())).await?;
-        Ok(())
+        body["dry_run"] = Json::from(true);
+        retried(self.session, |_| import(body.clone()))
+            .await
+            .map(drop)
+    }
+
+    /// Suspends all of Vault's clients until [`Self::end`].
+    pub(super) async fn begin(&self) -> Result<(), Failure> {
+        self.record("begun", EVERYBODY).await
+    }
+
+    pub(super) async fn end(&self) -> Result<(), Failure> {
+        let run = if self.report.is_complete() {
+            "complete"
+        } else {
+            "incomplete"
+        };
+        let paths: Vec<&str> = self.report.suspended.iter().map(String::as_str).collect();
+        self.record(run, &paths.join("\n")).await
+    }
+
+    async fn record(&self, run: &str, suspended: &str) -> Result<(), Failure> {
+        let mut body = self.settings.clone();
+        (body["run"], body["suspended"]) = (run.into(), suspended.into());
+        retried(self.session, |_| import(body.clone()))
+            .await
+            .map(drop)
     }
 
     pub(super) async fn put(&mut self, lines: &[Line]) -> Result<(), Failure> {
-        let verdicts = self.send(lines).await?;
+        let (mut owners, mut others) = (Vec::new(), Vec::new());
+        for (line, verdict) in lines.iter().zip(self.send(lines).await?) {
+            match (&verdict, line.id.import.as_str()) {
+                (Verdict::Refused(_), "entity" | "group") | (Verdict::Invalid(_), _) => {
+                    owners.push((line, verdict))
+                }
+                (Verdict::Refused(_), _) => others.push((line, verdict)),
+                _ => self.report.put(line, verdict),
+            }
+        }
+        // Aliases and members that were refused with their owner can move to its stand-in.
+        let again = !owners.is_empty() && !self.report.dry_run;
+        self.substitute(owners).await?;
+        if again {
+            let lines: Vec<Line> = others.iter().map(|(line, _)| Line::clone(line)).collect();
+            for (other, verdict) in others.iter_mut().zip(self.send(&lines).await?) {
+                other.1 = verdict;
+            }
+        }
+        self.substitute(others).await
+    }
+
+    /// Reports the verdicts, and sends what replaces the refused lines.
+    async fn substitute(&mut self, judged: Vec<(&Line, Verdict)>) -> Result<(), Failure> {
         let mut substitutes = Vec::new();
-        for (line, verdict) in lines.iter().zip(verdicts) {
-            if matches!(verdict, Verdict::Invalid(_) | Verdict::Refused(_)) {
-                substitutes.extend(line.substitute());
+        for (line, mut verdict) in judged {
+            if let Verdict::Invalid(why) | Verdict::Refused(why) = &verdict
+                && let Some((lines, effect)) = fallback::substitutes(line)
+            {
+                substitutes.extend(lines);
+                verdict = Verdict::Substituted(format!("{why}; {effect}"));
             }
             self.report.put(line, verdict);
         }
         if !self.report.dry_run {
             for (line, verdict) in substitutes.iter().zip(self.send(&substitutes).await?) {
-                if !matches!(
-                    verdict,
-                    Verdict::Removed | Verdict::Moved(_) | Verdict::Unchanged
-                ) {
-                    self.report.add(line, verdict);
-                }
+                self.report.add(line, verdict);
             }
         }
         Ok(())
@@ -228,7 +284,15 @@ impl<'a> Sender<'a> {
         let mut verdicts = Vec::new();
         while verdicts.len() < lines.len() {
             let rest = &lines[verdicts.len()..];
-            let batch = &rest[..rest.len().min(BATCH_ITEMS)];
+            if let Some(why) = rest[0].refusal {
+                verdicts.push(Verdict::Invalid(why.to_owned()));
+                continue;
+            }
+            let sendable = rest
+                .iter()
+                .take(BATCH_ITEMS)
+                .take_while(|line| line.refusal.is_none());
+            let batch = &rest[..sendable.count()];
             verdicts.extend(match self.report.dry_run {
                 true => self.try_out(batch).await?,
                 false => self.request(None, batch).await?,

@@ -75,7 +75,8 @@ impl Sink for Batches<'_> {
             "mount_digest": mount.map_or("", |(digest, _)| digest.as_str()),
         });
         fields["data"] = item.data;
-        let line = Line::new(id, item.label.to_owned(), fields);
+        let mut line = Line::new(id, item.label.to_owned(), fields);
+        (line.is_known, line.refusal) = (planned.is_known, planned.refusal);
         self.bytes += line.text.len();
         self.batch.push(line);
         if self.batch.len() >= BATCH_ITEMS || self.bytes >= BATCH_BYTES {

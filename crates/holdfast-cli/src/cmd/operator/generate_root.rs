@@ -2,6 +2,7 @@
 
 use crate::cli::EXIT_REFUSED;
 use crate::cmd::ceremony::consent::{self, TypedFlags};
+use crate::cmd::ceremony::{channel::HolderChannel, link, named::KeyFlags};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
@@ -20,13 +21,20 @@ use zeroize::Zeroizing;
 /// Generate a root token with a quorum of key shares.
 ///
 /// Each key holder runs this command and enters a share. The first gets a one-time password (OTP),
-/// and the last gets the encoded token. The first holder then decodes it with --decode.
+/// and the last gets the encoded token. The first holder then decodes it with --decode. A named
+/// holder who starts with --key needs no OTP: the command waits for the others, and prints the token.
 ///
 /// The ceremony is shown before the prompt. Flags that differ from a pending one are refused.
 #[derive(Args)]
 pub(crate) struct GenerateRoot {
     /// Key share, or `-` for standard input. Prompted for if omitted.
+    #[arg(conflicts_with = "key")]
     share: Option<String>,
+    #[command(flatten)]
+    holder: KeyFlags,
+    /// With --key, do not wait for the token. Collect it later with --status --key.
+    #[arg(long, requires = "key")]
+    no_wait: bool,
     /// TTL of the token, at most 24h; 1h by default.
     #[arg(long, value_name = "DURATION")]
     ttl: Option<String>,
@@ -40,10 +48,10 @@ pub(crate) struct GenerateRoot {
     #[arg(long, value_name = "ENCODED", conflicts_with = "share")]
     decode: Option<String>,
     /// One-time password that encodes the token. Other local users can see arguments.
-    #[arg(long, value_name = "OTP")]
+    #[arg(long, value_name = "OTP", conflicts_with = "key")]
     otp: Option<String>,
     /// Start the generation with a token that has `sudo`, without submitting a share.
-    #[arg(long, conflicts_with_all = ["share", "status", "cancel", "decode"])]
+    #[arg(long, conflicts_with_all = ["share", "key", "status", "cancel", "decode"])]
     init: bool,
     /// PGP public key, age recipient, or file with one, to encrypt the token to.
     #[arg(long, value_name = "FILE_OR_KEY", conflicts_with = "otp")]
@@ -52,10 +60,11 @@ pub(crate) struct GenerateRoot {
     #[arg(long, value_name = "NONCE")]
     nonce: Option<String>,
     /// Print a random one-time password for --init.
-    #[arg(long, hide = true, conflicts_with_all = ["share", "init", "cancel", "decode"])]
+    #[arg(long, hide = true, conflicts_with_all = ["share", "key", "init", "cancel", "decode"])]
     generate_otp: bool,
 }
 
+pub(crate) const COLLECT: &str = "A root token is ready. Its key holder collects it in the browser, or with `holdfast operator generate-root --status --key FILE`.";
 const ATTEMPT: &str = "sys/generate-root/attempt";
 
 impl GenerateRoot {
@@ -99,6 +108,11 @@ impl GenerateRoot {
                 .warn_unused("--init");
             return send(session, Request::post(ATTEMPT, body)).await;
         }
+        let plan = json!({ "kind": "generate-root", "ttl": ttl_s, "recipient": recipient });
+        if let Some(key) = &self.holder.key {
+            let channel = HolderChannel::open(session, key).await?;
+            return self.with_key(channel, typed, plan, body).await;
+        }
         if self.cancel && self.share.is_none() && session.is_vault() {
             typed.warn_unused("--cancel");
             session.call(Request::delete(ATTEMPT)).await?;
@@ -114,8 +128,29 @@ impl GenerateRoot {
             typed.warn_unused("--status");
             return show_progress(session, &session.get(ATTEMPT).await?);
         }
-        let plan = json!({ "kind": "generate-root", "ttl": ttl_s, "recipient": recipient });
         self.submit(session, &typed, plan, body).await
+    }
+
+    async fn with_key(
+        &self,
+        channel: HolderChannel<'_>,
+        typed: TypedFlags,
+        plan: Json,
+        body: Json,
+    ) -> Result<(), Failure> {
+        let status = &channel.status;
+        if self.status {
+            let attempt = channel.session.get(ATTEMPT).await?;
+            return match attempt["started"] != true && status["root_token"].is_object() {
+                true => channel.show_token(),
+                false => show_progress(channel.session, &attempt),
+            };
+        }
+        let name = self.pgp_key.is_none().then_some(&status["you"]["name"]);
+        let plan = json!({ "required": status["holders"]["threshold"], "ceremony": plan, "recipient_name": name });
+        let mut intent = self.holder.intent(Some("generate-root"), self.cancel);
+        (intent.typed, intent.start, intent.follows) = (typed, Some((plan, body)), !self.no_wait);
+        intent.run(channel).await
     }
 
     /// Sends a share. If nothing is pending, it starts the ceremony `plan` with the request `body`.
@@ -188,17 +223,24 @@ pub(crate) async fn contribute(
 }
 
 async fn send(session: &Session, request: Request) -> Result<(), Failure> {
+    let starts = request.path() == ATTEMPT;
     let answer = session.call(request).await?.body.unwrap_or_default();
-    if session.out.is_json() || session.is_vault() {
-        return show_progress(session, &answer);
+    show(session, &answer)?;
+    if starts {
+        link::identify(session, &answer["nonce"]).await;
+        link::offer(session, "").await;
     }
-    show(session, &answer)
+    Ok(())
 }
 
-fn show(session: &Session, answer: &Json) -> Result<(), Failure> {
+pub(crate) fn show(session: &Session, answer: &Json) -> Result<(), Failure> {
+    if session.out.is_json() || session.is_vault() {
+        return show_progress(session, answer);
+    }
     let text = |name: &str| answer.get(name).and_then(Json::as_str).unwrap_or_default();
     let (otp, encoded) = (text("otp"), text("encoded_token"));
     match (otp, encoded) {
+("", "") if answer["complete"] == true => session.out.line(COLLECT),
         ("", "") => show_progress(session, answer),
         // One share is enough.
         (otp, encoded) if !otp.is_empty() && !encoded.is_empty() => {

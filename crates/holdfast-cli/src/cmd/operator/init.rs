@@ -1,8 +1,9 @@
 //! `holdfast operator init`.
 
-use super::shamir::{Recovery, Shamir, warn_of_repeats};
+use super::shamir::{Recovery, Shamir, fingerprints, show_named, warn_of_repeats};
 use super::share_number;
 use crate::cli::{EXIT_LOCAL, EXIT_REFUSED};
+use crate::cmd::ceremony::{join::require_names, link};
 use crate::failure::Failure;
 use crate::new_file::NewFile;
 use crate::output::{plain_text, print_stderr};
@@ -18,7 +19,8 @@ use std::path::PathBuf;
 /// Initialize the cluster: generate its keys, Shamir key shares and initial root token.
 ///
 /// The shares and the root token are shown only once. Give each share to a different person. With
-/// --recipient, each share is encrypted to its holder, so that nobody else sees it.
+/// --recipient, each share is encrypted to its holder, so that nobody else sees it. With --holder,
+/// the cluster also keeps the encrypted shares, so that each holder keeps only a key.
 #[derive(Args)]
 pub(crate) struct Init {
     #[command(flatten)]
@@ -73,13 +75,21 @@ impl Init {
         if self.status {
             return show_status(session).await;
         }
+        let is_named = !self.shamir.named.is_empty();
+        if is_named {
+            require_names(session).await?;
+        }
         // With auto-unseal, scripts for Vault expect the shares under the name of recovery keys.
         let is_recovery =
             session.is_vault() && session.get("sys/seal-status").await?["recovery_seal"] == true;
         let (mut body, holders) = self.shamir.with(self.recovery, is_recovery).request()?;
         let [shares, threshold] = ["secret_shares", "secret_threshold"].map(|n| body[n].clone());
-        warn_of_repeats(&holders, &threshold);
-        if is_recovery {
+        if !is_named {
+            warn_of_repeats(
+                &json!({ "recipients": fingerprints(&holders), "threshold": threshold }),
+            );
+        }
+        if is_recovery && !is_named {
             body = without_nulls(&json!({
                 "recovery_shares": shares,
                 "recovery_threshold": threshold,
@@ -114,10 +124,13 @@ impl Init {
                     session.out.json(&keys)?;
                     return Err(Failure::local(""));
                 }
+                show_named(session.out, &keys)?;
+                let next = match is_named {
+                    true => "Store the root token",
+                    false => "Give the shares to their holders",
+                };
                 session.out.done(&format!(
-                    "Initialized with {} key shares, of which {} unseal the cluster. The shares and the root token are in {}. Give the shares to their holders, then delete the file.",
-                    shares,
-                    threshold,
+                    "Initialized with {shares} key shares, of which {threshold} unseal the cluster. The shares and the root token are in {}. {next}, then delete the file.",
                     path.display()
                 ))?;
                 print_next_step(session).await
@@ -134,7 +147,9 @@ async fn print_next_step(session: &Session) -> Result<(), Failure> {
         "The nodes unseal automatically; the shares are for when their seal fails.\nNext: holdfast login"
     } else {
         "Next: holdfast operator unseal"
-    })
+    })?;
+    link::offer(session, "").await;
+    Ok(())
 }
 
 fn print(
@@ -143,6 +158,11 @@ fn print(
     threshold: &Json,
     holders: &[Holder],
 ) -> Result<(), Failure> {
+    let token = keys.get("root_token").map(plain_text).unwrap_or_default();
+    if !elements(&keys["holders"]).is_empty() {
+        show_named(session.out, keys)?;
+        return session.out.line(&format!("\nRoot token: {token}\n\nIt is shown only once. Any {threshold} of the key holders unseal the cluster."));
+    }
     for (at, share) in elements(&keys["keys_base64"]).iter().enumerate() {
         let holder = holders.get(at);
         let holder =
@@ -151,10 +171,7 @@ fn print(
         let line = format!("Share{}{holder}: {share}", share_number(&share));
         session.out.line(&line)?;
     }
-    session.out.line(&format!(
-        "\nRoot token: {}",
-        keys.get("root_token").map(plain_text).unwrap_or_default()
-    ))?;
+    session.out.line(&format!("\nRoot token: {token}"))?;
     let hint = if holders.is_empty() {
         ""
     } else {

@@ -1,6 +1,7 @@
 //! `holdfast operator recover`.
 
 use crate::cmd::ceremony::consent::name_cluster;
+use crate::cmd::ceremony::{channel::HolderChannel, join::STATE, link, named::KeyFlags};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{plain_text, print_stderr};
@@ -21,18 +22,22 @@ use serde_json::{Value as Json, json};
 #[derive(Args)]
 pub(crate) struct Recover {
     /// Key share, or `-` for standard input. Prompted for if omitted.
+    #[arg(conflicts_with = "key")]
     share: Option<String>,
-    /// Only show the recovery plan.
+    #[command(flatten)]
+    holder: KeyFlags,
+    /// Only show the recovery plan, and the link at which named key holders approve it.
     #[arg(long)]
     dry_run: bool,
-    /// Skip the confirmation prompt.
-    #[arg(long)]
-    yes: bool,
 }
 
 impl Recover {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let (client, plan) = find_plan(session, true).await?;
+        if let Some(key) = self.holder.key.as_ref().filter(|_| !self.dry_run) {
+            let intent = self.holder.intent(Some("recover"), false);
+            return intent.run(HolderChannel::open(session, key).await?).await;
+        }
         if self.dry_run && session.out.is_json() {
             return session.out.json(&plan);
         }
@@ -41,13 +46,14 @@ impl Recover {
         } else {
             show(session, &plan)?;
         }
+        link::offer(session, "recover").await;
         if self.dry_run {
             return Ok(());
         }
         name_cluster(session, self.share.as_deref()).await?;
         input::confirm(
             "Permanently remove the lost nodes and continue without them?",
-            self.yes,
+            self.holder.yes,
         )?;
         let share = input::secret(self.share.as_deref(), "Share (hidden): ")?;
         approve(session, &client, &plan, &share).await
@@ -61,14 +67,17 @@ pub(crate) async fn approve(
     plan: &Json,
     share: &str,
 ) -> Result<(), Failure> {
-    let body = json!({ "plan": plan["plan"], "key": share });
+    let body = json!({ "plan": plan["plan"], "key": share, "node_id": plan["node_id"] });
     print_stderr(
         "Approving the plan. The last approval also recovers the cluster, which takes a few seconds.",
     );
     let answer = client.call(Request::post("sys/recover", body)).await?;
-    let answer = answer.body.unwrap_or_default();
+    show_approval(session, plan, &answer.body.unwrap_or_default())
+}
+
+pub(crate) fn show_approval(session: &Session, plan: &Json, answer: &Json) -> Result<(), Failure> {
     if session.out.is_json() {
-        return session.out.json(&answer);
+        return session.out.json(answer);
     }
     let text = if answer["recovered"] == json!(true) {
         let node = plain_text(&plan["node_id"]);
@@ -101,6 +110,12 @@ pub(crate) async fn find_plan(session: &Session, reports: bool) -> Result<(Clien
                 first_failure.get_or_insert(failure);
             }
         }
+    }
+    // Behind a load balancer, the node that answers relays to the one with the plan.
+    if let Some(plan @ Json::Object(_)) =
+        session.get(STATE).await.unwrap_or_default().get("recovery")
+    {
+        return Ok((session.client.clone(), plan.clone()));
     }
     Err(first_failure.unwrap_or_else(|| Failure::local("no address was given")))
 }

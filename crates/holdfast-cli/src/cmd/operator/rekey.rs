@@ -1,17 +1,21 @@
 //! `holdfast operator rekey`.
 
-use super::shamir::{Shamir, fingerprints, warn_of_repeats};
+use super::shamir::{Shamir, fingerprints, show_named, warn_of_repeats};
 use super::share_number;
 use crate::cli::EXIT_REFUSED;
 use crate::cmd::ceremony::consent::{self, TypedFlags};
+use crate::cmd::ceremony::{
+    channel::HolderChannel, custody, describe::explain, link, named::KeyFlags,
+};
 use crate::failure::Failure;
 use crate::output::plain_text;
+use crate::recipient::Holder;
 use crate::response::elements;
 use crate::session::Session;
 use crate::vault;
 use clap::Args;
 use holdfast_client::Request;
-use serde_json::{Value as Json, json};
+use serde_json::{Map, Value as Json, json};
 
 /// Generate new Shamir key shares, for example when key holders change.
 ///
@@ -19,13 +23,22 @@ use serde_json::{Value as Json, json};
 /// --threshold and --recipient, and the last receives the new shares. Each new holder then runs it
 /// with --verify. The current shares stay valid until all new shares are verified.
 ///
+/// With --holder, a token with `sudo` is enough to start, and the threshold stays unless you set it.
+/// With --key, the named holders stay unless you set others.
+///
 /// The rekey is shown before the prompt. Flags that differ from a pending one are refused.
 #[derive(Args)]
 pub(crate) struct Rekey {
     /// Key share, or `-` for standard input. Prompted for if omitted.
+    #[arg(conflicts_with = "key")]
     share: Option<String>,
     #[command(flatten)]
+    holder: KeyFlags,
+    #[command(flatten)]
     shamir: Shamir,
+    /// Keep all named key holders but this one, and add those of --holder.
+    #[arg(long, value_name = "NAME", requires = "named")]
+    replace: Option<String>,
     /// Verify your new share.
     #[arg(long)]
     verify: bool,
@@ -37,7 +50,7 @@ pub(crate) struct Rekey {
     cancel: bool,
     /// Start the rekey with a token that has `sudo`, without submitting a share. The new shares
     /// then need verification only if --verify is set.
-    #[arg(long, conflicts_with_all = ["share", "status", "cancel"])]
+    #[arg(long, conflicts_with_all = ["share", "key", "status", "cancel"])]
     init: bool,
     /// Back up the encrypted shares at sys/rekey/backup.
     #[arg(long, hide = true)]
@@ -57,18 +70,117 @@ const TWO_SETS: &str = "The last rekey has created new shares, and both sets are
 impl Rekey {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let (mut body, holders) = self.shamir.request()?;
-        body["require_verification"] = (self.verify || !self.init).into();
+        let is_named = !self.shamir.named.is_empty();
+        body["require_verification"] = (self.verify || !self.init || is_named).into();
         body["backup"] = self.backup.into();
-        let (given, nonce) = (self.share.as_deref(), self.nonce.as_deref());
-        let typed =
-            self.shamir
-                .typed(&holders)
-                .with("--backup", "backup", self.backup.then_some(true));
+        let mut typed = self.shamir.typed(if is_named { &[] } else { &holders });
+        typed = typed.with("--backup", "backup", self.backup.then_some(true));
+        let mut plan = json!({ "ceremony": {
+    "kind": "rekey", "shares": body["secret_shares"], "threshold": body["secret_threshold"],
+    "recipients": fingerprints(&holders), "backup": self.backup, "verify": true,
+} });
+        if let Some(key) = self.holder.key.as_ref().filter(|_| !self.status) {
+            let channel = HolderChannel::open(session, key).await?;
+            let list = &channel.status["holders"];
+            if is_named || (holders.is_empty() && self.shamir.shares.is_none()) {
+                typed = self.name_holders(&holders, list, typed, &mut plan, &mut body)?;
+            }
+            plan["required"] = list["threshold"].clone();
+            let verifies = self.verify || (self.cancel && list["next"].is_array());
+            let kind = if verifies { "verify-shares" } else { "rekey" };
+            let mut intent = self.holder.intent(Some(kind), self.cancel);
+            intent.typed = typed.with("--nonce", "id", self.nonce);
+            intent.start = (!verifies).then_some((plan, body));
+            return intent.run(channel).await;
+        }
+        let given = self.share.as_deref();
+        if is_named && !self.status {
+            let (list, read) = custody::fetch(session, given).await?;
+            typed = self.name_holders(&holders, &list, typed, &mut plan, &mut body)?;
+            if let Some(sent) = read {
+                // This share has been sent, though only to read the list.
+                let correct = |text: &str| text.replace("nothing was sent", "nothing was approved");
+                let done = self.submit(session, Some(&sent), typed, plan, body).await;
+                return done.map_err(|failure| failure.map_text(correct));
+            }
+        }
+        self.submit(session, given, typed, plan, body).await
+    }
+
+    /// Completes the plan, the request and the flags to compare from the `list` of current holders.
+    fn name_holders(
+        &self,
+        given: &[Holder],
+        list: &Json,
+        typed: TypedFlags,
+        plan: &mut Json,
+        body: &mut Json,
+    ) -> Result<TypedFlags, Failure> {
+        let current = elements(&list["holders"]);
+        let find = |flag: &str, name: &str| {
+            let found = current.iter().find(|one| one["name"] == name);
+            let text = format!("{flag} has a name that `holdfast ceremony holders` does not list");
+            found
+                .map(|one| plain_text(&one["fingerprint"]))
+                .ok_or(Failure::local(text))
+        };
+        let (mut names, mut lines) = (Map::new(), Vec::new());
+        let leaves = self.replace.as_ref().map(|name| find("--replace", name));
+        let leaves = leaves.transpose()?;
+        let keeps = leaves.is_some() || given.is_empty();
+        for one in current
+            .iter()
+            .filter(|one| keeps && one["fingerprint"].as_str() != leaves.as_deref())
+        {
+            names.insert(plain_text(&one["fingerprint"]), one["name"].clone());
+            lines.push(one["name"].clone());
+        }
+        for one in given {
+            let own = Some(one.fingerprint.clone()).filter(|own| !own.is_empty());
+            let own = own.map_or_else(|| find("--holder", &one.key), Ok)?;
+            names.insert(own, one.name().into());
+            lines.push(one.key.as_str().into());
+        }
+        let shares = self.shamir.shares.map_or(lines.len(), usize::from);
+        let threshold = self
+            .shamir
+            .threshold
+            .map_or(list["threshold"].clone(), Json::from);
+        if threshold.as_u64() > Some(shares as u64) {
+            let text = format!(
+                "the threshold is {threshold}, but --holder lists {shares}: list everybody who stays too, as --holder NAME"
+            );
+            return Err(Failure::local(text));
+        }
+        let recipients: Json = names.keys().cloned().collect();
+        (body["secret_shares"], body["secret_threshold"]) = (shares.into(), threshold.clone());
+        body["holders"] = lines.into();
+        *plan = json!({ "names": names, "current": current, "ceremony": {
+    "kind": "rekey", "shares": shares, "threshold": threshold, "named": true,
+    "recipients": recipients, "backup": self.backup, "verify": true,
+} });
+        // The share may have been entered for the list, before the rekey was shown, so the default counts too.
+        let is_typed = !given.is_empty();
+        let implied = (is_typed && self.shamir.threshold.is_none()).then_some(threshold);
+        let flag = leaves.map_or("--holder", |_| "--replace, --holder");
+        let typed = typed.with(flag, "recipients", is_typed.then_some(recipients));
+        Ok(typed.with("the default of --threshold", "threshold", implied))
+    }
+
+    async fn submit(
+        &self,
+        session: &Session,
+        given: Option<&str>,
+        typed: TypedFlags,
+        mut plan: Json,
+        mut body: Json,
+    ) -> Result<(), Failure> {
+        let nonce = self.nonce.as_deref();
         if self.init {
             TypedFlags::default()
                 .with("--nonce", "id", nonce)
                 .warn_unused("--init");
-            warn_of_repeats(&holders, &body["secret_threshold"]);
+            warn_of_repeats(&plan["ceremony"]);
             return send(session, Request::post(INIT, body)).await;
         }
         if self.cancel && given.is_none() && session.is_vault() {
@@ -89,7 +201,8 @@ impl Rekey {
             || status["verification_nonce"]
                 .as_str()
                 .is_some_and(|id| !id.is_empty());
-        let pending = consent::completed(session, described(&status, is_verifying)).await;
+        let mut pending = consent::completed(session, described(&status, is_verifying)).await;
+        pending["names"] = plan["names"].clone();
         let is_started = status["started"] == true;
         if self.cancel {
             // The server keeps both sets, because the holders may have destroyed either.
@@ -119,11 +232,12 @@ impl Rekey {
         if nonce.is_some() {
             return Err(Failure::new(EXIT_REFUSED, "no rekey is in progress"));
         }
-        let plan = json!({ "required": status["required"], "ceremony": {
-            "kind": "rekey", "shares": body["secret_shares"], "threshold": body["secret_threshold"],
-            "recipients": fingerprints(&holders), "backup": self.backup, "verify": true,
-        } });
-        body["key"] = json!(*typed.share_for(session, &plan, given).await?);
+        plan["required"] = status["required"].clone();
+        if given.is_some() || self.shamir.named.is_empty() {
+            body["key"] = json!(*typed.share_for(session, &plan, given).await?);
+        } else {
+            session.out.done(&explain(&plan))?;
+        }
         send(session, Request::post(INIT, body)).await
     }
 }
@@ -157,17 +271,30 @@ pub(crate) async fn contribute(
 }
 
 async fn send(session: &Session, request: Request) -> Result<(), Failure> {
+    let starts = request.path() == INIT;
     let answer = session.call(request).await?.body.unwrap_or_default();
+    show(session, &answer).await?;
+    if starts || answer["complete"] == true {
+        link::offer(session, "").await;
+    }
+    Ok(())
+}
+
+pub(crate) async fn show(session: &Session, answer: &Json) -> Result<(), Failure> {
     if session.is_vault() {
-        return vault::seal::rekey(session.out, &answer);
+        return vault::seal::rekey(session.out, answer);
     }
     if answer["complete"] != true {
-        return show_progress(session, &answer).await;
+        return show_progress(session, answer).await;
     }
     if session.out.is_json() {
-        return session.out.json(&answer);
+        return session.out.json(answer);
     }
-    show_shares(session, &answer)
+    if elements(&answer["holders"]).is_empty() {
+        return show_shares(session, answer);
+    }
+    show_named(session.out, answer)?;
+    session.out.line("\nNext: each of them verifies the new share with `holdfast ceremony` or in the browser. Until all have, the current shares stay valid.")
 }
 
 /// Shows a new share to the cluster.
@@ -223,6 +350,7 @@ async fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> 
         }
         return Ok(());
     }
+    link::identify(session, &status["nonce"]).await;
     let number = |name: &str| status.get(name).map(plain_text).unwrap_or_default();
     session.out.line(&format!(
         "{} of {} shares. There will be {} new shares, of which {} unseal the cluster.\nNext: other key holders run `holdfast ceremony`.",
@@ -233,7 +361,7 @@ async fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> 
     ))
 }
 
-fn show_verification(session: &Session, status: &Json) -> Result<(), Failure> {
+pub(crate) fn show_verification(session: &Session, status: &Json) -> Result<(), Failure> {
     if session.is_vault() {
         return vault::seal::rekey(session.out, status);
     }

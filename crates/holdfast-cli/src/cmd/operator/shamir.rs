@@ -1,10 +1,11 @@
 //! The Shamir parameters that `operator init` and `operator rekey` have in common.
 
 use crate::cmd::ceremony::consent::TypedFlags;
-use crate::cmd::ceremony::describe::repeated_recipients;
+use crate::cmd::ceremony::describe::{grouped, repeated_recipients};
 use crate::failure::Failure;
-use crate::output::print_stderr;
+use crate::output::{Output, one_line, plain_text, print_stderr};
 use crate::recipient::Holder;
+use crate::response::elements;
 use clap::Args;
 use serde_json::{Value as Json, json};
 
@@ -15,7 +16,7 @@ const THRESHOLD: u8 = 3;
 pub(super) struct Shamir {
     /// Number of key shares. Defaults to one per recipient, or 5.
     #[arg(long, visible_alias = "key-shares", short = 'n', value_name = "COUNT")]
-    shares: Option<u8>,
+    pub(super) shares: Option<u8>,
     /// Number of shares required to unseal. Defaults to 3, or all shares if there are fewer.
     #[arg(
         long,
@@ -23,7 +24,7 @@ pub(super) struct Shamir {
         short = 't',
         value_name = "COUNT"
     )]
-    threshold: Option<u8>,
+    pub(super) threshold: Option<u8>,
     /// PGP public key, age recipient, or file with one, to encrypt a share to. Repeat per share.
     #[arg(long = "recipient", value_name = "FILE_OR_KEY")]
     recipients: Vec<String>,
@@ -35,6 +36,10 @@ pub(super) struct Shamir {
         conflicts_with = "recipients"
     )]
     pgp_keys: Vec<String>,
+    /// Named key holder, whose encrypted share the cluster keeps. KEY is a public key or a file with
+    /// one. Repeat per holder; a repeated name adds a key. In a rekey, NAME alone keeps a holder.
+    #[arg(long = "holder", value_name = "NAME=KEY", conflicts_with_all = ["recipients", "pgp_keys"])]
+    pub(super) named: Vec<String>,
 }
 
 /// Vault's flags for a cluster with auto-unseal, whose key shares are its recovery keys.
@@ -47,7 +52,7 @@ pub(super) struct Recovery {
     #[arg(long, hide = true)]
     recovery_threshold: Option<u8>,
     /// The same as --pgp-keys.
-    #[arg(long, hide = true, value_delimiter = ',')]
+    #[arg(long, hide = true, value_delimiter = ',', conflicts_with = "named")]
     recovery_pgp_keys: Vec<String>,
 }
 
@@ -83,13 +88,15 @@ impl Shamir {
             .iter()
             .chain(&self.pgp_keys)
             .map(|given| Holder::read(given));
-        let holders = holders.collect::<Result<Vec<_>, _>>()?;
+        let mut holders = holders.collect::<Result<Vec<_>, _>>()?;
+        holders.extend(Holder::read_named(&self.named)?);
         let by_holders = u8::try_from(holders.len()).ok().filter(|count| *count > 0);
         let shares = self.shares.or(by_holders).unwrap_or(SHARES);
         let threshold = self.threshold.unwrap_or(THRESHOLD.min(shares));
         let mut body = json!({ "secret_shares": shares, "secret_threshold": threshold });
         if !holders.is_empty() {
-            body["pgp_keys"] = holders.iter().map(|holder| holder.key.as_str()).collect();
+            let field = self.named.first().map_or("pgp_keys", |_| "holders");
+            body[field] = holders.iter().map(|holder| holder.key.as_str()).collect();
         }
         Ok((body, holders))
     }
@@ -103,9 +110,24 @@ pub(super) fn fingerprints(holders: &[Holder]) -> Json {
 }
 
 /// Vault accepts a recipient twice, and some teams want it, so it is not refused.
-pub(super) fn warn_of_repeats(holders: &[Holder], threshold: &Json) {
-    let plan = json!({ "recipients": fingerprints(holders), "threshold": threshold });
-    for warning in repeated_recipients(&plan) {
+pub(super) fn warn_of_repeats(ceremony: &Json) {
+    for warning in repeated_recipients(ceremony) {
         print_stderr(&warning);
     }
+}
+
+/// Lists the named holders of new shares. Only those whose share the cluster cannot keep get a copy.
+pub(super) fn show_named(out: Output, answer: &Json) -> Result<(), Failure> {
+    for (at, holder) in elements(&answer["holders"]).iter().enumerate() {
+        let name = one_line(&plain_text(&holder["name"]));
+        let fingerprint = grouped(&plain_text(&holder["fingerprint"]));
+        out.done(&format!("Key holder {fingerprint}  {name}"))?;
+        if holder["needs_copy"] == true {
+            let share = plain_text(&answer["keys_base64"][at]);
+            out.done(&format!(
+                "  Send {name} this share, for `base64 -d | gpg -d`: {share}"
+            ))?;
+        }
+    }
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! `holdfast operator unseal`.
 
 use crate::cmd::ceremony::consent::name_cluster;
+use crate::cmd::ceremony::{channel::HolderChannel, link, named::KeyFlags};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
@@ -17,7 +18,10 @@ use serde_json::{Value as Json, json};
 #[derive(Args)]
 pub(crate) struct Unseal {
     /// Key share, or `-` for standard input. Omit it for a prompt, which avoids the shell history.
+    #[arg(conflicts_with = "key")]
     share: Option<String>,
+    #[command(flatten)]
+    holder: KeyFlags,
     /// Reset the unseal progress on all nodes. Requires a valid share, which is not counted.
     #[arg(long)]
     reset: bool,
@@ -25,6 +29,10 @@ pub(crate) struct Unseal {
 
 impl Unseal {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        if let Some(key) = &self.holder.key {
+            let intent = self.holder.intent(Some("unseal"), self.reset);
+            return intent.run(HolderChannel::open(session, key).await?).await;
+        }
         if session.is_vault() && self.reset && self.share.is_none() {
             // Without a share, this discards only the shares that came from this address.
             let request = Request::post("sys/unseal", json!({ "reset": true }));
@@ -35,6 +43,7 @@ impl Unseal {
         if !session.is_vault() {
             name_cluster(session, self.share.as_deref()).await?;
         }
+        link::offer(session, "").await;
         let share = input::secret(self.share.as_deref(), "Share (hidden): ")?;
         submit(session, &share, self.reset).await
     }
@@ -44,18 +53,21 @@ impl Unseal {
 pub(crate) async fn submit(session: &Session, share: &str, reset: bool) -> Result<(), Failure> {
     let body = json!({ "key": share, "reset": reset });
     let response = session.call(Request::post("sys/unseal", body)).await?;
+    show(session, &response.body.unwrap_or_default()).await
+}
+
+pub(crate) async fn show(session: &Session, status: &Json) -> Result<(), Failure> {
     if session.is_vault() {
-        return vault::seal::status(session, &response.body.unwrap_or_default()).await;
+        return vault::seal::status(session, status).await;
     }
     if session.out.is_json() {
-        return session.out.body(response.body.as_ref());
+        return session.out.json(status);
     }
-    let status = response.body.unwrap_or_default();
     let nodes = status.get("nodes").and_then(Json::as_array);
     let rows: Vec<_> = match nodes {
         Some(nodes) => nodes.iter().map(row).collect(),
         // Other servers report only themselves.
-        None => vec![row(&status)],
+        None => vec![row(status)],
     };
     let headings = ["Node", "Address", "Sealed", "Shares"];
     session.out.table(&headings, &rows)

@@ -78,7 +78,7 @@ pub(crate) fn found() -> Failure {
     Failure::new(EXIT_REFUSED, "")
 }
 
-pub(super) fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
     u64::try_from(since_epoch.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
@@ -247,7 +247,7 @@ impl Change {
 }
 
 /// The policies on the server by name, with their versions.
-pub(super) async fn stored(session: &Session) -> Result<BTreeMap<String, (String, u64)>, Failure> {
+pub(crate) async fn stored(session: &Session) -> Result<BTreeMap<String, (String, u64)>, Failure> {
     let response = session
         .call(Request::list("sys/policies/detailed/acl"))
         .await?;

@@ -2,10 +2,13 @@
 
 mod files;
 mod lines;
+pub(super) mod log;
 mod replay;
 mod test;
 
-pub(crate) use files::{POLICY_EXTENSIONS, as_error, found, policy_name, policy_text};
+pub(crate) use files::{
+    POLICY_EXTENSIONS, as_error, found, now_ms, policy_name, policy_text, stored,
+};
 pub(crate) use lines::difference;
 
 use super::paths::print_keys;

@@ -1,52 +1,22 @@
 //! `holdfast policy test --replay`: which requests of an audit log a changed policy would deny.
 
 use super::files::{as_error, found, now_ms, stored};
+use super::log::{AuditLog, Requested};
 use crate::cli::EXIT_INCOMPLETE;
 use crate::failure::{Failure, cannot};
 use crate::session::Session;
 use holdfast_access::{Acl, Policy, parse_policy};
 use holdfast_contract::Identity;
 use holdfast_types::CanonPath;
-use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Maximum size in bytes of a line of an audit log that is replayed against policies.
-const LINE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Maximum number of distinct requests reported, and of callers tracked, per policy replay.
 const DIFFERENT_MAX: usize = 100_000;
 /// Maximum number of requests that a policy replay prints as a table.
 const ROWS_MAX: usize = 100;
-
-/// The part of an audit record that decides about access.
-#[derive(Deserialize)]
-struct Record {
-    #[serde(default, rename = "type")]
-    kind: String,
-    #[serde(default)]
-    auth: Option<Auth>,
-    #[serde(default)]
-    request: Option<Requested>,
-}
-
-#[derive(Deserialize)]
-struct Auth {
-    #[serde(default)]
-    policies: Option<Vec<String>>,
-    #[serde(default)]
-    entity_id: String,
-}
-
-#[derive(Deserialize)]
-struct Requested {
-    #[serde(default)]
-    operation: String,
-    #[serde(default)]
-    path: String,
-}
 
 /// The policies before and after the change.
 struct Policies {
@@ -82,8 +52,8 @@ pub(super) async fn replay(
         callers: BTreeMap::new(),
     };
     let name = log.display().to_string();
-    let file = std::fs::File::open(log).map_err(cannot("read", log))?;
-    let (read, denied, unreadable) = policies.examine(BufReader::new(file), &name)?;
+    let examined = policies.examine(AuditLog::open(log)?);
+    let (read, denied, unreadable) = examined.map_err(cannot("read", log))?;
     print(session, read, &denied)?;
     if let Some(line) = unreadable {
         let text = format!(
@@ -106,41 +76,9 @@ pub(super) async fn replay(
 impl Policies {
     /// The number of requests in a log, those that were allowed before and are denied after the change, and the
     /// number of the first line that cannot be read.
-    fn examine(
-        &mut self,
-        mut log: impl BufRead,
-        name: &str,
-    ) -> Result<(u64, Denied, Option<u64>), Failure> {
-        let mut denied = Denied::new();
-        let (mut requests, mut line) = (0, Vec::new());
-        let (mut number, mut unreadable) = (0, None);
-        loop {
-            line.clear();
-            number += 1;
-            let read = log
-                .by_ref()
-                .take(LINE_BYTES_MAX)
-                .read_until(b'\n', &mut line);
-            let read =
-                read.map_err(|error| Failure::caused_by(&format!("cannot read {name}"), &error))?;
-            if read == 0 {
-                return Ok((requests, denied, unreadable));
-            }
-            let text = line
-                .strip_prefix("\u{feff}".as_bytes())
-                .unwrap_or(&line)
-                .trim_ascii();
-            let Ok(record) = serde_json::from_slice::<Record>(text) else {
-                // The last line may still be being written.
-                let is_unfinished = !line.ends_with(b"\n") && text.starts_with(b"{");
-                if !is_unfinished
-                    && !text.is_empty()
-                    && serde_json::from_slice::<Json>(text).is_err()
-                {
-                    unreadable.get_or_insert(number);
-                }
-                continue;
-            };
+    fn examine(&mut self, mut log: AuditLog) -> std::io::Result<(u64, Denied, Option<u64>)> {
+        let (mut requests, mut denied) = (0, Denied::new());
+        while let Some(record) = log.read()? {
             let (Some(auth), Some(request)) = (record.auth, record.request) else {
                 continue;
             };
@@ -157,6 +95,7 @@ impl Policies {
                 *denied.entry(key).or_default() += 1;
             }
         }
+        Ok((requests, denied, log.first_damaged))
     }
 
     /// Whether the change takes away a capability that the request may need.
@@ -279,10 +218,11 @@ mod tests {
             line("request", "create", "other", &["p"]),
             "{\"type\":\"req".to_owned(),
         ];
-        let found = policies.examine(log.join("\n").as_bytes(), "log");
+        let open = |bytes: Vec<u8>| AuditLog::new(std::io::Cursor::new(bytes)).unwrap();
+        let found = policies.examine(open(log.join("\n").into()));
         let (read, denied, unreadable) = found.ok().unwrap();
         assert_eq!((read, unreadable), (7, None));
-        let compressed = policies.examine(&b"{}\n\x1f\x8b"[..], "log");
+        let compressed = policies.examine(open(b"{}\n\x1f\x8b".into()));
         assert_eq!(compressed.ok().unwrap().2, Some(2));
         let key = ("read".to_owned(), "kv/a".to_owned(), vec!["p".to_owned()]);
         assert_eq!(denied, Denied::from([(key, 2)]));

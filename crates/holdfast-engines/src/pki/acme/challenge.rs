@@ -22,7 +22,7 @@ const ATTEMPT_TIME: Duration = Duration::from_secs(5);
 /// Whether a host answers a challenge with the expected text.
 #[derive(Clone, PartialEq)]
 struct Check {
-    /// `http-01` or `dns-01`.
+    /// `http-01`, `dns-01` or `tls-alpn-01`.
     kind: String,
     /// The URL or domain.
     target: String,
@@ -42,6 +42,12 @@ impl Lookup for Check {
                 return Ok(found.is_ok_and(|texts| texts.contains(&self.expected)));
             }
             let is_allowed = |address| self.config.allows_challenge_at(address);
+            if self.kind == "tls-alpn-01" {
+                let found =
+                    acme::alpn_digest((&self.target, 443), resolver, is_allowed, ATTEMPT_TIME)
+                        .await;
+                return Ok(found.is_some_and(|digest| digest == Sha256::digest(&self.expected)[..]));
+            }
             let page = acme::page(&self.target, resolver, is_allowed, ATTEMPT_TIME).await;
             Ok(page.is_some_and(|page| page.trim_ascii_end() == self.expected.as_bytes()))
         })
@@ -55,7 +61,7 @@ const fn kinds(authorization: &Authorization, is_ip: bool) -> &'static [&'static
     } else if is_ip {
         &["http-01"]
     } else {
-        &["http-01", "dns-01"]
+        &["http-01", "dns-01", "tls-alpn-01"]
     }
 }
 
@@ -115,6 +121,8 @@ pub(super) fn answer(
         let (target, expected) = if kind == "dns-01" {
             let hash = BASE64URL_NOPAD.encode(&Sha256::digest(&key));
             (format!("_acme-challenge.{}", found.value), hash)
+        } else if kind == "tls-alpn-01" {
+            (host, key)
         } else {
             let path = format!(".well-known/acme-challenge/{}", found.token);
             (format!("http://{host}/{path}"), key)
@@ -132,6 +140,9 @@ pub(super) fn answer(
         } else {
             found.status = Status::Invalid;
             "the expected text was not found".clone_into(&mut found.error);
+            if kind != "dns-01" {
+                found.error += "; a loopback address is tried only if challenge_permitted_ip_ranges in config/acme contains it";
+            }
         }
         order::store(ctx, &order)?;
     }

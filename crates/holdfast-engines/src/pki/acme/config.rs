@@ -48,11 +48,11 @@ pub(super) static FIELDS: &[Field] = &[
     ),
     list(
         "challenge_permitted_ip_ranges",
-        "Addresses and CIDR ranges to which `http-01` validation may connect; all if empty.",
+        "Addresses and CIDR ranges to which `http-01` and `tls-alpn-01` validation may connect; if empty, all except loopback.",
     ),
     list(
         "challenge_excluded_ip_ranges",
-        "Addresses and CIDR ranges to which `http-01` validation never connects.",
+        "Addresses and CIDR ranges to which `http-01` and `tls-alpn-01` validation never connects.",
     ),
 ];
 
@@ -121,7 +121,13 @@ impl Config {
     /// Whether the validation of a challenge may connect to an address.
     pub(super) fn allows_challenge_at(&self, address: IpAddr) -> bool {
         // An IPv4-mapped address reaches the IPv4 host.
-        let address = [address.to_canonical().to_string()];
+        let address = address.to_canonical();
+        // An anonymous client chooses the address, so the node itself needs an explicit range.
+        let is_local = address.is_loopback() || address.is_unspecified();
+        if is_local && self.challenge_permitted_ip_ranges.is_empty() {
+            return false;
+        }
+        let address = [address.to_string()];
         let excluded = &self.challenge_excluded_ip_ranges;
         contains_networks(&self.challenge_permitted_ip_ranges, &address)
             && (excluded.is_empty() || !contains_networks(excluded, &address))
@@ -217,6 +223,9 @@ mod tests {
             let address = text.parse().unwrap();
             assert_eq!(config.allows_challenge_at(address), expected, "{text}");
             assert!(Config::default().allows_challenge_at(address));
+        }
+        for local in ["127.0.0.2", "::1", "::ffff:127.0.0.1", "0.0.0.0"] {
+            assert!(!Config::default().allows_challenge_at(local.parse().unwrap()));
         }
     }
 }

@@ -123,6 +123,7 @@ impl Schema {
         // These sections are not serialized while they have their defaults.
         parsed["outbound"] = json!(config.outbound);
         parsed["plugins"] = json!(config.plugins);
+        parsed["gameday"] = json!(config.gameday);
         parsed["limits"] = json!(config.limits);
         parsed["namespaces"] = json!(config.namespaces);
         parsed["compatibility"] = json!(config.compatibility);

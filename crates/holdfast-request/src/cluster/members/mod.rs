@@ -32,7 +32,7 @@ use tokio::time::Instant;
 pub use authority::Authority;
 pub(crate) use invitations::create as invite;
 pub use names::{certificate_names, check_tls_names};
-pub(crate) use show::{read_settings, write_settings};
+pub(crate) use show::{read_settings, show_state, write_settings};
 
 /// Deadline of a change of the members.
 const CHANGE_TIME: Duration = Duration::from_secs(10);
@@ -63,7 +63,7 @@ pub(crate) async fn act_on_members(
     match action {
         MembersAction::Join => join(base, own_state, fields).await,
         MembersAction::Configuration => Ok(show::show_configuration(&base.barrier)),
-        MembersAction::State => show::show_state(&base.barrier, observed),
+        MembersAction::State => show_state(&base.barrier, observed),
         MembersAction::Promote => {
             change_member(base, fields, MemberChange::Promote, |plan| Plan {
                 standby: false,

@@ -42,7 +42,7 @@ pub(super) fn show_configuration(barrier: &Barrier) -> Reply {
     Reply::json(json!({ "config": { "index": 0, "servers": servers } }))
 }
 
-pub(super) fn show_state(barrier: &Barrier, observed: &Observed) -> Result<Reply, Refusal> {
+pub(crate) fn show_state(barrier: &Barrier, observed: &Observed) -> Result<Reply, Refusal> {
     let status = barrier.replica().status();
     let mut txn = barrier.begin_local().map_err(|_| Refusal::Sealed)?;
     let settings = autopilot::load(&mut txn)?;

@@ -1,5 +1,6 @@
 //! Saves and restores snapshots of the whole state.
 
+pub(crate) mod download;
 mod files;
 pub(crate) mod loaded;
 pub(crate) mod restored;
@@ -29,7 +30,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 use uploads::Uploads;
 
@@ -55,7 +56,7 @@ const SCHEDULES_PAUSED: &str = "snapshot schedules are paused after a restore; r
 
 /// What limits and stores snapshots on this node.
 pub(crate) struct Snapshots {
-    directory: Option<PathBuf>,
+    pub(crate) directory: Option<PathBuf>,
     sending: Arc<Semaphore>,
     restoring: Semaphore,
     uploads: Uploads,
@@ -78,11 +79,15 @@ impl Snapshots {
         self.directory.clone().ok_or_else(none)
     }
 
-    /// Sends a snapshot to the client.
-    pub(crate) fn send_snapshot(&self, base: &Base) -> Result<Reply, Refusal> {
+    fn turn_to_send(&self) -> Result<OwnedSemaphorePermit, Refusal> {
         let busy = || Refusal::Unavailable("this node already sends other snapshots".to_owned());
         let turn = Arc::clone(&self.sending).try_acquire_owned();
-        let turn = turn.map_err(|_| busy())?;
+        turn.map_err(|_| busy())
+    }
+
+    /// Sends a snapshot to the client.
+    pub(crate) fn send_snapshot(&self, base: &Base) -> Result<Reply, Refusal> {
+        let turn = self.turn_to_send()?;
         let snapshot = snapshot(base)?;
         let (sender, parts) = mpsc::channel(PARTS_WAITING);
         let runtime = Handle::current();

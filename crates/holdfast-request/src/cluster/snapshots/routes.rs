@@ -18,6 +18,13 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
     )
     .guard(Guard::Sudo),
     Route::new(
+        "storage/raft/snapshot-download/{name}",
+        "Downloads the newest snapshot of a schedule, from its bucket or from the node that saved it.",
+        &[super::schedule::NAME],
+        &[Method::node(Operation::Read, NodeAction::SaveSnapshot)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
         "storage/raft/snapshot-force",
         "Restores a snapshot, even if it is from another cluster or requires previous key shares.",
         &[],

@@ -1,6 +1,6 @@
 //! Scheduled snapshots: their settings and results.
 
-use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, ScanGuard, Stored, Txn, TxnError};
 use holdfast_connectors::aws::{Key, s3::Bucket};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::rfc3339;
@@ -24,7 +24,7 @@ const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field
     Field::new(name, kind, help).public()
 }
 
-const NAME: Field = field("name", FieldKind::Text, "Name of the schedule.").in_path();
+pub(super) const NAME: Field = field("name", FieldKind::Text, "Name of the schedule.").in_path();
 const SETTINGS: [Field; 17] = [
     NAME,
     field(
@@ -154,10 +154,15 @@ pub(crate) struct Schedule {
     bucket: Option<StoredBucket>,
     /// When the settings were last written, milliseconds since the Unix epoch.
     set_ms: u64,
+    after_restore: RestoreId,
 }
 
 impl Stored for Schedule {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: FormatGate::RESTORE_IDS,
+        members: &["after_restore"],
+    }];
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -190,7 +195,7 @@ pub(crate) struct Status {
     /// Number of failures since the last success.
     failures: u32,
     /// The last complete snapshot, which was read back.
-    saved: Option<Saved>,
+    pub(super) saved: Option<Saved>,
 }
 
 impl Stored for Status {
@@ -211,7 +216,7 @@ impl Schedule {
     /// Whether it stopped because a snapshot was restored since. The restored cluster may be a copy, which must not delete the
     /// backups of the other one.
     fn is_paused(&self, txn: &Txn) -> bool {
-        txn.was_restored_since(self.set_ms)
+        txn.predates_restore(self.after_restore, self.set_ms)
     }
 
     /// The bucket; `None` for the node's directory.
@@ -438,6 +443,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         file_prefix: plain_path(call, "file_prefix", &file_prefix, false)?,
         bucket: bucket(call, known)?,
         set_ms: ctx.stamp_ms(),
+        after_restore: ctx.txn.restore_id(),
     };
     // A leader of an earlier version has no cloud identity, so its snapshots would fail.
     let needs_identity = (schedule.bucket.as_ref()).is_some_and(|bucket| bucket.key_id.is_empty());

@@ -310,7 +310,9 @@ fn requester<'a>(
     // The messages of gRPC have no wrapping token, so the client would take the request as done.
     let body_type = request.client.headers.get("content-type");
     if body_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
-        return Err(invalid("which is not possible with gRPC; use HTTP"));
+        return Err(invalid(
+            "which is not possible with this gRPC method; use Api.Call",
+        ));
     }
     if request.client.is_head {
         return Err(invalid("which is not possible with HEAD; use GET"));

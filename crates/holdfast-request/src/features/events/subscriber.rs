@@ -165,7 +165,7 @@ impl Subscriber {
             BeginError::Unavailable(why) => Refusal::Unavailable(why.to_string()),
             BeginError::Storage(_) => Refusal::Internal("storage"),
         })?;
-        let caller = authenticate_token(&mut txn, &self.token, self.address)?;
+        let (caller, _) = authenticate_token(&mut txn, &self.token, self.address)?;
         let acl = self.check_subscription(&mut txn, &caller)?;
         self.checked = Some(Instant::now());
         Ok((txn, caller, acl))

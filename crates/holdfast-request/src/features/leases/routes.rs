@@ -287,7 +287,7 @@ fn renew(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(invalid("tokens cannot be renewed through this endpoint"));
     }
     let found = find_lease(ctx, id)?;
-    let (mount, lease) = found.ok_or_else(|| invalid("invalid lease: lease not found"))?;
+    let (mount, lease) = found.ok_or_else(|| invalid("lease not found"))?;
     let now_ms = ctx.stamp_ms();
     if lease.state != LeaseState::Active || lease.expires_ms <= now_ms {
         return Err(invalid("lease expired"));

@@ -3,6 +3,7 @@
 pub(crate) mod routes;
 
 use crate::base::request::add_policies;
+use crate::base::suspension;
 use crate::features::lockout;
 use holdfast_access::{add_identity_policies, auth_reply, create_login_token};
 use holdfast_barrier::Txn;
@@ -27,13 +28,16 @@ pub(crate) fn token(
     codes: &Codes,
     reply: &mut Reply,
 ) -> Result<(), Refusal> {
-    if !login.settings.admits(ctx.client.ip()) || ctx.is_locked_out(&login.alias)? {
+    // As in Vault, a deployer can log in with AppRole for a workload in another network.
+    let is_admitted = ctx.mount.kind == "approle" || login.settings.admits(ctx.client.ip());
+    if !is_admitted || ctx.is_locked_out(&login.alias)? {
         return Err(Refusal::Denied);
     }
     if !ctx.mount.lockout.disabled {
         lockout::forget_failures(ctx.txn, ctx.namespace, ctx.mount.id, &login.alias)?;
     }
     let identity = holdfast_identity::login(ctx, &login)?;
+    suspension::check_login(ctx, &login, identity.as_deref())?;
     let mfa = holdfast_identity::check_factors(ctx, &login, identity.as_deref(), path, codes)?;
     let entity_id = identity
         .as_ref()

@@ -48,6 +48,7 @@ pub(super) fn import(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         ctx.txn.discard_writes();
     } else {
         part(ctx, &run, &lines, &mut progress)?;
+        super::record_run(ctx, call)?;
         if migration::load(ctx.txn)?.as_deref() != Some(&run.migration) {
             ctx.txn.store(&migration::name(), &run.migration)?;
         }
@@ -127,7 +128,8 @@ fn evaluate(
 ) -> Result<Result<Verdict, Refusal>, Refusal> {
     let item: Item = serde_json::from_str(line)
         .map_err(|_| Refusal::field("items", &format!("line {} is not an item", at + 1)))?;
-    let result = item::apply(ctx, run, &item, at);
+    let result = item::apply(ctx, run, &item, at)
+        .and_then(|verdict| super::operator::check_access(ctx, &item).map(|()| verdict));
     if ctx.lookups.work() == Some(Work::Change) {
         drop(ctx.lookups.take_waiting());
         let text = "it would change another system; make this change by hand after the migration";

@@ -2,6 +2,7 @@
 
 use super::Run;
 use super::ledger::{self, Entry, Migrated};
+use super::operator;
 use super::target::{self, Target};
 use crate::base::{migration, outbound};
 use holdfast_barrier::{Name, Txn};
@@ -32,9 +33,9 @@ pub(super) struct Item {
     digest: String,
     /// The digest of the mount's own item. Items go only into a mount that has moved as this snapshot describes it.
     mount_digest: String,
-    data: Json,
+    pub(super) data: Json,
     /// The source has deleted it.
-    remove: bool,
+    pub(super) remove: bool,
 }
 
 /// What became of an item.
@@ -62,7 +63,10 @@ pub(super) fn apply(
     item: &Item,
     line: usize,
 ) -> Result<Verdict, Refusal> {
-    let name = ledger::name(ctx.txn, item);
+    let name = ledger::name(
+        ctx.txn,
+        [&item.namespace, &item.mount, &item.import, &item.key],
+    );
     let Some((namespace, mount)) = target::locate(ctx.txn, &item.namespace, &item.mount)? else {
         return match item.remove {
             true => forget(ctx.txn, &name),
@@ -109,7 +113,7 @@ fn forget(txn: &mut Txn, name: &Name) -> Result<Verdict, Refusal> {
     Ok(Verdict::Removed)
 }
 
-fn hash(txn: &Txn, state: Option<&Json>) -> Option<[u8; 32]> {
+pub(super) fn hash(txn: &Txn, state: Option<&Json>) -> Option<[u8; 32]> {
     state.map(|state| txn.lasting_hmac(format!("migration state\0{state}").as_bytes()))
 }
 
@@ -120,7 +124,7 @@ fn remove(
     name: &Name,
     entry: &Entry,
 ) -> Result<Verdict, Refusal> {
-    let target = Target::of(ctx, item)?;
+    let target = Target::of(ctx, &item.import, &item.key)?;
     let state = target.state(ctx)?;
     if !run.overwrite && state.is_some() && hash(ctx.txn, state.as_ref()) != entry.state {
         return Ok(Verdict::Conflict(
@@ -149,7 +153,8 @@ fn deletes_own_data(ctx: &mut Context<'_>, item: &Item) -> Result<bool, Refusal>
         let Some(old) = mounts::at(ctx.txn, ctx.namespace, &item.key)? else {
             return Ok(false);
         };
-        let stays = item.data["accessor"].as_str() == Some(old.accessor.as_str());
+        // An auth method goes in any case, or it would admit users whom the source refuses.
+        let stays = old.is_auth() || item.data["accessor"].as_str() == Some(old.accessor.as_str());
         return Ok(!stays && ctx.txn.contains(&migration::own_data_name(old.id))?);
     }
     let name = item.key.strip_prefix("namespaces/");
@@ -162,7 +167,7 @@ fn deletes_own_data(ctx: &mut Context<'_>, item: &Item) -> Result<bool, Refusal>
     };
     for mount in mounts::some(ctx.txn, namespace.id, usize::MAX)? {
         let is_own = !mount.is_builtin() && !ctx.txn.contains(&migration::mount_name(mount.id))?;
-        if is_own || ctx.txn.contains(&migration::own_data_name(mount.id))? {
+        if is_own || !mount.is_auth() && ctx.txn.contains(&migration::own_data_name(mount.id))? {
             return Ok(true);
         }
     }
@@ -201,10 +206,11 @@ impl Put<'_> {
         let digest = ledger_digest(ctx, item)?;
         let current = (self.entry.as_deref())
             .filter(|entry| entry.digest == digest && entry.version == ctx.mount.version);
-        if current.is_some() && !run.overwrite {
+        // The removal of a group's alias ends its memberships.
+        if current.is_some() && !run.overwrite && item.import != "member" {
             return Ok(Verdict::Unchanged);
         }
-        let checked = Target::of(ctx, item);
+        let checked = Target::of(ctx, &item.import, &item.key);
         let target = match checked.and_then(|target| target.check(&item.data).map(|()| target)) {
             Ok(target) => target,
             Err(why) => return Ok(Verdict::Invalid(why.to_string())),
@@ -214,9 +220,7 @@ impl Put<'_> {
         if shown.is_some() && current.is_some_and(|entry| entry.state == shown) {
             return Ok(Verdict::Unchanged);
         }
-        if !run.overwrite
-            && let Some(why) = self.conflict(ctx, &target, before.as_ref())?
-        {
+        if let Some(why) = self.conflict(ctx, run, &target, before.as_ref())? {
             return Ok(Verdict::Conflict(why));
         }
         let is_mount = ctx.mount.id == mounts::SYSTEM && item.import == MOUNT;
@@ -232,11 +236,7 @@ impl Put<'_> {
             let own = migration::own_data_name(old.id);
             ctx.txn.put(&own, Zeroizing::default())?;
         }
-        let warnings = target.put(ctx, &item.data)?;
-        // Such a setting may be a restriction.
-        if let Some(warning) = warnings.iter().find(|text| text.contains("was ignored")) {
-            return Err(Refusal::Invalid(warning.clone()));
-        }
+        let warnings = self.write(ctx, &target, before.is_some())?;
         if is_mount {
             mark_mount(ctx, run, item, old_mount.map(|mount| mount.id))?;
         }
@@ -259,12 +259,44 @@ impl Put<'_> {
         Ok(Verdict::Moved(warnings))
     }
 
-    fn conflict(
+    /// Returns the warnings.
+    fn write(
         &self,
         ctx: &mut Context<'_>,
         target: &Target<'_>,
+        exists: bool,
+    ) -> Result<Vec<String>, Refusal> {
+        if let Some(data) = operator::spare_own_logins(ctx, self.item)? {
+            target.put(ctx, &data)?;
+            let text = "it names Vault's auth methods by accessor instead of by type, so that Holdfast's own users can still log in";
+            return Ok(vec![text.to_owned()]);
+        }
+        // A field that the source has cleared must not keep its value.
+        if exists && target.merges() {
+            target.remove(ctx)?;
+        }
+        let warnings = target.put(ctx, &self.item.data)?;
+        // Such a setting may be a restriction.
+        match warnings.iter().find(|text| text.contains("was ignored")) {
+            Some(warning) => Err(Refusal::Invalid(warning.clone())),
+            None => Ok(warnings),
+        }
+    }
+
+    fn conflict(
+        &self,
+        ctx: &mut Context<'_>,
+        run: &Run,
+        target: &Target<'_>,
         state: Option<&Json>,
     ) -> Result<Option<&'static str>, Refusal> {
+        let item = self.item;
+        if run.overwrite {
+            let is_own = self.entry.is_none() && state.is_some() && item.namespace.is_empty();
+            let is_needed =
+                is_own && item.import == "policy" && operator::has_policy(ctx, &item.key);
+            return Ok(is_needed.then_some("your token has Holdfast's policy of this name"));
+        }
         let Some(entry) = &self.entry else {
             let Some(state) = state else {
                 return Ok(None);
@@ -285,7 +317,9 @@ impl Put<'_> {
             return Ok(Some("it was changed both in Holdfast and in the source"));
         }
         let has_expired = (1..=ctx.now_ms()).contains(&entry.expires_ms);
-        Ok((!has_expired).then_some("it was deleted or revoked in Holdfast"))
+        // The quotas of a mount that the source has moved were removed with it.
+        let is_quota = ctx.mount.id == mounts::SYSTEM && item.key.starts_with("quotas/");
+        Ok((!has_expired && !is_quota).then_some("it was deleted or revoked in Holdfast"))
     }
 }
 

@@ -1,13 +1,13 @@
 //! The ledger: what a migration has imported, and the state in which it left each record.
 
-use super::item::Item;
-use super::target;
+use super::item::hash;
+use super::target::{self, Place, Target};
 use crate::base::migration;
 use holdfast_barrier::{Name, ScanGuard, Stored, Txn};
-use holdfast_contract::{Call, Context, MountEntry, Refusal, Reply};
-use holdfast_types::{MountId, NamespaceId};
+use holdfast_contract::{Call, Context, MountEntry, Refusal, Reply, mounts};
+use holdfast_types::{CanonPath, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 
 /// Maximum number of entries on a page of a migration's ledger.
@@ -65,9 +65,15 @@ fn entries() -> Name {
     migration::ledger().with("item")
 }
 
-/// The name of an item's entry. It is a hash, because keys can be long.
-pub(super) fn name(txn: &Txn, item: &Item) -> Name {
-    let id = json!([item.namespace, item.mount, item.import, item.key]);
+/// The name of an item's entry, by namespace, mount, import and key. It is a hash, because keys can be long.
+pub(super) fn name(txn: &Txn, [namespace, mount, import, key]: [&str; 4]) -> Name {
+    // A listing of policies has only this form of their names.
+    let key = if import == "policy" {
+        CanonPath::normalise(key)
+    } else {
+        key.into()
+    };
+    let id = json!([namespace, mount, import, key]);
     let hash = txn.lasting_hmac(format!("migration item\0{id}").as_bytes());
     entries().with(hex::encode(&hash[..16]))
 }
@@ -76,12 +82,12 @@ pub(super) fn page(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     ctx.require_root_namespace()?;
     let mut cursor = hex::decode(call.fields.text("after").unwrap_or_default())
         .map_err(|_| Refusal::field("after", "is not the `next` of a page"))?;
-    let found = ctx.txn.read_below::<Entry>(
-        &entries(),
-        &mut cursor,
-        PAGE_ENTRIES_MAX,
-        ScanGuard::PointInTime,
-    )?;
+    let with_changes = call.fields.boolean("changes") == Some(true);
+    // The states of the records must fit into the read set.
+    let limit = PAGE_ENTRIES_MAX / if with_changes { 2 } else { 1 };
+    let found =
+        ctx.txn
+            .read_below::<Entry>(&entries(), &mut cursor, limit, ScanGuard::PointInTime)?;
     let mut places = BTreeMap::new();
     let mut lines = String::new();
     for (_, entry) in &found {
@@ -93,8 +99,7 @@ pub(super) fn page(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
         let is_outdated = place.as_ref().is_some_and(|(namespace, mount)| {
             !entry.is_in(namespace.id, mount) || entry.version != mount.version
         });
-        places.insert(path, place);
-        let shown = json!({
+        let mut shown = json!({
             "namespace": entry.namespace,
             "mount": entry.mount,
             "import": entry.import,
@@ -104,9 +109,47 @@ pub(super) fn page(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
             "digest": if is_outdated { "" } else { entry.digest.as_str() },
             "order": entry.order,
         });
+        // No route shows MFA enrollments, so `migrate verify` learns about them here.
+        let is_compared = with_changes || entry.import == "mfa-key";
+        if let Some(place) = place.as_ref().filter(|_| is_compared && !is_outdated) {
+            add_changes(ctx, place, entry, &mut shown)?;
+        }
+        places.insert(path, place);
         lines.push_str(&shown.to_string());
         lines.push('\n');
     }
-    let next = (found.len() == PAGE_ENTRIES_MAX).then(|| hex::encode(cursor));
+    let next = (found.len() == limit).then(|| hex::encode(cursor));
     Ok(Reply::json(json!({ "entries": lines, "next": next })))
+}
+
+/// Adds what clients of this cluster have done to a record, and the accessor of a mount.
+fn add_changes(
+    ctx: &mut Context<'_>,
+    (namespace, mount): &Place,
+    entry: &Entry,
+    shown: &mut Json,
+) -> Result<(), Refusal> {
+    let ctx = &mut Context {
+        namespace: namespace.id,
+        namespace_path: &namespace.path,
+        denies: &|_| false,
+        ..ctx.on_mount(mount)
+    };
+    if entry.import == "mount"
+        && let Some(own) = mounts::at(ctx.txn, namespace.id, &entry.key)?
+    {
+        shown["accessor"] = own.accessor.as_str().into();
+        if ctx.txn.contains(&migration::own_data_name(own.id))? {
+            shown["change"] = "clients have used it in Holdfast; their new records and tokens stay, and `holdfast migrate verify` lists them".into();
+        }
+    }
+    if entry.import == "token" && holdfast_access::tokens::was_revoked(ctx.txn, &entry.key)? {
+        shown["change"] = "it was revoked in Holdfast and stays so; `finish` revokes its leases, although Vault's client may still use them".into();
+    } else if entry.state.is_some() && !(1..=ctx.now_ms()).contains(&entry.expires_ms) {
+        match Target::of(ctx, &entry.import, &entry.key).and_then(|target| target.state(ctx)) {
+            Ok(state) => shown["differs"] = (hash(ctx.txn, state.as_ref()) != entry.state).into(),
+            Err(why) => shown["change"] = format!("it could not be compared: {why}").into(),
+        }
+    }
+    Ok(())
 }

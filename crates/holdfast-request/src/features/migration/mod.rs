@@ -8,9 +8,11 @@
 mod batch;
 mod item;
 mod ledger;
+mod operator;
 mod target;
 
 use crate::base::migration::{self, Migration};
+use crate::base::suspension::{self, LastRun};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, TxnError};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::{Class, NamespaceId, rfc3339};
@@ -21,8 +23,10 @@ use zeroize::Zeroizing;
 const DELETED_AT_ONCE: usize = 2_000;
 /// Maximum length in bytes of the cluster ID of a migration's source.
 const SOURCE_BYTES_MAX: usize = 256;
+/// Maximum size in bytes of the paths whose clients a migration suspends. With more, it suspends all clients of Vault.
+const SUSPENDED_BYTES_MAX: usize = 16 * 1024;
 
-const IMPORT_FIELDS: [Field; 5] = [
+const IMPORT_FIELDS: [Field; 7] = [
     Field::new("source", FieldKind::Text, "Cluster ID of the source.")
         .public()
         .required(),
@@ -46,6 +50,17 @@ const IMPORT_FIELDS: [Field; 5] = [
         "Evaluate the items that fit into one transaction, and write nothing.",
     )
     .public(),
+    Field::new(
+        "run",
+        FieldKind::Text,
+        "Records that a run has `begun`, or has ended `complete` or `incomplete`.",
+    )
+    .public(),
+    Field::new(
+        "suspended",
+        FieldKind::Text,
+        "With `run`: the records whose clients are refused, one on each line, or `*`.",
+    ),
 ];
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -66,14 +81,22 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "migration/ledger",
         "Lists a page of the items that the unfinished migration has imported.",
-        &[Field::new("after", FieldKind::Text, "The `next` of the previous page.").public()],
+        &[Field::new("after", FieldKind::Text, "The `next` of the previous page.").public(),
+        Field::new("changes", FieldKind::Boolean, "Also show what was changed in this cluster.").public()],
         &[Method::read(ledger::page)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "migration/policies",
+        "Lists the policies that the migration has not imported, and whether the caller has each.",
+        &[Field::new("of", FieldKind::Text, "Path of the namespace.").public()],
+        &[Method::read(operator::own_policies)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "migration/finish",
         "Ends the migration, and starts rotations and revocations on the migrated mounts.",
-        &[],
+        &[Field::new("force", FieldKind::Boolean, "End it although its last run was incomplete.").public()],
         &[Method::write(finish)],
     )
     .guard(Guard::Sudo),
@@ -109,8 +132,8 @@ impl Run {
             Some(known) if known.source != source => Some(
                 "a migration from another cluster is unfinished; see `holdfast migrate status`, and end it with `holdfast migrate finish`",
             ),
-            Some(known) if known.index > index => Some(
-                "this snapshot is older than the last one that was migrated; save a new snapshot",
+            Some(known) if known.index > index && !overwrite => Some(
+                "this snapshot is older than the last one that was migrated; save a new snapshot, or pass --overwrite if it is of a newer copy from `vault operator migrate`, whose index starts again",
             ),
             None if !overwrite && ctx.txn.contains(&finished_name(source))? => Some(
                 "the migration from this cluster was finished; another run would bring back what was revoked or deleted since then, so it needs --overwrite",
@@ -133,6 +156,37 @@ impl Run {
     }
 }
 
+fn record_run(ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
+    let (Some(outcome), Some(caller)) = (call.fields.text("run"), ctx.caller) else {
+        return Ok(());
+    };
+    if !ctx.txn.supports(FormatGate::MIGRATION_SUSPENSIONS)? {
+        let text = "this migration needs cluster format 11: upgrade all nodes, and try again";
+        return Err(Refusal::Invalid(text.to_owned()));
+    }
+    if !["begun", "complete", "incomplete"].contains(&outcome) {
+        return Err(Refusal::field(
+            "run",
+            "must be begun, complete or incomplete",
+        ));
+    }
+    let suspended = call.fields.text("suspended").unwrap_or_default();
+    let suspended = if suspended.len() > SUSPENDED_BYTES_MAX {
+        "*"
+    } else {
+        suspended
+    };
+    let operator = [&caller.accessor, &caller.entity_id].into_iter();
+    let run = json!(LastRun {
+        outcome: outcome.to_owned(),
+        suspended: suspended.lines().map(str::to_owned).collect(),
+        operator: operator.filter(|id| !id.is_empty()).cloned().collect(),
+    });
+    Ok(ctx
+        .txn
+        .put(&suspension::name(), run.to_string().into_bytes().into())?)
+}
+
 /// An empty record that says that the migration from a source was finished.
 fn finished_name(source: &str) -> Name {
     Name::new(NamespaceId::ROOT, Class::Config)
@@ -142,7 +196,7 @@ fn finished_name(source: &str) -> Name {
 
 fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    Ok(Reply::json(match migration::load(ctx.txn)? {
+    let mut shown = match migration::load(ctx.txn)? {
         None => json!({ "state": "none" }),
         Some(known) => json!({
             "state": if known.is_finishing { "finishing" } else { "running" },
@@ -150,16 +204,31 @@ fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
             "index": known.index,
             "start_time": rfc3339(known.started_ms),
         }),
-    }))
+    };
+    if let Some(run) = suspension::last_run(ctx.txn)? {
+        shown["last_run"] = run.outcome.into();
+        shown["suspended"] = run.suspended.into();
+    }
+    Ok(Reply::json(shown))
 }
 
 /// The first transaction ends the hold. The work that waited is still due, so the leader finds it.
-fn finish(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn finish(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let Some(known) = migration::load(ctx.txn)? else {
         return Ok(Reply::json(json!({ "finished": false })));
     };
     if !known.is_finishing {
+        // This also makes the commit fail if a run begins meanwhile.
+        if ctx.txn.contains(&suspension::name())? {
+            let is_incomplete =
+                suspension::last_run(ctx.txn)?.is_some_and(|run| run.outcome != "complete");
+            if is_incomplete && call.fields.boolean("force") != Some(true) {
+                let text = "the last run was interrupted or left records behind; migrate again, or pass --force, which also admits the clients that `holdfast migrate status` shows as suspended";
+                return Err(Refusal::Invalid(text.to_owned()));
+            }
+            ctx.txn.delete(&suspension::name())?;
+        }
         let finishing = Migration {
             is_finishing: true,
             ..Migration::clone(&known)

@@ -1,10 +1,9 @@
 //! The record that an item stands for: an import of the mount's kind, or one of its routes.
 
-use super::item::Item;
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{
     Call, Context, Effect, FollowUp, Import, Kind, Matched, MountEntry, Namespace, Object,
-    Operation, Refusal, Reply, Run, decode, mounts, namespaces, route_call,
+    Operation, Refusal, Reply, Rewrite, Run, decode, mounts, namespaces, route_call,
 };
 use holdfast_types::{CanonPath, MountId};
 use serde_json::Value as Json;
@@ -30,19 +29,19 @@ pub(super) enum Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    pub(super) fn of(ctx: &Context<'_>, item: &'a Item) -> Result<Self, Refusal> {
+    pub(super) fn of(ctx: &Context<'_>, name: &str, key: &'a str) -> Result<Self, Refusal> {
         let kind = ctx.mount.kind(ctx.kinds);
         let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
-        if !item.import.is_empty() {
+        if !name.is_empty() {
             let mut imports = kind.imports.iter().copied().flatten();
-            let found = imports.find(|import| import.name == item.import);
+            let found = imports.find(|import| import.name == name);
             return found
-                .map(|import| Self::Import(import, &item.key))
+                .map(|import| Self::Import(import, key))
                 .ok_or_else(|| {
                     invalid("the mount cannot import it; use the same version of Holdfast for the command and the server")
                 });
         }
-        let path = CanonPath::parse(&item.key).map_err(|why| invalid(&why.to_string()))?;
+        let path = CanonPath::parse(key).map_err(|why| invalid(&why.to_string()))?;
         if ctx.mount.id == mounts::SYSTEM && path.as_str().starts_with("migration") {
             return Err(invalid("an item cannot control the migration"));
         }
@@ -63,6 +62,16 @@ impl<'a> Target<'a> {
             Self::Import(..) => false,
             Self::Route(kind, path) => written(kind, path).is_ok_and(|to| to.params.is_empty()),
         }
+    }
+
+    /// Whether a write may keep the fields that it leaves out. That of an SSH role does not, and a deletion would also
+    /// change `config/zeroaddress`.
+    pub(super) fn merges(&self) -> bool {
+        let Self::Route(kind, path) = self else {
+            return false;
+        };
+        path.as_str().starts_with("role") && kind.name != "ssh"
+            || written(kind, path).is_ok_and(|to| to.route.rewrite == Rewrite::Merges)
     }
 
     /// `None` if there is no record, or no route that reads it.

@@ -22,6 +22,7 @@ pub use rate_limit::RateState;
 use crate::base::Base;
 use crate::base::request::{Request, authenticate};
 use crate::features::quotas::rate_limit::{Counters, Rate};
+use crate::seal::holders::OPEN_PATHS;
 use holdfast_access::acl_of_caller;
 use holdfast_barrier::{Appended, Barrier, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{MountEntry, Namespace, Refusal, namespaces, normal_name};
@@ -39,6 +40,8 @@ use zeroize::Zeroizing;
 
 /// Maximum age of the quotas that a node applies, for each thousand namespaces with quotas.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of challenges, encrypted requests and proofs of key holders from one source in five seconds.
+const KEY_HOLDER_REQUESTS_MAX: u64 = 200;
 /// Paths without a limit.
 const UNLIMITED: [&str; 10] = [
     "sys/generate-root",
@@ -383,11 +386,17 @@ impl Limiter {
         request: &Request,
         shown: &mut Option<RateState>,
     ) -> Result<(), Refusal> {
-        let quotas = self.quotas(&base.barrier);
+        if OPEN_PATHS.contains(&request.path.as_str().trim_end_matches('/')) {
+            return self.limit_key_holder(request, shown);
+        }
         let full = &*full_path(request);
+        // Refreshing the quotas can wait for the disk, which a health check must not.
+        if UNLIMITED.contains(&full) {
+            return Ok(());
+        }
+        let quotas = self.quotas(&base.barrier);
         let global = quotas.get("").map(|(_, quotas)| quotas);
         if quotas.values().all(|(_, quotas)| quotas.rates.is_empty())
-            || UNLIMITED.contains(&full)
             || global.is_some_and(|global| {
                 let path = normal_path(full);
                 let mut exempt = global.exempt.iter().chain(&global.absolute_exempt);
@@ -429,6 +438,30 @@ impl Limiter {
             }
         }
         Ok(())
+    }
+
+    fn limit_key_holder(
+        &self,
+        request: &Request,
+        shown: &mut Option<RateState>,
+    ) -> Result<(), Refusal> {
+        let source = request.client.ip().map(holdfast_contract::network);
+        let client = source.map_or(rate_limit::Client::Shared, rate_limit::Client::Address);
+        let rate = Rate {
+            limit: KEY_HOLDER_REQUESTS_MAX,
+            interval: Duration::from_secs(5),
+            block: Duration::ZERO,
+        };
+        // No quota has an empty name.
+        let counted = (NamespaceId::ROOT, "".into(), client);
+        let (state, allowed) = self.counters.lock().take(counted, rate, Instant::now());
+        if allowed {
+            return Ok(());
+        }
+        *shown = Some(state);
+        let text =
+            "too many requests for key holders from this address; try again in a few seconds";
+        Err(Refusal::RateLimited(text.to_owned()))
     }
 
     fn quotas(&self, barrier: &Barrier) -> Arc<ByNamespace> {

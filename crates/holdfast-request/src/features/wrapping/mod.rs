@@ -78,15 +78,16 @@ pub(crate) fn wrap(
         form: whole.form,
         mount_type: whole.mount_type,
     };
-    let content = serde_json::to_string(&content)
+    let text = serde_json::to_string(&content)
         .map_err(|_| Refusal::Internal("response cannot be wrapped"))?;
     let ttl_s = ttl.as_secs().max(1);
     let id = jwt::requested(txn, client, ttl_s);
     let created = create_wrapping_token(txn, namespace.id, id, None, ttl_s, path.to_owned())?;
     txn.store(
         &wrapped_name(namespace.id, &created.key),
-        &Wrapped { content },
+        &Wrapped { content: text },
     )?;
+    reply.wrapped_auth = content.auth.map(Box::new);
     reply.reads = whole.reads;
     reply.wrap = Some(WrapReply {
         token: created.token.to_string(),

@@ -51,6 +51,15 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
 ];
 
+/// Replaces the routes of the cubbyhole when a wrapping token reads `response`, as Ruby's client does to unwrap.
+pub(crate) static CUBBYHOLE_ROUTES: &[&[Route]] = &[&[Route::new(
+    "response",
+    "Returns the wrapped response as a string, and revokes the wrapping token.",
+    &[],
+    &[Method::generate(unwrap_nested)],
+)
+.guard(Guard::WrappingToken)]];
+
 fn wrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if ctx.client.wrap_ttl.is_none() {
         let text =
@@ -125,6 +134,16 @@ fn unwrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     // Of two concurrent calls, the commit lets only one delete the token.
     revoke_token(ctx.txn, &found.token)?;
     content.reply()
+}
+
+fn unwrap_nested(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let mut reply = unwrap(ctx, call)?;
+    // Only its requester can carry out a request that needed approval. HEAD would lose the response.
+    if reply.follow_up.is_some() || ctx.client.is_head {
+        return Err(Refusal::Denied);
+    }
+    reply.is_nested = true;
+    Ok(reply)
 }
 
 fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

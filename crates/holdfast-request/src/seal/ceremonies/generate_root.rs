@@ -10,8 +10,11 @@ use crate::seal::recipients;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use holdfast_access::TOKEN_LEN;
-use holdfast_barrier::{Barrier, Ceremony, CeremonyKind, Contribution, Freshness, Task, Txn};
+use holdfast_barrier::{
+    Barrier, Ceremony, CeremonyKind, Contribution, Freshness, HolderContext, KeptToken, Task, Txn,
+};
 use holdfast_contract::{Fields, Refusal, Reply};
+use holdfast_recipients::Recipient;
 use serde_json::{Value as Json, json};
 use std::net::IpAddr;
 use subtle::ConstantTimeEq;
@@ -109,10 +112,16 @@ pub(super) async fn start_root(
     Ok(Reply::doubled(shown))
 }
 
-pub(super) async fn cancel_root(base: &Base) -> Result<Reply, Refusal> {
+pub(super) async fn cancel_root(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
     commit_ceremony(base, |txn| {
         if let Some(open) = Ceremony::find(txn, KIND)? {
             open.end(txn)?;
+            transcripts::record_cancellation(
+                txn,
+                &base.barrier,
+                fields,
+                &transcripts::describe(&open),
+            )?;
         }
         Ok(())
     })
@@ -174,6 +183,9 @@ async fn after_root_share(base: &Base, contribution: Contribution) -> Result<Jso
         }
         let token = holdfast_access::create_expiring_root_token(txn, *ttl_s)?;
         encoded = if let Some(recipient) = &recipient {
+            if keep_for_holder(txn, ceremony, recipient, &token, *ttl_s)? {
+                shown["kept_for_holder"] = true.into();
+            }
             let encrypted = recipients::encrypt_token(recipient, &token);
             encrypted.map_err(|why| cannot_encrypt("pgp_key", why))?
         } else {
@@ -190,6 +202,36 @@ async fn after_root_share(base: &Base, contribution: Contribution) -> Result<Jso
     shown["encoded_token"] = Json::from(encoded.as_str());
     shown["encoded_root_token"] = Json::from(encoded.as_str());
     Ok(shown)
+}
+
+/// If the recipient is a named holder, keeps the token for them: another holder may submit the last share.
+fn keep_for_holder(
+    txn: &mut Txn,
+    ceremony: &Ceremony,
+    to: &Recipient,
+    token: &str,
+    ttl_s: u64,
+) -> Result<bool, Refusal> {
+    let (config, recipient, id) = (
+        txn.trusted_seal_config()?,
+        to.fingerprint(),
+        ceremony.nonce(),
+    );
+    let key = config.held_with(&recipient).next().and(to.x25519());
+    let context = HolderContext::token(&config.cluster.to_string(), &id);
+    let Some(encrypted) =
+        key.and_then(|key| txn.encrypt_to_holder(&context, &key, token.as_bytes()))
+    else {
+        return Ok(false);
+    };
+    let expires_ms = txn.stamp_ms() + ttl_s * 1000;
+    txn.keep_token(KeptToken {
+        recipient,
+        id,
+        encrypted,
+        expires_ms,
+    })?;
+    Ok(true)
 }
 
 pub(crate) fn xor(text: &[u8], pad: &[u8]) -> Zeroizing<Vec<u8>> {

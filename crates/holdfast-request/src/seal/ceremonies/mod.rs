@@ -7,8 +7,11 @@ pub(crate) mod routes;
 mod transcripts;
 mod unseal;
 
+use super::holders::{custody, requests};
 use crate::base::Base;
+use crate::base::request::Request;
 use crate::base::transactions::DEADLINE;
+use crate::seal::holders::relay::CeremonyHost;
 use holdfast_barrier::{Ceremony, CeremonyError, CeremonyKind, Contribution, Freshness, Txn};
 use holdfast_contract::{CeremonyAction, Fields, Refusal, Reply, mounts};
 use holdfast_recipients::EncryptError;
@@ -16,26 +19,32 @@ use holdfast_types::NamespaceId;
 use std::net::IpAddr;
 
 pub(crate) use generate_root::xor;
-pub(crate) use transcripts::{new_shares, read as read_transcripts};
+pub(crate) use pending::{has_leader, own_progress, pending};
+pub(crate) use transcripts::{new_shares, read as read_transcripts, shown_participants};
+pub(crate) use unseal::refused_share;
 
 /// Runs an action. The caller has checked the route's guard. Where that is open, a share authorises the action.
 pub(crate) async fn act_in_ceremony(
-    base: &Base,
+    host: &dyn CeremonyHost,
     action: CeremonyAction,
     fields: &Fields,
-    from: Option<IpAddr>,
+    request: &Request,
 ) -> Result<Reply, Refusal> {
+    let (base, from) = (host.base(), request.client.ip());
     let nonce = || fields.text("nonce").unwrap_or_default();
     match action {
-        CeremonyAction::Pending => pending::pending(base),
+        CeremonyAction::Pending => pending(host).await.map(Reply::bare),
+        CeremonyAction::Challenge => requests::challenge(base),
+        CeremonyAction::HolderRequest => Box::pin(requests::answer(host, fields, request)).await,
+        CeremonyAction::Prove => Box::pin(custody::prove(base, fields, request)).await,
         CeremonyAction::Unseal => unseal::unseal(base, fields, from).await,
         CeremonyAction::RootStatus => generate_root::root_status(base),
         CeremonyAction::RootStart => generate_root::start_root(base, fields, from).await,
-        CeremonyAction::RootCancel => generate_root::cancel_root(base).await,
+        CeremonyAction::RootCancel => generate_root::cancel_root(base, fields).await,
         CeremonyAction::RootUpdate => generate_root::update_root(base, nonce(), fields, from).await,
         CeremonyAction::RekeyStatus => rekey::rekey_status(base),
         CeremonyAction::RekeyStart => rekey::start_rekey(base, fields, from).await,
-        CeremonyAction::RekeyCancel => rekey::cancel_rekey(base).await,
+        CeremonyAction::RekeyCancel => rekey::cancel_rekey(base, fields).await,
         CeremonyAction::RekeyUpdate => rekey::update_rekey(base, nonce(), fields, from).await,
         CeremonyAction::VerifyStatus => rekey::verify_status(base),
         CeremonyAction::VerifyRestart => rekey::restart_verify(base).await,
@@ -53,7 +62,7 @@ fn has_first_share(base: &Base, fields: &Fields) -> Result<bool, Refusal> {
     let checked = base.barrier.check_share(share);
     checked
         .map(|()| true)
-        .map_err(|why| unseal::refused_share(base, why))
+        .map_err(|why| refused_share(base, why))
 }
 
 /// Adds the share in `key` to the ceremony with this nonce, or to any if it is empty.
@@ -68,7 +77,7 @@ async fn contribute(
     let share = share.ok_or_else(|| Refusal::field("key", "is required"))?;
     let contributed = base.barrier.contribute(kind, nonce, share, from).await;
     contributed.map_err(|why| match why {
-        CeremonyError::Share(why) => unseal::refused_share(base, why),
+        CeremonyError::Share(why) => refused_share(base, why),
         CeremonyError::Begin(why) => base.not_begun(why, Freshness::Stale),
         CeremonyError::Txn(why) => why.into(),
         CeremonyError::None | CeremonyError::Nonce => Refusal::Invalid(why.to_string()),
@@ -86,7 +95,7 @@ async fn check_open(base: &Base, ceremony: &Ceremony) -> Result<(), Refusal> {
     Err(ended())
 }
 
-async fn commit_ceremony(
+pub(crate) async fn commit_ceremony(
     base: &Base,
     mut work: impl FnMut(&mut Txn) -> Result<(), Refusal>,
 ) -> Result<(), Refusal> {

@@ -2,8 +2,10 @@
 
 use super::transcripts::{describe, describe_verification, shown_participants};
 use crate::base::Base;
+use crate::seal::holders::relay::CeremonyHost;
+use crate::seal::recovery::recovery_plan;
 use holdfast_barrier::{Barrier, Ceremony, CeremonyKind, Txn, UNSEAL, Verification};
-use holdfast_contract::{Refusal, Reply};
+use holdfast_contract::Refusal;
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 
@@ -13,20 +15,43 @@ const ENDED_MAX: usize = 10;
 /// there is none.
 const LEADER_AGE_MS_MAX: u64 = 2_000;
 
+pub(crate) fn has_leader(barrier: &Barrier) -> bool {
+    let age_ms = barrier.replica().status().quorum_age_ms;
+    age_ms.is_some_and(|age_ms| age_ms < LEADER_AGE_MS_MAX)
+}
+
+/// What only this node may know: the shares that it has for unsealing, and its plan for a recovery.
+pub(crate) fn own_progress(base: &Base) -> Result<Json, Refusal> {
+    let given = base.barrier.unseal_participants();
+    let given = given.map_err(|why| base.fault(&why))?;
+    let plan = recovery_plan(base).ok().and_then(|plan| plan.data);
+    Ok(json!({ "unseal": shown_participants(&given), "recovery": plan }))
+}
+
 /// Anyone may see it, so it has numbers of shares but no names of their holders.
-pub(super) fn pending(base: &Base) -> Result<Reply, Refusal> {
+pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
+    let base = host.base();
+    let has_leader = has_leader(&base.barrier);
+    let config = base.barrier.config().map_err(|why| base.fault(&why))?;
+    let is_usual = has_leader && sealed_nodes(&base.barrier, base.barrier.is_sealed()).is_empty();
+    let mut progress = Vec::new();
+    if config.is_some() && !is_usual {
+        progress = host.peer_progress().get(base).await;
+    }
+    progress.push(own_progress(base)?);
+    let plans = progress.iter().map(|one| &one["recovery"]);
+    let plans = plans.filter(|plan| !has_leader && plan.is_object());
     let status = base.barrier.seal_status();
     let status = status.map_err(|why| base.fault(&why))?;
     let mut pending = Vec::new();
     let sealed = sealed_nodes(&base.barrier, status.sealed);
     if status.initialized && !sealed.is_empty() {
-        let participants = base.barrier.unseal_participants();
-        let participants = participants.map_err(|why| base.fault(&why))?;
+        let given = progress.iter().filter_map(|one| one["unseal"].as_array());
         pending.push(json!({
             "ceremony": serde_json::from_str::<Json>(UNSEAL).unwrap_or_default(),
             "sealed_nodes": sealed,
             "required": status.threshold,
-            "participants": shown_participants(&participants),
+            "participants": given.max_by_key(|given| given.len()),
         }));
     }
     let mut ended = Vec::new();
@@ -34,25 +59,26 @@ pub(super) fn pending(base: &Base) -> Result<Reply, Refusal> {
         let mut txn = base.begin_local()?;
         add_open(&base.barrier, &mut txn, &mut pending)?;
         let transcripts = txn.transcripts()?;
-        let newest = transcripts.iter().rev().take(ENDED_MAX);
+        let newest = transcripts.iter().rev();
         let ids = newest.filter_map(|transcript| {
             let ceremony = serde_json::from_str::<Json>(&transcript.ceremony).ok()?;
             ceremony.get("id").cloned()
         });
-        ended = ids.collect();
+        ended = ids.take(ENDED_MAX).collect();
     }
-    let age_ms = base.barrier.replica().status().quorum_age_ms;
     let (cluster, name) = status.cluster.unzip();
     let cluster = cluster.map(|cluster| cluster.to_string());
-    Ok(Reply::bare(json!({
+    Ok(json!({
         "initialized": status.initialized,
         "sealed": status.sealed,
         "cluster_id": cluster,
         "cluster_name": name,
-        "has_leader": age_ms.is_some_and(|age_ms| age_ms < LEADER_AGE_MS_MAX),
+        "has_leader": has_leader,
         "pending": pending,
         "completed": ended,
-    })))
+        "named": config.is_some_and(|config| config.seals().any(|seal| !seal.holders.is_empty())),
+        "recovery": plans.max_by_key(|plan| (plan["approvals"].as_u64(), plan["node_id"].as_u64())),
+    }))
 }
 
 /// The ids of the nodes that are sealed, as far as this node knows.
@@ -85,13 +111,11 @@ fn add_open(barrier: &Barrier, txn: &mut Txn, pending: &mut Vec<Json>) -> Result
     }
     let verification = Verification::find(txn)?;
     if let Some(verification) = verification.filter(|verification| verification.required) {
-        let shown = verification.shown().iter();
-        let participants: Vec<Json> = shown.map(|share| json!({ "share": share })).collect();
         pending.push(json!({
             "ceremony": describe_verification(&verification),
             "required": verification.count,
             "new_threshold": verification.threshold,
-            "participants": participants,
+            "participants": shown_participants(&verification.participants()),
         }));
     }
     Ok(())

@@ -3,10 +3,11 @@
 use super::{cannot_encrypt, ended, in_progress, transcripts};
 use super::{check_open, commit_ceremony, contribute, has_first_share, unseal};
 use crate::base::Base;
+use crate::seal::holders::naming::NewHolders;
 use crate::seal::recipients::{self, ShownShares};
 use holdfast_barrier::{
     Barrier, Ceremony, CeremonyKind, Contribution, NewShares, RekeyError, ShareBackup, Shown, Task,
-    Verification, create_next_shares, discard_next_shares, show_share,
+    Txn, Verification, create_next_shares, discard_next_shares, show_share,
 };
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_recipients::Recipient;
@@ -67,10 +68,10 @@ pub(super) async fn start_rekey(
     fields: &Fields,
     from: Option<IpAddr>,
 ) -> Result<Reply, Refusal> {
-    let new = requested(fields)?;
     let has_share = has_first_share(base, fields)?;
     let mut nonce = String::new();
     commit_ceremony(base, |txn| {
+        let started = requested(txn, fields)?;
         if Ceremony::find(txn, KIND)?.is_some() {
             return Err(in_progress());
         }
@@ -78,9 +79,8 @@ pub(super) async fn start_rekey(
             let text = "the new shares of the last rekey are not verified yet; verify them, or cancel it first";
             return Err(Refusal::Invalid(text.to_owned()));
         }
-        let started = Ceremony::new(txn, Task::Rekey(new.clone()));
-nonce = started.nonce();
-Ok(started.store(txn)?)
+        nonce = started.nonce();
+        Ok(started.store(txn)?)
     })
     .await?;
     tracing::warn!("rekey started");
@@ -90,12 +90,20 @@ Ok(started.store(txn)?)
     rekey_status(base)
 }
 
-pub(super) async fn cancel_rekey(base: &Base) -> Result<Reply, Refusal> {
+pub(super) async fn cancel_rekey(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
     commit_ceremony(base, |txn| {
         if let Some(open) = Ceremony::find(txn, KIND)? {
             open.end(txn)?;
-        } else if Verification::find(txn)?.is_some_and(|verification| verification.required) {
+            transcripts::record_cancellation(
+                txn,
+                &base.barrier,
+                fields,
+                &transcripts::describe(&open),
+            )?;
+        } else if let Some(open) = Verification::find(txn)?.filter(|open| open.required) {
             discard_next_shares(txn)?;
+            let cancelled = transcripts::describe_verification(&open);
+            transcripts::record_cancellation(txn, &base.barrier, fields, &cancelled)?;
         }
         Ok(())
     })
@@ -117,7 +125,8 @@ pub(super) async fn update_rekey(
         return Ok(Reply::bare(shown));
     }
     let new = new_shares(ceremony).ok_or(Refusal::Internal("ceremony of another kind"))?;
-    let (made, verification) = replace_shares(base, new, &contribution).await?;
+    let named = NewHolders::parse(&ceremony.holders)?;
+    let (made, verification) = replace_shares(base, new, &named, &contribution).await?;
     tracing::warn!("new key shares created");
     let mut shown = json!({
         "nonce": ceremony.nonce(),
@@ -128,6 +137,7 @@ pub(super) async fn update_rekey(
         "backup": new.backup,
         "verification_required": verification.required,
     });
+    named.show(&mut shown, "holders");
     if verification.required {
         shown["verification_nonce"] = Json::from(verification.nonce());
     } else {
@@ -141,6 +151,7 @@ pub(super) async fn update_rekey(
 async fn replace_shares(
     base: &Base,
     new: &NewShares,
+    named: &NewHolders,
     contribution: &Contribution,
 ) -> Result<(ShownShares, Verification), Refusal> {
     let recipients = recipients::parse_all("pgp_keys", &new.recipients)?;
@@ -150,7 +161,8 @@ async fn replace_shares(
             return Err(ended());
         }
         let (shares, verification) = create_next_shares(txn, new, contribution)?;
-        let made = ShownShares::new(&shares, &recipients)
+        named.enroll(txn, &shares)?;
+        let made = ShownShares::new(&shares, &named.recipients(&recipients))
             .map_err(|why| cannot_encrypt("pgp_keys", why))?;
         if new.backup {
             let fingerprints = recipients.iter().map(Recipient::fingerprint);
@@ -161,7 +173,7 @@ async fn replace_shares(
             };
             txn.store(&ShareBackup::record(), &backup)?;
         }
-        let numbers = transcripts::new_shares(&shares, &new.fingerprints);
+        let numbers = transcripts::new_shares(&shares, &new.fingerprints, named);
         transcripts::record(txn, contribution, &numbers)?;
         result = Some((made, verification));
         Ok(())
@@ -230,23 +242,39 @@ const fn new_shares(ceremony: &Ceremony) -> Option<&NewShares> {
     }
 }
 
-fn requested(fields: &Fields) -> Result<NewShares, Refusal> {
-    let count = crate::seal::count(fields, "secret_shares")?;
+fn requested(txn: &mut Txn, fields: &Fields) -> Result<Ceremony, Refusal> {
+    let named = NewHolders::of_rekey(txn, fields)?;
+    let is_named = !named.0.is_empty();
+    let count = named.count(fields, "secret_shares", "pgp_keys")?;
+    let verify = fields.boolean("require_verification").unwrap_or(is_named);
+    if is_named && !verify {
+        return Err(Refusal::field(
+            "require_verification",
+            "must be true with holders",
+        ));
+    }
     let recipients = recipients::of_shares(fields, "pgp_keys", count)?;
     let backup = fields.boolean("backup") == Some(true);
     if backup && recipients.is_empty() {
         return Err(Refusal::field("backup", "is only possible with pgp_keys"));
     }
-    let threshold = crate::seal::count(fields, "secret_threshold")?;
+    let threshold = match fields.integer("secret_threshold") {
+        None if is_named => txn.trusted_seal_config()?.active.shares.threshold(),
+        _ => crate::seal::count(fields, "secret_threshold")?,
+    };
     holdfast_barrier::check_share_counts(count, threshold)
         .map_err(|why| Refusal::Invalid(why.to_string()))?;
-    Ok(NewShares {
+    let new = NewShares {
         count,
         threshold,
         recipients: fields.texts("pgp_keys").unwrap_or_default().to_vec(),
-        fingerprints: recipients.iter().map(Recipient::fingerprint).collect(),
+        fingerprints: named.fingerprints(&recipients),
         backup,
-        verify: fields.boolean("require_verification") == Some(true),
+        verify,
+    };
+    Ok(Ceremony {
+        holders: named.0.into_iter().map(|(_, line)| line).collect(),
+        ..Ceremony::new(txn, Task::Rekey(new))
     })
 }
 

@@ -194,6 +194,8 @@ pub(crate) static ROUTES: &[Route] = &[
                 "Keep the previous key shares valid until all holders have submitted the new ones to `rekey/verify`.",
             )
             .public(),
+            crate::seal::holders::naming::HOLDERS,
+            Field::new("replace", FieldKind::Text, "The name of a holder whom `holders` replaces. All others stay."),
             Field::inert("stored_shares", FieldKind::Integer, "0", "Automatic seals have a key of their own and store no shares."),
             STARTING_KEY,
         ],

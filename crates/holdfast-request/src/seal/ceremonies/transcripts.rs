@@ -1,12 +1,13 @@
 //! What holders are shown of a ceremony, and the transcripts of completed ones.
 
 use crate::cluster::members;
+use crate::seal::holders::naming::NewHolders;
 use holdfast_audit::SignedTranscripts;
 use holdfast_barrier::{
-    Ceremony, Completed, Contribution, Participant, Share, Task, Transcript, Txn, TxnError,
-    Verification,
+    Barrier, Ceremony, Completed, Contribution, Participant, Share, Task, Transcript, Txn,
+    TxnError, Verification,
 };
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Context, Fields, Refusal, Reply};
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 
@@ -32,6 +33,9 @@ pub(super) fn describe(ceremony: &Ceremony) -> Json {
             "verify": new.verify,
         }),
     };
+    if !ceremony.holders.is_empty() {
+        shown["named"] = true.into();
+    }
     shown["id"] = Json::from(ceremony.nonce());
     shown
 }
@@ -42,9 +46,12 @@ pub(super) fn describe_verification(verification: &Verification) -> Json {
 }
 
 /// The numbers of new shares and the fingerprints of their recipients.
-pub(crate) fn new_shares(shares: &[Share], recipients: &[String]) -> Json {
+pub(crate) fn new_shares(shares: &[Share], recipients: &[String], named: &NewHolders) -> Json {
     let shares = shares.iter().enumerate().map(|(at, share)| {
         let mut shown = json!({ "share": share.index() });
+        if let Some((holder, _)) = named.0.get(at) {
+            shown["name"] = holder.name.as_str().into();
+        }
         if let Some(recipient) = recipients.get(at) {
             shown["recipient"] = Json::from(recipient.as_str());
         }
@@ -72,22 +79,37 @@ pub(super) fn record_verification(
     txn: &mut Txn,
     verification: &Verification,
 ) -> Result<(), TxnError> {
-    let participants = verification.shown().iter().map(|share| Participant {
-        share: *share,
-        given: None,
-    });
     txn.record_ceremony(Completed {
         ceremony: describe_verification(verification).to_string(),
         result: json!({}).to_string(),
         required: verification.count,
-        participants: participants.collect(),
+        participants: verification.participants(),
+    })
+}
+
+/// Writes the transcript of a cancellation, with the holder whose share is in `key`.
+pub(super) fn record_cancellation(
+    txn: &mut Txn,
+    barrier: &Barrier,
+    fields: &Fields,
+    cancelled: &Json,
+) -> Result<(), TxnError> {
+    let by = (fields.text("key")).and_then(|share| barrier.participant_of(share).ok());
+    txn.record_ceremony(Completed {
+        ceremony: json!({ "kind": "cancel", "cancelled": cancelled }).to_string(),
+        result: json!({}).to_string(),
+        required: by.is_some().into(),
+        participants: by.into_iter().collect(),
     })
 }
 
 /// Participants in responses and transcripts.
-pub(super) fn shown_participants(participants: &[Participant]) -> Json {
+pub(crate) fn shown_participants(participants: &[Participant]) -> Json {
     let shown = participants.iter().map(|participant| {
         let mut shown = json!({ "share": participant.share });
+        if let Some(set) = participant.set {
+            shown["set_id"] = hex::encode(set).into();
+        }
         if let Some((node, time_ms)) = participant.given {
             shown["node_id"] = Json::from(node.0);
             shown["time"] = Json::from(rfc3339(time_ms));
@@ -103,13 +125,26 @@ fn line(transcript: &Transcript) -> Result<String, Refusal> {
         parsed.map_err(|_| Refusal::Internal("transcript"))
     };
     let fingerprints = |sets: &[[u8; 16]]| sets.iter().map(hex::encode).collect::<Vec<_>>();
+    let mut result = parse(&transcript.result)?;
+    let names = result
+        .as_object_mut()
+        .and_then(|result| result.remove("names"));
+    let mut participants = shown_participants(&transcript.participants);
+    for one in participants.as_array_mut().into_iter().flatten() {
+        if let Some(name) = names
+            .as_ref()
+            .and_then(|names| names.get(one["share"].to_string()))
+        {
+            one["name"] = name.clone();
+        }
+    }
     let shown = json!({
         "number": transcript.number,
         "time": rfc3339(transcript.time_ms),
         "ceremony": parse(&transcript.ceremony)?,
-        "result": parse(&transcript.result)?,
+        "result": result,
         "required": transcript.required,
-        "participants": shown_participants(&transcript.participants),
+        "participants": participants,
         "share_sets_before": fingerprints(&transcript.before),
         "share_sets_after": fingerprints(&transcript.after),
     });

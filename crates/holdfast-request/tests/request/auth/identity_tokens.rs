@@ -63,14 +63,19 @@ async fn fixture() -> Fixture {
 }
 
 impl Fixture {
-    async fn code(&self) -> String {
+    async fn authorize(&self, max_age: &str) -> Map<String, Json> {
         let query = format!(
             "response_type=code&client_id={}&redirect_uri=https://app/back&scope=openid user&state=s&nonce=n\
-             &code_challenge={CHALLENGE}&code_challenge_method=S256",
+             &code_challenge={CHALLENGE}&code_challenge_method=S256&max_age={max_age}",
             self.client["client_id"].as_str().unwrap()
         );
         let path = format!("{PROVIDER}/authorize?{query}");
-        let answer = self.cluster.node.data(&self.token, &path).await;
+        let reply = expect_ok(self.cluster.node.read(&self.token, &path).await);
+        reply.data.unwrap()
+    }
+
+    async fn code(&self) -> String {
+        let answer = self.authorize("").await;
         assert_eq!(answer["state"], json!("s"));
         answer["code"].as_str().unwrap().to_owned()
     }
@@ -133,6 +138,24 @@ async fn client_learns_who_user_is() {
     let body = json!({ "disabled": true });
     fixture.cluster.node.post(root, &path, body).await;
     assert_eq!(fixture.user_info(&tokens["access_token"]).await.0, 401);
+}
+
+#[tokio::test]
+async fn max_age_limits_the_age_of_the_login() {
+    let fixture = fixture().await;
+    let node = &fixture.cluster.node;
+    let path = format!("auth/token/lookup?token={}", fixture.token);
+    let login = node.data(&fixture.cluster.root, &path).await;
+    let later_s = login["creation_time"].as_u64().unwrap() + 62;
+    fixture.cluster.set_time_ms(later_s * 1000).await;
+    assert_eq!(fixture.authorize("60").await["error"], "max_age_violation");
+    let answer = fixture.authorize("3600").await;
+    let code = answer["code"].as_str().unwrap();
+    let later = format!("{code}0");
+    assert_eq!(fixture.exchange(node, &later, VERIFIER).await.0, 400);
+    let (_, tokens) = fixture.exchange(node, code, VERIFIER).await;
+    let id = claims(&tokens["id_token"]);
+    assert_eq!(id["auth_time"], login["creation_time"]);
 }
 
 #[tokio::test]

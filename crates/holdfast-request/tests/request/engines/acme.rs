@@ -297,7 +297,7 @@ async fn web_server_found_by_chosen_resolver_proves_control() {
     let made = client.post(&at("new-account"), "{}").await;
     client.account = Some(header(&made, "location"));
     for (permitted, excluded, expected) in [
-        ("", "", "valid"),
+        ("", "", "invalid"),
         ("127.0.0.0/8", "127.81.0.0/16", "valid"),
         ("127.81.0.0/16", "", "invalid"),
         ("127.0.0.0/8", "127.80.0.1", "invalid"),

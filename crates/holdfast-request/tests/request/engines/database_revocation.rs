@@ -337,7 +337,12 @@ async fn postgres_always_runs_the_operators_statements() {
     let sql = |statement: &str| admin_sql(&server, statement);
     sql("CREATE SCHEMA app; CREATE USER weak PASSWORD 'canary-admin'");
     let block = "DO $$ BEGIN DROP USER {{name}}; DELETE FROM app.logins; END $$";
-    statements_always_run(postgres_settings(&server), sql, block).await;
+    Box::pin(statements_always_run(
+        postgres_settings(&server),
+        sql,
+        block,
+    ))
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -351,7 +356,12 @@ async fn mariadb_always_runs_and_commits_the_operators_statements() {
     );
     sql("SET GLOBAL autocommit = 0");
     let block = "BEGIN NOT ATOMIC DROP USER {{name}}; DELETE FROM app.logins; END";
-    statements_always_run(mariadb_settings(&server, "admin"), sql, block).await;
+    Box::pin(statements_always_run(
+        mariadb_settings(&server, "admin"),
+        sql,
+        block,
+    ))
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

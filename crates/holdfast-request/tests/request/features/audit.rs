@@ -84,7 +84,7 @@ async fn record_has_vaults_format_with_hashed_values() {
     );
     for record in written {
         assert_eq!(record["auth"]["policies"], json!(["root"]));
-        assert_eq!(record["request"]["operation"], "update");
+        assert_eq!(record["request"]["operation"], "create");
         assert_eq!(record["request"]["mount_type"], "kv");
         assert_eq!(record["request"]["data"]["password"], hash);
         let port = record["request"]["data"]["port"].as_str().unwrap();
@@ -97,6 +97,13 @@ async fn record_has_vaults_format_with_hashed_values() {
     assert!(matches!(expect_refusal(refused), Refusal::InvalidToken));
     let last = audited.records().pop().unwrap();
     assert_eq!(last["error"], "permission denied: invalid token");
+
+    expect_refusal(node.read(root, "kv/absent").await);
+    for (filter, found) in [("operation=update", "create"), ("errors=true", "not found")] {
+        let path = format!("sys/audit-search?path=kv/&{filter}");
+        let result = json!(node.data(root, &path).await).to_string();
+        assert!(result.contains(found), "{result}");
+    }
 }
 
 #[tokio::test]
@@ -417,7 +424,7 @@ async fn search_finds_requests_by_caller_and_result() {
             found["complete"] == true,
         )
     };
-    let all = ["read ", "read permission denied", "update "];
+    let all = ["read ", "read permission denied", "create "];
     let (found, complete) = search("path=kv/app").await;
     assert_eq!((found, complete), (all.join(", "), true));
     for (filter, expected) in [

@@ -60,6 +60,15 @@ async fn rate_limit_spares_operators_and_other_paths() {
     expect_not_found(cluster.node.read(root, path).await);
 }
 
+#[tokio::test(start_paused = true)]
+async fn health_check_does_not_refresh_the_quotas() {
+    let cluster = TestCluster::open().await;
+    tokio::time::advance(Duration::from_secs(2)).await;
+    let second_read = || panic!("it may read only the seal");
+    cluster.replica.after_view(1, second_read);
+    cluster.node.data("", "sys/health").await;
+}
+
 #[tokio::test]
 async fn global_limit_never_affects_unseal_and_health() {
     let cluster = TestCluster::open().await;

@@ -19,7 +19,7 @@ async fn wrapped_response_is_returned_once() {
     assert_eq!(looked.data.unwrap()["creation_path"], json!("kv/a"));
     // The token can do nothing else.
     expect_denied(node.read(&token, "kv/a").await);
-    expect_denied(node.read(&token, "cubbyhole/response").await);
+    expect_denied(node.read(&token, "cubbyhole/other").await);
     // Both nodes unwrap at the same time: by body and by header.
     let body = json!({ "token": token });
     let (one, two) = tokio::join!(

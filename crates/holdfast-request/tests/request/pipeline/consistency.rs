@@ -6,6 +6,7 @@ use crate::fixture::{
 };
 use holdfast_barrier::{CommitError, Environment, Freshness, SystemEnvironment};
 use holdfast_contract::Refusal;
+use holdfast_machine::testing::Step;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -203,7 +204,11 @@ async fn response_for_deleted_version_has_an_index() {
 #[tokio::test]
 async fn seal_that_was_not_committed_reports_unknown_outcome() {
     let cluster = TestCluster::open().await;
-    cluster.replica.refuse_next_proposal();
+    for _attempt in ["with a transcript", "without"] {
+        let replica = Arc::clone(&cluster.replica);
+        let refuse = async move { replica.refuse_next_proposal() };
+        cluster.replica.before_next(Step::Propose, refuse);
+    }
     let refusal = expect_refusal(cluster.write("sys/seal", json!({})).await);
     assert!(
         matches!(refusal, Refusal::Commit(CommitError::Unknown(_))),

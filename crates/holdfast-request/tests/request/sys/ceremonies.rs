@@ -366,7 +366,11 @@ async fn completed_ceremonies_leave_signed_transcripts() {
     holders.put(attempt, key(0)).await;
     holders.put("sys/generate-root/update", key(1)).await;
 
-    let found = transcripts(&holders).await;
+    let mut found = transcripts(&holders).await;
+    assert_eq!(
+        found.remove(2)["ceremony"]["cancelled"]["kind"],
+        "generate-root"
+    );
     let kinds: Vec<&str> = found
         .iter()
         .map(|one| one["ceremony"]["kind"].as_str().unwrap())

@@ -4,6 +4,7 @@ pub(crate) mod background;
 mod ceremonies;
 mod cluster_settings;
 mod inventory;
+mod key_holders;
 mod keyring;
 mod kv_upgrade;
 pub(crate) mod members;

@@ -561,6 +561,18 @@ async fn application_gets_the_answer_after_a_click() {
 }
 
 #[tokio::test]
+async fn login_older_than_max_age_is_repeated() {
+    let path = "POST identity/oidc/provider/main/authorize";
+    let api = with_application(true).with(path, 400, json!({ "error": "max_age_violation" }));
+    let mut visit = Visit::new(&api);
+    visit.sign_in().await;
+    let address = format!("{AUTHORIZE}&max_age=1");
+    let token = visit.get(&address).await.token();
+    let answer = visit.post(&address, &[("csrf", &token)]).await;
+    assert!(answer.location().contains("max_age%3D60"));
+}
+
+#[tokio::test]
 async fn browser_is_not_sent_to_unknown_addresses() {
     let refused = json!({ "errors": ["field \"redirect_uri\": is not allowed for the client"] });
     let api = table().with("GET identity/oidc/provider/main/client", 400, refused);

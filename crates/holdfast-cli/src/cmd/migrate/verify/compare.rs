@@ -1,5 +1,6 @@
 //! Decides whether two responses mean the same.
 
+use super::rank::{Rank, class_of};
 use serde_json::{Map, Value as Json};
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
@@ -23,9 +24,25 @@ impl Rules {
         &self,
         source: &Map<String, Json>,
         target: &Map<String, Json>,
-    ) -> Vec<String> {
-        let differs = |name: &&String| !self.same_member(name, source, target, false);
-        source.keys().filter(differs).cloned().collect()
+    ) -> Vec<(String, Rank)> {
+        let ranked =
+            |name: &String| Some((name.clone(), self.rank(name, [source, target], false)?));
+        source.keys().filter_map(ranked).collect()
+    }
+
+    /// `None` if the member does not differ.
+    fn rank(&self, name: &str, both: [&Map<String, Json>; 2], if_set: bool) -> Option<Rank> {
+        if self.same_member(name, both[0], both[1], if_set) {
+            return None;
+        }
+        match both.map(|members| members.get(name).unwrap_or(&Json::Null)) {
+            [Json::Object(old), Json::Object(new)] if class_of(name) == Some("settings") => {
+                let if_set = if_set || self.if_set.contains(&name);
+                let rank = |name: &String| self.rank(name, [old, new], if_set);
+                old.keys().chain(new.keys()).filter_map(rank).max()
+            }
+            [old, new] => Some(Rank::of_field(name, old, new)),
+        }
     }
 
     fn same_member(
@@ -84,7 +101,7 @@ impl Rules {
     }
 }
 
-/// Equality, except that Vault returns `1.10` as `1.1`, and rounds long numbers to the nearest `f64`.
+/// Equality, except that KV version 2 of Vault returns `1.10` as `1.1`, and rounds long numbers to the nearest `f64`.
 pub(super) fn is_equal(source: &Json, target: &Json) -> bool {
     match (source, target) {
         (Json::Object(source), Json::Object(target)) => has_equal_members(source, target),
@@ -102,7 +119,7 @@ pub(super) fn is_equal(source: &Json, target: &Json) -> bool {
     }
 }
 
-pub(super) fn has_equal_members(source: &Map<String, Json>, target: &Map<String, Json>) -> bool {
+fn has_equal_members(source: &Map<String, Json>, target: &Map<String, Json>) -> bool {
     let has =
         |(name, one): (&String, &Json)| target.get(name).is_some_and(|other| is_equal(one, other));
     source.len() == target.len() && source.iter().all(has)
@@ -113,7 +130,7 @@ fn as_set(items: &[Json]) -> std::collections::BTreeSet<String> {
 }
 
 /// Whether a value is the same as none.
-fn is_zero(value: &Json) -> bool {
+pub(super) fn is_zero(value: &Json) -> bool {
     match value {
         Json::Null => true,
         Json::Bool(value) => !value,
@@ -124,10 +141,14 @@ fn is_zero(value: &Json) -> bool {
     }
 }
 
+pub(super) fn parse_time(text: &str) -> Option<OffsetDateTime> {
+    OffsetDateTime::parse(text, &Rfc3339).ok()
+}
+
 /// The servers differ in precision and time zone.
 fn is_same_time(one: &str, other: &str) -> bool {
-    match [one, other].map(|text| OffsetDateTime::parse(text, &Rfc3339)) {
-        [Ok(one), Ok(other)] => (one - other).abs() <= Duration::SECOND,
+    match [one, other].map(parse_time) {
+        [Some(one), Some(other)] => (one - other).abs() <= Duration::SECOND,
         _ => false,
     }
 }
@@ -167,6 +188,20 @@ mod tests {
             if_set: vec!["lockout"],
         };
         let found = rules.differing(source.as_object().unwrap(), target.as_object().unwrap());
+        let found: Vec<String> = found.into_iter().map(|(name, _)| name).collect();
         assert_eq!(found, ["statements", "metadata", "claims", "limit", "lost"]);
+    }
+
+    #[test]
+    fn differences_are_ranked_by_their_effect() {
+        for line in include_str!("rank-examples.txt").lines().skip(1) {
+            let cells: Vec<&str> = line.split(" | ").collect();
+            let value = |at: usize| serde_json::from_str(cells[at]).unwrap();
+            let rank = match cells[1] {
+                "policy" => Rank::of_policy(cells[2], cells[3]),
+                name => Rank::of_field(name, &value(2), &value(3)),
+            };
+            assert_eq!(rank.name(), cells[0], "{line}");
+        }
     }
 }

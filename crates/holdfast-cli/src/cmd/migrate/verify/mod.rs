@@ -1,34 +1,38 @@
 //! `holdfast migrate verify`: reads the same paths from the source and from Holdfast, and compares them.
 
 mod compare;
+mod own;
+mod rank;
 mod report;
 mod servers;
 mod table;
 mod walk;
 
+use super::progress::Progress;
 use crate::cmd::import::SourceAccess;
 use crate::failure::Failure;
-use crate::output::print_stderr;
 use crate::session::Session;
 use clap::Args;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use holdfast_client::Request;
 use report::{Finding, Report};
 use servers::{Fault, Servers};
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
 use walk::{Step, Walk};
+
+pub(super) use walk::kind_of;
 
 /// Paths that are read at the same time.
 const AT_ONCE: usize = 16;
-const PROGRESS: Duration = Duration::from_secs(1);
 
 #[derive(Args)]
 pub(crate) struct VerifyArgs {
     /// URL of Vault or OpenBao, including the port. Its token comes from VAULT_TOKEN.
     #[arg(long, value_name = "URL")]
     against: String,
+    /// Path that only Holdfast should have, such as another administrator; `*` is any text. Can be repeated.
+    #[arg(long, value_name = "PATH")]
+    expect: Vec<String>,
     #[command(flatten)]
     access: SourceAccess,
 }
@@ -44,15 +48,10 @@ impl VerifyArgs {
             session.client.with_wrap_ttl(""),
         ]);
         Box::pin(servers.check_roles()).await?;
-        let own = servers
-            .read([true; 2], || Request::get("auth/token/lookup-self"))
-            .await;
-        // A token that may not look itself up is compared like any other.
-        let own = own.into_iter().flatten().flatten();
         let walk = Walk {
             servers: &servers,
             rows: &rows,
-            accessors: own.filter_map(|mut data| data.remove("accessor")).collect(),
+            own: Box::pin(own::Own::read(&servers, self.expect)).await,
         };
         compare_all(&walk).await?.print(session.out)
     }
@@ -62,8 +61,9 @@ async fn compare_all(walk: &Walk<'_>) -> Result<Report, Failure> {
     let mut report = Report::default();
     // Depth first, so that only the lists on one way down are in memory.
     let mut waiting = Vec::from(Step::of_namespace(""));
+    waiting.push(Step::Ledger(String::new()));
     let mut running = FuturesUnordered::new();
-    let mut reported = Instant::now();
+    let mut progress = Progress::new("paths compared", None);
     loop {
         while running.len() < AT_ONCE
             && let Some(step) = waiting.pop()
@@ -87,13 +87,6 @@ async fn compare_all(walk: &Walk<'_>) -> Result<Report, Failure> {
             Err(Fault::Unread(why)) => report.add(step.path(), Finding::Unread(why)),
             Err(Fault::Fatal(failure)) => return Err(failure),
         }
-        if reported.elapsed() >= PROGRESS {
-            reported = Instant::now();
-            print_stderr(&format!(
-                "{} paths compared, at least {} to go",
-                report.compared,
-                waiting.len() + running.len()
-            ));
-        }
+        progress.set(report.compared);
     }
 }

@@ -1,5 +1,6 @@
 //! The result of a comparison. It has paths and the names of fields, but no values.
 
+use super::rank::Rank;
 use crate::cli::{EXIT_FOUND, EXIT_INCOMPLETE};
 use crate::failure::Failure;
 use crate::output::{Output, one_line};
@@ -7,78 +8,95 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-/// Maximum number of paths that `holdfast migrate verify` names. Further ones are counted.
+/// Maximum number of paths that `holdfast migrate verify` names for each rank. Further ones are counted.
 const NAMED_MAX: usize = 10_000;
+/// Maximum number of cosmetic differences that `holdfast migrate verify` prints as text.
+const COSMETIC_LINES_MAX: usize = 20;
 
 pub(super) enum Finding {
     Equal,
     /// With the names of the fields.
-    Different(Vec<String>),
-    Missing,
-    Extra,
+    Different(Vec<String>, Rank),
+    Missing(Rank),
+    Extra(Rank),
     Unread(String),
 }
 
 #[derive(Default)]
 pub(super) struct Report {
-    pub(super) compared: u64,
+    pub(super) compared: usize,
     findings: BTreeMap<String, Finding>,
+    /// The numbers of findings by rank; `None` for unread paths.
+    counts: BTreeMap<Option<Rank>, usize>,
     unnamed: u64,
-    differs: bool,
-    is_incomplete: bool,
 }
 
 impl Report {
     pub(super) fn add(&mut self, path: String, finding: Finding) {
-        match finding {
-            Finding::Equal => {
-                self.compared += 1;
-                return;
+        self.compared += usize::from(!matches!(finding, Finding::Unread(_)));
+        let rank = match finding {
+            Finding::Equal => return,
+            Finding::Unread(_) => None,
+            Finding::Different(_, rank) | Finding::Missing(rank) | Finding::Extra(rank) => {
+                Some(rank)
             }
-            Finding::Unread(_) => self.is_incomplete = true,
-            _ => {
-                self.compared += 1;
-                self.differs = true;
-            }
-        }
-        if self.findings.len() < NAMED_MAX {
+        };
+        let count = self.counts.entry(rank).or_default();
+        *count += 1;
+        if *count <= NAMED_MAX {
             self.findings.insert(path, finding);
-        } else {
+        } else if rank != Some(Rank::Cosmetic) {
             self.unnamed += 1;
         }
     }
 
     pub(super) fn print(&self, out: Output) -> Result<ExitCode, Failure> {
-        let (mut differences, mut unread, mut lines) = (Vec::new(), Vec::new(), Vec::new());
+        let [mut differences, mut harmless, mut unread] = [const { Vec::new() }; 3];
+        let mut lines = Vec::new();
         for (path, finding) in &self.findings {
-            let (state, fields, text) = match finding {
+            let (state, fields, text, rank) = match finding {
                 Finding::Equal => continue,
                 Finding::Unread(why) => {
                     unread.push(json!({ "path": path, "why": why }));
                     lines.push(format!("{path} was not compared: {why}"));
                     continue;
                 }
-                Finding::Different(fields) => (
-                    "different",
-                    fields.clone(),
-                    format!("differs in {}", fields.join(", ")),
-                ),
-                Finding::Missing => ("missing", Vec::new(), "is missing in Holdfast".to_owned()),
-                Finding::Extra => ("extra", Vec::new(), "is only in Holdfast".to_owned()),
+                Finding::Different(fields, rank) => ("different", &fields[..], "differs in ", rank),
+                Finding::Missing(rank) => ("missing", &[][..], "is missing in Holdfast", rank),
+                Finding::Extra(rank) => ("extra", &[][..], "is only in Holdfast", rank),
             };
-            differences.push(json!({ "path": path, "state": state, "fields": fields }));
-            lines.push(format!("{path} {text}"));
+            let (matters, rank) = (*rank != Rank::Cosmetic, rank.name());
+            if matters || harmless.len() < COSMETIC_LINES_MAX {
+                lines.push(format!("{rank}: {path} {text}{}", fields.join(", ")));
+            }
+            let shown = json!({ "path": path, "state": state, "fields": fields, "rank": rank });
+            match matters {
+                true => differences.push(shown),
+                false => harmless.push(shown),
+            }
         }
+        let count = |rank| self.counts.get(&Some(rank)).copied().unwrap_or(0);
+        let [wider, narrower, cosmetic] = [Rank::Wider, Rank::Narrower, Rank::Cosmetic].map(count);
+        let (differs, is_incomplete) = (!differences.is_empty(), !unread.is_empty());
         if out.is_json() {
-            out.json(&json!({ "compared": self.compared, "differences": differences, "unread": unread, "unnamed": self.unnamed }))?;
+            out.json(&json!({
+                "compared": self.compared, "differences": differences, "unread": unread, "unnamed": self.unnamed,
+                "cosmetic": harmless, "ranks": { "wider": wider, "narrower": narrower, "cosmetic": cosmetic },
+            }))?;
         } else {
+            lines.sort();
             if self.unnamed > 0 {
                 lines.push(format!("and {} more", self.unnamed));
+            }
+            if wider + narrower + cosmetic > 0 {
+                lines.push(format!(
+                    "{wider} wider or of unknown effect, {narrower} narrower, {cosmetic} cosmetic."
+                ));
             }
             lines.push(format!(
                 "Compared {} paths: {}.",
                 self.compared,
-                match (self.differs, self.is_incomplete) {
+                match (differs, is_incomplete) {
                     (false, false) => "the servers agree",
                     (true, false) => "the servers differ",
                     (false, true) if self.compared == 0 => "nothing could be read",
@@ -90,7 +108,7 @@ impl Report {
                 out.line(&one_line(&line))?;
             }
         }
-        Ok(match (self.is_incomplete, self.differs) {
+        Ok(match (is_incomplete, differs) {
             (_, true) => ExitCode::from(EXIT_FOUND),
             (true, false) => ExitCode::from(EXIT_INCOMPLETE),
             (false, false) => ExitCode::SUCCESS,

@@ -102,7 +102,11 @@ impl Servers {
         Ok([source, target])
     }
 
-    async fn ask(&self, index: usize, request: Option<Request>) -> Result<Option<Data>, Fault> {
+    pub(super) async fn ask(
+        &self,
+        index: usize,
+        request: Option<Request>,
+    ) -> Result<Option<Data>, Fault> {
         let (Some(request), side) = (request, SIDES[index]) else {
             return Ok(None);
         };

@@ -11,9 +11,12 @@
 //! | `-FIELD` | Ignore the field. |
 //! | `~FIELD` | Compare only what the source sets in the field. |
 //! | `root` | Only the root namespace has the path. |
+//! | `grants` | A record that Holdfast lacks makes it narrower, instead of wider. |
+//! | `restricts` | A record that only Holdfast has makes it narrower, instead of wider. |
 //! | Others | See [`Special`]. |
 
 use super::compare::Rules;
+use super::rank::Rank;
 
 /// How a row differs from a comparison of fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,10 +31,14 @@ pub(super) enum Special {
     Policy,
     /// `alias`: those of disabled auth methods do not move.
     Alias,
-    /// `tokens`: each server has its own root tokens, and represents wrapping tokens in its own way.
+    /// `tokens`: the source's root tokens stay behind, and each server represents wrapping tokens in its own way.
     Tokens,
     /// `leases`: those of tokens are compared as tokens.
     Leases,
+    /// `audit`: each member is an audit device.
+    Audit,
+    /// `caseless`: Holdfast lists the names in lower case, and finds them in any.
+    Caseless,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +50,8 @@ pub(super) struct Row {
     pub(super) skip: Vec<&'static str>,
     pub(super) only_in_root: bool,
     pub(super) special: Option<Special>,
+    pub(super) missing: Rank,
+    pub(super) extra: Rank,
     pub(super) rules: Rules,
 }
 
@@ -73,6 +82,10 @@ impl Row {
             ("post", field) => self.post = Some(field),
             ("skip", names) => self.skip.extend(names.split(',')),
             ("root", _) => self.only_in_root = true,
+            ("grants", _) => self.missing = Rank::Narrower,
+            ("restricts", _) => self.extra = Rank::Narrower,
+            ("caseless", _) => self.special = Some(Special::Caseless),
+            ("audit", _) => self.special = Some(Special::Audit),
             ("names", _) => self.special = Some(Special::Names),
             ("secret", _) => self.special = Some(Special::Secret),
             ("versions", _) => self.special = Some(Special::Versions),

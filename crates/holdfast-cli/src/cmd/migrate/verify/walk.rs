@@ -1,9 +1,13 @@
 //! The steps of a comparison: namespaces lead to mounts, mounts to lists, and lists to records.
 
-use super::compare::{Rules, has_equal_members, is_equal};
+use super::compare::{Rules, is_equal};
+use super::own::Own;
+use super::rank::Rank;
 use super::report::Finding;
 use super::servers::{Data, Fault, Servers};
 use super::table::{Row, Special};
+use crate::output::plain_text;
+use holdfast_access::DEFAULT_POLICY;
 use holdfast_client::Request;
 use holdfast_migrate::is_initial_policy;
 use holdfast_types::limits::PATH_BYTES_MAX;
@@ -13,6 +17,8 @@ const BOTH: [bool; 2] = [true; 2];
 /// Types of mounts whose content is not compared: only its token reads a cubbyhole, and Holdfast has no agent registry.
 const UNREADABLE: [&str; 2] = ["cubbyhole", "agent_registry"];
 
+type RankedFields = Vec<(String, Rank)>;
+
 pub(super) enum Step<'a> {
     /// The child namespaces of a namespace.
     Namespaces(String),
@@ -21,6 +27,8 @@ pub(super) enum Step<'a> {
     Row(Place<'a>),
     /// The path of a KV secret's data, and a version.
     Version(String, String),
+    /// The page of the ledger after a cursor.
+    Ledger(String),
 }
 
 impl Step<'_> {
@@ -38,6 +46,7 @@ impl Step<'_> {
             Self::Namespaces(namespace) => format!("{namespace}sys/namespaces"),
             Self::Mounts(namespace, "") => format!("{namespace}sys/mounts"),
             Self::Mounts(namespace, _) => format!("{namespace}sys/auth"),
+            Self::Ledger(_) => "sys/migration/ledger".to_owned(),
             Self::Row(place) => place.shown(),
             Self::Version(path, version) => format!("{path}?version={version}"),
         }
@@ -50,6 +59,7 @@ pub(super) struct Place<'a> {
     row: &'a Row,
     /// With its namespace.
     mount: String,
+    is_root: bool,
     /// One for each `*` from the first. If the last ends with a slash, it is a folder that must be listed.
     names: Vec<String>,
     /// Which servers have listed the names.
@@ -109,8 +119,7 @@ pub(super) struct Done<'a> {
 pub(super) struct Walk<'a> {
     pub(super) servers: &'a Servers,
     pub(super) rows: &'a [Row],
-    /// The accessors of the command's own tokens, which may be newer than the snapshot.
-    pub(super) accessors: Vec<Json>,
+    pub(super) own: Own,
 }
 
 impl<'a> Walk<'a> {
@@ -123,14 +132,19 @@ impl<'a> Walk<'a> {
         match step {
             Step::Namespaces(parent) => {
                 let [source, target] = self.servers.list(BOTH, &path).await?;
-                for name in source {
-                    if target.contains(&name) {
-                        done.steps
-                            .extend(Step::of_namespace(&format!("{parent}{name}")));
-                    } else {
-                        done.findings
-                            .push((format!("{path}/{name}"), Finding::Missing));
-                    }
+                for name in source.union(&target) {
+                    let shown = format!("{path}/{name}");
+                    let finding = match [&source, &target].map(|names| names.contains(name)) {
+                        BOTH => {
+                            done.steps
+                                .extend(Step::of_namespace(&format!("{parent}{name}")));
+                            continue;
+                        }
+                        [true, _] => Finding::Missing(Rank::Narrower),
+                        _ if self.own.expects(&shown) => Finding::Extra(Rank::Cosmetic),
+                        _ => Finding::Extra(Rank::Wider),
+                    };
+                    done.findings.push((shown, finding));
                 }
             }
             Step::Mounts(namespace, class) => {
@@ -140,22 +154,26 @@ impl<'a> Walk<'a> {
                     return Err(Fault::Unread("the source returns no mounts".to_owned()));
                 };
                 let target = target.unwrap_or_default();
-                for (name, entry) in &source {
+                let extra = target.keys().filter(|name| !source.contains_key(*name));
+                for name in source.keys().chain(extra) {
+                    let mut entries = [&source, &target].map(|all| all.get(name).cloned());
+                    let tune = format!("{namespace}sys/mounts/{class}{name}tune");
+                    match self.add_lifetimes(&tune, &mut entries).await {
+                        Err(Fault::Unread(why)) => done.findings.push((tune, Finding::Unread(why))),
+                        Ok(()) | Err(Fault::NoRoute) => {}
+                        Err(fatal) => return Err(fatal),
+                    }
                     let shown = format!("{path}/{name}");
-                    self.mount(
-                        (namespace.as_str(), *class, name.as_str()),
-                        shown,
-                        [Some(entry), target.get(name)],
-                        &mut done,
-                    );
+                    self.mount((namespace, class, name), shown, &entries, &mut done);
                 }
             }
+            Step::Ledger(after) => self.ledger(&path, after, &mut done).await?,
             Step::Row(place) if place.is_list() => self.list(place, &mut done).await?,
             Step::Row(place) => self.record(place, &mut done).await?,
             Step::Version(secret, version) => {
                 let request = || Request::get(secret).query("version", version.as_str());
                 let found = self.servers.read(BOTH, request).await?;
-                let finding = compare(&found, |source, target| {
+                let finding = compare(&found, [Rank::Narrower, Rank::Wider], |source, target| {
                     let [source, target] =
                         [source, target].map(|read| read.get("data").unwrap_or(&Json::Null));
                     whole(is_equal(source, target))
@@ -166,27 +184,58 @@ impl<'a> Walk<'a> {
         Ok(done)
     }
 
-    /// Mounts that only Holdfast has are not part of the migration.
+    /// Sets the TTLs that are in effect. They can come from the server's configuration.
+    async fn add_lifetimes(
+        &self,
+        tune: &str,
+        entries: &mut [Option<Json>; 2],
+    ) -> Result<(), Fault> {
+        let asked = [entries.iter().all(Option::is_some); 2];
+        let tuned = self.servers.read(asked, || Request::get(tune)).await?;
+        for (entry, tuned) in entries.iter_mut().flatten().zip(tuned) {
+            if let Some(Json::Object(config)) = entry.get_mut("config") {
+                let settings = tuned.into_iter().flatten();
+                config.extend(settings.filter(|(name, _)| name.ends_with("_lease_ttl")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds lost records that the source's API does not show.
+    async fn ledger(&self, path: &str, after: &str, done: &mut Done<'a>) -> Result<(), Fault> {
+        let get = |request| self.servers.ask(1, Some(request));
+        let page = Json::from(get(Request::get(path).query("after", after)).await?);
+        let next = page["next"].as_str().map(str::to_owned);
+        done.steps.extend(next.map(Step::Ledger));
+        for line in page["entries"].as_str().unwrap_or_default().lines() {
+            let entry = serde_json::from_str::<Json>(line);
+            let entry = entry.map_err(|_| Fault::Unread("it has an unknown form".to_owned()))?;
+            let [namespace, key] = ["namespace", "key"].map(|name| plain_text(&entry[name]));
+            let keys = "auth/token/imported-batch-keys";
+            if entry["import"] == "mfa-key" && entry["differs"] == true {
+                // Any token of the entity can enroll another authenticator.
+                let path = format!("{namespace}identity/mfa/enrollment/{key}");
+                done.findings.push((path, Finding::Missing(Rank::Wider)));
+            } else if entry["import"] == "batch keys" && get(Request::get(keys)).await?.is_none() {
+                done.findings
+                    .push((keys.to_owned(), Finding::Missing(Rank::Narrower)));
+            }
+        }
+        Ok(())
+    }
+
     fn mount(
         &self,
         (namespace, class, name): (&str, &str, &str),
         shown: String,
-        entries: [Option<&Json>; 2],
+        entries: &[Option<Json>; 2],
         done: &mut Done<'a>,
     ) {
+        let entries = entries.each_ref().map(Option::as_ref);
         let [kind, new_kind] = entries.map(|entry| entry.map(|entry| kind_of(class, entry)));
-        let kind = kind.unwrap_or_default();
+        let kind = kind.or_else(|| new_kind.clone()).unwrap_or_default();
         if UNREADABLE.contains(&kind.as_str()) {
             return;
-        }
-        let [Some(source), Some(target)] = entries.map(|entry| entry.and_then(Json::as_object))
-        else {
-            return done.findings.push((shown, Finding::Missing));
-        };
-        if new_kind.as_ref() != Some(&kind) {
-            return done
-                .findings
-                .push((shown, Finding::Different(vec!["type".to_owned()])));
         }
         let mut rules = Rules {
             ignored: vec![
@@ -204,15 +253,32 @@ impl<'a> Walk<'a> {
                 .ignored
                 .extend(["accessor", "description", "config", "seal_wrap"]);
         }
-        done.findings
-            .push((shown, in_fields(rules.differing(source, target))));
+        let is_comparable = new_kind.as_ref() == Some(&kind);
+        // A KV mount of Holdfast's own issues nothing, and is no part of the migration.
+        let is_apart = entries[0].is_none()
+            && kind.starts_with("kv")
+            && namespace.is_empty()
+            && !self.own.is_in_policies(name);
+        let finding = match entries.map(|entry| entry.and_then(Json::as_object)) {
+            [_, None] => Finding::Missing(Rank::Narrower),
+            _ if !is_comparable => Finding::Different(vec!["type".to_owned()], Rank::Wider),
+            [Some(source), Some(target)] => in_fields(rules.differing(source, target)),
+            _ if is_apart || self.own.expects(&shown) => Finding::Extra(Rank::Cosmetic),
+            _ => Finding::Extra(Rank::Wider),
+        };
+        done.findings.push((shown, finding));
+        if !is_comparable || is_apart {
+            return;
+        }
+        let listed = entries.map(|entry| entry.is_some());
         let mount = format!("{namespace}{class}{name}");
         let mut rows = self
             .rows
             .iter()
             .filter(|row| row.kinds.contains(&kind.as_str()))
+            .filter(|row| listed[0] || row.path.contains('*'))
             .peekable();
-        if rows.peek().is_none() {
+        if rows.peek().is_none() && listed[0] {
             let why = "this command cannot read mounts of its type".to_owned();
             return done.findings.push((mount, Finding::Unread(why)));
         }
@@ -221,13 +287,22 @@ impl<'a> Walk<'a> {
                 row,
                 mount: mount.clone(),
                 names: Vec::new(),
-                listed: BOTH,
+                listed,
+                is_root: namespace.is_empty(),
             }));
         }
     }
 
     async fn list(&self, place: &Place<'a>, done: &mut Done<'a>) -> Result<(), Fault> {
-        let [source, target] = self.servers.list(place.listed, &place.known()).await?;
+        let [source, mut target] = self.servers.list(place.listed, &place.known()).await?;
+        for name in source
+            .iter()
+            .filter(|_| place.row.special == Some(Special::Caseless))
+        {
+            if target.remove(&holdfast_contract::normal_name(name)) {
+                target.insert(name.clone());
+            }
+        }
         for name in source.union(&target) {
             let mut next = Place {
                 listed: [source.contains(name), target.contains(name)],
@@ -263,8 +338,12 @@ impl<'a> Walk<'a> {
             _ => self.servers.read(place.listed, request).await?,
         };
         if let [Some(one), None] | [None, Some(one)] = &found
-            && self.may_stay(row, one)
+            && self.may_stay(row, one, found[0].is_some())
         {
+            return Ok(());
+        }
+        if row.special == Some(Special::Audit) {
+            audit_devices(&row.rules, &found.map(Option::unwrap_or_default), done);
             return Ok(());
         }
         if let (Some(Special::Versions), [Some(source), Some(_)]) = (row.special, &found) {
@@ -277,36 +356,89 @@ impl<'a> Walk<'a> {
             done.steps
                 .extend(kept.map(|(number, _)| Step::Version(secret.clone(), number.clone())));
         }
-        let finding = compare(&found, |source, target| match row.special {
-            Some(Special::Secret) => whole(has_equal_members(source, target)),
-            Some(Special::Policy)
-                if is_initial_policy(
-                    name,
-                    source
-                        .get("policy")
-                        .and_then(Json::as_str)
-                        .unwrap_or_default(),
-                ) =>
+        let mut ranks = [row.missing, row.extra];
+        match (row.special, &found) {
+            (Some(Special::Tokens), [None, Some(token)])
+                if self.own.expects_token(&json!(token)) =>
             {
-                Vec::new()
+                ranks[1] = Rank::Cosmetic
             }
+            (Some(Special::Policy), [Some(source), None]) => {
+                ranks[0] = Rank::of_policy(policy_text(source), "")
+            }
+            _ if self.own.expects(&place.shown()) => ranks[1] = Rank::Cosmetic,
+            _ => {}
+        }
+        let finding = compare(&found, ranks, |source, target| match row.special {
+            Some(Special::Secret) => whole(source == target),
             Some(Special::Tokens) if has_policy(source, "response-wrapping") => Vec::new(),
-            _ => row.rules.differing(source, target),
+            special => {
+                let mut fields = row.rules.differing(source, target);
+                if special == Some(Special::Policy) {
+                    fields.extend(
+                        policy(name, source, target).map(|rank| ("policy".to_owned(), rank)),
+                    );
+                }
+                let widens =
+                    |field: &&String| self.own.widens(field, [source, target], place.is_root);
+                for field in source.keys().filter(widens) {
+                    fields.retain(|(known, _)| known != field);
+                    fields.push((field.clone(), Rank::Wider));
+                }
+                fields
+            }
         });
         done.findings.push((place.shown(), finding));
         Ok(())
     }
 
     /// Whether it is harmless that only one server has a record.
-    fn may_stay(&self, row: &Row, data: &Data) -> bool {
+    fn may_stay(&self, row: &Row, data: &Data, is_source: bool) -> bool {
         let field = |name: &str| data.get(name).unwrap_or(&Json::Null);
         match row.special {
             Some(Special::Alias) => field("mount_path").as_str().is_none_or(str::is_empty),
             Some(Special::Tokens) => {
-                has_policy(data, "root") || self.accessors.contains(field("accessor"))
+                let is_it = |own: &Json| own.get("accessor") == Some(field("accessor"));
+                is_source && has_policy(data, "root") || self.own.tokens.iter().any(is_it)
             }
             _ => false,
         }
+    }
+}
+
+fn policy_text(policy: &Data) -> &str {
+    policy.get("policy").and_then(Json::as_str).unwrap_or("")
+}
+
+/// Holdfast's initial `default` policy stands for that of the source.
+fn policy(name: &str, source: &Data, target: &Data) -> Option<Rank> {
+    let [old, new] = [source, target].map(policy_text);
+    let rank = |old| (old != new).then(|| Rank::of_policy(old, new));
+    match is_initial_policy(name, old) {
+        true if target.get("version") == Some(&json!(1)) => None,
+        true => rank(old).min(rank(DEFAULT_POLICY)),
+        false => rank(old),
+    }
+}
+
+/// A device may write to another file in Holdfast, as long as it writes. Further devices change no access.
+fn audit_devices(rules: &Rules, both: &[Data; 2], done: &mut Done<'_>) {
+    let discards = |device: &Data| {
+        let file = |name| plain_text(&json!(device)["options"][name]).to_lowercase();
+        let files = ["file_path", "path"].map(file);
+        files.iter().any(|it| it == "discard" || it == "/dev/null")
+    };
+    for name in both[0].keys() {
+        let device = |all: &Data| all.get(name)?.as_object().cloned();
+        let finding = compare(
+            &both.each_ref().map(device),
+            [Rank::Wider; 2],
+            |old, new| match discards(new) && !discards(old) {
+                true => vec![("options".to_owned(), Rank::Wider)],
+                false => rules.differing(old, new),
+            },
+        );
+        done.findings.push((format!("sys/audit/{name}"), finding));
     }
 }
 
@@ -316,7 +448,7 @@ fn has_policy(token: &Data, name: &str) -> bool {
 }
 
 /// The type of a mount as the table has it.
-fn kind_of(class: &str, entry: &Json) -> String {
+pub(crate) fn kind_of(class: &str, entry: &Json) -> String {
     let kind = entry["type"].as_str().unwrap_or_default();
     match (class, kind.trim_start_matches("ns_")) {
         ("", "kv" | "generic") if entry["options"]["version"] == "2" => "kv2".to_owned(),
@@ -336,23 +468,26 @@ fn is_token_hash(name: &str) -> bool {
 }
 
 /// The one field by which a secret is reported.
-fn whole(is_equal: bool) -> Vec<String> {
-    Vec::from_iter((!is_equal).then(|| "data".to_owned()))
+fn whole(is_equal: bool) -> RankedFields {
+    Vec::from_iter((!is_equal).then(|| ("data".to_owned(), Rank::Wider)))
 }
 
-fn in_fields(fields: Vec<String>) -> Finding {
-    if fields.is_empty() {
-        Finding::Equal
-    } else {
-        Finding::Different(fields)
+fn in_fields(fields: RankedFields) -> Finding {
+    match fields.iter().map(|(_, rank)| *rank).max() {
+        Some(rank) => Finding::Different(fields.into_iter().map(|(name, _)| name).collect(), rank),
+        None => Finding::Equal,
     }
 }
 
-fn compare(found: &[Option<Data>; 2], differing: impl Fn(&Data, &Data) -> Vec<String>) -> Finding {
+fn compare(
+    found: &[Option<Data>; 2],
+    [missing, extra]: [Rank; 2],
+    differing: impl Fn(&Data, &Data) -> RankedFields,
+) -> Finding {
     match found {
         [Some(source), Some(target)] => in_fields(differing(source, target)),
-        [Some(_), None] => Finding::Missing,
-        [None, Some(_)] => Finding::Extra,
+        [Some(_), None] => Finding::Missing(missing),
+        [None, Some(_)] => Finding::Extra(extra),
         [None, None] => Finding::Equal,
     }
 }

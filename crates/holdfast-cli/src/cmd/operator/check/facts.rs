@@ -34,6 +34,7 @@ pub(super) async fn collect(session: &Session) -> Result<Facts, Failure> {
     let asked = asked.map(|member| ask(session, member));
     let token = get("auth/token/lookup-self").await;
     let token = token.unwrap_or_default();
+    let jobs = read_if_served(session, "sys/jobs").await;
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     Ok(Facts {
         now_s: i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX),
@@ -46,7 +47,9 @@ pub(super) async fn collect(session: &Session) -> Result<Facts, Failure> {
         access: get("sys/access/holdfast-operator-check").await,
         schedules: schedules(session).await,
         leases: get("sys/leases/count").await,
-        jobs: parked_jobs(session).await,
+        jobs: jobs.map(|found| list(&found, "parked")),
+        holders: read_if_served(session, "sys/ceremonies/holders").await,
+        game_days: read_if_served(session, "sys/gameday/results").await,
         // Earlier versions do not have the route.
         migration: get("sys/migration").await.unwrap_or_default(),
     })
@@ -92,11 +95,11 @@ async fn read(session: &Session, client: &Client, request: Request) -> Part<Json
     Ok(data.or(answer.body).unwrap_or_default())
 }
 
-async fn parked_jobs(session: &Session) -> Part<Vec<Json>> {
-    // Earlier versions do not have the route.
-    let found = optional(session.client.call(Request::get("sys/jobs")).await);
+/// Null from earlier versions, which do not have the route.
+async fn read_if_served(session: &Session, path: &str) -> Part<Json> {
+    let found = optional(session.client.call(Request::get(path)).await);
     let found = found.map_err(|error| session.failure(error).first_line())?;
-    Ok(found.map_or_else(Vec::new, |found| list(&data_of(&found), "parked")))
+    Ok(found.map(|found| data_of(&found)).unwrap_or_default())
 }
 
 /// The scheduled snapshots, each with settings and results.

@@ -23,8 +23,9 @@ impl Check {
             findings,
             unchecked,
             passed,
+            rehearsed,
         } = Report::of(&facts::collect(session).await?);
-        show(session.out, &findings, &unchecked, &passed)?;
+        show(session.out, &findings, &unchecked, &passed, &rehearsed)?;
         let is_serious = |(_, found): &(&str, Finding)| found.weight == Weight::Serious;
         if unchecked.is_empty() && !findings.iter().any(is_serious) {
             return Ok(());
@@ -38,6 +39,7 @@ fn show(
     findings: &[(&str, Finding)],
     unchecked: &[(&str, String)],
     passed: &[&str],
+    rehearsed: &[(&str, String)],
 ) -> Result<(), Failure> {
     let weight = |found: &Finding| match found.weight {
         Weight::Serious => "serious",
@@ -58,6 +60,7 @@ fn show(
             "findings": findings.iter().map(finding).collect::<Vec<Json>>(),
             "not_checked": unchecked.iter().map(missing).collect::<Vec<Json>>(),
             "passed": passed,
+            "last_rehearsed": rehearsed.iter().cloned().collect::<Json>(),
         }));
     }
     let mut rows = Vec::new();
@@ -80,6 +83,11 @@ fn show(
     if !rows.is_empty() {
         out.table(&["Severity", "Check", "Finding, reason and remedy"], &rows)?;
         out.line("")?;
+    }
+    for (kind, date) in rehearsed {
+        out.line(&format!(
+            "A {kind} was last rehearsed successfully on {date}."
+        ))?;
     }
     match passed {
         [] => out.line("No check passed."),

@@ -4,6 +4,7 @@ mod s3;
 mod schedule;
 mod secrets;
 
+use crate::cmd::ceremony::describe::grouped;
 use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::new_file::{self, WriteMode};
@@ -30,7 +31,7 @@ pub(crate) enum SnapshotCommand {
     List(s3::List),
     /// Show a snapshot's metadata, without a cluster.
     Inspect(Source),
-    /// Verify the integrity of a whole snapshot, without a cluster.
+    /// Verify the integrity of a whole snapshot and show which key shares open it, without a cluster.
     Verify(Source),
     Restore(Restore),
     /// Manage automated snapshots.
@@ -285,6 +286,16 @@ fn verified(snapshot: &Snapshot, length: u64) -> Map<String, Json> {
     let shares = &snapshot.seal.active.shares;
     shown.insert("shares".to_owned(), shares.count().into());
     shown.insert("threshold".to_owned(), shares.threshold().into());
+    let sets = snapshot.seal.seals().map(|seal| {
+        json!({
+            "version": seal.shares.version(),
+            "fingerprint": hex::encode(seal.shares.fingerprint()),
+            "threshold": seal.shares.threshold(),
+            "shares": seal.shares.count(),
+            "holders": seal.holders.iter().map(|holder| &holder.name).collect::<Vec<_>>(),
+        })
+    });
+    shown.insert("share_sets".to_owned(), sets.collect());
     shown.insert("complete".to_owned(), true.into());
     shown
 }
@@ -293,7 +304,25 @@ fn show(session: &Session, fields: &Map<String, Json>) -> Result<(), Failure> {
     if session.out.is_json() {
         return session.out.json(&Json::Object(fields.clone()));
     }
-    session.out.pairs(fields)
+    let mut fields = fields.clone();
+    let sets = fields.shift_remove("share_sets").unwrap_or_default();
+    session.out.pairs(&fields)?;
+    let row = |set: &Json| {
+        let holders = set["holders"].as_array().into_iter().flatten();
+        vec![
+            set["version"].to_string(),
+            grouped(&plain_text(&set["fingerprint"])),
+            format!("{} of {}", set["threshold"], set["shares"]),
+            holders.map(plain_text).collect::<Vec<_>>().join(", "),
+        ]
+    };
+    let Some(sets) = sets.as_array() else {
+        return Ok(());
+    };
+    let rows: Vec<_> = sets.iter().map(row).collect();
+    let headings = ["Share set", "Fingerprint", "Opens with", "Holders"];
+    session.out.line("")?;
+    session.out.records(&headings, &rows)
 }
 
 /// Shows on a terminal how much was transferred.

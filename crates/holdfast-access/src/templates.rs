@@ -1,0 +1,20 @@
+//! Identity templates in the settings of engines.
+
+use crate::policy::{Substitution, Template};
+use holdfast_contract::Identity;
+
+/// Inserts the caller's values. `None` for an invalid template, a missing value, a `forbidden` character, or over 64 KiB.
+#[must_use]
+pub fn fill(text: &str, identity: Option<&Identity>, forbidden: &'static [char]) -> Option<String> {
+    let values = Substitution::for_setting(identity);
+    match Template::parse(text).ok()? {
+        Some(template) => template.fill(&values, forbidden).collect(),
+        None => Some(text.to_owned()),
+    }
+}
+
+/// Whether a text is a single template whose value no login can set.
+#[must_use]
+pub fn is_administered_value(text: &str) -> bool {
+    matches!(Template::parse(text), Ok(Some(template)) if template.is_administered_value())
+}

@@ -1,0 +1,177 @@
+//! The connections of a client, and their TLS settings.
+
+use crate::builder::BuildError;
+use crate::error::CallError;
+use crate::nodes::PROBE_TIME;
+use crate::proxy::HttpProxy;
+use crate::server_name::ServerName;
+use crate::tpm::{HandshakeKey, TpmKey};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, RootCertStore};
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use zeroize::Zeroizing;
+
+/// Silence after which a client pings a connection that it waits for.
+pub(crate) const PING_INTERVAL: Duration = Duration::from_millis(800);
+
+pub(crate) struct ConnectionPools {
+    pub(crate) http: reqwest::Client,
+    http1: OnceLock<reqwest::Client>,
+    pub(crate) settings: HttpSettings,
+}
+
+impl ConnectionPools {
+    pub(crate) fn new(settings: HttpSettings) -> Result<Arc<Self>, BuildError> {
+        Ok(Arc::new(Self {
+            http: settings.client(false)?,
+            http1: OnceLock::new(),
+            settings,
+        }))
+    }
+
+    /// For requests that need a connection to themselves, such as WebSockets.
+    pub(crate) fn http1(&self) -> Result<&reqwest::Client, CallError> {
+        if let Some(http) = self.http1.get() {
+            return Ok(http);
+        }
+        let made = self.settings.client(true);
+        let made = made.map_err(|_| CallError::InvalidRequest("cannot set up HTTP and TLS"))?;
+        Ok(self.http1.get_or_init(|| made))
+    }
+}
+
+struct AnyHost;
+
+impl PartialEq<&str> for AnyHost {
+    fn eq(&self, _: &&str) -> bool {
+        true
+    }
+}
+
+/// Sends a request again only if a `GOAWAY` has excluded it. reqwest would also trust `REFUSED_STREAM`, but HAProxy sends
+/// that when a node fails in the middle of a request.
+fn http2_retries() -> reqwest::retry::Builder {
+    reqwest::retry::for_host(AnyHost)
+        .no_budget()
+        .classify_fn(|attempt| {
+            let mut causes = std::iter::successors(attempt.error(), |cause| (*cause).source());
+            let cause = causes.find_map(|cause| cause.downcast_ref::<h2::Error>());
+            match cause
+                .filter(|cause| cause.is_go_away() && cause.is_remote())
+                .and_then(h2::Error::reason)
+            {
+                Some(h2::Reason::NO_ERROR) => attempt.retryable(),
+                _ => attempt.success(),
+            }
+        })
+}
+
+/// Settings of connections.
+#[derive(Clone)]
+pub(crate) struct HttpSettings {
+    /// Unix socket for all requests.
+    pub(crate) socket: Option<PathBuf>,
+    pub(crate) ca_pem: Option<Vec<u8>>,
+    pub(crate) client_pem: Option<Zeroizing<Vec<u8>>>,
+    pub(crate) skip_verify: bool,
+    pub(crate) server_name: Option<ServerName>,
+    pub(crate) proxy: Option<HttpProxy>,
+    pub(crate) timeout: Duration,
+    /// Leaves time for other nodes.
+    pub(crate) connect_timeout: Duration,
+    /// Whether silent HTTP/2 connections are pinged and closed. A health check cannot find the node behind a load balancer.
+    pub(crate) pings: bool,
+}
+
+impl HttpSettings {
+    /// Whether only the given certificate authorities are trusted.
+    pub(crate) const fn has_own_authority(&self) -> bool {
+        self.ca_pem.is_some() && !self.skip_verify
+    }
+
+    /// An HTTP client. WebSockets need HTTP/1.1.
+    fn client(&self, http1_only: bool) -> Result<reqwest::Client, BuildError> {
+        // Fails only when a provider is already installed, which is then used.
+        drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
+        let mut http = reqwest::Client::builder()
+            .tls_backend_rustls()
+            .tls_version_min(reqwest::tls::Version::TLS_1_2)
+            .redirect(reqwest::redirect::Policy::none())
+            .retry(http2_retries())
+            .no_proxy()
+            .tcp_nodelay(true)
+            .connect_timeout(self.connect_timeout)
+            .pool_idle_timeout(Duration::from_secs(60))
+            .timeout(self.timeout)
+            .user_agent(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
+        #[cfg(unix)]
+        if let Some(socket) = &self.socket {
+            http = http.unix_socket(socket.as_path());
+        }
+        if let (Some(proxy), None) = (self.proxy.clone(), &self.socket) {
+            let host = self.server_name.as_ref().map(|name| name.host.clone());
+            http = http.proxy(reqwest::Proxy::custom(move |address| {
+                proxy.choose(address, host.as_deref())
+            }));
+        }
+        if let Some(name) = &self.server_name {
+            http = http.dns_resolver(name.clone());
+        }
+        if let Some(pem) = &self.ca_pem {
+            let authorities =
+                reqwest::Certificate::from_pem_bundle(pem).map_err(|_| BuildError::Authority)?;
+            if authorities.is_empty() {
+                return Err(BuildError::Authority);
+            }
+            http = http.tls_certs_only(authorities);
+        }
+        if let Some(pem) = &self.client_pem {
+            http = match TpmKey::from_pem(pem).map_err(BuildError::Tpm)? {
+                Some(key) => http.tls_backend_preconfigured(self.tls(key, pem, http1_only)?),
+                None => {
+                    let identity = reqwest::Identity::from_pem(pem);
+                    http.identity(identity.map_err(|_| BuildError::Certificate)?)
+                }
+            };
+        }
+        if self.pings {
+            http = http
+                .http2_keep_alive_interval(PING_INTERVAL)
+                .http2_keep_alive_timeout(PROBE_TIME);
+        }
+        if http1_only {
+            http = http.http1_only();
+        }
+        if self.skip_verify {
+            http = http.tls_danger_accept_invalid_certs(true);
+        }
+        http.build().map_err(BuildError::Http)
+    }
+
+    /// TLS with a key in a TPM, which the HTTP library does not support.
+    fn tls(&self, key: TpmKey, pem: &[u8], http1_only: bool) -> Result<ClientConfig, BuildError> {
+        let certificates =
+            |pem: &[u8]| -> Result<Vec<_>, _> { CertificateDer::pem_slice_iter(pem).collect() };
+        let mut roots = RootCertStore::empty();
+        let trusted = match &self.ca_pem {
+            Some(pem) => certificates(pem).map_err(|_| BuildError::Authority)?,
+            None => rustls_native_certs::load_native_certs().certs,
+        };
+        roots.add_parsable_certificates(trusted);
+        let chain = certificates(pem).map_err(|_| BuildError::Certificate)?;
+        let key = CertifiedKey::new(chain, Arc::new(HandshakeKey(Arc::new(key))));
+        let mut tls = ClientConfig::builder()
+            .with_root_certificates(roots)
+            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+        tls.alpn_protocols = if http1_only {
+            vec![b"http/1.1".to_vec()]
+        } else {
+            vec![b"h2".to_vec(), b"http/1.1".to_vec()]
+        };
+        Ok(tls)
+    }
+}

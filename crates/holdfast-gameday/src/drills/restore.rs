@@ -1,0 +1,167 @@
+//! The plan `restore`: opens the newest backup in a throwaway node, and decrypts every record.
+
+use super::share_input::ShareInput;
+use super::throwaway::{Throwaway, ThrowawayNode};
+use super::{DrillContext, instruct, reach};
+use crate::evidence::{Evidence, LiveTimeline, millis, verdict};
+use anyhow::{Context, ensure};
+use holdfast_client::{CallError, Client, FileBody, Request};
+use serde_json::Value as Json;
+use std::fs::File;
+use std::io::Write;
+use std::time::Duration;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+const SNAPSHOT: &str = "sys/storage/raft/snapshot";
+/// Key holders' commands poll every second to learn the result.
+const LINGER: Duration = Duration::from_millis(1500);
+const NOT_TESTED: &str = "Access to the backup without the cluster, logins, auto-unseal, keys in HSMs, joining further nodes, and moving clients.";
+
+pub(super) struct Backup {
+    /// A URL, or without a schedule the path of a local file.
+    pub(super) location: String,
+    schedule: Option<String>,
+    cluster: Client,
+}
+
+#[derive(serde::Deserialize)]
+struct RecordCounts {
+    decrypted: u64,
+    erased: u64,
+    damaged: u64,
+}
+
+impl Backup {
+    pub(super) async fn find(context: &DrillContext<'_>) -> anyhow::Result<Self> {
+        let connection = context.connection;
+        let builder = (connection.builder)().addrs(connection.addresses.clone());
+        let cluster = builder.token(connection.token()?.clone()).build()?;
+        let (schedule, location) = if let Some(file) = context.settings.get("file") {
+            let opened = File::open(file).with_context(|| format!("--set file={file}"))?;
+            ensure!(opened.metadata()?.is_file(), "{file} is not a file");
+            (None, file.clone())
+        } else {
+            let (mut saved, path) = (Vec::new(), format!("{SNAPSHOT}-auto/config"));
+            for name in cluster.list(&path).await.context(path)? {
+                let path = format!("{SNAPSHOT}-auto/status/{name}");
+                let status = cluster.call(Request::get(&path)).await.context(path)?;
+                let status = &status.body.unwrap_or_default()["data"];
+                let url = status["last_snapshot_url"].as_str().map(str::to_owned);
+                saved.extend(
+                    time_of(&status["last_snapshot_time"]).zip(url.map(|url| (Some(name), url))),
+                );
+            }
+            let none = "no schedule has saved a snapshot: see `holdfast operator snapshot schedule`, or pass --set file=PATH";
+            saved.into_iter().max().context(none)?.1
+        };
+        Ok(Self {
+            location,
+            schedule,
+            cluster,
+        })
+    }
+
+    /// Returns the time of the backup's state.
+    async fn restore(&self, copy: &Client) -> anyhow::Result<OffsetDateTime> {
+        let file = if let Some(name) = &self.schedule {
+            let path = format!("{SNAPSHOT}-download/{name}");
+            let mut download = self.cluster.download(&path).await.context(path)?;
+            // It has no name, so nothing can leave it behind.
+            let mut file = tempfile::tempfile()?;
+            while let Some(part) = download.next().await? {
+                file.write_all(&part).context("cannot write to TMPDIR")?;
+            }
+            file
+        } else {
+            File::open(&self.location)?
+        };
+        let restored = copy.upload(SNAPSHOT, FileBody::new(file, |_| {})?).await?;
+        let expected = self.cluster.sys().seal_status().await?.cluster_id;
+        let found = copy.sys().seal_status().await?.cluster_id;
+        ensure!(found == expected, "it is of another cluster, {found}");
+        time_of(&restored.body.unwrap_or_default()["data"]["time"]).context("it has no time")
+    }
+}
+
+fn time_of(text: &Json) -> Option<OffsetDateTime> {
+    OffsetDateTime::parse(text.as_str()?, &Rfc3339).ok()
+}
+
+pub(super) async fn run(
+    context: &DrillContext<'_>,
+    timeline: &LiveTimeline,
+) -> anyhow::Result<Evidence> {
+    let backup = Backup::find(context).await?;
+    let mut evidence = Evidence {
+        facts: vec![("Backup".to_owned(), backup.location.clone())],
+        not_tested: vec![NOT_TESTED.to_owned()],
+        ..Evidence::default()
+    };
+    let program = &context.connection.program;
+    let (mut throwaway, [node]) = Throwaway::start(program, "restore").await?;
+    timeline.event(format!("Restoring {}", backup.location));
+    let began = OffsetDateTime::now_utc();
+    let saved = match backup.restore(&node.client()?).await {
+        Ok(saved) => saved,
+        // A missing permission says nothing about the backup.
+        Err(why) if why.downcast_ref().and_then(CallError::status) == Some(403) => return Err(why),
+        Err(why) => {
+            evidence.verdicts = vec![verdict("backup", Some(false), format!("{why:#}"))];
+            return Ok(evidence);
+        }
+    };
+    evidence.rpo_ms = Some((began - saved).try_into().map_or(0, millis));
+    reach(&mut evidence, timeline, "The backup is restored");
+    let input = ShareInput::open()?;
+    let command = format!(
+        "{} operator unseal --addr {}",
+        program.display(),
+        node.api_addr
+    );
+    instruct(&format!(
+        "Key holders: enter your shares here, one per line (hidden). Or, in another terminal on this machine:\n  {command}\n  {command} --key FILE"
+    ));
+    unseal(&mut throwaway, &node, &input, timeline).await?;
+    reach(&mut evidence, timeline, "Key holders have unsealed it");
+    let file = node.data_dir.join("decrypted.json");
+    let counts: RecordCounts = throwaway.await_file(&file).await?;
+    evidence.rto_ms = Some(millis(timeline.started.elapsed()));
+    let summary = format!(
+        "{} decrypted, {} damaged, {} of deleted namespaces",
+        counts.decrypted, counts.damaged, counts.erased
+    );
+    let is_whole = counts.damaged == 0 && counts.decrypted > 0;
+    evidence.verdicts = vec![verdict("records", Some(is_whole), summary)];
+    tokio::time::sleep(LINGER).await;
+    drop(throwaway);
+    ensure!(!file.exists(), "cannot delete {}", node.data_dir.display());
+    reach(&mut evidence, timeline, "The copy is deleted");
+    Ok(evidence)
+}
+
+async fn unseal(
+    throwaway: &mut Throwaway,
+    node: &ThrowawayNode,
+    input: &ShareInput,
+    timeline: &LiveTimeline,
+) -> anyhow::Result<()> {
+    let (copy, mut shown) = (node.client()?, None);
+    loop {
+        let status = copy.sys().seal_status().await?;
+        if !status.sealed {
+            return Ok(());
+        }
+        if shown.replace(status.progress) != Some(status.progress) {
+            timeline.event(format!("{} of {} key shares", status.progress, status.t));
+        }
+        let line = input.lines.try_recv().ok().transpose();
+        let line = line.context("standard input")?.unwrap_or_default();
+        let share = line.trim_start_matches('\u{feff}').trim();
+        if share.is_empty() {
+            throwaway.pause().await?;
+        } else if let Err(why) = copy.sys().unseal(share).await {
+            ensure!(input.terminal.is_some(), "a share was refused: {why}");
+            timeline.event(format!("A share was refused: {why}"));
+        }
+    }
+}

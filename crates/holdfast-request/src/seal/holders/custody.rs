@@ -1,0 +1,223 @@
+//! The list of key holders, and their proofs of custody.
+
+use super::naming::{NEEDS_FORMAT, NewHolders};
+use super::relay;
+use super::requests::{check_challenge, decoded};
+use crate::base::Base;
+use crate::base::request::Request;
+use crate::seal::ceremonies::{commit_ceremony, refused_share};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use holdfast_barrier::{
+    Barrier, Ceremony, CeremonyKind, Completed, Custody, FormatGate, HeldKey, HolderContext,
+    Participant, SealConfig, ShareSeal, Txn,
+};
+use holdfast_contract::{Call, Context, Fields, Refusal, Reply};
+use holdfast_types::rfc3339;
+use serde_json::{Value as Json, json};
+
+/// Maximum age in days of a proof of custody that counts as recent.
+const PROOF_DAYS_MAX: u64 = 90;
+
+/// The holders as a node knows them. A sealed one has no record of custody.
+pub(crate) struct Roster {
+    pub(super) config: SealConfig,
+    pub(super) custody: Option<Custody>,
+    /// The holders of the pending rekey.
+    proposed: Vec<String>,
+    pub(super) now_ms: u64,
+}
+
+impl Roster {
+    pub(crate) fn of(txn: &mut Txn) -> Result<Self, Refusal> {
+        let rekey = Ceremony::find(txn, CeremonyKind::Rekey)?;
+        Ok(Self {
+            config: txn.trusted_seal_config()?,
+            custody: Some(txn.custody()?),
+            proposed: rekey.map(|rekey| rekey.holders.clone()).unwrap_or_default(),
+            now_ms: txn.now_ms() + txn.clock_lag_ms(),
+        })
+    }
+
+    pub(super) fn local(base: &Base) -> Result<Self, Refusal> {
+        match base.begin_local() {
+            Ok(mut txn) => Self::of(&mut txn),
+            Err(_) if base.barrier.is_sealed() => Ok(Self {
+                config: crate::seal::recipients::initialized(base)?,
+                custody: None,
+                proposed: Vec::new(),
+                now_ms: 0,
+            }),
+            Err(why) => Err(why),
+        }
+    }
+
+    fn proofs(&self, seal: &ShareSeal, share: u8) -> &[(String, u64)] {
+        let known = (self.custody.as_ref()).and_then(|all| all.of(seal.shares.set_id(), share));
+        known.map_or(&[], |known| &known.proofs)
+    }
+
+    fn is_recent(&self, seal: &ShareSeal, share: u8) -> bool {
+        // A proof that a wrong clock dated years ahead must not count for years.
+        let age_days = |time_ms: u64| time_ms.abs_diff(self.now_ms) / 86_400_000;
+        (self.proofs(seal, share).iter()).any(|(_, time_ms)| age_days(*time_ms) < PROOF_DAYS_MAX)
+    }
+
+    /// How many holders have a recent proof, and how many should.
+    pub(crate) fn proven(&self) -> (u64, u64) {
+        let (seal, set) = (&self.config.active, &self.config.active.shares);
+        let recent = set.indexes().filter(|share| self.is_recent(seal, *share));
+        let wanted = set.count().min(set.threshold().saturating_add(1));
+        (recent.count() as u64, wanted.into())
+    }
+
+    fn shown_holder(&self, seal: &ShareSeal, share: u8) -> Json {
+        let (holder, proofs) = (seal.holder(share), self.proofs(seal, share));
+        let keys = holder.map_or(&[][..], |holder| &holder.keys);
+        let time = |proof: Option<&(String, u64)>| proof.map(|(_, time_ms)| rfc3339(*time_ms));
+        let shown_key = |key: &HeldKey| {
+            let last = time(proofs.iter().find(|(with, _)| *with == key.recipient));
+            let mut shown =
+                json!({ "kind": key.kind, "recipient": key.recipient, "last_proof": last });
+            if key.kind == "pgp" {
+                shown["encrypted_share"] = BASE64_STANDARD.encode(&key.encrypted).into();
+            }
+            shown
+        };
+        let proved_with = proofs.last().map(|(with, _)| {
+            let key = keys.iter().find(|key| key.recipient == *with);
+            key.map_or(with, |key| &key.kind)
+        });
+        json!({
+            "share": share,
+            "name": holder.map(|holder| &holder.name),
+            "fingerprint": holder.map(|holder| &holder.fingerprint),
+            "keys": keys.iter().map(shown_key).collect::<Json>(),
+            "last_proof": time(proofs.last()),
+            "proved_with": proved_with,
+            "recent": self.is_recent(seal, share),
+        })
+    }
+
+    pub(super) fn shown(&self) -> Json {
+        let holders = |seal: &ShareSeal| -> Json {
+            let mut shares: Vec<u8> = seal.shares.indexes().collect();
+            shares.sort_by_key(|share| seal.holder(*share).map(|one| one.name.to_lowercase()));
+            shares
+                .iter()
+                .map(|share| self.shown_holder(seal, *share))
+                .collect()
+        };
+        let (set, (recent, wanted)) = (&self.config.active.shares, self.proven());
+        let mut shown = json!({
+            "share_set": hex::encode(set.fingerprint()),
+            "version": set.version(),
+            "threshold": set.threshold(),
+            "holders": holders(&self.config.active),
+            "recent": self.custody.as_ref().map(|_| recent),
+            "wanted": wanted,
+            "days": PROOF_DAYS_MAX,
+            "next": self.config.next.as_ref().map(holders),
+            "proposed": null,
+        });
+        // A PGP key can expire during a rekey. That fails the rekey, and must not keep holders from cancelling it.
+        if let Ok(proposed) = NewHolders::parse(&self.proposed) {
+            proposed.show(&mut shown, "proposed");
+        }
+        shown
+    }
+}
+
+/// `sys/ceremonies/holders`.
+pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    Ok(Reply::json(Roster::of(ctx.txn)?.shown()))
+}
+
+/// `sys/ceremonies/prove`.
+pub(crate) async fn prove(
+    base: &Base,
+    fields: &Fields,
+    request: &Request,
+) -> Result<Reply, Refusal> {
+    let text = |name| fields.text(name).unwrap_or_default();
+    let by = if let Some(share) = fields.text("key") {
+        let presented = base.barrier.participant_of(share);
+        presented.map_err(|why| refused_share(base, why))?
+    } else {
+        let challenge = text("challenge");
+        if let Some(reply) = relay::to_issuer(base, challenge, request).await? {
+            return Ok(reply);
+        }
+        let share = crate::seal::count(fields, "share")?;
+        let by = verify(base, challenge, text("set_id"), share, text("signature"))?;
+        check_challenge(base, challenge, Some(share))?;
+        by
+    };
+    record(base, by, "share", "share").await?;
+    Ok(Reply::bare(Roster::local(base)?.shown()))
+}
+
+/// Checks a proof's signature.
+pub(super) fn verify(
+    base: &Base,
+    challenge: &str,
+    set_id: &str,
+    share: u8,
+    signature: &str,
+) -> Result<Participant, Refusal> {
+    let mut txn = base.begin_local()?;
+    let config = txn.trusted_seal_config()?;
+    let mut sets = config.seals().map(|seal| &seal.shares);
+    let set = sets.find(|set| hex::encode(set.set_id()) == set_id);
+    let retired = "is not a valid share set of this cluster; a rekey may have retired it";
+    let set = set.ok_or_else(|| Refusal::field("set_id", retired))?;
+    if set.indexes().all(|index| index != share) {
+        return Err(Refusal::field("share", "is not part of this set"));
+    }
+    let key = (txn.custody()?.of(set.set_id(), share)).map(|known| known.custody_key);
+    let older = "is older than proofs of custody; present it once with `holdfast ceremony prove --send-share`";
+    let key = key.ok_or_else(|| Refusal::field("share", older))?;
+    let context = HolderContext::proof(&config.cluster.to_string(), set_id, challenge);
+    if !context.is_signed(&key, &decoded("signature", signature)?) {
+        let why = "was not made with this share for this challenge";
+        return Err(Refusal::field("signature", why));
+    }
+    Ok(Participant {
+        share,
+        given: None,
+        set: Some(set.set_id()),
+        custody_key: Some(key),
+    })
+}
+
+/// Records a verified proof, made with a key of this kind.
+pub(super) async fn record(
+    base: &Base,
+    mut by: Participant,
+    key: &str,
+    kind: &str,
+) -> Result<(), Refusal> {
+    let barrier: &Barrier = &base.barrier;
+    by.given = Some((
+        barrier.replica().status().node,
+        barrier.environment().wall_ms(),
+    ));
+    commit_ceremony(base, |txn| {
+        if !txn.supports(FormatGate::KEY_HOLDERS)? {
+            return Err(Refusal::Invalid(format!("a proof {NEEDS_FORMAT}")));
+        }
+        txn.note_proof(&by, key)?;
+        Ok(txn.record_ceremony(Completed {
+            ceremony: json!({ "kind": "proof" }).to_string(),
+            result: json!({ "key": kind }).to_string(),
+            required: 1,
+            // It is noted with its key already.
+            participants: vec![Participant {
+                custody_key: None,
+                ..by
+            }],
+        })?)
+    })
+    .await
+}

@@ -1,0 +1,75 @@
+//! Named key holders, and proofs of custody.
+
+pub(crate) mod custody;
+pub(crate) mod naming;
+pub(crate) mod relay;
+pub(crate) mod requests;
+
+use holdfast_contract::{
+    CeremonyAction, Effect, Field, FieldKind, Guard, Method, NodeAction, Operation, Route,
+};
+
+/// The routes without a token. They have a rate limit of their own, in place of quotas.
+pub(crate) const OPEN_PATHS: [&str; 3] = [
+    "sys/ceremonies/challenge",
+    "sys/ceremonies/holder",
+    "sys/ceremonies/prove",
+];
+
+const fn text(name: &'static str, help: &'static str) -> Field {
+    Field::new(name, FieldKind::Text, help)
+}
+
+const CHALLENGE: Field = text("challenge", "A challenge from any node.").public();
+
+pub(crate) static ROUTES: &[Route] = &[
+    Route::new(
+        "ceremonies/challenge",
+        "Returns a challenge for one request of a key holder, and the key to encrypt that request to.",
+        &[],
+        &[Method::node(Operation::Read, NodeAction::Ceremony(CeremonyAction::Challenge))],
+    )
+    .guard(Guard::Open),
+    Route::new(
+        "ceremonies/holder",
+        "Takes an encrypted request of a named key holder, and returns an encrypted reply.",
+        &[
+            CHALLENGE.required(),
+            text("recipient", "The holder's public key, `age1…`.").required(),
+            text("message", "The encrypted request in base64.").required(),
+        ],
+        // Holders poll it. A share inside is audited at the route that counts it.
+        &[Method {
+            effect: Effect::Read,
+            ..Method::node(Operation::Write, NodeAction::Ceremony(CeremonyAction::HolderRequest))
+        }],
+    )
+    .guard(Guard::Open),
+    Route::new(
+        "ceremonies/prove",
+        "Records that a key holder still has their share.",
+        &[
+            CHALLENGE,
+            text("set_id", "The ID of the share's set.").public(),
+            Field::new("share", FieldKind::Integer, "The number of the share.").public(),
+            text("signature", "The signature of the share's custody key in base64."),
+            text("key", "The share itself in place of the other fields, if it has no custody key yet."),
+        ],
+        &[Method::node(Operation::Write, NodeAction::Ceremony(CeremonyAction::Prove))],
+    )
+    .guard(Guard::Open),
+    Route::new(
+        "ceremonies/holders",
+        "Lists the key holders, and when each last proved custody of their share.",
+        &[],
+        &[Method::read(custody::read)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "ceremonies/holders",
+        "Lists the key holders for one of them.",
+        &[text("key", "A key share, in place of a token with sudo.")],
+        &[Method::query(custody::read)],
+    )
+    .guard(Guard::KeyHolder),
+];

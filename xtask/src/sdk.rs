@@ -1,0 +1,94 @@
+//! Builds the SDK as its users get it: outside the workspace, and so without its features and compiler flags.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::cargo;
+use crate::child::Progress;
+use crate::places::Places;
+
+/// Names the built application for tests.
+pub(crate) const VARIABLE: &str = "HOLDFAST_SDK_APP";
+
+const MANIFEST: &str = r#"[package]
+name = "shop"
+edition = "2024"
+
+[workspace]
+
+[dependencies]
+holdfast-client = { git = "file://REPOSITORY" }
+serde = { version = "1", features = ["derive"] }
+serde_json = "1"
+tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
+tokio-postgres = "0.7"
+"#;
+
+/// Builds the example `shop` with a git dependency on a commit of the working tree. Returns the program.
+pub(crate) fn application(places: &Places, progress: &mut Progress) -> Result<String> {
+    let home = places.cache.join("sdk");
+    let (repository, shop) = (home.join("holdfast.git"), home.join("shop"));
+    fs::create_dir_all(shop.join("src"))?;
+    let lock = fs::File::create(home.join("lock"))?;
+    lock.lock()?;
+    for step in [
+        "init -q",
+        "read-tree --empty",
+        "add Cargo.toml crates/holdfast-client",
+        "commit -q --allow-empty -m snapshot",
+    ] {
+        let mut git = Command::new("git");
+        git.current_dir(&places.root)
+            .env("GIT_DIR", &repository)
+            .env("GIT_WORK_TREE", &places.root);
+        git.env("GIT_CONFIG_GLOBAL", "/dev/null")
+            .env_remove("GIT_INDEX_FILE");
+        git.args(["-c", "user.name=xtask", "-c", "user.email=xtask@localhost"]);
+        progress
+            .run("sdk-git", cargo::LIMIT, git.args(step.split(' ')))?
+            .require_success()?;
+    }
+    fs::write(
+        shop.join("Cargo.toml"),
+        MANIFEST.replace("REPOSITORY", &repository.to_string_lossy()),
+    )?;
+    fs::copy(places.root.join("Cargo.lock"), shop.join("Cargo.lock"))?;
+    fs::copy(
+        places.root.join("crates/holdfast-client/examples/shop.rs"),
+        shop.join("src/main.rs"),
+    )?;
+    progress
+        .run(
+            "sdk-shop",
+            cargo::LIMIT,
+            outside(places, &shop).arg("build"),
+        )?
+        .require_success()?;
+    Ok(home
+        .join("target/debug/shop")
+        .to_string_lossy()
+        .into_owned())
+}
+
+/// Packages the crate, and builds it from that package.
+pub(crate) fn package(places: &Places) -> Command {
+    let mut command = outside(places, &places.cache);
+    command.args(["package", "--locked", "--allow-dirty", "--manifest-path"]);
+    command.arg(places.root.join("crates/holdfast-client/Cargo.toml"));
+    command
+}
+
+fn outside(places: &Places, directory: &Path) -> Command {
+    let (mut command, target) = (cargo::foreign(places), places.cache.join("sdk/target"));
+    command
+        .current_dir(directory)
+        .env("CARGO_TARGET_DIR", &target)
+        .env("CARGO_BUILD_BUILD_DIR", &target);
+    command
+        .env("CARGO_PROFILE_DEV_DEBUG", "false")
+        .env("CARGO_INCREMENTAL", "0");
+    command
+}
