@@ -53,6 +53,7 @@ mod refusals;
 mod releases;
 mod rolling_upgrade;
 mod scan;
+mod sdk;
 mod secrecy;
 mod signals;
 mod signing;
