@@ -24,6 +24,7 @@ mod envoy;
 mod everything;
 mod format0;
 mod formats;
+mod gamedays;
 mod generated_clients;
 mod go_client;
 mod google_identity;

@@ -1,0 +1,287 @@
+//! `holdfast gameday` without a shell on the hosts, with the policy of the manual.
+
+use crate::load_balancer::{Balancer, HAPROXY};
+use axum::body::Bytes;
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use holdfast_tests::{Cluster, are_installed, binary, eventually, free_address, until};
+use serde_json::{Value as Json, json};
+use std::fs;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::process::Command;
+
+const LEADER_LOSS: &str = include_str!("../../../../chaos/gamedays/leader-loss.toml");
+const MANUAL: &str = include_str!("../../../../docs/operations/game-days.md");
+
+/// An audited cluster that allows faults, and a token for game days.
+struct Stage {
+    cluster: Cluster,
+    token: String,
+}
+
+impl Stage {
+    async fn of(cluster: Cluster) -> Self {
+        for node in &cluster.nodes {
+            let text = fs::read_to_string(&node.config).expect("a file");
+            fs::write(&node.config, text + "\n[gameday]\nallow_faults = true\n").expect("a file");
+        }
+        let cluster = cluster.made_ready().await;
+        let root = cluster.root(1);
+        let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
+        root.post("sys/audit/file", device).await.expect(204);
+        let policy = MANUAL
+            .split("```")
+            .find_map(|block| block.strip_prefix("hcl"));
+        root.post("sys/policies/acl/gameday", json!({ "policy": policy }))
+            .await
+            .expect(204);
+        let made = root
+            .post(
+                "auth/token/create",
+                json!({ "policies": ["gameday"], "display_name": "ops" }),
+            )
+            .await;
+        let token = made.body["auth"]["client_token"]
+            .as_str()
+            .expect("a token")
+            .to_owned();
+        Self { cluster, token }
+    }
+
+    fn gameday(&self, address: &str, args: &str) -> Command {
+        let mut command = Command::new(binary());
+        command
+            .args([
+                "gameday",
+                "--json",
+                "--ca-cert",
+                "certs/ca.pem",
+                "--addr",
+                address,
+            ])
+            .args(args.split(' '));
+        command
+            .env("HOLDFAST_TOKEN", &self.token)
+            .current_dir(self.cluster.dir())
+            .kill_on_drop(true);
+        command
+    }
+
+    fn plan(&self, address: &str, plan: &str) -> Command {
+        fs::write(self.cluster.dir().join("plan.toml"), plan).expect("a file");
+        self.gameday(address, "run plan.toml --confirm test --report report.html")
+    }
+
+    async fn report(&self, address: &str, plan: &str, code: i32) -> Json {
+        let done = self.plan(address, plan).output().await.expect("a process");
+        let mut report: Json =
+            serde_json::from_slice(&done.stdout).unwrap_or_else(|_| panic!("{done:?}"));
+        report["intervals"].take();
+        assert!(
+            done.status.code() == Some(code) && done.stderr.is_empty(),
+            "{report:#}{}",
+            String::from_utf8_lossy(&done.stderr)
+        );
+        report
+    }
+}
+
+fn failed_checks(report: &Json) -> Vec<&str> {
+    let verdicts = report["verdicts"].as_array().into_iter().flatten();
+    verdicts
+        .filter(|one| one["ruling"] == "Violation")
+        .filter_map(|one| one["checker"].as_str())
+        .collect()
+}
+
+#[tokio::test]
+async fn failover_is_proven_where_only_the_balancer_can_be_reached() {
+    if !are_installed(&[HAPROXY]) {
+        return;
+    }
+    let cluster = Cluster::configured_for_load(3);
+    for hidden in &cluster.nodes {
+        let closed = format!("https://{}", free_address());
+        for node in &cluster.nodes {
+            let text = fs::read_to_string(&node.config).unwrap();
+            fs::write(&node.config, text.replace(&hidden.api, &closed)).unwrap();
+        }
+    }
+    let stage = Stage::of(cluster).await;
+    let balancer = Balancer::start(&stage.cluster, "http.cfg");
+    balancer.wait_for("nodes/node1 succeeded").await;
+    // Times are not the subject of this test.
+    let plan = LEADER_LOSS
+        .replace("\"20s\"", "\"12s\"")
+        .replace("\"15s\"", "\"1m\"")
+        .replace("\"10s\"", "\"1m\"")
+        .replace("The leader", "<i>It");
+    let report = stage.report(&balancer.url, &plan, 0).await;
+    assert_eq!(
+        [&report["operator"], &report["verdict"]],
+        ["token-ops", "passed"]
+    );
+    assert_eq!([&report["lost"], &report["rpo_ms"]], [0, 0]);
+    assert!(report["elections"][0].is_object(), "{report:#}");
+
+    let file = stage.cluster.dir().join("report.html");
+    let page = fs::read_to_string(&file).unwrap();
+    assert!(page.contains("from 3 of 3 nodes") && page.contains("A crash"));
+    assert!(!page.contains("<i>") && !page.contains("hvs."));
+    let hash = report["report_sha256"].as_str().unwrap();
+    assert!(
+        Command::new("sha256sum")
+            .arg(file)
+            .output()
+            .await
+            .unwrap()
+            .stdout
+            .starts_with(hash.as_bytes())
+    );
+    let kept = &stage.cluster.root(1).get("sys/gameday/results").await.body["data"]["results"][0];
+    assert_eq!(
+        [&kept["rehearsed"], &kept["report_sha256"]],
+        ["failover", hash]
+    );
+    let logs = stage
+        .cluster
+        .nodes
+        .iter()
+        .map(|node| fs::read_to_string(node.data.join("audit/audit.log")).unwrap());
+    let logs: Vec<String> = logs.collect();
+    assert!(
+        logs.concat()
+            .lines()
+            .any(|line| line.contains(hash) && line.contains("\"passed\""))
+    );
+    let acknowledged = report["verdicts"][0]["checked"].as_u64().unwrap();
+    for log in logs {
+        let records = log
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Json>(line).ok());
+        let read_back = records.filter(|one| {
+            one["type"] == "response" && !one["request"]["data"]["version"].is_null()
+        });
+        assert!(read_back.count() as u64 >= acknowledged);
+    }
+}
+
+#[tokio::test]
+async fn cluster_heals_after_the_tool_is_killed() {
+    let stage = Stage::of(Cluster::configured(3)).await;
+    let (leader, follower) = (
+        stage.cluster.leader().await,
+        stage.cluster.followers().await[0],
+    );
+    let address = &stage.cluster.nodes[leader - 1].api;
+    let plan = LEADER_LOSS
+        .replace("\"20s\"", "\"5s\"")
+        .replace("\"leader\"", &format!("[{leader}]"));
+    let mut tool = stage
+        .plan(address, &plan)
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    eventually("another leader", async || {
+        let known = stage.cluster.http(follower).get("sys/leader").await;
+        known.body["leader_id"]
+            .as_u64()
+            .is_some_and(|id| id != leader as u64)
+    })
+    .await;
+    tool.kill().await.unwrap();
+    until("the node to serve", Duration::from_secs(60), async || {
+        let answer = stage
+            .cluster
+            .root(leader)
+            .try_send("GET", "sys/namespaces/gameday", None)
+            .await;
+        let status = answer.ok().map(|answer| answer.status.as_u16());
+        (status == Some(200)).then_some(()).ok_or(status)
+    })
+    .await;
+    for (args, code) in [
+        ("plan leader-loss", 2),
+        ("abort", 0),
+        ("plan leader-loss", 0),
+    ] {
+        let done = stage.gameday(address, args).output().await.unwrap();
+        assert_eq!(done.status.code(), Some(code), "{done:?}");
+    }
+}
+
+/// A proxy that acknowledges the first request with this text in its path, and drops it. It then creates the file `dropped`.
+async fn lying_proxy(cluster: &Cluster, victim: &'static str) -> String {
+    let (node, dropped) = (cluster.nodes[0].api.clone(), cluster.dir().join("dropped"));
+    let (client, has_lied) = (
+        reqwest::Client::builder()
+            .no_proxy()
+            .build()
+            .expect("a client"),
+        Arc::new(AtomicBool::new(false)),
+    );
+    let pass = async move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| {
+        if method == Method::POST
+            && uri.path().contains(victim)
+            && !has_lied.swap(true, Ordering::Relaxed)
+        {
+            fs::write(dropped, "").expect("a file");
+            return (
+                StatusCode::OK,
+                HeaderMap::new(),
+                Bytes::from(r#"{"data":{"version":1}}"#),
+            );
+        }
+        let request = client
+            .request(method, format!("{node}{uri}"))
+            .headers(headers)
+            .body(body);
+        let answer = request.send().await.expect("a response");
+        (
+            answer.status(),
+            answer.headers().clone(),
+            answer.bytes().await.expect("a body"),
+        )
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("a port");
+    let address = listener.local_addr().expect("an address");
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(pass)).into_future());
+    format!("http://{address}")
+}
+
+#[tokio::test]
+async fn lost_write_forgotten_revocation_and_missed_objective_fail() {
+    let stage = Stage::of(Cluster::configured(1)).await;
+    let plan = "name = 'wait'\nabout = ''\nrunbook = ''\nfor = '1m'\nobjectives = { rto = '1m', rpo = '0s' }\nstep = [{ what = '', until = 'rm dropped' }]";
+    let report = stage
+        .report(&lying_proxy(&stage.cluster, "/data/keys-").await, plan, 1)
+        .await;
+    let failed = failed_checks(&report);
+    assert!(
+        ["durability", "linearizability", "Data loss (RPO)"]
+            .iter()
+            .all(|check| failed.contains(check)),
+        "{failed:?}"
+    );
+    assert_eq!(report["lost"], 1);
+
+    let report = stage
+        .report(&lying_proxy(&stage.cluster, "/token/revoke").await, plan, 1)
+        .await;
+    assert_eq!(failed_checks(&report), ["revocation"]);
+
+    let strict = plan
+        .replace("rto = '1m'", "rto = '0s'")
+        .replace("rm dropped", "true");
+    let report = stage.report(&stage.cluster.nodes[0].api, &strict, 1).await;
+    assert_eq!(failed_checks(&report), ["Recovery time (RTO)"]);
+    let kept = stage.cluster.root(1).get("sys/gameday/results").await.body;
+    assert_eq!(
+        [0, 1, 2].map(|at| &kept["data"]["results"][at]["verdict"]),
+        ["failed"; 3]
+    );
+}

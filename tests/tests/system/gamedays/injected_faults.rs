@@ -1,0 +1,115 @@
+//! `sys/gameday/faults`.
+
+use crate::auto_unseal::{configure, token_for_key, transit, write_secret};
+use holdfast_tests::{Cluster, eventually};
+use serde_json::{Value, json};
+
+const PATH: &str = "sys/gameday/faults";
+const ALLOW: &str = "[gameday]\nallow_faults = true\n";
+
+fn isolate(node: usize, duration: &str) -> Value {
+    json!({ "kind": "isolate", "nodes": [node], "duration": duration })
+}
+
+async fn until_lost(cluster: &Cluster, id: usize) {
+    let http = cluster.http(id);
+    let is_lost = || async { http.try_send("GET", "sys/health", None).await.is_err() };
+    eventually("the isolation", is_lost).await;
+}
+
+async fn until_serving(cluster: &Cluster, id: usize) {
+    eventually("a linearizable read", || async {
+        let read = cluster.root(id).try_send("GET", "sys/mounts", None).await;
+        read.is_ok_and(|read| read.status == 200)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn isolation_keeps_the_quorum_and_ends_in_every_way() {
+    let cluster = Cluster::configured(3);
+    configure(&cluster, ALLOW);
+    let mut cluster = cluster.made_ready().await;
+    let (id, other) = (cluster.leader().await, cluster.followers().await[0]);
+    let (own, peer) = (cluster.root(id), cluster.root(other));
+    let url = format!("{}/v1/sys/monitor", cluster.node(id).api);
+    let monitor = reqwest::Client::new()
+        .get(url)
+        .bearer_auth(&cluster.keys.root_token);
+    let stream = monitor.send().await.expect("a log");
+    own.post(PATH, isolate(id, "1h")).await.expect(204);
+    until_lost(&cluster, id).await;
+    assert!(stream.bytes().await.is_err());
+    until_serving(&cluster, other).await;
+    assert_ne!(peer.get("sys/leader").await.body["leader_id"], id);
+    assert_eq!(
+        peer.get(PATH).await.body["data"]["faults"][0]["nodes"][0],
+        id
+    );
+    cluster.http(id).delete(PATH).await.expect(403);
+    own.delete(PATH).await.expect(204);
+    until_serving(&cluster, id).await;
+
+    let first = own.post(PATH, isolate(id, "1h"));
+    let (first, second) = tokio::join!(first, peer.post(PATH, isolate(other, "1h")));
+    let (lost, refused) = if first.status == 204 {
+        (id, second)
+    } else {
+        (other, first)
+    };
+    assert!(refused.expect(400).text.contains("quorum"));
+    until_lost(&cluster, lost).await;
+    cluster
+        .root(id + other - lost)
+        .delete(PATH)
+        .await
+        .expect(204);
+    until_serving(&cluster, lost).await;
+
+    peer.post(PATH, isolate(id, "2s")).await.expect(204);
+    until_lost(&cluster, id).await;
+    until_serving(&cluster, id).await;
+
+    peer.post(PATH, isolate(id, "1h")).await.expect(204);
+    cluster.node(id).kill();
+    cluster.start(id).await;
+    cluster.unseal(id).await;
+    until_serving(&cluster, id).await;
+    assert_eq!(own.get(PATH).await.body["data"]["faults"], json!([]));
+    cluster.node(id).kill();
+    let refused = peer.post(PATH, isolate(other, "1h")).await;
+    assert!(refused.expect(400).text.contains("1 of 3 voters"));
+}
+
+#[tokio::test]
+async fn block_needs_the_setting_and_cuts_off_a_seal() {
+    let (hub, mut cluster) = tokio::join!(Cluster::ready(1), Cluster::ready(1));
+    write_secret(
+        &cluster.dir().join("hub.token"),
+        &token_for_key(&hub.root(1)).await,
+    );
+    configure(&cluster, &transit("hub", &hub));
+    cluster.node(1).kill();
+    cluster.start(1).await;
+    cluster.unseal(1).await;
+    let (root, seals) = (cluster.root(1), "sys/auto-unseal");
+    root.post(seals, json!({ "name": "hub" })).await.expect(204);
+    let block = |target: &Cluster| {
+        let address = target.nodes[0]
+            .api
+            .replace("http://", "")
+            .replace("127.0.0.1:", "localhost:");
+        root.post(
+            PATH,
+            json!({ "kind": "block", "nodes": [1], "duration": "1h", "address": address }),
+        )
+    };
+    assert!(block(&hub).await.text.contains("gameday.allow_faults"));
+    configure(&cluster, ALLOW);
+    cluster.nodes[0].signal("HUP");
+    eventually("the reload", || async { block(&hub).await.status == 204 }).await;
+    assert!(block(&cluster).await.text.contains("belongs to node 1"));
+    assert!(root.get(seals).await.text.contains("game day fault"));
+    root.delete(PATH).await.expect(204);
+    assert!(root.get(seals).await.text.contains("works"));
+}
