@@ -61,7 +61,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: provider
-          image: "holdfast:0.2.0"
+          image: "holdfast:0.3.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
