@@ -6,8 +6,8 @@
 use anyhow::{Context, bail};
 use holdfast_client::Client;
 use serde::{Deserialize, de::DeserializeOwned};
-use std::fs::{self, File, Permissions};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -48,8 +48,7 @@ impl Throwaway {
         [ThrowawayNode; N]: DeserializeOwned,
     {
         remove_leftovers().context("cannot delete what earlier drills left in TMPDIR")?;
-        let private = Permissions::from_mode(0o700);
-        let dir = (tempfile::Builder::new().prefix(PREFIX).permissions(private)).tempdir()?;
+        let dir = holdfast_os::runtime_dir(&std::env::temp_dir(), PREFIX)?;
         let lock = File::open(&dir)?;
         lock.lock()?;
         let output = File::create_new(dir.path().join(OUTPUT))?;
