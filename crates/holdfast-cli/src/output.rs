@@ -11,7 +11,7 @@ use crate::document::to_yaml;
 use crate::failure::Failure;
 use crate::vault;
 use holdfast_sanitize::printable_json;
-pub use holdfast_sanitize::{one_line, printable};
+pub use holdfast_sanitize::{one_line, printable, shell_word as quoted};
 use qrcode::QrCode;
 use qrcode::render::unicode::Dense1x2;
 use serde_json::{Map, Value as Json};
@@ -187,15 +187,6 @@ pub(crate) fn plain_text(value: &Json) -> String {
         }
         other => other.to_string(),
     }
-}
-
-/// As an argument for a shell. Whoever writes a secret chooses its names, and somebody else may copy the command.
-pub(crate) fn quoted(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/_.-=".contains(c);
-    if text.chars().all(is_plain) && !text.starts_with('-') {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Writes data exactly, unless a terminal gets it.

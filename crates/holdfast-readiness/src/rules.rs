@@ -2,6 +2,7 @@
 
 use crate::facts::{Facts, Part, seconds};
 use crate::report::{Checked, Weight};
+use holdfast_sanitize::shell_word;
 use serde_json::Value as Json;
 
 const HOUR_S: i64 = 60 * 60;
@@ -173,15 +174,6 @@ pub(crate) fn leases(facts: &Facts) -> Part<Checked> {
         );
     }
     Ok(checked)
-}
-
-/// A path as one word of a shell command.
-fn shell_word(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/_.-=".contains(c);
-    if text.chars().all(is_plain) && !text.starts_with('-') {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 pub(crate) fn jobs(facts: &Facts) -> Part<Checked> {

@@ -39,6 +39,16 @@ pub fn printable_json(json: &str) -> String {
     escaped(json, &['\n'], |c| format!("\\u{:04x}", u32::from(c)))
 }
 
+/// Quotes a name for a shell command that another user may copy.
+#[must_use]
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/_.-=".contains(c);
+    if text.chars().all(is_plain) && !text.starts_with('-') {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

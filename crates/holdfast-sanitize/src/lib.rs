@@ -4,5 +4,5 @@
 mod escape;
 mod host;
 
-pub use escape::{one_line, printable, printable_json};
+pub use escape::{one_line, printable, printable_json, shell_word};
 pub use host::check_host;
