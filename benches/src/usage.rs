@@ -4,6 +4,10 @@ use serde::Serialize;
 use std::fs::read_to_string;
 use std::path::PathBuf;
 
+/// Columns of `/sys/block/*/stat`.
+const SECTORS_WRITTEN: usize = 6;
+const FLUSHES: usize = 15;
+
 /// Counters at one moment, or their increase for one request.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct Usage {
@@ -11,7 +15,7 @@ pub(crate) struct Usage {
     pub(crate) cpu_us: f64,
     /// Processor time of the load generator, in microseconds.
     pub(crate) generator_us: f64,
-    /// Bytes that all nodes wrote to files, in whole pages.
+    /// Bytes that the machine's disks received. The counters of processes would charge a whole folio for a small write.
     pub(crate) written_bytes: f64,
     /// Cache flushes of the machine's disks. Concurrent syncs can share one.
     pub(crate) flushes: f64,
@@ -22,13 +26,12 @@ pub(crate) struct Usage {
 impl Usage {
     /// The counters now. Those that this machine lacks are 0.
     pub(crate) fn now(nodes: &[u32]) -> Self {
-        let sum = |count: fn(u32) -> Option<f64>| nodes.iter().copied().filter_map(count).sum();
         let snmp = read_to_string("/proc/net/snmp").unwrap_or_default();
         Self {
-            cpu_us: sum(cpu_us),
+            cpu_us: nodes.iter().copied().filter_map(cpu_us).sum(),
             generator_us: cpu_us(std::process::id()).unwrap_or(0.0),
-            written_bytes: sum(written_bytes),
-            flushes: flushes(),
+            written_bytes: disk_counter(SECTORS_WRITTEN) * 512.0,
+            flushes: disk_counter(FLUSHES),
             udp_sends: udp_sends(&snmp).unwrap_or(0.0),
         }
     }
@@ -55,16 +58,8 @@ fn cpu_us(process: u32) -> Option<f64> {
     Some((user + system) * 1e4)
 }
 
-fn written_bytes(process: u32) -> Option<f64> {
-    let io = read_to_string(format!("/proc/{process}/io")).ok()?;
-    let count = io
-        .lines()
-        .find_map(|line| line.strip_prefix("write_bytes: "));
-    count?.parse().ok()
-}
-
-/// Only of real devices, because one that is stacked on another counts the same flushes.
-fn flushes() -> f64 {
+/// Only of real devices, because one that is stacked on another counts the same requests.
+fn disk_counter(column: usize) -> f64 {
     let disks = std::fs::read_dir("/sys/block")
         .into_iter()
         .flatten()
@@ -74,7 +69,7 @@ fn flushes() -> f64 {
         .filter(|disk| disk.join("device").exists());
     let count = |disk: PathBuf| -> Option<f64> {
         let stat = read_to_string(disk.join("stat")).ok()?;
-        stat.split_whitespace().nth(15)?.parse().ok()
+        stat.split_whitespace().nth(column)?.parse().ok()
     };
     real.filter_map(count).sum()
 }
