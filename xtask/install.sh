@@ -235,7 +235,7 @@ wine)
   ;;
 release)
   # The release that the test of rolling upgrades starts from, built from this clone's history.
-  commit=1ebc6f6b
+  commit=c9f70db8
   home=$HOLDFAST_CACHE/releases/$commit
   if [ ! -e "$home/holdfast" ]; then
     root=$(dirname "$0")/..

@@ -3,16 +3,16 @@
 use crate::database_servers::DatabaseServer;
 use crate::everything;
 use holdfast_client::{Client, Token};
-use holdfast_tests::{Cluster, binary, client_program, eventually};
+use holdfast_tests::{Cluster, Http, binary, client_program, eventually};
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::task::JoinHandle;
 
 /// The newest format of the previous release.
-const RELEASE_FORMAT: u32 = 2;
+const RELEASE_FORMAT: u32 = 8;
 
-/// A client that writes numbered secrets. It prefers one node.
+/// A client that writes numbered secrets and reads them back. It prefers one node.
 struct Writer {
     node: usize,
     written: Arc<AtomicU64>,
@@ -20,12 +20,12 @@ struct Writer {
 }
 
 impl Writer {
-    fn start(cluster: &Cluster, node: usize, stop: Arc<AtomicBool>) -> Self {
+    fn start(cluster: &Cluster, node: usize, token: &str, stop: Arc<AtomicBool>) -> Self {
         let mut nodes: Vec<_> = cluster.nodes.iter().collect();
         nodes.sort_by_key(|one| one.id != node);
         let client = Client::builder()
             .addrs(nodes.iter().map(|one| one.api.clone()))
-            .token(Token::new(cluster.keys.root_token.clone()));
+            .token(Token::new(token.to_owned()));
         let client = client.build().expect("a client");
         let written = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&written);
@@ -37,6 +37,12 @@ impl Writer {
                 let n = count.load(Ordering::Relaxed);
                 let (path, body) = (format!("load/data/{node}/{n}"), json!({"data": {"n": n}}));
                 client.write(&path, body).await.expect("no write fails");
+                let read = client.read(&path).await.expect("no read fails");
+                assert!(read.is_some(), "{path} was acknowledged");
+                // From the eleventh on, each version also deletes one.
+                let next = json!({ "data": { "n": n }, "options": { "cas": n } });
+                let path = format!("load/data/{node}/last");
+                client.write(&path, next).await.expect("no update fails");
                 count.fetch_add(1, Ordering::Relaxed);
             }
         });
@@ -77,15 +83,33 @@ enum Stored {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn previous_release_is_upgraded_node_by_node_under_load() {
-    upgrade_under_load(Stored::BeforeTheUpgrade).await;
+    upgrade_under_load(Stored::BeforeTheUpgrade, "lan").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn previous_release_is_upgraded_with_the_timing_for_regions() {
+    upgrade_under_load(Stored::BeforeTheUpgrade, "wan").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn previous_release_reads_what_an_upgraded_node_stores() {
-    upgrade_under_load(Stored::ThroughTheFirstNewNode).await;
+    upgrade_under_load(Stored::ThroughTheFirstNewNode, "lan").await;
 }
 
-async fn upgrade_under_load(stored: Stored) {
+/// Mounts `load/`, and returns a token that may use nothing else.
+async fn token_for_load(root: &Http) -> String {
+    let kv = json!({ "type": "kv-v2" });
+    root.post("sys/mounts/load", kv).await.expect(204);
+    let policy = json!({ "policy": r#"path "load/data/*" { capabilities = ["create", "read", "update"] }"# });
+    root.post("sys/policies/acl/load", policy).await.expect(204);
+    let created = root
+        .post("auth/token/create", json!({ "policies": ["load"] }))
+        .await;
+    let token = &created.expect(200).body["auth"]["client_token"];
+    token.as_str().expect("a token").to_owned()
+}
+
+async fn upgrade_under_load(stored: Stored, timing: &str) {
     let release = client_program("HOLDFAST_RELEASE_BIN");
     let (Some(release), Some(postgres)) = (release, DatabaseServer::postgres()) else {
         return;
@@ -93,12 +117,12 @@ async fn upgrade_under_load(stored: Stored) {
     let mut cluster = Cluster::configured(3);
     for node in &mut cluster.nodes {
         node.binary.clone_from(&release);
+        (node.variables).push(("HOLDFAST_CLUSTER_TIMING".into(), timing.into()));
     }
     let mut cluster = cluster.made_ready().await;
-    let (root, kv) = (cluster.root(1), json!({ "type": "kv-v2" }));
-    root.post("sys/mounts/load", kv).await.expect(204);
+    let token = token_for_load(&cluster.root(1)).await;
     let stop = Arc::new(AtomicBool::new(false));
-    let writers = [1, 2, 3].map(|node| Writer::start(&cluster, node, Arc::clone(&stop)));
+    let writers = [1, 2, 3].map(|node| Writer::start(&cluster, node, &token, Arc::clone(&stop)));
 
     let ([first, second], last) = (
         <[usize; 2]>::try_from(cluster.followers().await).expect("two followers"),
@@ -118,10 +142,10 @@ async fn upgrade_under_load(stored: Stored) {
     // What an old node could not read is refused.
     let (root, newer) = (
         cluster.root(first),
-        json!({"type": "kv", "seal_wrap": true}),
+        json!({ "x_forwarded_for_authorized_addrs": ["127.0.0.2"] }),
     );
     let refused = root
-        .post("sys/mounts/newer", newer.clone())
+        .post("sys/cluster/settings", newer.clone())
         .await
         .expect(400);
     assert!(
@@ -132,9 +156,11 @@ async fn upgrade_under_load(stored: Stored) {
 
     upgrade(&mut cluster, last, &writers).await;
     eventually("the new format", || async {
-        root.post("sys/mounts/newer", newer.clone()).await.status == 204
+        let answer = root.post("sys/cluster/settings", newer.clone()).await;
+        answer.status.is_success()
     })
     .await;
+    writers[0].makes_progress().await;
     stop.store(true, Ordering::Relaxed);
     for writer in writers {
         writer.task.await.expect("no write fails");
