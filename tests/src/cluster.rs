@@ -304,7 +304,24 @@ impl Cluster {
             root.post("sys/mounts/secret", body.clone()).await.status == 204
         })
         .await;
+        if self.nodes.len() > 1 {
+            self.wait_for_sealed_nodes(&[]).await;
+        }
         self
+    }
+
+    /// Waits until every running node lists exactly these as sealed. A node learns it of a peer only from its next ping.
+    pub async fn wait_for_sealed_nodes(&self, ids: &[usize]) {
+        let expected = json!((!ids.is_empty()).then_some(ids));
+        for node in self.nodes.iter().filter(|node| node.runs()) {
+            let http = self.http(node.id);
+            until("the list of sealed nodes", STEP_MAX, || async {
+                let state = http.get("sys/ceremonies").await;
+                let agrees = state.body["pending"][0]["sealed_nodes"] == expected;
+                agrees.then_some(()).ok_or(state.text)
+            })
+            .await;
+        }
     }
 
     /// Panics after an error. The message contains the logs, which are deleted with the cluster.

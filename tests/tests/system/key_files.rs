@@ -49,17 +49,20 @@ async fn play(section: &str, home: &Cluster, cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn named_holders_complete_every_ceremony() {
     let mut cluster = Cluster::uninitialized(3).await;
+    cluster.leader().await;
     play("Initialize", &cluster, &cluster).await;
+    cluster.wait_for_sealed_nodes(&[1, 2, 3]).await;
+    play("Unseal", &cluster, &cluster).await;
+    cluster.wait_for_sealed_nodes(&[]).await;
     cluster.node(3).kill();
     cluster.start(3).await;
+    cluster.leader().await;
+    cluster.wait_for_sealed_nodes(&[3]).await;
     play("Node 3 was restarted", &cluster, &cluster).await;
     cluster.node(1).kill();
     cluster.node(2).kill();
-    play(
-        "Another cluster",
-        &cluster,
-        &Cluster::uninitialized(1).await,
-    )
-    .await;
+    let another = Cluster::uninitialized(1).await;
+    another.leader().await;
+    play("Another cluster", &cluster, &another).await;
     play("Only node 3 is left", &cluster, &cluster).await;
 }

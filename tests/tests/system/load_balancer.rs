@@ -322,21 +322,18 @@ async fn check_example(example: &str) {
     for id in (1..=3).filter(|id| *id != follower) {
         cluster.node(id).kill();
     }
-    eventually("the sealed node to answer", async || {
-        let status = client.get(format!("{}/v1/sys/seal-status", balancer.url));
-        status
-            .send()
-            .await
-            .is_ok_and(|answer| answer.status() == 200)
-    })
-    .await;
     for path in [
+        "v1/sys/seal-status",
         "ui/key-holders",
         "ui/assets/holdfast.js",
         "v1/sys/ceremonies/challenge",
     ] {
-        let answer = client.get(format!("{}/{path}", balancer.url)).send().await;
-        assert_eq!(answer.expect(path).status(), 200, "{path}");
+        // One success can be a retry, before the balancer knows that both other nodes are down.
+        eventually(path, async || {
+            let answer = client.get(format!("{}/{path}", balancer.url)).send().await;
+            answer.is_ok_and(|answer| answer.status() == 200)
+        })
+        .await;
     }
 }
 

@@ -316,7 +316,8 @@ impl Shop {
             "username": "admin", "password": "canary-admin",
         });
         post(root, "db/config/main", config).await;
-        let role = json!({ "db_name": "main", "creation_statements": create, "default_ttl": 16, "max_ttl": 18 });
+        // The first renewal reaches the maximum, which leaves 7 s to replace the account while a node hangs.
+        let role = json!({ "db_name": "main", "creation_statements": create, "default_ttl": 20, "max_ttl": 21 });
         post(root, "db/roles/shop", role).await;
         let mut command = tokio::process::Command::from(program(application, Path::new("/")));
         command
@@ -403,7 +404,9 @@ impl Shop {
             self.changes("number", async {}).await;
         }
         self.changes("number", async {}).await;
-        assert_ne!(self.receipt.borrow()["certificate"], first["certificate"]);
+        if self.receipt.borrow()["certificate"] == first["certificate"] {
+            self.changes("certificate", async {}).await;
+        }
     }
 }
 

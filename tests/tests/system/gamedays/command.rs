@@ -1,5 +1,6 @@
 //! `holdfast gameday` without a shell on the hosts, with the policy of the manual.
 
+use super::injected_faults::until_lost;
 use crate::load_balancer::{Balancer, HAPROXY};
 use axum::body::Bytes;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
@@ -25,6 +26,8 @@ impl Stage {
     async fn of(cluster: Cluster) -> Self {
         for node in &cluster.nodes {
             let text = fs::read_to_string(&node.config).expect("a file");
+            // A plan chooses the leader seconds before its fault. With `lan`, a pause of 300 ms replaces it.
+            let text = text.replace("\"lan\"", "\"wan\"");
             fs::write(&node.config, text + "\n[gameday]\nallow_faults = true\n").expect("a file");
         }
         let cluster = cluster.made_ready().await;
@@ -129,7 +132,7 @@ async fn failover_is_proven_where_only_the_balancer_can_be_reached() {
     let file = stage.cluster.dir().join("report.html");
     let page = fs::read_to_string(&file).unwrap();
     assert!(page.contains("from 3 of 3 nodes") && page.contains("A crash"));
-    assert!(!page.contains("<i>") && !page.contains("hvs."));
+    assert!(!page.contains("<i>") && !page.contains("hfs."));
     let hash = report["report_sha256"].as_str().unwrap();
     assert!(
         Command::new("sha256sum")
@@ -171,10 +174,8 @@ async fn failover_is_proven_where_only_the_balancer_can_be_reached() {
 #[tokio::test]
 async fn cluster_heals_after_the_tool_is_killed() {
     let stage = Stage::of(Cluster::configured(3)).await;
-    let (leader, follower) = (
-        stage.cluster.leader().await,
-        stage.cluster.followers().await[0],
-    );
+    let leader = stage.cluster.leader().await;
+    let follower = leader % 3 + 1;
     let address = &stage.cluster.nodes[leader - 1].api;
     let plan = LEADER_LOSS
         .replace("\"20s\"", "\"5s\"")
@@ -184,6 +185,8 @@ async fn cluster_heals_after_the_tool_is_killed() {
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
+    until_lost(&stage.cluster, leader).await;
+    tool.kill().await.unwrap();
     eventually("another leader", async || {
         let known = stage.cluster.http(follower).get("sys/leader").await;
         known.body["leader_id"]
@@ -191,7 +194,6 @@ async fn cluster_heals_after_the_tool_is_killed() {
             .is_some_and(|id| id != leader as u64)
     })
     .await;
-    tool.kill().await.unwrap();
     until("the node to serve", Duration::from_secs(60), async || {
         let answer = stage
             .cluster
@@ -225,7 +227,8 @@ async fn lying_proxy(cluster: &Cluster, victim: &'static str) -> String {
     let pass = async move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| {
         if method == Method::POST
             && uri.path().contains(victim)
-            && !has_lied.swap(true, Ordering::Relaxed)
+            // The later revocation of a parent would hide a dropped one, so none passes.
+            && (!has_lied.swap(true, Ordering::Relaxed) || victim.contains("revoke"))
         {
             fs::write(dropped, "").expect("a file");
             return (

@@ -104,6 +104,14 @@ async fn quorum_loss_passes_with_the_printed_commands() {
     ] {
         let step = printed(dir, &format!("Step {step}")).await;
         let left = printed(dir, &format!("{command} --addr ")).await;
+        // Each holder takes the plan of the first survivor that has one, so all must have noticed the loss.
+        for node in left.split(',').map(Http::new) {
+            eventually("the survivor to miss the quorum", || async {
+                let plan = node.get("sys/recover").await;
+                plan.status == 200 || plan.text.contains("more complete log")
+            })
+            .await;
+        }
         let args = format!("{command} {flags} --addr {left}");
         let mut holder = start(dir, "holder", &args, step.rsplit(' ').next().unwrap());
         assert_eq!(holder.exit_code().await, Some(0), "{args}");

@@ -1,17 +1,28 @@
 //! `sys/gameday/faults`.
 
 use crate::auto_unseal::{configure, token_for_key, transit, write_secret};
-use holdfast_tests::{Cluster, eventually};
+use holdfast_tests::{Cluster, Http, eventually, until};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 const PATH: &str = "sys/gameday/faults";
 const ALLOW: &str = "[gameday]\nallow_faults = true\n";
+const WAIT: Duration = Duration::from_secs(30);
 
 fn isolate(node: usize, duration: &str) -> Value {
     json!({ "kind": "isolate", "nodes": [node], "duration": duration })
 }
 
-async fn until_lost(cluster: &Cluster, id: usize) {
+/// A fault is refused while another voter lags, or has a slow disk.
+async fn begin(http: &Http, fault: Value) {
+    until("the fault to begin", WAIT, || async {
+        let answer = http.post(PATH, fault.clone()).await;
+        (answer.status == 204).then_some(()).ok_or(answer.text)
+    })
+    .await;
+}
+
+pub(super) async fn until_lost(cluster: &Cluster, id: usize) {
     let http = cluster.http(id);
     let is_lost = || async { http.try_send("GET", "sys/health", None).await.is_err() };
     eventually("the isolation", is_lost).await;
@@ -30,14 +41,15 @@ async fn isolation_keeps_the_quorum_and_ends_in_every_way() {
     let cluster = Cluster::configured(3);
     configure(&cluster, ALLOW);
     let mut cluster = cluster.made_ready().await;
-    let (id, other) = (cluster.leader().await, cluster.followers().await[0]);
+    let id = cluster.leader().await;
+    let other = id % 3 + 1;
     let (own, peer) = (cluster.root(id), cluster.root(other));
     let url = format!("{}/v1/sys/monitor", cluster.node(id).api);
     let monitor = reqwest::Client::new()
         .get(url)
         .bearer_auth(&cluster.keys.root_token);
     let stream = monitor.send().await.expect("a log");
-    own.post(PATH, isolate(id, "1h")).await.expect(204);
+    begin(&own, isolate(id, "1h")).await;
     until_lost(&cluster, id).await;
     assert!(stream.bytes().await.is_err());
     until_serving(&cluster, other).await;
@@ -50,35 +62,39 @@ async fn isolation_keeps_the_quorum_and_ends_in_every_way() {
     own.delete(PATH).await.expect(204);
     until_serving(&cluster, id).await;
 
-    let first = own.post(PATH, isolate(id, "1h"));
-    let (first, second) = tokio::join!(first, peer.post(PATH, isolate(other, "1h")));
-    let (lost, refused) = if first.status == 204 {
-        (id, second)
-    } else {
-        (other, first)
-    };
+    let (lost, refused) = until("one of two faults to begin", WAIT, || async {
+        let first = own.post(PATH, isolate(id, "1h"));
+        match tokio::join!(first, peer.post(PATH, isolate(other, "1h"))) {
+            (first, second) if first.status == 204 => Ok((id, second)),
+            (first, second) if second.status == 204 => Ok((other, first)),
+            (first, second) => Err([first.text, second.text]),
+        }
+    })
+    .await;
     assert!(refused.expect(400).text.contains("quorum"));
     until_lost(&cluster, lost).await;
-    cluster
-        .root(id + other - lost)
-        .delete(PATH)
-        .await
-        .expect(204);
+    let left = id + other - lost;
+    until_serving(&cluster, left).await;
+    cluster.root(left).delete(PATH).await.expect(204);
     until_serving(&cluster, lost).await;
 
-    peer.post(PATH, isolate(id, "2s")).await.expect(204);
+    begin(&peer, isolate(id, "5s")).await;
     until_lost(&cluster, id).await;
     until_serving(&cluster, id).await;
 
-    peer.post(PATH, isolate(id, "1h")).await.expect(204);
+    begin(&peer, isolate(id, "1h")).await;
     cluster.node(id).kill();
     cluster.start(id).await;
     cluster.unseal(id).await;
     until_serving(&cluster, id).await;
     assert_eq!(own.get(PATH).await.body["data"]["faults"], json!([]));
     cluster.node(id).kill();
-    let refused = peer.post(PATH, isolate(other, "1h")).await;
-    assert!(refused.expect(400).text.contains("1 of 3 voters"));
+    until_serving(&cluster, other).await;
+    eventually("only the third node to count", || async {
+        let refused = peer.post(PATH, isolate(other, "1h")).await;
+        refused.expect(400).text.contains("1 of 3 voters")
+    })
+    .await;
 }
 
 #[tokio::test]

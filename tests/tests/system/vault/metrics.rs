@@ -12,6 +12,16 @@ fn shapes(scrape: &str) -> BTreeSet<String> {
     scrape.lines().filter_map(shape).collect()
 }
 
+/// Only the leader has all metrics, and leadership can move.
+async fn scrape(cluster: &Cluster) -> String {
+    let leader = cluster.root(cluster.leader().await);
+    leader.get("sys/metrics").await.text
+}
+
+async fn shows(cluster: &Cluster, text: &str) {
+    eventually(text, || async { scrape(cluster).await.contains(text) }).await;
+}
+
 #[tokio::test]
 async fn vault_metrics_have_vaults_shape_and_report_a_sealed_node() {
     let mut cluster = Cluster::configured(3);
@@ -19,18 +29,14 @@ async fn vault_metrics_have_vaults_shape_and_report_a_sealed_node() {
         (node.variables).push(("HOLDFAST_TELEMETRY_VAULT_METRICS".into(), "true".into()));
     }
     let mut cluster = cluster.made_ready().await;
-    let leader = cluster.root(cluster.leader().await);
-    let scrape = async || leader.get("sys/metrics").await.text;
-    let shows = async |it: &str| eventually(it, || async { scrape().await.contains(it) }).await;
-    shows("creation_ttl=\"+Inf\",namespace=\"root\"} 1\n").await;
-    shows("\nvault_autopilot_failure_tolerance 1\n").await;
-    shows("# TYPE holdfast_requests_total counter\n").await;
-    // The leader learns that a follower is unsealed only from its next ping.
+    shows(&cluster, "creation_ttl=\"+Inf\",namespace=\"root\"} 1\n").await;
+    shows(&cluster, "\nvault_autopilot_failure_tolerance 1\n").await;
+    shows(&cluster, "# TYPE holdfast_requests_total counter\n").await;
     let has_vaults_shape =
-        || async { shapes(&scrape().await) == shapes(include_str!("metrics.txt")) };
+        || async { shapes(&scrape(&cluster).await) == shapes(include_str!("metrics.txt")) };
     eventually("the metrics of metrics.txt, and no other", has_vaults_shape).await;
     let follower = cluster.followers().await[0];
     cluster.node(follower).kill();
     cluster.node(follower).start();
-    shows(&format!("peer_id=\"{follower}\"}} 0\n")).await;
+    shows(&cluster, &format!("peer_id=\"{follower}\"}} 0\n")).await;
 }
