@@ -5,6 +5,7 @@
 //! parsers are in their crates, behind the feature `fuzzing`.
 
 mod binary;
+mod files;
 #[cfg(test)]
 mod properties;
 mod samples;
@@ -25,7 +26,7 @@ const fn target(name: &'static str, run: fn(&[u8]), samples: fn() -> Vec<Vec<u8>
 }
 
 /// All targets.
-pub static TARGETS: [Target; 11] = [
+pub static TARGETS: [Target; 18] = [
     target("hcl", text::hcl, samples::hcl),
     target("policy", text::policy, samples::policies),
     target(
@@ -49,4 +50,19 @@ pub static TARGETS: [Target; 11] = [
         samples::postgres,
     ),
     target("mysql", holdfast_agent::fuzz::mysql, samples::mysql),
+    target(
+        "vault-policy",
+        holdfast_migrate::fuzz::policy,
+        samples::vault_policies,
+    ),
+    target("vault-config", files::vault_config, samples::vault_config),
+    target(
+        "gameday",
+        holdfast_gameday::fuzz::plan,
+        holdfast_gameday::fuzz::samples,
+    ),
+    target("holder", files::holder, samples::holders),
+    target("go-template", files::go_template, samples::go_templates),
+    target("text-file", files::text_file, samples::text_files),
+    target("mask", files::mask, samples::output),
 ];

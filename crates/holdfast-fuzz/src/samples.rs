@@ -3,11 +3,14 @@
 use holdfast_barrier::snapshot::unpacked;
 use holdfast_keys::der::write_integers;
 use holdfast_machine::{Command, Delete, Put, Transaction, Write};
+use holdfast_recipients::HolderKey;
 use holdfast_types::TxnId;
 use std::io::Read as _;
 
 /// The snapshot of a new development cluster, whose keys were discarded.
 pub(crate) const SNAPSHOT: &[u8] = include_bytes!("../data/new-cluster.snap");
+
+pub(crate) const SECRET: &str = "cänary/\"&1";
 
 pub(crate) const POLICIES: [&str; 3] = [
     r#"# Comment.
@@ -39,6 +42,55 @@ fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
 
 pub(crate) fn policies() -> Vec<Vec<u8>> {
     texts(&POLICIES)
+}
+
+pub(crate) fn vault_policies() -> Vec<Vec<u8>> {
+    let repeated = r#"name = "a" path "a" { capabilities = ["read"] capabilities = ["deny"] }"#;
+    texts(&[POLICIES[0], POLICIES[1], repeated])
+}
+
+pub(crate) fn vault_config() -> Vec<Vec<u8>> {
+    texts(&[
+        r#"api_addr = "https://v" log_level = "warn" plugin_directory = "a\n[b]" storage "raft" { path = "a" }
+        listener "tcp" { address = "v:8200" tls_cert_file = "a" x_forwarded_for_authorized_addrs = "10.0.0.1" }"#,
+        r#"seal "transit" { address = "https://v" key_name = "a" } seal "awskms" { kms_key_id = "a" name = "b" }"#,
+    ])
+}
+
+/// Each byte of this key is 0x42.
+pub(crate) fn holder_key() -> HolderKey {
+    let text = format!("age-secret-key-1{}gfpq4egaex", "gfpyysjz".repeat(6));
+    HolderKey::parse(&text).expect("a key")
+}
+
+pub(crate) fn holders() -> Vec<Vec<u8>> {
+    let (private, public) = (holder_key().to_text(), holder_key().recipient());
+    vec![
+        format!("Zoë = passkey:{0}, recovery:{0}", public.fingerprint()).into(),
+        format!("# cluster: a\r\n{}\n", *private).into(),
+        public.encrypt(SECRET.as_bytes()).expect("it is short"),
+    ]
+}
+
+pub(crate) fn go_templates() -> Vec<Vec<u8>> {
+    vec![
+        b"caf\xe9 {{- /* \xff */ -}} {{ printf \"%5.2f %q %x\\xe9\" 1e3 (slice . 1 2) 'a' | js }}".into(),
+        br#"{{define "a"}}{{if lt . 2}}{{.}}{{else}}b{{end}}{{end}}{{range $i := 3}}{{template "a" $i}}{{end}}"#.into(),
+    ]
+}
+
+pub(crate) fn text_files() -> Vec<Vec<u8>> {
+    texts(&[
+        "\u{feff}export A=ä # b\r\nB=\"a\\n\\\"\n$b\"\nC='a'",
+        "A\0=\0b\0\r\0",
+    ])
+}
+
+pub(crate) fn output() -> Vec<Vec<u8>> {
+    texts(&[
+        r#"c\u00e4nary\/\"&1 c%C3%A4nary%2F%22%261"#,
+        "c&#228;na\n  ry/&quot;&amp;1\x1b[0m",
+    ])
 }
 
 pub(crate) fn hcl() -> Vec<Vec<u8>> {

@@ -13,6 +13,8 @@ mod connection;
 mod drills;
 mod evidence;
 mod faults;
+#[cfg(feature = "fuzzing")]
+pub mod fuzz;
 mod hosts;
 pub mod human_duration;
 mod judge;

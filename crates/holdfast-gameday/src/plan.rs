@@ -10,7 +10,7 @@ use toml::de::{DeTable, DeValue};
 macro_rules! shipped {
     ($($name:literal)*) => {
         /// Name and content of the files in `chaos/gamedays`.
-        const SHIPPED: &[(&str, &str)] = &[
+        pub(crate) const SHIPPED: &[(&str, &str)] = &[
             $(($name, include_str!(concat!("../../../chaos/gamedays/", $name, ".toml"))),)*
         ];
     };
@@ -200,7 +200,7 @@ impl Plan {
     }
 }
 
-fn parse(text: &str) -> anyhow::Result<Plan> {
+pub(crate) fn parse(text: &str) -> anyhow::Result<Plan> {
     let plan: Plan = toml::from_str(text)?;
     let require = |holds: bool, field: &str, what: &str| {
         ensure!(holds, "line {}: {field}: {what}", line_of(text, field));

@@ -1,14 +1,16 @@
-//! The fuzz target of the reader and the conversions. It also writes snapshots, so that mutations get past the checksums
+//! The fuzz targets of the reader and the conversions. It also writes snapshots, so that mutations get past the checksums
 //! and the encryption.
 
 use super::archive::Pair;
 use super::barrier::{KEYRING, cipher};
 use super::{Archive, Blob, ROOT_KEY, SEAL_CONFIG, Snapshot};
+use crate::sys::policy_text::rewritten;
 use crate::{Error, Item, Options, Remark, Sink};
 use aws_lc_rs::aead::{Aad, Nonce};
 use data_encoding::{BASE64, HEXLOWER};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use holdfast_access::parse_policy;
 use prost::Message;
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -158,6 +160,26 @@ pub fn snapshot(input: &[u8]) {
     if let Ok(opened) = open(&file) {
         assert_eq!(results(&opened), results(&opened));
         assert!(open(&file[..file.len() - 1]).is_err());
+    }
+}
+
+/// Removing a rule that Vault ignores changes no other rule of a policy.
+///
+/// # Panics
+/// If that does not hold.
+pub fn policy(input: &[u8]) {
+    let rules = |text: &str| {
+        let mut rules = parse_policy(text).ok()?.outline().rules().to_vec();
+        for rule in &mut rules {
+            rule.line = 0;
+        }
+        Some(rules)
+    };
+    let text = String::from_utf8_lossy(input);
+    let expected = rules(rewritten(&text).as_deref().unwrap_or(&text));
+    let ignored = r#"path "{{identity.typo}}" { policy = "sudo" }"#;
+    if let Some((expected, text)) = expected.zip(rewritten(&format!("{ignored}\n{text}"))) {
+        assert_eq!(rules(&text), Some(expected));
     }
 }
 

@@ -1,7 +1,7 @@
 //! What Vault's core and `sys/` store, apart from tokens and leases.
 
 mod policies;
-mod policy_text;
+pub(crate) mod policy_text;
 mod settings;
 pub(crate) mod tables;
 

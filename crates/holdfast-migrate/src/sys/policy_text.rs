@@ -5,7 +5,7 @@ use holdfast_hcl::{Member, Node};
 use serde_json::{Value as Json, json};
 
 /// The policy as JSON; `None` if it needs no change, or if that does not help.
-pub(super) fn rewritten(text: &str) -> Option<String> {
+pub(crate) fn rewritten(text: &str) -> Option<String> {
     parse_policy(text).err()?;
     let mut rules = Vec::new();
     for member in holdfast_hcl::read(text).ok()? {
