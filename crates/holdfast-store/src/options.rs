@@ -28,7 +28,7 @@ impl Default for Options {
             log_journal_bytes: 16 << 20,
             log_reclaim_bytes: 64 << 20,
             state_write_buffer_bytes: 16 << 20,
-            block_cache_bytes: 32 << 20,
+            block_cache_bytes: 16 << 20,
         }
     }
 }

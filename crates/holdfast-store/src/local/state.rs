@@ -75,7 +75,10 @@ const fn is_many(tombstones: u64, entries: u64) -> bool {
 
 impl StateTable for RocksState {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageFault> {
-        self.db.get(key).map_err(|error| reading(&error))
+        // The row is about to be replaced or goes into the row cache, and its neighbors are random.
+        let mut how = ReadOptions::default();
+        how.fill_cache(false);
+        self.db.get_opt(key, &how).map_err(|error| reading(&error))
     }
 
     fn write(&self, fill: Fill<'_>) -> Result<(), StorageFault> {

@@ -2,8 +2,8 @@
 
 use crate::options::Options;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions,
-    DBCompressionType, DBRecoveryMode, DataBlockIndexType, LogLevel,
+    BlockBasedOptions, BottommostLevelCompaction, Cache, CompactOptions, DBCompressionType,
+    DBRecoveryMode, DataBlockIndexType, LogLevel,
 };
 
 /// Number of level 0 files that triggers an automatic compaction of the log.
@@ -64,11 +64,10 @@ pub(super) fn state_options(options: &Options, cache: &Cache) -> rocksdb::Option
     table.set_bloom_filter(10.0, false);
     table.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
     table.set_data_block_hash_ratio(0.75);
-    // Filters are kept beside the cache, 1.25 bytes for each row: finding their parts in it took longer than using them.
+    // Filters and indexes are kept beside the cache, a few bytes for each row, so that a lookup reads at most one block.
     table.set_cache_index_and_filter_blocks(false);
-    // The cache has parts of 512 KiB and keeps no block that is larger. Without partitions, the index of a large table is
-    // one block, which then every read would decompress anew.
-    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    // The keys of a mount share a long prefix, which the index would otherwise repeat for every block.
+    table.set_index_block_restart_interval(16);
     db.set_block_based_table_factory(&table);
     // Records are ciphertext, and the format of a block already omits the common prefixes of keys.
     db.set_compression_type(DBCompressionType::None);
