@@ -240,6 +240,9 @@ impl Writer {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
             }
+            // If this thread has displaced one with requests, their records can share the sync. On an idle processor,
+            // it goes on at once.
+            std::thread::yield_now();
             let mut bytes = batch.iter().map(Job::bytes).sum::<usize>();
             while bytes < BATCH_BYTES_MAX
                 && let Ok(job) = jobs.try_recv()
