@@ -104,7 +104,6 @@ async fn quorum_loss_passes_with_the_printed_commands() {
     ] {
         let step = printed(dir, &format!("Step {step}")).await;
         let left = printed(dir, &format!("{command} --addr ")).await;
-        // Each holder takes the plan of the first survivor that has one, so all must have noticed the loss.
         for node in left.split(',').map(Http::new) {
             eventually("the survivor to miss the quorum", || async {
                 let plan = node.get("sys/recover").await;
@@ -112,7 +111,10 @@ async fn quorum_loss_passes_with_the_printed_commands() {
             })
             .await;
         }
-        let args = format!("{command} {flags} --addr {left}");
+        // The second holder finds the first one's plan, also through another survivor.
+        let mut left = Vec::from_iter(left.split(','));
+        left.rotate_left(usize::from(command == "ceremony"));
+        let args = format!("{command} {flags} --addr {}", left.join(","));
         let mut holder = start(dir, "holder", &args, step.rsplit(' ').next().unwrap());
         assert_eq!(holder.exit_code().await, Some(0), "{args}");
     }

@@ -94,14 +94,21 @@ pub(crate) fn show_approval(session: &Session, plan: &Json, answer: &Json) -> Re
     session.out.line(&text)
 }
 
-/// The first node that can recover the cluster, and its plan. `reports` prints why other nodes cannot.
+/// The plan that holders have begun to approve, or else that of the first node that can recover the
+/// cluster. `reports` prints why other nodes cannot.
 pub(crate) async fn find_plan(session: &Session, reports: bool) -> Result<(Client, Json), Failure> {
     let mut first_failure = None;
     let nodes = session.node_clients()?;
     let reports = reports && nodes.len() > 1;
     for (address, client) in nodes {
         match client.call(Request::get("sys/recover")).await {
-            Ok(response) => return Ok((client, response.body.unwrap_or_default())),
+            Ok(response) => {
+                // Survivors with equal logs each have a plan. This node relays approvals to the others.
+                let state = client.call(Request::get(STATE)).await.ok();
+                let begun = state.and_then(|state| state.body?.get("recovery").cloned());
+                let begun = begun.filter(|plan| plan["approvals"].as_u64() > Some(0));
+                return Ok((client, begun.or(response.body).unwrap_or_default()));
+            }
             Err(error) => {
                 let failure = session.failure(error);
                 if reports {
