@@ -369,7 +369,13 @@ fn write_default(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         authority.follow_latest = follow;
     }
     authority::store(ctx, &authority)?;
-    Ok(shown_default(&authority))
+    let reply = shown_default(&authority);
+    Ok(match authority.issuer("default") {
+        Some(issuer) if issuer.key.is_empty() => {
+            reply.warn("the default issuer has no key, so it cannot issue; import its key, or choose another issuer")
+        }
+        _ => reply,
+    })
 }
 
 fn delete_all(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {

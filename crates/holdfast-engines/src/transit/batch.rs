@@ -215,6 +215,15 @@ impl<'a> Batch<'a> {
         let failed = results.iter().filter(|result| result.is_err()).count();
         let partly = failed < results.len();
         let mut reply = self.reply(results)?;
+        for name in ["associated_data", "context", "key_version"] {
+            let is_set = call.fields.text(name).is_some_and(|text| !text.is_empty())
+                || call.fields.integer(name).is_some_and(|number| number != 0);
+            if self.is_list && is_set {
+                reply = reply.warn(format!(
+                    "{name} is ignored beside batch_input; set it in each item"
+                ));
+            }
+        }
         if failed > 0 {
             let requested = call.fields.integer("partial_failure_response_code");
             let requested = requested.filter(|_| partly);

@@ -89,6 +89,20 @@ async fn assert_constrained(cluster: &TestCluster, root: &str) {
 }
 
 #[tokio::test]
+async fn default_issuer_without_a_key_gets_a_warning() {
+    let (cluster, _) = with_root("ec", 256).await;
+    post(&cluster, "sys/mounts/sub", json!({ "type": "pki" })).await;
+    let bundle = json!({ "pem_bundle": cluster.data("pki/cert/ca").await["certificate"] });
+    let imported = post(&cluster, "sub/issuers/import/cert", bundle).await;
+    let choice = json!({ "default": imported["imported_issuers"][0] });
+    let reply = cluster
+        .node
+        .post(&cluster.root, "sub/config/issuers", choice)
+        .await;
+    assert!(reply.warnings[0].contains("has no key"));
+}
+
+#[tokio::test]
 async fn name_constraints_of_roots_bind_their_certificates() {
     for route in ["root/generate", "issuers/generate/root", "root/rotate"] {
         let (cluster, _) = with_root("ec", 256).await;

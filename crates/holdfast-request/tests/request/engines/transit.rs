@@ -161,6 +161,20 @@ async fn old_versions_decrypt_until_they_are_trimmed() {
 }
 
 #[tokio::test]
+async fn fields_beside_a_batch_are_ignored_with_a_warning() {
+    let cluster = open().await;
+    let body = json!({ "batch_input": [{ "plaintext": TEXT }], "associated_data": TEXT, "key_version": 0 });
+    let reply = cluster
+        .node
+        .post(&cluster.root, "transit/encrypt/a", body)
+        .await;
+    assert_eq!(
+        reply.warnings,
+        ["associated_data is ignored beside batch_input; set it in each item"]
+    );
+}
+
+#[tokio::test]
 async fn failed_items_do_not_affect_others() {
     let cluster = open().await;
     let body =
