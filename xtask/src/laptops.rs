@@ -1,4 +1,4 @@
-//! `cargo xtask windows` and `cargo xtask macos`: the CLI for other systems, built on Linux.
+//! `cargo xtask windows` and `cargo xtask laptops`: the CLI for other systems, built on Linux.
 
 use std::path::PathBuf;
 use std::process::Command;
