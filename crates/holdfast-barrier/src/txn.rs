@@ -108,7 +108,7 @@ pub enum CommitError {
 pub(crate) struct Pending {
     class: Class,
     namespace: NamespaceId,
-    /// Index at which the replaced row was written, 0 = absent.
+    /// Index at which the replaced row was written, 0 = absent, [`ANY_INDEX`] = not read.
     pub(crate) replaces: u64,
     /// See [`Txn::overwrite`].
     pub(crate) is_blind: bool,
@@ -317,7 +317,9 @@ impl Txn {
         self.tallies.clear();
         self.marked_tokens.clear();
         for (key, pending) in std::mem::take(&mut self.writes) {
-            self.asserts.insert(key, pending.replaces);
+            if pending.replaces != ANY_INDEX {
+                self.asserts.insert(key, pending.replaces);
+            }
         }
     }
 
@@ -621,7 +623,7 @@ impl Txn {
         Ok(())
     }
 
-    fn pending(
+    pub(crate) fn pending(
         &self,
         name: &Name,
         replaces: u64,

@@ -3,7 +3,8 @@
 use crate::name::Name;
 use crate::stored::Stored;
 use crate::txn::{Txn, TxnError};
-use holdfast_machine::{FormatGate, Key, SystemKey};
+use holdfast_machine::{ANY_INDEX, FormatGate, Key, SystemKey};
+use holdfast_types::limits::TXN_WRITES_MAX;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use zeroize::Zeroizing;
@@ -125,6 +126,29 @@ impl Txn {
         self.write_blind(name, |txn| txn.put(name, Zeroizing::default()))
     }
 
+    /// Removes a record without reading its row, which may be in no cache. The transaction must also replace a record that
+    /// changes whenever this one does. It is an ordinary deletion if this transaction has used the record, and before
+    /// format 12.
+    ///
+    /// # Errors
+    /// As [`Txn::delete`].
+    pub fn delete_unread(&mut self, name: &Name) -> Result<(), TxnError> {
+        let key = &self.encrypt_name(name)?.key;
+        let is_used = self.has_read(key) || self.writes.contains_key(key);
+        let is_full = self.writes.len() >= TXN_WRITES_MAX;
+        if is_used || is_full || !self.supports(FormatGate::BLIND_DELETES)? {
+            return self.delete(name);
+        }
+        let mut pending = self.pending(name, ANY_INDEX, None);
+        pending.is_blind = true;
+        self.writes.insert(key.clone(), pending);
+        Ok(())
+    }
+
+    fn has_read(&self, key: &Key) -> bool {
+        self.asserts.contains_key(key) || self.optional.iter().any(|read| read.key == *key)
+    }
+
     fn write_blind(
         &mut self,
         name: &Name,
@@ -132,8 +156,7 @@ impl Txn {
     ) -> Result<(), TxnError> {
         let key = &self.encrypt_name(name)?.key;
         let is_blind = self.has_unshared_rows()?
-            && !self.asserts.contains_key(key)
-            && self.optional.iter().all(|read| read.key != *key)
+            && !self.has_read(key)
             && self.writes.get(key).is_none_or(|pending| pending.is_blind);
         write(self)?;
         if let Some(pending) = self.writes.get_mut(key) {

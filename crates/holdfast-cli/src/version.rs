@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 /// The start of the hash of the commit that was checked out or archived. Empty if it is not known.
 pub const COMMIT: &str = env!("HOLDFAST_COMMIT");
 
-/// What `--version` prints after the program's name: `0.3.0 (commit 1a2b3c4d, data format 11)`.
+/// What `--version` prints after the program's name: `0.3.0 (commit 1a2b3c4d, data format 12)`.
 pub(crate) static DESCRIPTION: LazyLock<String> = LazyLock::new(|| describe(COMMIT));
 
 fn describe(commit: &str) -> String {

@@ -161,7 +161,8 @@ pub enum Write<B = Vec<u8>> {
     Delete(Delete<B>),
 }
 
-/// As [`Put::replaces`], makes a blind write: the record is replaced whenever it was written. Needs format 9.
+/// As [`Put::replaces`], makes a blind write: the record is replaced whenever it was written. Needs format 9, and in a
+/// [`Delete`] format 12.
 pub const ANY_INDEX: u64 = u64::MAX;
 
 /// Creates or replaces a row.

@@ -195,4 +195,7 @@ impl FormatGate {
 
     /// Nodes refuse the clients that a migration has suspended, and match its aliases as Vault does.
     pub const MIGRATION_SUSPENSIONS: Self = Self::since(11);
+
+    /// The deletion of a record can be blind.
+    pub const BLIND_DELETES: Self = Self::since(12);
 }

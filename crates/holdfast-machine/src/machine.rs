@@ -255,7 +255,7 @@ fn is_blind(
     write: &Write<impl AsRef<[u8]>>,
 ) -> Result<bool, StorageFault> {
     let is_record = write.key().first() == Some(&(Space::Record as u8));
-    if !is_record || !matches!(write, Write::Put(put) if put.replaces == ANY_INDEX) {
+    if !is_record || write.replaces() != ANY_INDEX {
         return Ok(false);
     }
     // The replica of tests has no such row, and the newest format.
@@ -263,7 +263,11 @@ fn is_blind(
         return Ok(true);
     };
     let format = format::parse(split_row(&row)?.1);
-    Ok(format.is_some_and(|format| FormatGate::UNSHARED_ROWS.is_open_at(format)))
+    let gate = match write {
+        Write::Put(_) => FormatGate::UNSHARED_ROWS,
+        Write::Delete(_) => FormatGate::BLIND_DELETES,
+    };
+    Ok(format.is_some_and(|format| gate.is_open_at(format)))
 }
 
 /// Whether a new value of the row [`SystemKey::SealEpoch`] names another last seal than the old row. Nodes that have not

@@ -113,6 +113,28 @@ async fn commit_verifies_reads_after_discarding_writes() {
 }
 
 #[tokio::test]
+async fn unread_deletion_conflicts_only_if_the_record_was_read() {
+    for (reads, discards) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (_, node, _) = opened().await;
+        let (old, mut txn) = (name(&["old"]), begin(&node).await);
+        if reads {
+            txn.get(&old).unwrap();
+        }
+        txn.delete_unread(&old).unwrap();
+        if discards {
+            txn.discard_writes();
+        }
+        txn.put(&name(&["head"]), bytes("mine")).unwrap();
+        let mut other = begin(&node).await;
+        other.put(&old, bytes("theirs")).unwrap();
+        node.commit(other, SOON).await.unwrap();
+        assert_eq!(node.commit(txn, SOON).await.is_err(), reads);
+        let stays = begin(&node).await.contains(&old).unwrap();
+        assert_eq!(stays, reads || discards);
+    }
+}
+
+#[tokio::test]
 async fn records_deleted_in_bulk_can_be_written_again() {
     let (_, node, _) = opened().await;
     let mut txn = begin(&node).await;

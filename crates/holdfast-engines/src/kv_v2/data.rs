@@ -217,7 +217,7 @@ fn add_version(
     object::write(ctx.txn, &name, data)?;
     for number in dropped {
         let name = names::value(ctx, path, number);
-        ctx.txn.delete(&name)?;
+        ctx.txn.delete_unread(&name)?;
     }
     names::store(ctx, path, &secret)?;
     let added = secret

@@ -199,7 +199,7 @@ fn restore_cannot_hide_its_seal() {
 }
 
 #[test]
-fn blind_write_needs_format_9_and_is_applied_once() {
+fn blind_writes_need_their_formats_and_are_applied_once() {
     let mut node = Node::new();
     let any = holdfast_machine::ANY_INDEX;
     let set_format = |node: &mut Node, replaces, format: u32| {
@@ -221,4 +221,23 @@ fn blind_write_needs_format_9_and_is_applied_once() {
     assert!(!node.has_record());
     let system = set_format(&mut node, any, 9);
     assert!(matches!(system, Outcome::Conflict { .. }));
+
+    assert_eq!(set_format(&mut node, 3, 11), Outcome::Applied { index: 9 });
+    let delete = Write::Delete(Delete {
+        key: key(),
+        replaces: any,
+    });
+    assert_eq!(
+        node.apply(&node.txn(vec![delete])),
+        Outcome::Conflict { key: key() }
+    );
+    set_format(&mut node, 9, 12);
+    let without_record = node.machine.digest().clone();
+    node.apply(&node.put(0));
+    assert!(node.has_record());
+    for _present_then_absent in 0..2 {
+        node.delete(any);
+        assert!(!node.has_record());
+        assert_eq!(*node.machine.digest(), without_record);
+    }
 }

@@ -30,8 +30,8 @@ const STACK_BYTES: usize = 2 * 1024 * 1024;
 /// Environment variables override the keys of the configuration: HOLDFAST_LOG_LEVEL sets `level`
 /// in `[log]`. See docs/reference/configuration.md.
 ///
-/// SIGHUP reopens the audit logs, and reloads the certificates, the log level, trusted proxies and
-/// read leases.
+/// SIGHUP reopens the audit logs, and reloads the certificates, the log level, trusted proxies,
+/// read leases and `gameday.allow_faults`.
 #[derive(Args)]
 pub(crate) struct ServerArgs {
     /// Data directory.
