@@ -13,6 +13,7 @@ use std::io;
 #[must_use]
 pub fn harden_process() -> Hardening {
     return_large_buffers();
+    limit_arenas();
     Hardening {
         dumpable_off: set_attribute(libc::PR_SET_DUMPABLE, 0),
         core_limit_zero: disable_core_files(),
@@ -43,6 +44,19 @@ fn return_large_buffers() {
     // SAFETY: `mallopt` takes numbers. On failure the default stays.
     unsafe {
         libc::mallopt(libc::M_MMAP_THRESHOLD, 4 << 20);
+    }
+}
+
+/// Gives the allocator one arena for each processor, unless `MALLOC_ARENA_MAX` is set. By default glibc makes eight for
+/// each, and memory that is free in one is of no use to the others.
+fn limit_arenas() {
+    #[cfg(target_env = "gnu")]
+    if std::env::var_os("MALLOC_ARENA_MAX").is_none()
+        && let Ok(processors) = std::thread::available_parallelism()
+        && let Ok(arenas) = libc::c_int::try_from(processors.get())
+    {
+        // SAFETY: `mallopt` takes numbers. On failure the default stays.
+        unsafe { libc::mallopt(libc::M_ARENA_MAX, arenas) };
     }
 }
 
