@@ -153,10 +153,7 @@ impl Migrate {
         let mut plan = Plan::of(&snapshot, options, &mut sender.report)?;
         // If the token may not read Holdfast's audit devices, those of the source stay in the report.
         let devices = session.get("sys/audit").await.unwrap_or_default();
-        sender.report.omitted.retain(|remark| {
-            let device = remark.what.strip_prefix("sys/audit/");
-            device.is_none_or(|path| devices["data"][path].is_null())
-        });
+        sender.report.note_existing_devices(&devices["data"]);
         let (report, kept) = (&mut sender.report, &self.keep_policy);
         report.kept.extend(kept.iter().cloned());
         let was_interrupted = status["last_run"] == "begun";

@@ -140,6 +140,20 @@ impl Report {
         *first = first.take().or(refusal);
     }
 
+    /// An audit device is not missing if Holdfast has one at its path, but that one may write elsewhere.
+    pub(super) fn note_existing_devices(&mut self, devices: &serde_json::Value) {
+        let exists = |remark: &mut Remark| {
+            let path = remark.what.strip_prefix("sys/audit/");
+            path.is_some_and(|path| !devices[path].is_null())
+        };
+        for Remark { what, why } in self.omitted.extract_if(.., exists) {
+            let why = format!(
+                "Holdfast's device at this path stays as it is; check it with `holdfast audit list --detailed`. If it differs, use another --path for Vault's: {why}"
+            );
+            self.notes.push(Remark { what, why });
+        }
+    }
+
     /// Returns the exit code.
     pub(super) fn print(mut self, out: Output) -> Result<ExitCode, Failure> {
         self.counts
