@@ -374,6 +374,9 @@ fn write_default(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         Some(issuer) if issuer.key.is_empty() => {
             reply.warn("the default issuer has no key, so it cannot issue; import its key, or choose another issuer")
         }
+        Some(issuer) if !issuer.may(ISSUE) => {
+            reply.warn("the default issuer may not issue; add issuing-certificates to its usage, or choose another issuer")
+        }
         _ => reply,
     })
 }

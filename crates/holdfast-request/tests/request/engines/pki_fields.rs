@@ -89,7 +89,7 @@ async fn assert_constrained(cluster: &TestCluster, root: &str) {
 }
 
 #[tokio::test]
-async fn default_issuer_without_a_key_gets_a_warning() {
+async fn default_issuer_that_cannot_issue_gets_a_warning() {
     let (cluster, _) = with_root("ec", 256).await;
     post(&cluster, "sys/mounts/sub", json!({ "type": "pki" })).await;
     let bundle = json!({ "pem_bundle": cluster.data("pki/cert/ca").await["certificate"] });
@@ -100,6 +100,12 @@ async fn default_issuer_without_a_key_gets_a_warning() {
         .post(&cluster.root, "sub/config/issuers", choice)
         .await;
     assert!(reply.warnings[0].contains("has no key"));
+
+    let retired = json!({ "issuer_name": "old", "usage": "crl-signing" });
+    post(&cluster, "pki/issuer/default", retired).await;
+    let choice = json!({ "default": "old" });
+    let reply = (cluster.node).post(&cluster.root, "pki/config/issuers", choice);
+    assert!(reply.await.warnings[0].contains("may not issue"));
 }
 
 #[tokio::test]
