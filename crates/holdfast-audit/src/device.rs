@@ -357,7 +357,10 @@ impl Writer {
         if self.stored_at.is_none_or(|at| at.elapsed() >= STORE_TIME) {
             self.stored_at = Some(Instant::now());
             if self.place.checkpoints.try_send(checkpoint).is_err() {
-                tracing::warn!("cannot store an audit checkpoint in the cluster");
+                tracing::warn!(
+                    cause = "earlier ones are still waiting",
+                    "cannot store an audit checkpoint in the cluster"
+                );
             }
         }
     }

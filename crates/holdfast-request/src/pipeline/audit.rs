@@ -392,19 +392,20 @@ fn subject<'a>(
 /// Stores the checkpoints of this node's devices in the cluster.
 async fn store_checkpoints(barrier: Arc<Barrier>, mut checkpoints: Receiver<Checkpoint>) {
     while let Some(checkpoint) = checkpoints.recv().await {
-        let mut stored = false;
-        for _ in 0..STORE_ATTEMPTS {
-            let Ok(mut txn) = barrier.begin(Freshness::Linearizable, DEADLINE).await else {
-                break;
-            };
-            stored = store_checkpoint(&mut txn, &checkpoint).is_ok()
-                && barrier.commit(txn, DEADLINE).await.is_ok();
-            if stored {
-                break;
+        let store = || async {
+            let begun = barrier.begin(Freshness::Linearizable, DEADLINE).await;
+            let mut txn = begun.map_err(|why| CommitError::Unavailable(why.to_string()))?;
+            store_checkpoint(&mut txn, &checkpoint)?;
+            barrier.commit(txn, DEADLINE).await
+        };
+        for attempt in 1..=STORE_ATTEMPTS {
+            match store().await {
+                Ok(_) => break,
+                Err(_) if attempt < STORE_ATTEMPTS => {}
+                Err(cause) => {
+                    tracing::warn!(%cause, "cannot store an audit checkpoint in the cluster");
+                }
             }
-        }
-        if !stored {
-            tracing::warn!("cannot store an audit checkpoint in the cluster");
         }
     }
 }
