@@ -5,7 +5,6 @@
 use holdfast_client::{AppRole, CertificateRequest, Client, DatabaseAccount, SecretText};
 use serde::Deserialize;
 use serde_json::json;
-use std::env::var;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -53,6 +52,11 @@ async fn main() -> Result<()> {
         println!("{receipt}");
     }
     Ok(client.logout().await?)
+}
+
+fn var(name: &str) -> Result<String> {
+    // The error would show the value.
+    Ok(std::env::var(name).map_err(|_| format!("set the variable {name}"))?)
 }
 
 async fn insert(user: &DatabaseAccount, id: i32, card: &str) -> Result<()> {

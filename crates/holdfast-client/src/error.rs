@@ -82,7 +82,7 @@ impl fmt::Display for ServerRefusal {
                 .data()
                 .is_some_and(|data| data.contains_key("batch_results"))
             {
-                "items of the batch failed; their errors are in `batch_results`"
+                "items of the batch failed; their errors are in `batch_results` of the JSON response"
             } else {
                 "no reason given"
             };
