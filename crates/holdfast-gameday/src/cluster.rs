@@ -277,7 +277,7 @@ impl Members {
         let chosen = chosen.filter(|ids| !ids.is_empty() && self.only(ids).len() == ids.len());
         let chosen = chosen.with_context(|| {
             let target = json!(fault.target);
-            format!("fault.target: the cluster has no node for the target {target}; compare the plan with `holdfast operator members`")
+            format!("fault.target: the cluster has no node for the target {target}; compare the plan with the nodes and regions of `holdfast operator members`")
         })?;
         let lost = self.only(&chosen).iter().filter(|one| one.voter).count();
         ensure!(

@@ -130,7 +130,8 @@ impl Delete {
         let response = session
             .call(with_query(Request::delete(path), &self.query)?)
             .await?;
-        if response.body.is_none() {
+        let is_table = !session.is_vault() && !session.out.is_json() && self.field.is_none();
+        if response.body.is_none() || is_table && is_empty(&response) {
             return confirm_delete(session, &format!("Deleted (if it existed): {path}"), path);
         }
         print_response(session, &response, self.field.as_deref())
