@@ -206,15 +206,8 @@ impl<'a> Batch<'a> {
         Ok(Reply::json(json!({ "batch_results": list })))
     }
 
-    /// Like [`Self::reply`], with status 400 if an item failed, or the requested status if others succeeded.
-    pub(super) fn strict_reply(
-        &self,
-        call: &Call,
-        results: Results<Object>,
-    ) -> Result<Reply, Refusal> {
-        let failed = results.iter().filter(|result| result.is_err()).count();
-        let partly = failed < results.len();
-        let mut reply = self.reply(results)?;
+    /// Names the fields of an encryption that stand beside the list, where they have no effect.
+    pub(super) fn warn_of_ignored(&self, call: &Call, mut reply: Reply) -> Reply {
         for name in ["associated_data", "context", "key_version"] {
             let is_set = call.fields.text(name).is_some_and(|text| !text.is_empty())
                 || call.fields.integer(name).is_some_and(|number| number != 0);
@@ -224,6 +217,18 @@ impl<'a> Batch<'a> {
                 ));
             }
         }
+        reply
+    }
+
+    /// Like [`Self::reply`], with status 400 if an item failed, or the requested status if others succeeded.
+    pub(super) fn strict_reply(
+        &self,
+        call: &Call,
+        results: Results<Object>,
+    ) -> Result<Reply, Refusal> {
+        let failed = results.iter().filter(|result| result.is_err()).count();
+        let partly = failed < results.len();
+        let mut reply = self.warn_of_ignored(call, self.reply(results)?);
         if failed > 0 {
             let requested = call.fields.integer("partial_failure_response_code");
             let requested = requested.filter(|_| partly);

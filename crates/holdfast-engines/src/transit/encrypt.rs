@@ -432,7 +432,7 @@ pub(super) fn rewrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         })
     });
     let encrypted = encrypt_all(ctx, name, &key, again.collect())?;
-    batch.reply(objects(&encrypted))
+    Ok(batch.warn_of_ignored(call, batch.reply(objects(&encrypted))?))
 }
 
 pub(super) fn data_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

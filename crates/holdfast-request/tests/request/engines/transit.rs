@@ -172,6 +172,12 @@ async fn fields_beside_a_batch_are_ignored_with_a_warning() {
         reply.warnings,
         ["associated_data is ignored beside batch_input; set it in each item"]
     );
+    let body = json!({ "batch_input": [{ "ciphertext": "vault:v1:" }], "key_version": 1 });
+    let rewrap = cluster.node.post(&cluster.root, "transit/rewrap/a", body);
+    assert_eq!(
+        rewrap.await.warnings,
+        ["key_version is ignored beside batch_input; set it in each item"]
+    );
 }
 
 #[tokio::test]
