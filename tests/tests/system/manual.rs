@@ -97,7 +97,10 @@ async fn follow(name: &str, with_curl: bool) {
     let (_cluster, summary) = start_cluster(home.path()).await;
     let mut script = "exec 2>&1; trap 'kill $(jobs -p) || true' EXIT\n".to_owned();
     let lines = summary.split_inclusive('\n');
-    script.extend(lines.filter(|line| line.starts_with("  export ")));
+    // The reader's shell is still set up for another cluster.
+    script.push_str("export HOLDFAST_ADDR=: HOLDFAST_TOKEN=other VAULT_AGENT_ADDR=:\n");
+    let is_pasted = |line: &&str| line.starts_with("  unset ") || line.starts_with("  export ");
+    script.extend(lines.filter(is_pasted));
     let mut excerpts = Vec::new();
     let mut is_left_out = false;
     for (language, text) in parse(&Path::new(ROOT).join(name)).blocks {

@@ -193,6 +193,10 @@ fn report(text: &str) {
     drop(Output::new(false, Dialect::Holdfast).line(text));
 }
 
+/// These take precedence over the exported variables, and would send the suggested commands to a real cluster.
+const OVERRIDING_VARIABLES: &str =
+    "HOLDFAST_ADDR HOLDFAST_TOKEN HOLDFAST_CACERT HOLDFAST_AGENT_ADDR VAULT_AGENT_ADDR";
+
 /// Prints addresses, keys and next steps. The keys can be shown: a development cluster protects nothing.
 fn print_summary(files: &Files, args: &DevArgs, took: Duration) -> anyhow::Result<()> {
     let (sealed, is_vault) = (args.sealed, args.dialect.is_vault());
@@ -230,6 +234,7 @@ fn print_summary(files: &Files, args: &DevArgs, took: Duration) -> anyhow::Resul
     };
     writeln!(out, "  in a browser {}/ui/", first.api_addr)?;
     writeln!(out, "\nIn another terminal:\n")?;
+    writeln!(out, "  unset {OVERRIDING_VARIABLES}")?;
     writeln!(out, "  export VAULT_ADDR='{}'", first.api_addr)?;
     if let Some(token) = &state.root_token {
         writeln!(
