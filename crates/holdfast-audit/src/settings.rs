@@ -266,9 +266,12 @@ impl Target {
                 }
                 return Err(wrong(&format!("`{name}` is not supported; leave it out")));
             }
-            let of_network = entry.kind != "file" && NETWORK.contains(&name);
-            if !COMMON.contains(&name) && !own.contains(&name) && !of_network {
-                return Err(wrong(UNKNOWN_OPTION));
+            let network = if entry.kind == "file" { &[] } else { NETWORK };
+            let mut known = [own, network, COMMON].concat();
+            if !known.contains(&name) {
+                known.retain(|name| *name != IS_STREAM);
+                let known = known.join(", ");
+                return Err(wrong(&format!("{UNKNOWN_OPTION}; it has {known}")));
             }
         }
         if !matches!(option("format"), "" | "json" | "ecs") || entry.is_set("log_raw") {
@@ -446,6 +449,13 @@ mod tests {
             let new = entry("file", &[("file_path", name), (IS_STREAM, "true")]);
             assert!(new.target().is_ok() && !new.writes_file());
         }
+    }
+
+    #[test]
+    fn unknown_option_is_answered_with_the_known_ones() {
+        let refusal = entry("file", &[("file_pth", "a")]).target().err().unwrap();
+        let known = "it has file_path, path, mode, required,";
+        assert!(refusal.to_string().contains(known), "{refusal}");
     }
 
     #[test]

@@ -67,7 +67,7 @@ fn audit_devices(root: &View<'_>, out: &mut Out<'_>) -> Result<(), Error> {
             let (mut first, mut dropped) = ("", Vec::new());
             for (name, value) in device.get::<BTreeMap<String, String>>("options")? {
                 if name.ends_with("path") && value.starts_with('/') && !value.starts_with("/dev/") {
-                    first = "add its directory to audit.allowed_directories on each node, and ";
+                    first = "add its directory to audit.allowed_directories on each node, restart them, and ";
                 }
                 if PUBLIC_OPTIONS.split(' ').any(|known| known == name) {
                     words.push(format!("{name}={value}"));

@@ -147,8 +147,9 @@ impl Report {
             path.is_some_and(|path| !devices[path].is_null())
         };
         for Remark { what, why } in self.omitted.extract_if(.., exists) {
+            let why = why.replacen("--path=", "--path=vault-", 1);
             let why = format!(
-                "Holdfast's device at this path stays as it is; check it with `holdfast audit list --detailed`. If it differs, use another --path for Vault's: {why}"
+                "Holdfast's device at this path stays as it is; check it with `holdfast audit list --detailed`. If it differs, add Vault's at another path: {why}"
             );
             self.notes.push(Remark { what, why });
         }
