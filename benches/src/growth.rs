@@ -83,6 +83,7 @@ pub(crate) async fn measure(
                 json!({ "policy": rules }),
             )
         };
+        progress(&format!("creating {count} policies"));
         send_all(&cluster, FILL_CLIENTS, 0..count, policy).await?;
         steps.push(step(cluster, ("mounts and policies", count), span, Data::STEADY).await?);
     }

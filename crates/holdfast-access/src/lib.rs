@@ -24,7 +24,9 @@ pub use policy::{
     Missing, Pattern, PatternError, Policy, PolicyError, PolicyName, Rule, VariableRule,
     format as format_policy, labelled_lists, lint as lint_policy, lint_kv2, parse as parse_policy,
 };
-pub use routes::{OWN_TOKEN, POLICY_ROUTES, TOKENS, add_identity_policies, auth_reply};
+pub use routes::{
+    OWN_TOKEN, POLICY_ROUTES, TOKENS, add_identity_policies, auth_reply, versioned_mounts,
+};
 pub use token::{
     Budget, Created, Revoked, TOKEN_LEN, TokenRecord, authenticate, create_expiring_root_token,
     create_login_token, create_mount_root, create_namespace_root, create_root_token,

@@ -9,7 +9,7 @@ use crate::token::{
     validate,
 };
 use holdfast_barrier::{ScanGuard, Txn, TxnError};
-use holdfast_contract::{MountEntry, mounts};
+use holdfast_contract::mounts;
 use holdfast_types::limits::TOKEN_DEPTH_MAX;
 use holdfast_types::{MountId, NamespaceId};
 use std::collections::BTreeMap;
@@ -75,8 +75,7 @@ impl TokenLeases {
     /// # Errors
     /// As [`TokenLease::revoke`].
     pub fn of(txn: &mut Txn, namespace: NamespaceId) -> Result<Self, TxnError> {
-        let all = mounts::some(txn, namespace, usize::MAX)?.into_iter();
-        let methods = all.filter(MountEntry::is_auth);
+        let methods = mounts::some_within(txn, namespace, "auth/", usize::MAX)?.into_iter();
         Ok(Self {
             namespace,
             paths: methods.map(|mount| (mount.id, mount.path)).collect(),

@@ -332,6 +332,26 @@ pub fn find(
     Ok(None)
 }
 
+/// The committed mount with whose path a text begins, such as a rule of a policy. The commit does not verify these reads.
+///
+/// # Errors
+/// As [`find`].
+pub fn enclosing(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    text: &str,
+) -> Result<Option<MountEntry>, TxnError> {
+    let prefixes = text.match_indices('/').map(|(end, _)| &text[..end]);
+    let prefixes = prefixes.take_while(|prefix| CanonPath::parse(prefix).is_ok());
+    for prefix in prefixes.take(MOUNT_SEGMENTS_MAX) {
+        let first = some_within(txn, namespace, prefix, 1)?.pop();
+        if first.as_ref().is_none_or(|one| text.starts_with(&one.path)) {
+            return Ok(first);
+        }
+    }
+    Ok(None)
+}
+
 /// The mount at exactly this path.
 ///
 /// # Errors
@@ -382,16 +402,29 @@ pub fn has_own(txn: &mut Txn, namespace: NamespaceId) -> Result<bool, TxnError> 
 /// # Errors
 /// As [`find`].
 pub fn all(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<Arc<MountEntry>>, TxnError> {
-    let paths = txn.walk(&table(namespace), usize::MAX, ScanGuard::PointInTime)?;
+    all_within(txn, namespace, "")
+}
+
+/// Like [`all`], for the mounts below a path such as `auth/`.
+///
+/// # Errors
+/// As [`find`].
+pub fn all_within(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    prefix: &str,
+) -> Result<Vec<Arc<MountEntry>>, TxnError> {
+    let root = entry_name(namespace, prefix);
+    let paths = txn.walk(&root, usize::MAX, ScanGuard::PointInTime)?;
     if paths.len() > VERIFIED_MOUNTS {
         txn.contains(&generation_name(namespace))?;
-        let mut entries = some(txn, namespace, usize::MAX)?;
+        let mut entries = some_within(txn, namespace, prefix, usize::MAX)?;
         entries.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         return Ok(entries.into_iter().map(Arc::new).collect());
     }
     let mut entries = Vec::new();
     for path in paths {
-        entries.extend(at(txn, namespace, &path)?);
+        entries.extend(at(txn, namespace, &format!("{prefix}/{path}"))?);
     }
     Ok(entries)
 }
@@ -405,8 +438,21 @@ pub fn some(
     namespace: NamespaceId,
     limit: usize,
 ) -> Result<Vec<MountEntry>, TxnError> {
+    some_within(txn, namespace, "", limit)
+}
+
+/// Like [`some`], for the mounts at or below a path.
+///
+/// # Errors
+/// As [`find`].
+pub fn some_within(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    prefix: &str,
+    limit: usize,
+) -> Result<Vec<MountEntry>, TxnError> {
     let found = txn.read_below::<MountEntry>(
-        &table(namespace),
+        &entry_name(namespace, prefix),
         &mut Vec::new(),
         limit,
         ScanGuard::PointInTime,

@@ -218,8 +218,8 @@ pub(crate) fn auth_mount(
     ctx: &mut Context<'_>,
     accessor: &str,
 ) -> Result<Option<Arc<MountEntry>>, Refusal> {
-    let mut mounts = mounts::all(ctx.txn, ctx.namespace)?.into_iter();
-    Ok(mounts.find(|mount| mount.is_auth() && mount.accessor == accessor))
+    let mut mounts = mounts::all_within(ctx.txn, ctx.namespace, "auth/")?.into_iter();
+    Ok(mounts.find(|mount| mount.accessor == accessor))
 }
 
 /// Adds what entities and groups have in common to a response, except aliases.

@@ -10,7 +10,7 @@ mod token_revoke;
 mod token_roles;
 mod tokens;
 
-pub use policies::POLICY_ROUTES;
+pub use policies::{POLICY_ROUTES, versioned_mounts};
 pub use response::{add_identity_policies, auth as auth_reply};
 pub use tokens::{OWN_TOKEN, TOKENS};
 

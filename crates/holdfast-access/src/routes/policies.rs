@@ -307,7 +307,7 @@ fn change(ctx: &mut Context<'_>, call: &Call, mut new: PolicyVersion) -> Result<
         ));
     }
     let mut findings = policy::lint_literals(&parsed);
-    findings.extend(policy::lint_kv2(&parsed, &versioned_mounts(ctx)?));
+    findings.extend(policy::lint_kv2(&parsed, &versioned_mounts(ctx, &parsed)?));
     for finding in findings {
         reply = reply.warn(format!("line {}: {}", finding.line, finding.text));
     }
@@ -330,11 +330,18 @@ fn check_format(txn: &Txn, name: &PolicyName, text: &str, parsed: &Policy) -> Re
     Ok(())
 }
 
-/// The paths of the engines of KV version 2.
-fn versioned_mounts(ctx: &mut Context<'_>) -> Result<Vec<String>, Refusal> {
-    let all = mounts::some(ctx.txn, ctx.namespace, usize::MAX)?.into_iter();
-    let versioned = all.filter(|mount| mount.kind == "kv" && mount.version == "2");
-    Ok(versioned.map(|mount| mount.path).collect())
+/// The paths of the engines of KV version 2 in which a policy has rules.
+///
+/// # Errors
+/// When storage fails.
+pub fn versioned_mounts(ctx: &mut Context<'_>, policy: &Policy) -> Result<Vec<String>, TxnError> {
+    let mut paths = BTreeSet::new();
+    for rule in policy.outline().rules() {
+        let mount = mounts::enclosing(ctx.txn, ctx.namespace, rule.pattern.body())?;
+        let versioned = mount.filter(|mount| mount.kind == "kv" && mount.version == "2");
+        paths.extend(versioned.map(|mount| mount.path));
+    }
+    Ok(paths.into_iter().collect())
 }
 
 /// The groups that must approve by a policy, but do not exist.

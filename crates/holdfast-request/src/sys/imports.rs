@@ -159,7 +159,7 @@ fn check_accessor(ctx: &mut Context<'_>, path: &str, accessor: &str) -> Result<(
         let text = format!("must have 1 to {ACCESSOR_BYTES_MAX} letters, digits, - and _");
         return Err(Refusal::field("accessor", &text));
     }
-    // Aliases and policy templates name auth methods by their accessors, so those are compared with every mount. The
+    // Aliases and policy templates name auth methods by their accessors, so those are compared with every method. The
     // others are compared with imported ones only: reading all mounts for each would take quadratic time.
     let is_auth = path.starts_with("auth/");
     if is_auth != accessor.starts_with("auth_") {
@@ -168,7 +168,7 @@ fn check_accessor(ctx: &mut Context<'_>, path: &str, accessor: &str) -> Result<(
     }
     let mut is_taken = mounts::is_imported(ctx.txn, ctx.namespace, accessor)?;
     if is_auth {
-        let all = mounts::some(ctx.txn, ctx.namespace, usize::MAX)?;
+        let all = mounts::some_within(ctx.txn, ctx.namespace, "auth/", usize::MAX)?;
         for other in all.iter().filter(|other| other.accessor == accessor) {
             // This transaction may have removed it.
             is_taken |= mounts::at(ctx.txn, ctx.namespace, &other.path)?

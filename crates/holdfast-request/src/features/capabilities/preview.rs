@@ -15,7 +15,7 @@ use super::{Insight, Subject, allows, changes};
 use crate::base::request::add_policies;
 use holdfast_access::{
     Acl, Capability, Finding, Policy, PolicyName, TokenRecord, acl_of_caller, acl_with, lint_kv2,
-    lint_policy, parse_policy, policies, tokens,
+    lint_policy, parse_policy, policies, tokens, versioned_mounts,
 };
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Identity, Method, Object, Operation, Refusal, Reply,
@@ -125,9 +125,7 @@ fn lint(
         // The text is empty, or has been parsed before.
         lint_policy(text, ctx.stamp_ms()).unwrap_or_default()
     };
-    let all = mounts::some(ctx.txn, ctx.namespace, usize::MAX)?.into_iter();
-    let versioned = all.filter(|mount| mount.kind == "kv" && mount.version == "2");
-    let mut versioned: Vec<String> = versioned.map(|mount| mount.path).collect();
+    let mut versioned = versioned_mounts(ctx, policy)?;
     // A finding confirms a guessed mount.
     if !allows(acl, "sys/mounts", Capability::Read) {
         versioned.retain(|path| acl.grants_below(path));

@@ -149,6 +149,24 @@ async fn others_are_tested_without_sudo_if_all_their_records_are_readable() {
 }
 
 #[tokio::test]
+async fn policy_write_finds_the_engine_of_each_rule() {
+    let cluster = TestCluster::open().await;
+    for (path, version) in [("teams/a", "2"), ("teams/b", "2"), ("teams/c", "1")] {
+        cluster.mount(path, version).await;
+    }
+    let long = format!("teams/{}/x", "n".repeat(900));
+    let others = ["teams/c/x", "teams/ab/x", "teams/+/x", "teams//a/x", &long];
+    for path in ["teams/a/x", "teams/b/x/*"].into_iter().chain(others) {
+        let body = json!({ "policy": format!("path \"{path}\" {{ policy = \"read\" }}") });
+        let write = cluster
+            .node
+            .post(&cluster.root, "sys/policies/acl/app", body);
+        let is_named = write.await.warnings.concat().contains("KV version 2");
+        assert_eq!(is_named, !others.contains(&path), "{path}");
+    }
+}
+
+#[tokio::test]
 async fn lint_names_only_engines_that_the_caller_may_see() {
     let cluster = TestCluster::open().await;
     cluster.mount("hidden", "2").await;
