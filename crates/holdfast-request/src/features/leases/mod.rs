@@ -22,7 +22,7 @@ use crate::base::metrics::Revocation;
 use crate::base::outbound;
 use crate::base::request::Request;
 use crate::base::transactions::DEADLINE;
-use holdfast_access::tokens::is_valid;
+use holdfast_access::tokens::{exists, is_valid};
 use holdfast_barrier::{Freshness, ScanGuard, Tally, Txn};
 use holdfast_contract::{
     Client, Lease, LeaseHandlers, LeaseState, Lookups, MountEntry, Namespace, Refusal, Reply,
@@ -45,6 +45,9 @@ const RETRY_MS_MAX: u64 = 60 * 60 * 1000;
 const ATTEMPTS_MAX: u32 = 20;
 /// Maximum number of leases that are counted per mount.
 pub(crate) const COUNTED_MAX: usize = 100_000;
+/// The error for a request whose token is still valid, but whose pending lease is not.
+const INTERRUPTED: &str =
+    "the lease was revoked, or its role or mount changed, while the secret was created; try again";
 
 /// Creates the secret of a pending lease and completes the response.
 pub(crate) async fn create_lease(
@@ -56,8 +59,7 @@ pub(crate) async fn create_lease(
 ) -> Result<(), Refusal> {
     let namespace = home.id;
     let mut done = Reply::none();
-    let mut answers = 0;
-    let mut new_data = None;
+    let (mut answers, mut new_data) = (0, None);
     let client = &request.client;
     let created = base.until_committed_for(
         client,
@@ -72,7 +74,8 @@ pub(crate) async fn create_lease(
                 let text = "the client has left, so it gets no secret with a lease";
                 return Err(Refusal::Unavailable(text.to_owned()));
             }
-            try_create(base, txn, lookups, namespace, &id, &mut done)?;
+            try_create(base, txn, lookups, namespace, &id, &mut done)
+                .map_err(|refusal| for_client(txn, request, refusal))?;
             if lookups.is_waiting() {
                 return Ok(());
             }
@@ -110,7 +113,7 @@ pub(crate) async fn create_lease(
     });
     if ended.await.is_err() {
         tracing::warn!("cannot revoke a pending lease, will revoke it on expiry");
-    } else if answers > 0 && matches!(refusal, Refusal::Denied | Refusal::Commit(_)) {
+    } else if answers > 0 && is_own_failure(&refusal) {
         // The other system has the secret. After its own errors the leader does this, so that the client need not wait.
         let removed = Box::pin(revoke_lease(base, client, namespace, &id)).await;
         if let Err(error) = removed {
@@ -118,6 +121,27 @@ pub(crate) async fn create_lease(
         }
     }
     Err(refusal)
+}
+
+/// The request was authorized, and clients take 403 as final. So only one whose token is no longer valid gets that.
+fn for_client(txn: &mut Txn, request: &Request, refusal: Refusal) -> Refusal {
+    let (Refusal::Denied, Some(token)) = (&refusal, &request.token) else {
+        return refusal;
+    };
+    match exists(txn, token) {
+        Ok(true) => Refusal::Unavailable(INTERRUPTED.to_owned()),
+        Ok(false) => refusal,
+        Err(error) => error.into(),
+    }
+}
+
+/// Whether the creation of a secret failed because of this cluster, and not the other system.
+fn is_own_failure(refusal: &Refusal) -> bool {
+    match refusal {
+        Refusal::Denied | Refusal::Commit(_) => true,
+        Refusal::Unavailable(text) => text == INTERRUPTED,
+        _ => false,
+    }
 }
 
 fn try_create(

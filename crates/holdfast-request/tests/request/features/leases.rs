@@ -170,6 +170,35 @@ async fn account_is_removed_at_once_when_its_lease_fails() {
 }
 
 #[tokio::test]
+async fn valid_token_may_retry_if_its_pending_lease_is_revoked() {
+    for (route, kind) in [
+        ("revoke-prefix", "service"),
+        ("revoke-prefix", "batch"),
+        ("revoke-force", "service"),
+    ] {
+        let system = &format!("{route}-{kind}");
+        let cluster = cluster_with_accounts(system).await;
+        let rights = "path \"db/*\" { capabilities = [\"read\"] }";
+        cluster.policy(&cluster.node, "db", rights).await;
+        let wanted = json!({ "policies": ["db"], "type": kind, "no_parent": true });
+        let token = cluster.token(&cluster.node, wanted).await;
+        let replica = Arc::clone(&cluster.replica);
+        let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());
+        cluster.replica.before_next_proposal(async move {
+            replica.before_next_proposal(async move {
+                let path = format!("sys/leases/{route}/db");
+                other.post(&root, &path, json!({ "sync": false })).await;
+            });
+        });
+        let refusal = expect_refusal(credentials(&cluster, &token).await);
+        assert!(matches!(refusal, Refusal::Unavailable(_)), "{refusal}");
+        // A forced revocation leaves the account.
+        assert_eq!(accounts(system), usize::from(route == "revoke-force"));
+        expect_ok(credentials(&cluster, &token).await);
+    }
+}
+
+#[tokio::test]
 async fn client_that_has_left_gets_no_lease() {
     let cluster = cluster_with_accounts("left").await;
     let (node, root) = (&cluster.node, &cluster.root);
