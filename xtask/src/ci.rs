@@ -353,6 +353,7 @@ impl Ci {
             "sdk-package",
             &mut crate::sdk::package(&self.places),
         )?;
+        crate::sdk::check_example_features(&self.places, progress)?;
         self.cargo(progress, "doctests", "test --locked --workspace --doc")
     }
 

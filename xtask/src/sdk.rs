@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::cargo;
 use crate::child::Progress;
@@ -71,6 +71,18 @@ pub(crate) fn application(places: &Places, progress: &mut Progress) -> Result<St
         .join("target/debug/shop")
         .to_string_lossy()
         .into_owned())
+}
+
+/// Checks that `cargo run -p holdfast-client --example`, which includes the dev-dependencies, parses JSON as an application does.
+pub(crate) fn check_example_features(places: &Places, progress: &mut Progress) -> Result<()> {
+    let mut command = cargo::foreign(places);
+    let tree = "tree --locked -p holdfast-client --invert serde_json --depth 0 --format {f}";
+    let features = progress.output("sdk-features", cargo::LIMIT, command.args(tree.split(' ')))?;
+    ensure!(
+        !features.contains("arbitrary_precision"),
+        "holdfast-client's dependencies enable `arbitrary_precision` of serde_json, with which the example `shop` cannot parse a price"
+    );
+    Ok(())
 }
 
 /// Packages the crate, and builds it from that package.

@@ -131,18 +131,26 @@ async fn read_is_repeated_after_lost_answer_or_412() {
     let flaky = scripted(vec![
         String::new(),
         answer("412 Precondition Failed", "", r#"{"errors":["behind"]}"#),
-        answer(
-            "200 OK",
-            "x-vault-index: abc\r\n",
-            r#"{"data":{"n":1e400}}"#,
-        ),
+        answer("200 OK", "x-vault-index: abc\r\n", r#"{"data":{"n":1}}"#),
     ])
     .await;
     let request = Request::get("a").consistency(Consistency::Stale);
     let response = client(&[&flaky.address]).call(request).await.unwrap();
     assert_eq!(response.index.as_deref(), Some("abc"));
-    assert_eq!(response.data().unwrap()["n"].to_string(), "1e+400");
+    assert_eq!(response.data().unwrap()["n"], 1);
     assert!(flaky.asked.lock().unwrap()[2].contains("x-holdfast-consistency: stale\r\n"));
+}
+
+#[tokio::test]
+async fn large_number_is_kept_with_arbitrary_precision_and_refused_without() {
+    let server = scripted(vec![answer("200 OK", "", r#"{"data":{"n":1e400}}"#)]).await;
+    let result = client(&[&server.address]).call(Request::get("a")).await;
+    // A build of the workspace has the feature; one of this crate alone does not.
+    if "1e400".parse::<serde_json::Number>().is_ok() {
+        assert_eq!(result.unwrap().data().unwrap()["n"].to_string(), "1e+400");
+    } else {
+        assert!(result.is_err_and(|error| error.to_string().contains("`arbitrary_precision`")));
+    }
 }
 
 #[tokio::test]
