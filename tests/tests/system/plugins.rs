@@ -240,7 +240,7 @@ async fn account_that_the_plugin_named_is_removed_if_its_lease_fails() {
         fs::remove_file(setup.file("hold")).unwrap();
     };
     let (refused, ()) = tokio::join!(root.get("db/creds/slow"), withdraw);
-    refused.expect(403);
+    assert!(refused.expect(503).text.contains("role or mount changed"));
     eventually("its removal", || async { setup.count_accounts() == 1 }).await;
 }
 
