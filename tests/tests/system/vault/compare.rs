@@ -31,6 +31,12 @@ pub(super) fn differences(at: &str, values: Values<'_>, found: &mut Vec<(String,
         (Value::Array(names), Some(Value::Array(ours))) if at == "data.keys" && vault != twin => {
             names.len() == ours.len()
         }
+        // Vault lists some names in the order of a Go map, in which both servers can agree by chance.
+        (Value::Array(names), Some(Value::Array(ours)))
+            if at == "data.keys" && !names.is_sorted_by_key(Value::as_str) =>
+        {
+            names.len() == ours.len() && names.iter().all(|name| ours.contains(name))
+        }
         (Value::Array(items), Some(Value::Array(ours))) if items.len() == ours.len() => {
             for (index, (item, own)) in items.iter().zip(ours).enumerate() {
                 descend("0", [Some(item), twin.get(index), Some(own)]);
@@ -83,4 +89,18 @@ fn only_what_is_stable_in_vault_must_be_equal() {
     differences("", [&vault, &twin, &ours].map(Some), &mut found);
     let places: Vec<&str> = found.iter().map(|(at, _)| at.as_str()).collect();
     assert_eq!(places, ["ttl", "list", "absent", "pem"]);
+}
+
+#[test]
+fn order_of_names_counts_only_if_vault_sorts_them() {
+    for (vault, ours, is_same) in [
+        (["b", "a"], ["a", "b"], true),
+        (["b", "a"], ["a", "c"], false),
+        (["a", "b"], ["b", "a"], false),
+    ] {
+        let [vault, ours] = [vault, ours].map(Value::from);
+        let mut found = Vec::new();
+        differences("data.keys", [&vault, &vault, &ours].map(Some), &mut found);
+        assert_eq!(found.is_empty(), is_same, "{vault} and {ours}");
+    }
 }

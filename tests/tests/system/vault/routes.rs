@@ -7,9 +7,10 @@ use super::declarations::shared_routes;
 use super::differences::unlisted;
 use super::plan::{Plan, Step, matches};
 use super::server::{Vault, is_isolated, pem_variables};
-use holdfast_tests::{Cluster, Http, Response, client_program};
+use holdfast_tests::{Cluster, Http, Response, client_program, until};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// A server with its values of the variables.
 struct Side {
@@ -23,7 +24,7 @@ impl Side {
         for step in steps {
             let (path, body) = (self.expand(&step.path), self.expand(&step.body));
             let body = (!body.is_empty()).then(|| serde_json::from_str(&body).expect(&body));
-            let response = self.root.send(&step.method, &path, body).await;
+            let response = self.send(&step.method, &path, body).await;
             // The first setup has nothing to delete.
             let may_fail = !step.route.is_empty() || step.method == "DELETE";
             let text = &response.text;
@@ -36,6 +37,16 @@ impl Side {
             responses.push(response);
         }
         responses
+    }
+
+    /// Vault tidies in the background, and starts no further run until the last one has ended.
+    async fn send(&self, method: &str, path: &str, body: Option<Value>) -> Response {
+        until(path, Duration::from_mins(1), || async {
+            let response = self.root.send(method, path, body.clone()).await;
+            let is_busy = response.text.contains("Tidy operation already in progress");
+            (!is_busy).then_some(response).ok_or("still tidying")
+        })
+        .await
     }
 
     fn expand(&self, text: &str) -> String {
