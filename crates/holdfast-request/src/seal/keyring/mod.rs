@@ -115,6 +115,8 @@ impl Progress {
 pub(crate) struct Walk {
     progress: Progress,
     unstored: u64,
+    /// [`Txn::restore_index`] of the state that `progress` describes.
+    restore_index: u64,
 }
 
 /// What to do after a step.
@@ -166,6 +168,13 @@ pub(crate) async fn keyring_round(barrier: &Barrier) -> Result<(), Refusal> {
 async fn keyring_step(barrier: &Barrier, walk: &mut Walk) -> Result<Then, Refusal> {
     let begun = barrier.begin_local();
     let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
+    // A restore brings back records of old terms, and the numbers of terms can then repeat.
+    if walk.restore_index != txn.restore_index() {
+        *walk = Walk {
+            restore_index: txn.restore_index(),
+            ..Walk::default()
+        };
+    }
     let terms = txn.key_terms();
     let active = terms.last().ok_or(Refusal::Internal("key ring"))?;
     if Schedule::load(&mut txn)?.is_due(active.created_ms, txn.now_ms()) {
@@ -254,5 +263,10 @@ fn walk_on(txn: &mut Txn, walk: &Walk) -> Result<(Walk, Then), TxnError> {
         txn.store(&Progress::name(), &progress)?;
         unstored = 0;
     }
-    Ok((Walk { progress, unstored }, then))
+    let next = Walk {
+        progress,
+        unstored,
+        ..*walk
+    };
+    Ok((next, then))
 }

@@ -1,8 +1,15 @@
 //! Tests of the rotation of keys through the API.
 
+use crate::auth::approle::restore;
 use crate::fixture::{TestCluster, Write, expect_ok};
+use crate::sys::snapshots::save;
+use holdfast_barrier::Name;
 use holdfast_contract::Refusal;
+use holdfast_types::{Class, NamespaceId};
 use serde_json::json;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
 
 #[tokio::test]
 async fn rotation_keeps_secrets_tokens_and_namespaces() {
@@ -47,6 +54,55 @@ async fn rotation_keeps_secrets_tokens_and_namespaces() {
         );
         expect_ok(node.list(root, "versions/metadata").await);
         expect_ok(node.read(&batch, "auth/token/lookup-self").await);
+    }
+}
+
+#[tokio::test]
+async fn restore_during_reencryption_loses_no_record() {
+    const DEADLINE: Duration = Duration::from_secs(10);
+    let cluster = TestCluster::open().await;
+    let dir = tempfile::tempdir().unwrap();
+    let restorer = cluster.node_in(&dir).await;
+    let (leader, barrier) = (&cluster.node, cluster.node.0.barrier());
+    let names = (0..400).map(|at| Name::new(NamespaceId::ROOT, Class::Config).with(at.to_string()));
+    let mut txn = barrier.begin_local().unwrap();
+    for name in names.clone() {
+        txn.put(&name, vec![7].into()).unwrap();
+    }
+    barrier.commit(txn, DEADLINE).await.unwrap();
+    let snapshot = save(leader);
+    let rotate = async || {
+        let mut txn = barrier.begin_local().unwrap();
+        assert_eq!(txn.rotate_keyring().unwrap(), 2);
+        barrier.commit(txn, DEADLINE).await.unwrap();
+    };
+    rotate().await;
+
+    // The second step waits until the restored state has a term with the same number.
+    let ((pause, paused), (resume, resumed)) = (oneshot::channel(), oneshot::channel());
+    let replica = Arc::clone(&cluster.replica);
+    cluster.replica.before_next_proposal(async move {
+        replica.before_next_proposal(async move {
+            pause.send(()).unwrap();
+            resumed.await.unwrap();
+        });
+    });
+    let operator = async {
+        paused.await.unwrap();
+        restore(&cluster, &restorer, snapshot).await;
+        assert!(barrier.begin_local().is_err());
+        leader
+            .post("", "sys/unseal", json!({ "key": cluster.share }))
+            .await;
+        rotate().await;
+        resume.send(()).unwrap();
+    };
+    tokio::join!(leader.0.keyring_round(), operator).0.unwrap();
+
+    let mut txn = barrier.begin_local().unwrap();
+    assert!(!txn.key_terms()[0].is_in_use());
+    for name in names {
+        assert_eq!(*txn.get(&name).unwrap().unwrap(), [7]);
     }
 }
 
