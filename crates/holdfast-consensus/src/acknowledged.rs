@@ -27,15 +27,10 @@ impl Acknowledged {
     pub(crate) fn record(&self, follower: u64, vote: Vote, acked: LogId) {
         let mut state = self.state.lock();
         let last = state.last.entry(follower).or_insert((vote, acked));
-        if last.0 != vote || last.1 < acked {
+        // Requests of an earlier leadership stay in flight until they are answered.
+        if *last < (vote, acked) {
             *last = (vote, acked);
         }
-    }
-
-    /// Whether `follower` has acknowledged an entry to this leader.
-    pub(crate) fn has_any(&self, follower: u64, vote: Vote) -> bool {
-        let state = self.state.lock();
-        state.last.get(&follower).is_some_and(|last| last.0 == vote)
     }
 
     /// `follower` reported that it does not have `prev`. Returns true if it had acknowledged that entry in this term.
@@ -75,6 +70,14 @@ mod tests {
             leader_id: LeaderId { term, node_id: 1 },
             committed: true,
         }
+    }
+
+    #[test]
+    fn late_acknowledgement_of_an_earlier_term_is_ignored() {
+        let acknowledged = Acknowledged::default();
+        acknowledged.record(2, vote(2), id(9));
+        acknowledged.record(2, vote(1), id(5));
+        assert!(acknowledged.is_lost(2, vote(2), id(9)));
     }
 
     #[test]

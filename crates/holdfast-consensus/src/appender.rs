@@ -3,7 +3,7 @@
 //! - A request leaves when those before it are answered, or [`SPACING`] after the last one. So batches grow with the load
 //!   on a fast link, and no entry or commit index waits for a round trip on a slow one.
 //! - Raft learns that the peer has an entry only when every holder of a read lease has it too (`lease/`).
-//! - A new leader's search for the end of the peer's log takes one round trip, see [`Search`].
+//! - Every result comes from the peer, because Raft counts each as a confirmation of its leadership.
 
 use crate::append_window::AppendWindow;
 use crate::codec;
@@ -11,7 +11,7 @@ use crate::disk_stall;
 use crate::link::{Link, LinkError};
 use crate::network::{RpcResult, check_term, malformed_answer, rpc_error};
 use crate::peers::Peers;
-use crate::raft_types::{Entry, LogId, TypeConfig, Vote};
+use crate::raft_types::{AppendResult, Entry, LogId, TypeConfig, Vote};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesOrdered, FuturesUnordered};
 use futures::{Stream, StreamExt as _};
@@ -19,7 +19,7 @@ use holdfast_proto::peer::v1 as pb;
 use holdfast_store::LogStore;
 use holdfast_transport::Channel;
 use openraft::errors::{RPCError, Unreachable};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, ConflictHint};
 use pb::request::Body as Ask;
 use pb::response::Body as Answer;
 use prost::Message as _;
@@ -36,13 +36,10 @@ const OUTSTANDING_MAX: usize = 256;
 const COPIES_MAX: u32 = 8;
 /// Longest wait for a slow disk before a request is sent again, in case it was lost.
 const SYNC_WAIT_MAX: Duration = Duration::from_secs(1);
-/// Number of committed entries that a new leader sends again without asking whether the peer has them.
-const RESENT_MAX: u64 = 16;
 
 type Request = AppendEntriesRequest<TypeConfig>;
-type Response = AppendEntriesResponse<TypeConfig>;
 /// What Raft learns of one request.
-pub(crate) type Appended = RpcResult<StreamAppendResult<TypeConfig>>;
+pub(crate) type Appended = RpcResult<AppendResult>;
 type Called = Result<Answer, LinkError>;
 
 /// The sender of append requests to one peer.
@@ -52,21 +49,8 @@ pub(crate) struct Appender {
     peers: Arc<Peers>,
     target: u64,
     window: AppendWindow,
-    search: Search,
-}
-
-/// As a new leader, openraft bisects its whole log for the last entry that a peer has, and commits nothing until it is
-/// found. Each step would cost a round trip and send old entries again. So we first ask whether the peer has the last
-/// committed entry, and if so, answer the steps before it ourselves.
-#[derive(Clone, Copy)]
-enum Search {
-    NotStarted,
-    /// The peer has all entries up to `common`, and Raft has been told of those up to `told`.
-    Skipping {
-        common: u64,
-        told: u64,
-    },
-    Over,
+    /// The last committed entry when replication to this peer began.
+    committed: Option<LogId>,
 }
 
 /// A request that has left.
@@ -115,33 +99,42 @@ impl AnswerWait {
 
 impl Appender {
     /// `fast`: see [`AppendWindow::new`].
-    pub(crate) const fn new(
+    pub(crate) fn new(
         link: Arc<Link>,
         log: Arc<LogStore>,
         peers: Arc<Peers>,
         target: u64,
         fast: Duration,
     ) -> Self {
+        // Only for a hint. Raft does not start with an ID that cannot be decoded.
+        let committed = log
+            .committed()
+            .and_then(|bytes| codec::to_log_id_bytes(&bytes).ok());
         Self {
             link,
             log,
             peers,
             target,
             window: AppendWindow::new(fast),
-            search: Search::NotStarted,
+            committed,
         }
     }
 
     /// Sends a heartbeat, and a copy after each `interval` without an answer. Raft sends one at a time, so a lost one
     /// would otherwise be followed by a long silence, or a late answer would not count.
-    pub(crate) async fn heartbeat(&self, rpc: &Request, interval: Duration) -> RpcResult<Response> {
+    pub(crate) async fn heartbeat(
+        &self,
+        rpc: &Request,
+        interval: Duration,
+        deadline: Duration,
+    ) -> Appended {
         let (sent, body) = self.prepare(rpc, 0)?;
         let wait = AnswerWait {
             interval,
-            deadline: interval * COPIES_MAX,
+            deadline: deadline.min(interval * COPIES_MAX),
         };
         let call = wait.call(&self.link, self.target, Channel::Heartbeat, body);
-        self.record(&sent, self.decode(call.await.0)?)
+        self.record(&sent, self.decode(&sent, call.await.0)?)
     }
 
     /// Sends the requests, and returns their results in order. It ends early if Raft must start again from the last result.
@@ -149,71 +142,27 @@ impl Appender {
     where
         S: Stream<Item = Request> + Send + Unpin + 'static,
     {
-        let start = async move {
-            let mut requests = requests.fuse();
-            let first = requests.next().await;
-            if let Some(rpc) = &first
-                && let Some(result) = self.skip(rpc).await.transpose()
-            {
-                return stream::iter([result.map(|matching| Ok(Some(matching)))]).boxed();
-            }
-            let pipeline = Pipeline {
-                appender: self,
-                requests: Some(Box::pin(stream::iter(first).chain(requests))),
-                in_flight: FuturesOrdered::new(),
-                bytes: 0,
-                sent_at: Instant::now(),
-                answered: VecDeque::new(),
-            };
-            stream::unfold(pipeline, Pipeline::advance).boxed()
+        let pipeline = Pipeline {
+            appender: self,
+            requests: Some(Box::pin(requests)),
+            in_flight: FuturesOrdered::new(),
+            bytes: 0,
+            sent_at: Instant::now(),
+            answered: VecDeque::new(),
         };
-        stream::once(start).flatten().boxed()
+        stream::unfold(pipeline, Pipeline::advance).boxed()
     }
 
-    /// Answers a step of the [`Search`] with the entry that precedes its entries; `None` if it must be sent.
+    /// Where Raft tries next if the peer lacks `missing`: after the last committed entry, which most peers have.
+    /// Otherwise a new leader would bisect its whole log, at one round trip for each step, before it commits anything.
     ///
-    /// For Raft, such an answer accepts none of the entries, and so it does not confirm leadership.
-    async fn skip(&mut self, rpc: &Request) -> RpcResult<Option<LogId>> {
-        let Some(prev) = rpc.prev_log_id.filter(|_| !rpc.entries.is_empty()) else {
-            return Ok(None);
-        };
-        if matches!(self.search, Search::NotStarted) {
-            self.search = self.start_search(rpc.vote, prev).await?;
-        }
-        match &mut self.search {
-            Search::Skipping { common, told } if *told < prev.index && prev.index <= *common => {
-                *told = prev.index;
-                Ok(Some(prev))
-            }
-            search => {
-                *search = Search::Over;
-                Ok(None)
-            }
-        }
-    }
-
-    async fn start_search(&self, vote: Vote, prev: LogId) -> RpcResult<Search> {
-        let committed = self.log.committed();
-        let committed = committed.and_then(|bytes| codec::to_log_id_bytes(&bytes).ok());
-        let is_new = !self.link.acknowledged.has_any(self.target, vote);
-        let is_worth_it = |id: &LogId| is_new && id.index > prev.index + RESENT_MAX;
-        let Some(committed) = committed.filter(is_worth_it) else {
-            return Ok(Search::Over);
-        };
-        let question = Request {
-            vote,
-            prev_log_id: Some(committed),
-            entries: Vec::new(),
-            leader_commit: None,
-        };
-        let (sent, body) = self.prepare(&question, 0)?;
-        let call = sent.wait.call(&self.link, self.target, Channel::Log, body);
-        let response = self.decode(call.await.0)?;
-        let common = committed.index;
-        Ok(match self.record(&sent, response)? {
-            Response::Success => Search::Skipping { common, told: 0 },
-            _ => Search::Over,
-        })
+    /// A wrong hint costs one round trip. One before the start of the log would cost a snapshot.
+    fn hint(&self, missing: LogId) -> Option<ConflictHint<TypeConfig>> {
+        let committed = self.committed?;
+        let start = self.log.bounds().purged.map_or(0, |purged| purged.index);
+        (start..missing.index)
+            .contains(&committed.index)
+            .then(|| ConflictHint::new(vec![committed]))
     }
 
     fn prepare(&self, rpc: &Request, ahead: usize) -> RpcResult<(Sent, Ask)> {
@@ -281,38 +230,37 @@ impl Appender {
         }
     }
 
-    fn decode(&self, called: Called) -> RpcResult<Response> {
+    fn decode(&self, sent: &Sent, called: Called) -> Appended {
         let Answer::Append(answer) = called.map_err(rpc_error)? else {
             return Err(malformed_answer());
         };
-        let response = codec::to_append_response(&answer).map_err(|_| malformed_answer())?;
-        if let Response::HigherVote(vote) = &response {
+        let result = codec::to_append_result(&answer, sent.prev, sent.last)
+            .map_err(|_| malformed_answer())?;
+        if let Err(AppendError::HigherVote(vote)) = &result {
             check_term(&self.link, vote)?;
         }
-        Ok(response)
+        Ok(result)
     }
 
-    /// Records what the peer has, and returns the response for Raft.
-    fn record(&self, sent: &Sent, response: Response) -> RpcResult<Response> {
+    /// Records what the peer has, and returns the result for Raft.
+    fn record(&self, sent: &Sent, mut result: AppendResult) -> Appended {
         let (link, target) = (&self.link, self.target);
-        match (&response, sent.last, sent.prev) {
-            (Response::Success, Some(last), _) => {
-                link.acknowledged.record(target, sent.vote, last);
+        match &mut result {
+            Ok(Some(last)) if sent.last == Some(*last) => {
+                link.acknowledged.record(target, sent.vote, *last);
                 let leader = sent.vote.leader_id;
                 link.leases
                     .acknowledge(leader, target, last.index, sent.lease_clock);
-                if !sent.is_whole {
-                    return Ok(Response::PartialSuccess(Some(last)));
-                }
             }
-            (Response::Conflict, _, Some(prev))
-                if link.acknowledged.is_lost(target, sent.vote, prev) =>
-            {
-                return Err(lost_entries());
+            Err(AppendError::Conflict { log_id, hint }) => {
+                if link.acknowledged.is_lost(target, sent.vote, *log_id) {
+                    return Err(lost_entries());
+                }
+                *hint = self.hint(*log_id);
             }
             _ => {}
         }
-        Ok(response)
+        Ok(result)
     }
 }
 
@@ -380,18 +328,17 @@ impl Pipeline<'_> {
     fn receive(&mut self, sent: &Sent, (called, is_copy): (Called, bool)) {
         self.bytes -= sent.bytes;
         self.appender.adapt_window(sent, called.is_ok());
-        let response = match self.appender.decode(called) {
+        let result = match self.appender.decode(sent, called) {
             // It may have overtaken the entries before it, so it does not show that the peer lacks any.
-            Ok(Response::Conflict) if sent.ahead > 0 => return self.end(None),
-            Ok(response) => self.appender.record(sent, response),
+            Ok(Err(AppendError::Conflict { .. })) if sent.ahead > 0 => return self.end(None),
+            Ok(result) => self.appender.record(sent, result),
             Err(error) => Err(error),
         };
-        let is_complete = matches!(response, Ok(Response::Success));
-        let result = response.map(|response| response.into_stream_result(sent.prev, sent.last));
         match result {
             Ok(Ok(matching)) => {
                 let index = matching.map_or(0, |id| id.index);
                 self.answered.push_back((index, Ok(Ok(matching))));
+                let is_complete = sent.is_whole && matching == sent.last;
                 // If it needed a copy, those after it are probably lost too, and each would wait longer for its own.
                 if !is_complete || is_copy {
                     self.end(None);

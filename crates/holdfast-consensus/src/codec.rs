@@ -5,18 +5,18 @@
 
 use crate::member::MemberInfo;
 use crate::raft_types::{
-    CommandBytes, Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership,
-    TypeConfig, Vote,
+    AppendResult, CommandBytes, Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta,
+    StoredMembership, TypeConfig, Vote,
 };
 use bytes::Bytes;
 use holdfast_proto::peer::v1 as pb;
 use holdfast_store::SnapshotHeader;
 use openraft::entry::RaftEntry as _;
+use openraft::raft::AppendError;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 
 type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
-type AppendResponse = openraft::raft::AppendEntriesResponse<TypeConfig>;
 type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
 type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;
 
@@ -121,6 +121,9 @@ pub(crate) fn to_membership(message: &pb::Membership) -> Result<Membership, Malf
     if configs.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }
+    if configs.iter().any(BTreeSet::is_empty) {
+        return Err(Malformed("membership"));
+    }
     Membership::new(configs, nodes).map_err(|_| Malformed("membership"))
 }
 
@@ -219,43 +222,50 @@ pub(crate) fn append_request(message: pb::AppendRequest) -> Result<AppendRequest
     })
 }
 
-pub(crate) fn append_response(response: &AppendResponse) -> pb::AppendResponse {
+/// A follower accepts all entries of a request or none.
+pub(crate) fn append_response(result: &AppendResult) -> pb::AppendResponse {
     use pb::append_response::Result as R;
-    let result = match response {
-        AppendResponse::Success => R::Success(pb::Done {}),
-        AppendResponse::PartialSuccess(Some(id)) => R::Partial(log_id(id)),
-        // No entry was accepted, which the leader must handle like a conflict.
-        AppendResponse::PartialSuccess(None) | AppendResponse::Conflict => R::Conflict(pb::Done {}),
-        AppendResponse::HigherVote(higher) => R::HigherVote(vote(higher)),
+    let result = match result {
+        Ok(_) => R::Success(pb::Done {}),
+        Err(AppendError::Conflict { .. }) => R::Conflict(pb::Done {}),
+        Err(AppendError::HigherVote(higher)) => R::HigherVote(vote(higher)),
     };
     pb::AppendResponse {
         result: Some(result),
     }
 }
 
-pub(crate) fn to_append_response(
+/// Decodes the answer to a request with the entries after `prev` up to `last`.
+pub(crate) fn to_append_result(
     message: &pb::AppendResponse,
-) -> Result<AppendResponse, Malformed> {
+    prev: Option<LogId>,
+    last: Option<LogId>,
+) -> Result<AppendResult, Malformed> {
     use pb::append_response::Result as R;
-    match message
-        .result
-        .as_ref()
-        .ok_or(Malformed("append response"))?
-    {
-        R::Success(_) => Ok(AppendResponse::Success),
-        R::Partial(id) => Ok(AppendResponse::PartialSuccess(Some(to_log_id(id)?))),
-        R::Conflict(_) => Ok(AppendResponse::Conflict),
-        R::HigherVote(higher) => Ok(AppendResponse::HigherVote(to_vote(Some(higher))?)),
-    }
+    const WHAT: Malformed = Malformed("append response");
+    Ok(match message.result.as_ref().ok_or(WHAT)? {
+        R::Success(_) => Ok(last),
+        R::Partial(id) => {
+            let matching = Some(to_log_id(id)?);
+            if !(prev..last).contains(&matching) {
+                return Err(WHAT);
+            }
+            Ok(matching)
+        }
+        R::Conflict(_) => Err(AppendError::Conflict {
+            log_id: prev.ok_or(WHAT)?,
+            hint: None,
+        }),
+        R::HigherVote(higher) => Err(AppendError::HigherVote(to_vote(Some(higher))?)),
+    })
 }
 
+/// The message does not name the leader that began a transfer, so the receiver must add it.
 pub(crate) fn vote_request(message: &pb::VoteRequest) -> Result<VoteRequest, Malformed> {
-    let mut request = VoteRequest::new(
+    Ok(VoteRequest::new(
         to_vote(message.vote.as_ref())?,
         to_log_id_opt(message.last.as_ref())?,
-    );
-    request.leadership_transfer = message.leadership_transfer;
-    Ok(request)
+    ))
 }
 
 pub(crate) fn vote_response(response: &VoteResponse) -> pb::VoteResponse {
@@ -336,6 +346,15 @@ mod tests {
         };
         assert!(append(3).is_ok());
         assert!(append(4).is_err());
+    }
+
+    #[test]
+    fn configuration_without_voters_is_refused() {
+        let message = pb::Membership {
+            configs: vec![pb::VoterSet::default()],
+            members: vec![member(1, &MemberInfo::default())],
+        };
+        assert_eq!(to_membership(&message), Err(Malformed("membership")));
     }
 
     proptest! {

@@ -6,10 +6,9 @@
 
 use holdfast_machine::BoxFuture;
 use openraft_rt_tokio::TokioRuntime;
-use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -66,7 +65,6 @@ static SYSTEM: LazyLock<Arc<dyn Host>> = LazyLock::new(|| Arc::new(SystemHost));
 
 tokio::task_local! {
     static HOST: Arc<dyn Host>;
-    static IS_TIMEOUT_WAIVED: Cell<bool>;
 }
 
 fn current() -> Arc<dyn Host> {
@@ -130,29 +128,6 @@ pub(crate) fn fill(buffer: &mut [u8]) {
     current().fill(buffer);
 }
 
-/// Disables openraft's timeouts for the rest of the current task, which must enforce a deadline of its own.
-///
-/// openraft sends each vote request from a separate task, and its configuration cannot make that timeout longer than
-/// the leader's lease.
-pub(crate) fn waive_raft_timeout() {
-    let _is_not_rafts_task = IS_TIMEOUT_WAIVED.try_with(|is_waived| is_waived.set(true));
-}
-
-/// A timeout that [`waive_raft_timeout`] can disable.
-pub(crate) struct RaftTimeout<F>(Pin<Box<tokio::time::Timeout<F>>>);
-
-impl<F: Future> Future for RaftTimeout<F> {
-    type Output = Result<F::Output, tokio::time::error::Elapsed>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        // tokio polls the inner future first, also after the deadline.
-        match ready!(self.0.as_mut().poll(context)) {
-            Err(_) if IS_TIMEOUT_WAIVED.try_with(Cell::get) == Ok(true) => Poll::Pending,
-            result => Poll::Ready(result),
-        }
-    }
-}
-
 /// openraft's runtime: tokio, but with the current host's tasks and entropy.
 #[derive(Debug)]
 pub(crate) struct HostRuntime(TokioRuntime);
@@ -163,7 +138,7 @@ impl openraft::AsyncRuntime for HostRuntime {
     type Sleep = tokio::time::Sleep;
     type Instant = <TokioRuntime as openraft::AsyncRuntime>::Instant;
     type TimeoutError = tokio::time::error::Elapsed;
-    type Timeout<R, T: Future<Output = R> + Send> = RaftTimeout<T>;
+    type Timeout<R, T: Future<Output = R> + Send> = tokio::time::Timeout<T>;
     type ThreadLocalRng = HostRng;
     type Mpsc = <TokioRuntime as openraft::AsyncRuntime>::Mpsc;
     type Watch = <TokioRuntime as openraft::AsyncRuntime>::Watch;
@@ -175,7 +150,7 @@ impl openraft::AsyncRuntime for HostRuntime {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        spawn(IS_TIMEOUT_WAIVED.scope(Cell::new(false), future))
+        spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -190,14 +165,14 @@ impl openraft::AsyncRuntime for HostRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        RaftTimeout(Box::pin(TokioRuntime::timeout(duration, future)))
+        TokioRuntime::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + Send>(
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        RaftTimeout(Box::pin(TokioRuntime::timeout_at(deadline, future)))
+        TokioRuntime::timeout_at(deadline, future)
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {

@@ -5,7 +5,7 @@ use crate::inner::{Inner, leadership, metrics};
 use crate::lease;
 use crate::member::{Member, MemberInfo};
 use crate::propose_batch::{Attempt, propose_here};
-use crate::raft_types::{Metrics, Raft, TypeConfig};
+use crate::raft_types::{Metrics, Payload, Raft, TypeConfig};
 use crate::read_index;
 use crate::records;
 use crate::timing::millis;
@@ -15,6 +15,7 @@ use holdfast_transport::Channel;
 use holdfast_types::NodeId;
 use holdfast_types::limits::NODES_MAX;
 use openraft::errors::{ClientWriteError, RaftError};
+use openraft::membership::{RaftMembership as _, RaftMembershipEdit as _};
 use openraft::{ChangeMembers, Instant as _, Precondition};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -147,7 +148,7 @@ pub(crate) async fn finish(raft: &Raft) -> Result<(), MembersError> {
     }
     tracing::info!("finishing an interrupted membership change");
     let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
-    written(raft.change_membership(no_change, true).await)
+    written(raft.change_membership(no_change, true).await).map(drop)
 }
 
 /// Whether the configuration is joint.
@@ -212,7 +213,7 @@ async fn add_pending(inner: &Inner, raft: &Raft, member: Member) -> Result<(), M
             None => tokio::time::sleep(CHECK_INTERVAL).await,
         }
     }
-    written(raft.add_learner(id, member.info, false).await)
+    written(raft.add_learner(id, member.info, false).await).map(drop)
 }
 
 async fn promote(
@@ -341,31 +342,48 @@ fn refused(text: &str) -> MembersError {
 
 /// Writes a change that was checked against the membership in `seen`. Does nothing if another leader has changed the
 /// membership since.
+///
+/// openraft would add or remove one voter without a joint configuration. A removed voter could then be elected and
+/// undo its removal, but a node that restarted with the removal in its log would refuse that leader.
 pub(crate) async fn write(
     raft: &Raft,
     seen: &Metrics,
     change: ChangeMembers<u64, MemberInfo>,
     retain: bool,
 ) -> Result<(), MembersError> {
-    let unchanged = Precondition::LastMembershipLogId {
-        last_membership_log_id: *seen.membership_config.log_id(),
+    let after = |last_membership_log_id| {
+        [Precondition::LastMembershipLogId {
+            last_membership_log_id,
+        }]
     };
-    let result = raft.change_membership_if(change, retain, [unchanged]).await;
-    written(result)
+    let current = seen.membership_config.membership();
+    let mut last = *seen.membership_config.log_id();
+    let goal = change
+        .clone()
+        .apply(current, retain)
+        .map_err(|error| refused(&error.to_string()))?;
+    if goal.get_joint_config() != current.get_joint_config() {
+        let joint = raft.append_membership(current.joint_with(&goal), Payload::Blank, after(last));
+        last = Some(written(joint.await)?.log_id);
+    }
+    written(raft.change_membership_if(change, retain, after(last)).await).map(drop)
 }
 
 fn written<T>(
     result: Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>,
-) -> Result<(), MembersError> {
+) -> Result<T, MembersError> {
     use openraft::errors::ChangeMembershipError;
     match result {
-        Ok(_) => Ok(()),
+        Ok(response) => Ok(response),
         // Another leader took over or changed the membership. Whether this change happened is not known.
         Err(RaftError::APIError(
             ClientWriteError::ForwardToLeader(_)
             | ClientWriteError::LogEntryDiscarded(_)
             | ClientWriteError::PreconditionFailed(_)
-            | ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)),
+            | ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::InProgress(_)
+                | ChangeMembershipError::UncommittedLeaderLog(_),
+            ),
         )) => Err(Unavailable::NoLeader.into()),
         Err(RaftError::Fatal(fatal)) => Err(Unavailable::Stopped(fatal.to_string()).into()),
         Err(RaftError::APIError(error)) => Err(MembersError::Refused(error.to_string())),

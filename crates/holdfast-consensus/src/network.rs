@@ -2,7 +2,7 @@
 //!
 //! If a message was certainly not delivered, the error is `Unreachable`, and openraft waits before it tries again.
 //! Otherwise it is a `NetworkError`, and openraft tries again soon. A missing answer to a pre-vote is an error, never a
-//! granted vote.
+//! granted vote. openraft waits for every answer, so each request needs a deadline here.
 
 use crate::appender::{Appended, Appender};
 use crate::codec;
@@ -21,8 +21,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use pb::request::Body as Ask;
@@ -52,6 +52,16 @@ pub(crate) struct PeerClient {
     channel: Channel,
     heartbeat: Duration,
     appender: Appender,
+}
+
+/// Releases a snapshot on a thread that may block, also when openraft drops the transfer. If there is a newer snapshot
+/// by then, that removes the files.
+struct HeldSnapshot(Option<SnapshotHandle>);
+
+impl Drop for HeldSnapshot {
+    fn drop(&mut self) {
+        crate::host::drop_blocking(self.0.take());
+    }
 }
 
 impl Network {
@@ -127,9 +137,11 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        _option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
-        self.appender.heartbeat(&rpc, self.heartbeat).await
+        option: RPCOption,
+    ) -> Appended {
+        self.appender
+            .heartbeat(&rpc, self.heartbeat, option.hard_ttl())
+            .await
     }
 
     fn stream_append<'s, S>(
@@ -154,12 +166,11 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         // A candidate counts its own vote.
         let leases = &self.link.leases;
-        if !leases.may_vote(rpc.vote.leader_id, rpc.leadership_transfer) {
+        if !leases.may_vote(rpc.vote.leader_id, rpc.leadership_transfer_from.is_some()) {
             return Err(Unreachable::from_string("this node has promised not to vote yet").into());
         }
         let body = Ask::Vote(vote_guard::request(&self.link, self.target, &rpc));
         // The voter syncs its vote before it answers.
-        crate::host::waive_raft_timeout();
         self.call_vote(body, allowance(SYNC_TIME_MAX)).await
     }
 
@@ -179,17 +190,16 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let sending = snapshot_out::send(&self.link, self.target, &vote, &snapshot.snapshot);
-        let sent = tokio::select! {
+        let mut held = HeldSnapshot(None);
+        let handle = held.0.insert(snapshot.snapshot);
+        let sending = snapshot_out::send(&self.link, self.target, &vote, handle);
+        tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = sending => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => Err(rpc_error(error).into()),
             },
-        };
-        // If there is a newer snapshot by now, this removes the files.
-        crate::host::drop_blocking(snapshot.snapshot);
-        sent
+        }
     }
 
     async fn transfer_leader(

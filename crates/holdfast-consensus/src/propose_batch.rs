@@ -13,7 +13,7 @@ use holdfast_machine::Command;
 use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::Channel;
 use openraft::errors::{ClientWriteError, ForwardReason};
-use openraft::raft::WriteResult;
+use openraft::raft::{WriteOption, WriteResult};
 use pb::propose_response::Result as Answered;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -156,7 +156,8 @@ async fn write(inner: &Inner, commands: Vec<Command<&[u8]>>, time: Duration) -> 
     let entries: Vec<CommandBytes> = commands.into_iter().map(stamped).collect();
     let mut attempts = Vec::with_capacity(count);
     let written = async {
-        let mut results = raft.client_write_many(entries).await.ok()?;
+        let option = WriteOption::default();
+        let mut results = raft.client_write_many(entries, option).await.ok()?;
         loop {
             attempts.push(attempt_of(results.next().await?.ok()?));
         }

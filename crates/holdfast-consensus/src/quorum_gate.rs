@@ -1,8 +1,8 @@
 //! Pauses heartbeats and replication on a leader that no quorum acknowledges.
 //!
 //! If a leader can send but not receive, its messages keep the followers from electing another one. So the gate is closed
-//! for one period, open for the next, and so on. openraft's `quorum_loss_probe_interval` pauses only heartbeats, and
-//! cannot wait longer on a starved machine.
+//! for one period, open for the next, and so on. openraft's `quorum_loss_probe_interval` can neither wait longer
+//! on a starved machine nor end a pause early.
 //!
 //! A pause ends when a quorum answers pings. The leader can receive then, and the others may be unable to elect anyone
 //! without the entries that only it has.

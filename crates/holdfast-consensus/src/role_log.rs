@@ -1,7 +1,7 @@
 //! Logs the changes of this node's Raft role, of the leader and of the quorum.
 //!
 //! openraft reports states, not their causes, so the reasons are derived from two consecutive states. The task only
-//! reads. It wakes when the role, the vote or the membership changes, not for requests.
+//! reads. It wakes when the role, the vote or the membership changes, and on a follower for each message of the leader.
 
 use crate::host::on_current_host;
 use crate::inner::{Inner, Phase};

@@ -16,7 +16,7 @@ use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::{Channel, FrameSink, FrameSource, Handler, Refused};
 use holdfast_types::{NodeId, StoreId};
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::raft::{AppendEntriesResponse, TransferLeaderError};
+use openraft::raft::TransferLeaderError;
 use pb::refusal::Reason;
 use pb::request::Body as Ask;
 use pb::response::Body as Answer;
@@ -235,9 +235,7 @@ async fn append(
         raft.append_entries(request).await
     }
     .map_err(stopped)?;
-    if matches!(response, AppendEntriesResponse::Success)
-        && !inner.link.leases.promise(leader, promise_ms)
-    {
+    if response.is_ok() && !inner.link.leases.promise(leader, promise_ms) {
         let text = "this node cannot promise not to vote";
         return Err(refusal(Reason::Unavailable, text));
     }
@@ -250,9 +248,17 @@ async fn vote(
     request: &pb::VoteRequest,
 ) -> Result<Answer, pb::Refusal> {
     let leases = &inner.link.leases;
-    let request = codec::vote_request(request).map_err(malformed)?;
-    let (candidate, is_transfer) = (request.vote.leader_id, request.leadership_transfer);
-    if !is_transfer && !leases.promise_left().is_zero() {
+    let is_transfer = request.leadership_transfer;
+    let mut request = codec::vote_request(request).map_err(malformed)?;
+    let candidate = request.vote.leader_id;
+    if is_transfer {
+        // Raft ignores only the lease of the leader that began the transfer, whose term is before the candidate's.
+        let own = raft
+            .with_raft_state(|state| *state.vote_ref())
+            .await
+            .map_err(stopped)?;
+        request.leadership_transfer_from = (own.leader_id.term < candidate.term).then_some(own);
+    } else if !leases.promise_left().is_zero() {
         return Err(promised());
     }
     let voted = raft.vote(request).await.map_err(stopped)?;

@@ -512,6 +512,12 @@ async fn watch_raft(inner: Arc<Inner>) {
         };
         if let Some(metrics) = running {
             watch_metrics(&inner, metrics).await;
+            // After a panic, Raft reports an ordinary stop or nothing. An intended stop changes the phase first.
+            if let Ok(raft) = inner.raft()
+                && let Err(fatal) = raft.with_raft_state(|_| ()).await
+            {
+                inner.fail(&fatal.to_string());
+            }
         }
         if phase.changed().await.is_err() {
             return;

@@ -168,8 +168,8 @@ impl Timing {
 
     /// openraft's configuration.
     pub(crate) fn config(&self, cluster: &str, snapshots: Snapshots) -> Config {
-        // Heartbeats and elections are triggered by `election.rs`. What remains of openraft's two shorter intervals is how
-        // long it waits for the answer to a heartbeat and to a pre-vote, so they are as long as it allows.
+        // Heartbeats and elections are triggered by `election.rs`. What remains of openraft's two shorter intervals is the
+        // deadline that it passes on for a heartbeat and for a pre-vote, so they are as long as it allows.
         let lease = millis(self.election_max);
         Config {
             cluster_name: cluster.to_owned(),
@@ -187,11 +187,11 @@ impl Timing {
             // Each purge costs a write.
             purge_batch_size: (snapshots.keep_behind / 4).max(1),
             // The first retry is soon, for a peer that restarts.
-            backoff: format!("{}ms ...1000ms", millis(self.heartbeat)),
+            backoff: Some(format!("{}ms ...1000ms", millis(self.heartbeat))),
             // See `quorum_gate.rs`.
             quorum_loss_probe_interval: None,
             enable_pre_vote: Some(true),
-            // The state of a restarted leader may be behind what it acknowledged, so it must be elected again.
+            // A restarted leader would stand at once, without a pre-vote and despite its promise.
             enable_leader_restore: Some(false),
             ..Config::default()
         }

@@ -25,7 +25,7 @@ pub(crate) fn request(
     pb::VoteRequest {
         vote: Some(codec::vote(&rpc.vote)),
         last: rpc.last_log_id.as_ref().map(codec::log_id),
-        leadership_transfer: rpc.leadership_transfer,
+        leadership_transfer: rpc.leadership_transfer_from.is_some(),
         told: link.durability.of_peer(receiver),
         began_with: Some(link.durability.own_start()),
     }

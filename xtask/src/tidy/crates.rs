@@ -17,8 +17,7 @@ const LAYERS: [&str; 8] = [
 /// The client must not link RocksDB or openraft, although these crates are below it.
 const NOT_FOR_CLI: [&str; 2] = ["consensus", "store"];
 /// Tests and tools, with the crates that each can use. The chaos harness also reads the databases of stopped nodes.
-const TOOLS: [(&str, &str); 13] = [
-    ("base2histogram", ""),
+const TOOLS: [(&str, &str); 12] = [
     ("benches", "client proto tests"),
     (
         "chaos",

@@ -1,7 +1,7 @@
 //! The voters' promise: after acknowledging a leader, a node votes for no one, itself included, for the time that the
 //! leader has asked for.
 //!
-//! openraft's own lease does not suffice. It is forgotten at a restart, and each voter chooses its length.
+//! openraft's own lease does not suffice. Each voter chooses its length, and it does not hold back a restarted leader.
 //!
 //! A promise and a vote are both checked after Raft has processed them, just before they leave this node. So whichever
 //! is second is withheld.
