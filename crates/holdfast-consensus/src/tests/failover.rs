@@ -1,9 +1,11 @@
 //! Leaders that crash, are disconnected, or hand over.
 
 use super::cluster::{Cluster, POLL, SOON, STABLE_TIMING, eventually};
+use crate::codec;
 use crate::inner::metrics;
 use crate::leader_rank;
 use holdfast_machine::{Outcome, ProposeError, Replica as _, Role};
+use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::{Channel, Verdict};
 use holdfast_types::NodeId;
 use std::sync::Arc;
@@ -373,5 +375,40 @@ async fn late_answers_to_heartbeats_confirm_the_leader() {
         false => Verdict::Deliver,
     });
     assert_eq!(cluster.get(leader, "a").await, Ok(None));
+    cluster.down().await;
+}
+
+/// The voter has not got the leader's announcement of the transfer.
+#[tokio::test(start_paused = true)]
+async fn only_a_transfer_to_a_later_term_overrides_the_lease_of_a_voter() {
+    let cluster = Cluster::memory(3).stable().up().await;
+    cluster.lead(1).await;
+    cluster.put(2, "a", 1).await;
+    let mut last = metrics(&cluster.node(2).inner.raft().unwrap())
+        .local_committed
+        .unwrap();
+    last.index += 100;
+    let now = last.leader_id.term;
+    for (term, leadership_transfer, granted) in [
+        (now + 1, false, false),
+        (now, true, false),
+        (now + 1, true, true),
+    ] {
+        let request = pb::request::Body::Vote(pb::VoteRequest {
+            vote: Some(pb::Vote {
+                leader: Some(pb::LeaderId { term, node: 3 }),
+                committed: false,
+            }),
+            last: Some(codec::log_id(&last)),
+            leadership_transfer,
+            ..pb::VoteRequest::default()
+        });
+        let link = &cluster.node(3).inner.link;
+        let answer = link.call(2, Channel::Heartbeat, request, SOON).await;
+        assert!(
+            matches!(&answer, Ok(pb::response::Body::Vote(vote)) if vote.granted == granted),
+            "term {term}: {answer:?}"
+        );
+    }
     cluster.down().await;
 }

@@ -328,3 +328,24 @@ async fn refusal_of_a_membership_change_is_forwarded() {
     );
     cluster.down().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn voter_is_removed_through_a_joint_configuration() {
+    let cluster = Cluster::memory(3).stable().up().await;
+    cluster.lead(1).await;
+    cluster.change(1, MemberChange::Remove(NodeId(3))).await;
+    let log = cluster.node(1).inner.log.read(0, u64::MAX, usize::MAX);
+    let mut memberships = Vec::new();
+    for (_, bytes) in log.unwrap() {
+        let entry = crate::codec::to_entry_bytes(bytes).unwrap();
+        if let openraft::EntryPayload::Membership(one) = entry.payload {
+            memberships.push((one.get_joint_config().clone(), one.nodes().count()));
+        }
+    }
+    let (old, new) = (BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2]));
+    assert_eq!(
+        memberships[1..],
+        [(vec![old, new.clone()], 3), (vec![new], 2)]
+    );
+    cluster.down().await;
+}

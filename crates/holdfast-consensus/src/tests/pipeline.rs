@@ -83,3 +83,53 @@ async fn new_leader_does_not_send_old_entries_again() {
     assert!(sent < whole_log / 10, "{sent} of {whole_log} bytes");
     cluster.down().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_leader_does_not_bisect_its_log_for_a_peer_that_lacks_only_uncommitted_entries() {
+    let mut cluster = Cluster::memory(3).stable().up().await;
+    cluster.lead(1).await;
+    cluster.put_many(1, 400).await;
+    for id in [2, 3] {
+        cluster.put(id, "a", 1).await;
+    }
+    // Only node 2 gets the next entry, and its acknowledgment is lost.
+    cluster.memory_net().cut(NodeId(1), NodeId(3));
+    cluster.memory_net().cut(NodeId(2), NodeId(1));
+    let write = cluster.try_put(1, "a", 2, Duration::from_millis(200));
+    assert!(write.await.is_err());
+    cluster.crash(1).await;
+    let bytes = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&bytes);
+    cluster.memory_net().filter(move |packet| {
+        if packet.channel == Some(Channel::Log) && packet.to == NodeId(3) {
+            counter.fetch_add(packet.size, Ordering::Relaxed);
+        }
+        Verdict::Deliver
+    });
+    eventually("the entry", async || cluster.local(3, "a") == Some(2)).await;
+    let sent = bytes.load(Ordering::Relaxed);
+    assert!(sent < 1_500, "{sent} bytes");
+    cluster.down().await;
+}
+
+/// Read leases delay only the answers to log entries.
+#[tokio::test(start_paused = true)]
+async fn answers_to_heartbeats_commit_nothing() {
+    let cluster = Cluster::memory(3).stable().up().await;
+    let leader = cluster.leader().await;
+    for id in cluster.ids() {
+        cluster.put(id, "a", 1).await;
+    }
+    cluster.memory_net().filter(|packet| {
+        match packet.channel == Some(Channel::Log) && packet.answer {
+            true => Verdict::Lose,
+            false => Verdict::Deliver,
+        }
+    });
+    let write = cluster.try_put(leader, "a", 2, STABLE_TIMING.heartbeat * 4);
+    assert!(write.await.is_err());
+    let last = |id| cluster.node(id).status().last_index;
+    assert_eq!(last(1 + leader % 3), last(leader));
+    assert_eq!(cluster.get(leader, "a").await, Ok(Some(1)));
+    cluster.down().await;
+}

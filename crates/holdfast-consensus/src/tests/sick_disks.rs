@@ -193,3 +193,20 @@ async fn voter_stays_if_another_has_just_crashed_or_lost_its_disk() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn followers_confirm_the_leader_during_a_slow_sync_but_not_a_hung_one() {
+    let cluster = cluster(3, SETTINGS[0]).await;
+    eventually("the followers know the leader's disk", async || {
+        (2..=3).all(|id| cluster.node(id).inner.peers.disk_delay(1).is_some())
+    })
+    .await;
+    for id in 2..=3 {
+        set_sync_ms(&cluster, id, 60_000);
+    }
+    assert!(cluster.try_put(1, "a", 1, SECOND).await.is_err());
+    assert_eq!(cluster.get(1, "a").await, Ok(None));
+    let is_lost = async || cluster.node(1).read_index(SECOND).await.is_err();
+    eventually("the quorum is lost", is_lost).await;
+    cluster.down().await;
+}

@@ -1,4 +1,4 @@
-//! A storage fault in a write that no caller waits for.
+//! Faults that no caller waits for.
 
 use super::cluster::{Cluster, SOON, eventually};
 
@@ -23,5 +23,16 @@ async fn fault_in_a_background_write_stops_the_node() {
     let why = why.expect("the node reports the fault");
     // The fault is reported by this write, not by a later one.
     assert!(why.starts_with("storage failed: writing the log"), "{why}");
+    cluster.down().await;
+}
+
+/// This is all that openraft reports when its state machine worker has panicked.
+#[tokio::test(start_paused = true)]
+async fn raft_that_stops_without_a_cause_stops_the_node() {
+    let cluster = Cluster::memory(1).up().await;
+    let raft = cluster.node(1).inner.raft().unwrap();
+    raft.shutdown().await.unwrap();
+    let why = tokio::time::timeout(SOON, cluster.node(1).fatal()).await;
+    assert_eq!(why.as_deref(), Ok("raft stopped"));
     cluster.down().await;
 }

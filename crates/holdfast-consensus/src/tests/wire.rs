@@ -1,8 +1,11 @@
 //! The bytes of each kind of message between nodes. Different versions exchange them during an upgrade, so a line in
 //! `wire.txt` never changes; new messages and fields get new lines. `HOLDFAST_WRITE_GOLDEN=1` writes the file.
 
+use crate::codec;
+use crate::raft_types::{LeaderId, LogId, Vote};
 use bytes::Bytes;
 use holdfast_proto::peer::v1 as pb;
+use openraft::raft::{AppendError, VoteRequest, VoteResponse};
 use pb::append_response::Result as Appended;
 use pb::propose_response::Result as Proposed;
 use pb::request::Body as Ask;
@@ -296,4 +299,82 @@ fn messages_match_golden_bytes() {
         std::fs::write(file, &text).unwrap();
     }
     assert_eq!(text, std::fs::read_to_string(file).unwrap_or_default());
+}
+
+const LEADER: LeaderId = LeaderId {
+    term: 3,
+    node_id: 2,
+};
+const VOTE: Vote = Vote {
+    leader_id: LEADER,
+    committed: true,
+};
+
+const fn raft_id(index: u64) -> LogId {
+    LogId {
+        leader_id: LEADER,
+        index,
+    }
+}
+
+fn golden<T>(messages: Vec<(&str, T)>, name: &str) -> T {
+    messages.into_iter().find(|one| one.0 == name).unwrap().1
+}
+
+#[test]
+fn golden_append_messages_keep_their_meaning_for_raft() {
+    let Ask::Append(mut message) = golden(requests(), "append") else {
+        panic!("not an append request");
+    };
+    // The golden membership lacks the addresses of one voter.
+    if let Some(pb::entry::Payload::Membership(membership)) = &mut message.entries[2].payload {
+        membership
+            .members
+            .insert(0, pb::Member { id: 1, ..member() });
+    }
+    let request = codec::append_request(message.clone()).unwrap();
+    let (prev, last) = (Some(raft_id(7)), Some(raft_id(10)));
+    assert_eq!(
+        (request.vote, request.prev_log_id, request.leader_commit),
+        (VOTE, prev, Some(raft_id(6)))
+    );
+    assert!(request.entries.iter().map(codec::entry).eq(message.entries));
+
+    let answer = |name| match golden(responses(), name) {
+        Answer::Append(answer) => answer,
+        other => panic!("{other:?}"),
+    };
+    let conflict = AppendError::Conflict {
+        log_id: raft_id(7),
+        hint: None,
+    };
+    for (name, result) in [
+        ("appended", Ok(last)),
+        ("append-conflict", Err(conflict)),
+        ("append-higher-vote", Err(AppendError::HigherVote(VOTE))),
+    ] {
+        assert_eq!(codec::append_response(&result), answer(name));
+        assert_eq!(
+            codec::to_append_result(&answer(name), prev, last),
+            Ok(result)
+        );
+    }
+    let partly = |last| codec::to_append_result(&answer("appended-partly"), prev, last);
+    assert_eq!(partly(last), Ok(Ok(Some(raft_id(8)))));
+    assert!(partly(prev).is_err(), "more than was sent");
+    assert!(codec::to_append_result(&answer("append-conflict"), None, last).is_err());
+}
+
+#[test]
+fn golden_vote_messages_keep_their_meaning_for_raft() {
+    let Ask::Vote(message) = golden(requests(), "vote") else {
+        panic!("not a vote request");
+    };
+    let last = Some(raft_id(10));
+    assert_eq!(
+        codec::vote_request(&message),
+        Ok(VoteRequest::new(VOTE, last))
+    );
+    let response = codec::vote_response(&VoteResponse::new(VOTE, last, true));
+    assert_eq!(Answer::Vote(response), golden(responses(), "voted"));
 }
