@@ -147,6 +147,7 @@ servers | /*)
 /usr/sbin/nft nftables
 /usr/sbin/ip iproute2
 /usr/bin/valgrind valgrind
+/usr/bin/strace strace
 /usr/sbin/rsyslogd rsyslog
 /usr/sbin/haproxy haproxy
 /usr/bin/faketime faketime
@@ -235,7 +236,7 @@ wine)
   ;;
 release)
   # The release that the test of rolling upgrades starts from, built from this clone's history.
-  commit=c9f70db8
+  commit=9d1b5dac
   home=$HOLDFAST_CACHE/releases/$commit
   if [ ! -e "$home/holdfast" ]; then
     root=$(dirname "$0")/..
@@ -243,9 +244,11 @@ release)
     mkdir -p "$home/source"
     git -C "$root" archive "$commit" | tar -x -C "$home/source"
     cd "$home/source"
-    CARGO_TARGET_DIR=$home/build CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false cargo --locked xtask build
-    mv "$home/build/debug/holdfast" "$home/holdfast"
-    rm -r "$home/source" "$home/build"
+    # It shares the compiled dependencies in the cache.
+    CARGO_INCREMENTAL=0 cargo --locked xtask build
+    cp target/debug/holdfast "$home/partial"
+    mv "$home/partial" "$home/holdfast"
+    rm -r "$home/source"
   fi
   echo "$home/holdfast"
   ;;

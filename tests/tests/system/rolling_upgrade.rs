@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::task::JoinHandle;
 
 /// The newest format of the previous release.
-const RELEASE_FORMAT: u32 = 8;
+const RELEASE_FORMAT: u32 = 12;
 
 /// A client that writes numbered secrets and reads them back. It prefers one node.
 struct Writer {
@@ -96,6 +96,18 @@ async fn previous_release_reads_what_an_upgraded_node_stores() {
     upgrade_under_load(Stored::ThroughTheFirstNewNode, "lan").await;
 }
 
+#[test]
+fn no_format_is_newer_than_the_previous_release() {
+    let version = std::process::Command::new(binary())
+        .arg("--version")
+        .output();
+    let version = String::from_utf8(version.unwrap().stdout).unwrap();
+    assert!(
+        version.contains(&format!("data format {RELEASE_FORMAT})")),
+        "let `upgrade_under_load` check that the new format is refused until the last node is upgraded"
+    );
+}
+
 /// Mounts `load/`, and returns a token that may use nothing else.
 async fn token_for_load(root: &Http) -> String {
     let kv = json!({ "type": "kv-v2" });
@@ -139,27 +151,18 @@ async fn upgrade_under_load(stored: Stored, timing: &str) {
     }
     upgrade(&mut cluster, second, &writers).await;
 
-    // What an old node could not read is refused.
-    let (root, newer) = (
-        cluster.root(first),
-        json!({ "x_forwarded_for_authorized_addrs": ["127.0.0.2"] }),
-    );
-    let refused = root
-        .post("sys/cluster/settings", newer.clone())
-        .await
-        .expect(400);
-    assert!(
-        refused.text.contains("upgrade all nodes"),
-        "{}",
-        refused.text
-    );
-
-    upgrade(&mut cluster, last, &writers).await;
-    eventually("the new format", || async {
-        let answer = root.post("sys/cluster/settings", newer.clone()).await;
-        answer.status.is_success()
+    // An old node also follows a new leader.
+    eventually("an upgraded leader", || async {
+        let has_moved = cluster.leader().await != last;
+        if !has_moved {
+            let _may_be_refused = cluster.root(last).post("sys/step-down", json!({})).await;
+        }
+        has_moved
     })
     .await;
+    writers[last - 1].makes_progress().await;
+
+    upgrade(&mut cluster, last, &writers).await;
     writers[0].makes_progress().await;
     stop.store(true, Ordering::Relaxed);
     for writer in writers {
