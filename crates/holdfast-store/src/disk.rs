@@ -43,7 +43,7 @@ pub(crate) trait Disk: Send + Sync {
     fn link(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     fn remove_tree(&self, dir: &Path) -> io::Result<()>;
-    fn exists(&self, path: &Path) -> bool;
+    fn exists(&self, path: &Path) -> io::Result<bool>;
     /// Space of the file system that contains `dir`; `None` if it is not known.
     fn space(&self, dir: &Path) -> Option<DiskSpace>;
     /// The entries of a directory, sorted by name.
@@ -54,7 +54,10 @@ pub(crate) trait Disk: Send + Sync {
     /// Opens the log for writing.
     fn open_log(&self, dir: &Path, faults: &Arc<Faults>)
     -> Result<Arc<dyn LogTable>, StorageFault>;
-    fn open_state(&self, dir: &Path, create: bool) -> Result<Arc<dyn StateTable>, StorageFault>;
+    fn open_state(&self, dir: &Path, mode: StateMode) -> Result<Arc<dyn StateTable>, StorageFault>;
+
+    /// Makes the next reads of the tables go to their files.
+    fn evict_blocks(&self) {}
 
     /// Whether a caller may block until the committer makes room in its queue.
     fn can_block(&self) -> bool;
@@ -69,6 +72,18 @@ pub(crate) enum Access {
     Write,
     /// Creates or empties the file; only its owner can access it.
     Create,
+}
+
+/// How a state table is opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StateMode {
+    /// Changes no file, and uses no block that another table has cached.
+    Inspect,
+    /// Creates the table if it does not exist.
+    Create,
+    Write,
+    /// For a table with known damage. It is never compacted, because a failed compaction stops all writes.
+    Salvage,
 }
 
 /// An entry of a directory.

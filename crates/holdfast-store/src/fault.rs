@@ -4,6 +4,7 @@
 //! failure: every later call returns that fault, and a hook tells the process once that it must stop.
 
 use crate::disk::Lock;
+use crate::suspicion::Suspicion;
 use holdfast_machine::StorageFault;
 use parking_lot::Mutex;
 use std::fmt::Display;
@@ -16,6 +17,7 @@ pub type FaultHook = Box<dyn FnOnce(&StorageFault) + Send>;
 pub(crate) struct Faults {
     first: OnceLock<StorageFault>,
     hooks: Mutex<Hooks>,
+    pub(crate) suspicion: Suspicion,
     _lock: Lock,
 }
 
@@ -27,10 +29,11 @@ struct Hooks {
 }
 
 impl Faults {
-    pub(crate) fn new(lock: Lock) -> Self {
+    pub(crate) fn new(lock: Lock, suspicion: Suspicion) -> Self {
         Self {
             first: OnceLock::new(),
             hooks: Mutex::default(),
+            suspicion,
             _lock: lock,
         }
     }
@@ -57,13 +60,16 @@ impl Faults {
         self.first.get().map_or(Ok(()), |fault| Err(fault.clone()))
     }
 
-    /// Records a fault. The first one is passed to the hooks.
+    /// Records a fault. The first one is noted for the next start, and passed to the hooks.
     pub(crate) fn raise(&self, fault: StorageFault) -> StorageFault {
         let hooks = {
             let mut hooks = self.hooks.lock();
             if self.first.set(fault.clone()).is_ok() {
                 hooks.met = true;
                 tracing::error!(%fault, "storage failed, all writes are refused");
+                if Cause::of(&fault.0) != Cause::Exhausted {
+                    self.suspicion.record(&fault);
+                }
             }
             hooks.met.then(|| std::mem::take(&mut hooks.waiting))
         };
@@ -77,4 +83,39 @@ impl Faults {
 /// Builds a fault that names the failed operation.
 pub(crate) fn failed(operation: &str, error: &impl Display) -> StorageFault {
     StorageFault(format!("{operation}: {error}"))
+}
+
+/// What a fault says about the data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The machine lacks space, memory or file descriptors.
+    Exhausted,
+    /// The operating system failed an operation. The data may be intact.
+    Io,
+    /// What was read is wrong, or a file is missing.
+    Damage,
+}
+
+impl Cause {
+    /// RocksDB passes on only the text of the operating system's error, and wraps some in "Corruption".
+    pub(crate) fn of(text: &str) -> Self {
+        const EXHAUSTED: [&str; 6] = [
+            "no space left",
+            "no storage space",
+            "quota exceeded",
+            "file too large",
+            "too many open files",
+            "cannot allocate memory",
+        ];
+        const IO: [&str; 3] = ["io error", "os error", "input/output error"];
+        let text = text.to_lowercase();
+        let has = |any: &[&str]| any.iter().any(|words| text.contains(words));
+        if has(&EXHAUSTED) {
+            Self::Exhausted
+        } else if has(&IO) && !has(&["no such file"]) {
+            Self::Io
+        } else {
+            Self::Damage
+        }
+    }
 }

@@ -47,11 +47,19 @@ pub(crate) fn remove_tree(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 
 /// The content of a small file, or `None` if it does not exist.
 pub(crate) fn read_if_there(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match disk.file(path, Access::Read) {
-        Ok(file) => read_whole(&*file).map(Some),
+    match disk
+        .file(path, Access::Read)
+        .and_then(|file| read_whole(&*file))
+    {
+        Ok(content) => Ok(Some(content)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
+        Err(error) => Err(naming(path, &error)),
     }
+}
+
+/// An error of the operating system with the file that it concerns.
+pub(crate) fn naming(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 /// A hasher that has read the first `len` bytes of a file, in pieces of bounded size.
@@ -75,7 +83,7 @@ fn write_synced(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> 
     file.sync()
 }
 
-fn read_whole(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
+pub(crate) fn read_whole(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
     let mut content = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
     file.read_exact_at(&mut content, 0)?;
     Ok(content)

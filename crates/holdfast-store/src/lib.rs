@@ -6,7 +6,8 @@
 //! 3. Purge the log at most up to the position of a snapshot that was built or installed: the state has no
 //!    write-ahead log and is replayed from the Raft log.
 //! 4. After the first [`holdfast_machine::StorageFault`] all writes are refused and the process must restart.
-//! 5. A node whose directory opens in quarantine must not vote or acknowledge entries.
+//! 5. A node whose directory opens in quarantine must not vote or acknowledge entries. Neither may one with
+//!    [`Stores::damage`], unless it is the only voter.
 //! 6. Calls block on the disk unless documented otherwise. Do not call them from async tasks.
 
 #[cfg(test)]
@@ -25,6 +26,7 @@ mod open;
 mod options;
 mod snapshot;
 mod state;
+mod suspicion;
 
 pub use fault::FaultHook;
 pub use local::{check_owner, lock, read_entries, read_row};

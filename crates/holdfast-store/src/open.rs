@@ -8,19 +8,21 @@
 //! <data>/state/      `current` and one numbered RocksDB directory per generation
 //! <data>/snapshots/  complete and incoming snapshots
 //! <data>/retired     why the directory must not be used any more; usually absent
+//! <data>/suspect     a storage fault that no scan has cleared; usually absent
 //! <data>/vote-floor  see [`Stores::vote_floor`]; only after a migration
 //! ```
 //! Directories have mode 0700 and the files named here 0600. RocksDB's files are inside those directories.
 
-use crate::disk::Disk;
-use crate::fault::Faults;
+use crate::disk::{Disk, StateMode};
+use crate::fault::{Cause, Faults};
 use crate::files;
 use crate::journal::{Found, Journal, Kept, Mark};
 use crate::local::Local;
 use crate::log::{self, LogStore};
 use crate::options::Options;
 use crate::snapshot::SnapshotDir;
-use crate::state::{StateStore, open_state};
+use crate::state::{FoundState, StateStore, VerifyError};
+use crate::suspicion::Suspicion;
 use holdfast_machine::StorageFault;
 use holdfast_types::StoreId;
 use std::io;
@@ -47,6 +49,8 @@ pub struct Stores {
     pub pristine: bool,
     /// Why this node must not vote. All writes are refused then.
     pub quarantine: Option<Quarantine>,
+    /// What the scan after an earlier storage fault has found. The intact rows can be read and written.
+    pub damage: Option<VerifyError>,
     /// A log id of the caller. This node must not vote for a candidate whose log ends before it.
     pub vote_floor: Option<Vec<u8>>,
 }
@@ -92,10 +96,11 @@ pub enum OpenError {
     /// It contains other files, or was written by another version.
     #[error("not a data directory of this version: {0}")]
     Foreign(String),
-    /// It cannot be read. The node must be replaced.
+    /// Its content is wrong, or a file is missing.
     #[error(
-        "the data directory is corrupt: {0}. Empty it and replace this node: run \
-         `holdfast operator members replace` against another node"
+        "the data directory is corrupt: {0}. If the other nodes have a quorum, replace this node: run \
+         `holdfast operator members replace` against one of them. Otherwise keep the directory, and see \
+         \"Damaged data\" in docs/operations/disaster-recovery.md"
     )]
     Corrupt(String),
     /// The machine lacks space, memory or file descriptors.
@@ -104,39 +109,33 @@ pub enum OpenError {
          Delete nothing in the directory"
     )]
     Exhausted(String),
-    /// The operating system returned an error.
-    #[error("cannot open the data directory: {0}")]
+    /// The operating system returned an error, which says nothing about the data.
+    #[error(
+        "cannot open the data directory: {0}. Check the disk and its permissions, and start the node again. \
+         Delete nothing in the directory"
+    )]
     Io(String),
 }
 
-/// How the operating system says that a resource is used up. RocksDB passes on only the text.
-const EXHAUSTED: [&str; 6] = [
-    "no space left",
-    "no storage space",
-    "quota exceeded",
-    "file too large",
-    "too many open files",
-    "cannot allocate memory",
-];
-
 impl OpenError {
     /// The error for a fault of the log or the state.
-    pub(crate) fn of(fault: StorageFault) -> Self {
-        Self::exhausted_or(fault.0, Self::Corrupt)
-    }
-
-    fn exhausted_or(text: String, other: fn(String) -> Self) -> Self {
-        let lower = text.to_lowercase();
-        match EXHAUSTED.iter().any(|words| lower.contains(words)) {
-            true => Self::Exhausted(text),
-            false => other(text),
+    #[must_use]
+    pub fn of(StorageFault(text): StorageFault) -> Self {
+        match Cause::of(&text) {
+            Cause::Exhausted => Self::Exhausted(text),
+            Cause::Io => Self::Io(text),
+            Cause::Damage => Self::Corrupt(text),
         }
     }
 }
 
 impl From<io::Error> for OpenError {
     fn from(error: io::Error) -> Self {
-        Self::exhausted_or(error.to_string(), Self::Io)
+        let text = error.to_string();
+        match Cause::of(&text) {
+            Cause::Exhausted => Self::Exhausted(text),
+            Cause::Io | Cause::Damage => Self::Io(text),
+        }
     }
 }
 
@@ -161,7 +160,8 @@ pub fn create(dir: &Path, options: &Options, store_id: StoreId) -> Result<Stores
     open_on(&disk, dir, options)
 }
 
-/// Opens a data directory on any kind of disk.
+/// Opens a data directory on any kind of disk. It inspects both databases before it writes to either, and deletes
+/// leftovers only after it has found the data complete.
 pub(crate) fn open_on(
     disk: &Arc<dyn Disk>,
     dir: &Path,
@@ -180,25 +180,38 @@ pub(crate) fn open_on(
     for part in ["log", "state", "snapshots"] {
         disk.make_or_check_dir(&dir.join(part))?;
     }
-    let faults = Arc::new(Faults::new(lock));
-    let path = dir.join(JOURNAL_FILE);
-    let room = options.log_journal_bytes;
-    let found = find_journal(&**disk, &path, (identity, store_id), room)?;
-    let recovered = log::recover(disk, &dir.join("log"), options, found, &faults)?;
-    let root = dir.join("state");
-    let applier = open_state(disk, &root, identity.is_none())?;
-    let purged = recovered.log.bounds().purged.map(|purged| purged.index);
-    let applied = &applier.applied;
-    let applied_index = applied.log_id.as_ref().map(|_| applied.position.index);
+    let faults = Arc::new(Faults::new(lock, Suspicion::of(disk, dir)));
+    let is_suspect = faults.suspicion.is_recorded()?;
+    let vote_floor = files::read_if_there(&**disk, &dir.join(VOTE_FLOOR_FILE))?;
     let retired = files::read_if_there(&**disk, &dir.join(RETIRED_FILE))?;
     let retired = retired.map(|why| Quarantine {
         what: String::from_utf8_lossy(&why).into_owned(),
     });
+    let root = dir.join("state");
+    let stored = FoundState::inspect(disk, &root, identity.is_none())?;
+    let mut damage = is_suspect.then(|| stored.verify().err()).flatten();
+    let path = dir.join(JOURNAL_FILE);
+    let room = options.log_journal_bytes;
+    let found = find_journal(&**disk, &path, (identity, store_id), room)?;
+    let recovered = log::recover(disk, &dir.join("log"), options, found, &faults)?;
+    let purged = recovered.log.bounds().purged.map(|purged| purged.index);
     let quarantine = retired
         .or(recovered.quarantine)
-        .or_else(|| state_gap(applied_index, purged));
-    let pristine = recovered.pristine && applied_index.is_none() && quarantine.is_none();
-    let snapshots = SnapshotDir::open(disk, &dir.join("snapshots"))?;
+        .or_else(|| state_gap(stored.applied, purged));
+    let pristine = recovered.pristine && stored.applied.is_none() && quarantine.is_none();
+    let applier = stored.open(match (&quarantine, &damage, identity) {
+        (_, _, None) => StateMode::Create,
+        (Some(_), _, _) => StateMode::Inspect,
+        (None, Some(_), _) => StateMode::Salvage,
+        (None, None, _) => StateMode::Write,
+    })?;
+    let snapshots = SnapshotDir::new(disk, &dir.join("snapshots"));
+    if quarantine.is_none() {
+        snapshots.remove_complete()?;
+        if is_suspect && damage.is_none() {
+            damage = finish_scan(&recovered.log, &faults.suspicion)?;
+        }
+    }
     let state = StateStore::new(disk, &root, &faults, applier, snapshots);
     if identity.is_none() {
         write_identity(&**disk, dir, store_id)?;
@@ -213,8 +226,18 @@ pub(crate) fn open_on(
         store_id,
         pristine,
         quarantine,
-        vote_floor: files::read_if_there(&**disk, &dir.join(VOTE_FLOOR_FILE))?,
+        damage,
+        vote_floor,
     })
+}
+
+/// Reads the log of a suspect directory whose state is intact. Returns the damage, or clears the suspicion.
+fn finish_scan(log: &LogStore, suspicion: &Suspicion) -> io::Result<Option<VerifyError>> {
+    if let Err(fault) = log.verify() {
+        return Ok(Some(fault.into()));
+    }
+    tracing::info!("the scan found no damage");
+    suspicion.clear().map(|()| None)
 }
 
 fn find_journal(
@@ -233,7 +256,7 @@ fn find_journal(
         return Ok(Found::Journal(made, nothing));
     }
     disk.check_private(path)?;
-    Ok(Journal::load(disk, path, store_id, room)?)
+    Journal::load(disk, path, store_id, room).map_err(|error| files::naming(path, &error).into())
 }
 
 /// Checks that the log still has every entry that the state has not applied.
@@ -295,12 +318,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lack_of_a_resource_is_not_corruption() {
+    fn errors_of_the_operating_system_are_not_corruption() {
         let of = |text: &str| OpenError::of(StorageFault(format!("opening the log: {text}")));
         // ENOSPC, EDQUOT, EFBIG, EMFILE, ENFILE and ENOMEM.
         for code in [28, 122, 27, 24, 23, 12] {
             let error = of(&format!("IO error: {}", io::Error::from_raw_os_error(code)));
             assert!(matches!(error, OpenError::Exhausted(_)), "{error}");
+        }
+        for text in [
+            "IO error: While pread: 000008.sst: Stale file handle",
+            "Corruption: IO error: Input/output error. The file MANIFEST-000005 may be corrupted",
+            "current: Permission denied (os error 13)",
+        ] {
+            assert!(matches!(of(text), OpenError::Io(_)), "{text}");
         }
         for text in ["Corruption: bad checksum", "IO error: No such file"] {
             assert!(matches!(of(text), OpenError::Corrupt(_)), "{text}");

@@ -20,6 +20,7 @@
 
 use crate::disk::{Access, Disk, DiskFile};
 use crate::failpoint::step;
+use crate::files::read_whole;
 use holdfast_types::StoreId;
 use std::collections::BTreeMap;
 use std::io;
@@ -84,7 +85,7 @@ pub(crate) enum Found {
     /// There is no file.
     Nothing,
     /// The file has no intact mark of this store.
-    Unreadable,
+    Damaged,
 }
 
 impl Journal {
@@ -129,13 +130,11 @@ impl Journal {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
             Err(error) => return Err(error),
         };
-        let len = usize::try_from(file.len()?).unwrap_or(usize::MAX);
-        let read = |buffer: &mut [u8], at: usize| file.read_exact_at(buffer, at as u64).is_ok();
-        Ok(match kept(&read, len, store_id) {
+        Ok(match kept(&read_whole(&*file)?, store_id) {
             Some((kept, generation)) => {
                 Found::Journal(Self::new(file, store_id, generation + 1, room), kept)
             }
-            None => Found::Unreadable,
+            None => Found::Damaged,
         })
     }
 
@@ -146,9 +145,8 @@ impl Journal {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             Err(error) => return Err(error),
         };
-        let read = |buffer: &mut [u8], at: usize| file.read_exact_at(buffer, at as u64).is_ok();
-        let has_batch = file.len()? > MARKS as u64;
-        Ok(has_batch || slots(&read).any(|slot| slot.mark.batch > 0))
+        let content = read_whole(&*file)?;
+        Ok(content.len() > MARKS || slots(&content).any(|slot| slot.mark.batch > 0))
     }
 
     /// Makes a batch durable. False if there is no room for it: then [`Journal::restart`] is due.
@@ -252,17 +250,16 @@ fn checksum(head: &[u8], edits: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Fills a buffer from a place in the file; false if that is not possible.
-pub(crate) type Read<'a> = &'a dyn Fn(&mut [u8], usize) -> bool;
-
-/// What a file of this length says, with the generation of its newest mark. `None` without an intact mark of this store.
-pub(crate) fn kept(read: Read<'_>, len: usize, store_id: StoreId) -> Option<(Kept, u64)> {
-    let ours = slots(read).filter(|slot| slot.store_id == store_id);
+/// What a file says, with the generation of its newest mark. `None` without an intact mark of this store.
+///
+/// It takes the whole content, so that a failed read cannot pass for a torn write at the end.
+pub(crate) fn kept(file: &[u8], store_id: StoreId) -> Option<(Kept, u64)> {
+    let ours = slots(file).filter(|slot| slot.store_id == store_id);
     let newest = ours.max_by_key(|slot| slot.generation)?;
     let mut found = BTreeMap::new();
     let mut at = MARKS;
-    while at < len {
-        let batch = read_batch(read, (at, len), store_id);
+    while at < file.len() {
+        let batch = parse_batch(&file[at..], store_id);
         at += batch.as_ref().map_or(PAGE, |batch| {
             (HEAD + batch.edits.len()).next_multiple_of(PAGE)
         });
@@ -293,29 +290,23 @@ struct Batch {
     edits: Vec<u8>,
 }
 
-fn read_batch(read: Read<'_>, (at, file_len): (usize, usize), store_id: StoreId) -> Option<Batch> {
-    let mut head = [0; HEAD];
-    if !read(&mut head, at) {
-        return None;
-    }
+fn parse_batch(from: &[u8], store_id: StoreId) -> Option<Batch> {
+    let (head, body) = from.split_first_chunk::<HEAD>()?;
     let (described, sum) = head.split_last_chunk::<4>()?;
     let (id, rest) = described.strip_prefix(BATCH)?.split_first_chunk::<16>()?;
     let number = |at: usize| Some(u64::from_be_bytes(rest.get(at..at + 8)?.try_into().ok()?));
     let len = u32::from_be_bytes(rest.get(24..)?.try_into().ok()?);
-    let len = usize::try_from(len).ok()?;
-    if *id != store_id.0 || len > file_len {
+    let edits = body.get(..usize::try_from(len).ok()?)?;
+    if *id != store_id.0 || checksum(described, edits) != u32::from_be_bytes(*sum) {
         return None;
     }
-    let mut edits = vec![0; len];
-    let is_intact =
-        read(&mut edits, at + HEAD) && checksum(described, &edits) == u32::from_be_bytes(*sum);
-    is_intact.then_some(Batch {
+    Some(Batch {
         after: number(0)?,
         mark: Mark {
             batch: number(8)?,
             end: number(16)?,
         },
-        edits,
+        edits: edits.to_vec(),
     })
 }
 
@@ -326,12 +317,9 @@ struct Slot {
 }
 
 /// All intact slots.
-fn slots(read: Read<'_>) -> impl Iterator<Item = Slot> {
+fn slots(file: &[u8]) -> impl Iterator<Item = Slot> {
     let places = (0..2).flat_map(|page| COPY_AT.map(|copy| page * PAGE + copy));
-    places.filter_map(|at| {
-        let mut slot = [0; SLOT];
-        read(&mut slot, at).then(|| parse_slot(&slot)).flatten()
-    })
+    places.filter_map(|at| parse_slot(file.get(at..)?.first_chunk()?))
 }
 
 fn parse_slot(slot: &[u8; SLOT]) -> Option<Slot> {

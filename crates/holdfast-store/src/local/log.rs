@@ -24,6 +24,21 @@ struct Reclaimer {
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
+/// Whether the directory has a database, or data of one. RocksDB deletes the tables that it finds beside a new one.
+pub(super) fn is_created(dir: &Path) -> Result<bool, StorageFault> {
+    let unlisted = |error| failed("listing the files of the log", &error);
+    for entry in std::fs::read_dir(dir).map_err(unlisted)? {
+        let path = entry.map_err(unlisted)?.path();
+        let has_data = path
+            .extension()
+            .is_some_and(|it| it == "sst" || it == "log");
+        if has_data || path.ends_with("CURRENT") {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Opens the log read-only. Creates it if it does not exist.
 pub(super) fn open_read_only(
     dir: &Path,
@@ -31,7 +46,7 @@ pub(super) fn open_read_only(
     cache: &Cache,
 ) -> Result<Arc<dyn LogTable>, StorageFault> {
     let tuning = tuning::log_options(options, cache);
-    let db = if dir.join("CURRENT").exists() {
+    let db = if is_created(dir)? {
         DB::open_for_read_only(&tuning, dir, false)
     } else {
         DB::open(&tuning, dir)
@@ -50,7 +65,9 @@ pub(super) fn open(
     cache: &Cache,
     faults: &Arc<Faults>,
 ) -> Result<Arc<dyn LogTable>, StorageFault> {
-    let tuning = tuning::log_options(options, cache);
+    let mut tuning = tuning::log_options(options, cache);
+    // RocksDB takes some errors for the absence of a file.
+    tuning.create_if_missing(false);
     let db = DB::open(&tuning, dir).map_err(|error| failed("opening the log", &error))?;
     Ok(Arc::new(RocksLog {
         db: Arc::new(db),

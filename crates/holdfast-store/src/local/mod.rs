@@ -10,8 +10,11 @@ mod tuning;
 pub use permissions::check_owner;
 pub use read_only::{lock, read_entries, read_row};
 
-use crate::disk::{Access, CommitterHandle, Disk, DiskFile, Listed, Lock, LogTable, StateTable};
+use crate::disk::{
+    Access, CommitterHandle, Disk, DiskFile, Listed, Lock, LogTable, StateMode, StateTable,
+};
 use crate::fault::Faults;
+use crate::files::naming;
 use crate::log::Committer;
 use crate::open::OpenError;
 use crate::options::Options;
@@ -120,8 +123,8 @@ impl Disk for Local {
         fs::remove_dir_all(dir)
     }
 
-    fn exists(&self, path: &Path) -> bool {
-        path.exists()
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        path.try_exists().map_err(|error| naming(path, &error))
     }
 
     fn space(&self, dir: &Path) -> Option<DiskSpace> {
@@ -157,8 +160,14 @@ impl Disk for Local {
         log::open(dir, &self.options, &self.cache, faults)
     }
 
-    fn open_state(&self, dir: &Path, create: bool) -> Result<Arc<dyn StateTable>, StorageFault> {
-        state::open(dir, &self.options, &self.cache, create)
+    fn open_state(&self, dir: &Path, mode: StateMode) -> Result<Arc<dyn StateTable>, StorageFault> {
+        state::open(dir, &self.options, &self.cache, mode)
+    }
+
+    fn evict_blocks(&self) {
+        let mut cache = self.cache.clone();
+        cache.set_capacity(0);
+        cache.set_capacity(self.options.block_cache_bytes);
     }
 
     fn can_block(&self) -> bool {

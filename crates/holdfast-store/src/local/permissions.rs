@@ -21,7 +21,7 @@ pub fn check_owner(path: &Path) -> Result<(), OpenError> {
     let owner = match fs::metadata(path) {
         Ok(about) => about.uid(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error.into()),
+        Err(error) => return Err(files::naming(path, &error).into()),
     };
     if owner == ROOT || owner == rustix::process::geteuid().as_raw() {
         return Ok(());
@@ -49,11 +49,12 @@ pub(super) fn make_or_check_dir(disk: &dyn Disk, dir: &Path) -> Result<(), OpenE
     match files::make_private_dir(disk, dir) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            if !dir.is_dir() {
+            let about = fs::metadata(dir).map_err(|error| files::naming(dir, &error))?;
+            if !about.is_dir() {
                 let text = format!("{} is not a directory", dir.display());
                 return Err(OpenError::Foreign(text));
             }
-            let ours = fs::metadata(dir)?.uid() == rustix::process::geteuid().as_raw();
+            let ours = about.uid() == rustix::process::geteuid().as_raw();
             if ours && fs::read_dir(dir)?.next().is_none() {
                 fs::set_permissions(dir, Permissions::from_mode(0o700))?;
             }
@@ -72,7 +73,7 @@ pub(super) fn check_private(path: &Path) -> Result<(), OpenError> {
     let about = match fs::metadata(path) {
         Ok(about) => about,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error.into()),
+        Err(error) => return Err(files::naming(path, &error).into()),
     };
     let us = rustix::process::geteuid().as_raw();
     let remedy = if about.uid() != us {

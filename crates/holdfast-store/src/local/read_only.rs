@@ -45,7 +45,7 @@ pub fn read_row(dir: &Path, key: &[u8]) -> Result<Option<Row>, StorageFault> {
 /// If the log cannot be read.
 pub fn read_entries(dir: &Path, visit: &mut dyn FnMut(Bytes)) -> Result<(), StorageFault> {
     let dir = dir.join("log");
-    if !dir.join("CURRENT").exists() {
+    if !super::log::is_created(&dir)? {
         return Ok(());
     }
     let table = Local::new(&Options::default()).open_log_read_only(&dir)?;

@@ -6,7 +6,7 @@
 
 use super::tuning;
 use crate::delays::{Delays, read_files};
-use crate::disk::{Fill, Rows, StateTable, Visitor};
+use crate::disk::{Fill, Rows, StateMode, StateTable, Visitor};
 use crate::fault::failed;
 use crate::options::Options;
 use holdfast_machine::{DiskRoom, DiskSpace, StorageFault};
@@ -43,11 +43,21 @@ pub(super) fn open(
     dir: &Path,
     options: &Options,
     cache: &Cache,
-    create: bool,
+    mode: StateMode,
 ) -> Result<Arc<dyn StateTable>, StorageFault> {
-    let mut tuning = tuning::state_options(options, cache);
-    tuning.create_if_missing(create);
-    let db = DB::open(&tuning, dir).map_err(|error| failed("opening the state", &error))?;
+    let opened = if mode == StateMode::Inspect {
+        // The copies of a table share their entries in a cache.
+        let mut tuning = tuning::state_options(options, &Cache::new_lru_cache(1 << 20));
+        // A seek could pass a damaged block of replaced rows, on which a compaction would fail.
+        tuning.set_max_sequential_skip_in_iterations(u64::MAX);
+        DB::open_for_read_only(&tuning, dir, false)
+    } else {
+        let mut tuning = tuning::state_options(options, cache);
+        tuning.create_if_missing(mode == StateMode::Create);
+        tuning.set_disable_auto_compactions(mode == StateMode::Salvage);
+        DB::open(&tuning, dir)
+    };
+    let db = opened.map_err(|error| failed("opening the state", &error))?;
     Ok(Arc::new(RocksState {
         db,
         is_eager: AtomicBool::new(false),
@@ -236,7 +246,7 @@ mod tests {
     async fn partly_cached_table_returns_each_row_once() {
         let dir = tempfile::tempdir().unwrap();
         let cache = Cache::new_lru_cache(32 << 20);
-        let table = open(dir.path(), &Options::default(), &cache, true).unwrap();
+        let table = open(dir.path(), &Options::default(), &cache, StateMode::Create).unwrap();
         let keys: Vec<Vec<u8>> = (0..200).map(|number| vec![1, number]).collect();
         for version in [1, 2] {
             let fill: Fill<'_> =

@@ -222,6 +222,17 @@ impl LogStore {
         }
     }
 
+    /// Reads all entries from the disk. Only for a log that has not been written since it was opened.
+    pub(crate) fn verify(&self) -> Result<(), StorageFault> {
+        const STEP_BYTES: usize = 4 << 20;
+        let mut next = self.queue.lock().tail.first();
+        let end = self.bounds().last.map_or(0, |last| last + 1);
+        while next < end {
+            next += self.read_disk(next, end, STEP_BYTES)?.len() as u64;
+        }
+        Ok(())
+    }
+
     /// Whether [`LogStore::read`] would have to wait for the disk for this entry.
     #[must_use]
     pub fn is_only_on_disk(&self, index: u64) -> bool {

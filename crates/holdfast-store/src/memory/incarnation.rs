@@ -95,6 +95,20 @@ impl Incarnation {
         self.settings.lock().on_write(pieces)
     }
 
+    /// Called before a read of a file or a directory.
+    pub(super) fn on_read(&self) -> io::Result<()> {
+        if self.is_over() {
+            return Ok(());
+        }
+        self.settings.lock().on_read()
+    }
+
+    /// Called before a read of the log or the state.
+    pub(super) fn on_table_read(&self) -> Result<(), StorageFault> {
+        self.on_read()
+            .map_err(|error| failed("reading a table", &error))
+    }
+
     pub(super) fn ignored_syncs(&self) -> IgnoredSyncs {
         self.settings.lock().ignored_syncs
     }
@@ -131,6 +145,7 @@ impl Incarnation {
         dir: &Path,
         create: bool,
     ) -> Result<Arc<Mutex<StateRows>>, StorageFault> {
+        self.on_table_read()?;
         let mut states = self.states.lock();
         if let Some(rows) = states.get(dir) {
             return Ok(Arc::clone(rows));

@@ -110,11 +110,7 @@ impl Incarnation {
         let names = self.names.lock();
         let file = names.file(&Path::new(ROOT).join(JOURNAL_FILE)).ok()?;
         let content = Arc::clone(&file.lock().synced);
-        let read = |buffer: &mut [u8], at: usize| {
-            let found = content.get(at..at + buffer.len());
-            found.map(|found| buffer.copy_from_slice(found)).is_some()
-        };
-        let (kept, _) = journal::kept(&read, content.len(), store_id)?;
+        let (kept, _) = journal::kept(&content, store_id)?;
         Some(kept)
     }
 
@@ -137,6 +133,11 @@ impl Incarnation {
     pub(super) fn damage_row(&self, key: &[u8]) -> bool {
         self.current_state()
             .is_some_and(|rows| rows.lock().damage(key))
+    }
+
+    pub(super) fn has_damaged_row(&self) -> bool {
+        self.current_state()
+            .is_some_and(|rows| rows.lock().has_damage())
     }
 
     pub(super) fn forge_row(&self, key: &[u8], stored: Option<&[u8]>) {

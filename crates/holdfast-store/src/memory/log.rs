@@ -163,10 +163,12 @@ pub(super) struct MemoryLog {
 
 impl LogTable for MemoryLog {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageFault> {
+        self.incarnation.on_table_read()?;
         Ok(self.rows.lock().now.get(key).map(|value| value.to_vec()))
     }
 
     fn walk(&self, from: &[u8], to: &[u8], visit: Visitor<'_>) -> Result<(), StorageFault> {
+        self.incarnation.on_table_read()?;
         let rows = self.rows.lock();
         for (key, value) in between(&rows.now, from, to) {
             if !visit(key, value)? {
@@ -177,6 +179,7 @@ impl LogTable for MemoryLog {
     }
 
     fn ends(&self, from: &[u8], to: &[u8]) -> Result<Option<[Vec<u8>; 2]>, StorageFault> {
+        self.incarnation.on_table_read()?;
         let rows = self.rows.lock();
         let mut inside = between(&rows.now, from, to).map(|(key, _)| key.clone());
         let first = inside.next();

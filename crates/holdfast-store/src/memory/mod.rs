@@ -155,6 +155,12 @@ impl MemoryDisk {
         self.shared.settings.lock().fail_in = None;
     }
 
+    /// Makes the `nth` read from now (0 is the next) fail with an I/O error, or none. Returns what was left of the last
+    /// such count: `None` once its read has failed.
+    pub fn fail_read(&self, nth: Option<u64>) -> Option<u64> {
+        std::mem::replace(&mut self.shared.settings.lock().fail_read_in, nth)
+    }
+
     /// Sets whether every write fails for lack of space.
     pub fn set_full(&self, full: bool) {
         self.shared.settings.lock().full = full;
@@ -171,6 +177,12 @@ impl MemoryDisk {
     #[must_use]
     pub fn damage_row(&self, key: &[u8]) -> bool {
         self.shared.incarnation.lock().damage_row(key)
+    }
+
+    /// Whether the current state has an unreadable row. Writing a row repairs it.
+    #[must_use]
+    pub fn has_damaged_row(&self) -> bool {
+        self.shared.incarnation.lock().has_damaged_row()
     }
 
     /// Replaces a row of the current state without updating the digest.

@@ -5,7 +5,9 @@ use super::log::MemoryLog;
 use super::names::{Content, Node};
 use super::state::MemoryState;
 use super::task;
-use crate::disk::{Access, CommitterHandle, Disk, DiskFile, Listed, Lock, LogTable, StateTable};
+use crate::disk::{
+    Access, CommitterHandle, Disk, DiskFile, Listed, Lock, LogTable, StateMode, StateTable,
+};
 use crate::fault::Faults;
 use crate::log::Committer;
 use crate::open::{JOURNAL_FILE, OpenError};
@@ -103,6 +105,8 @@ impl Disk for Mount {
         if access == Access::Create {
             self.incarnation.on_write([])?;
             names.set(path, Node::File(Arc::default()));
+        } else {
+            self.incarnation.on_read()?;
         }
         Ok(Box::new(MemoryFile {
             incarnation: Arc::clone(&self.incarnation),
@@ -133,8 +137,9 @@ impl Disk for Mount {
         self.incarnation.names.lock().remove(dir)
     }
 
-    fn exists(&self, path: &Path) -> bool {
-        self.incarnation.names.lock().get(path).is_some()
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.incarnation.on_read()?;
+        Ok(self.incarnation.names.lock().get(path).is_some())
     }
 
     fn space(&self, _dir: &Path) -> Option<DiskSpace> {
@@ -142,6 +147,7 @@ impl Disk for Mount {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Listed>> {
+        self.incarnation.on_read()?;
         let names = self.incarnation.names.lock();
         let listed = names.list(dir)?.into_iter().map(|(path, len)| Listed {
             name: path
@@ -165,10 +171,11 @@ impl Disk for Mount {
         Ok(Arc::new(self.log(dir)))
     }
 
-    fn open_state(&self, dir: &Path, create: bool) -> Result<Arc<dyn StateTable>, StorageFault> {
+    fn open_state(&self, dir: &Path, mode: StateMode) -> Result<Arc<dyn StateTable>, StorageFault> {
         Ok(Arc::new(MemoryState {
             incarnation: Arc::clone(&self.incarnation),
-            rows: self.incarnation.state(dir, create)?,
+            rows: self.incarnation.state(dir, mode == StateMode::Create)?,
+            mode,
             buffer_bytes: self.state_buffer_bytes,
         }))
     }
@@ -196,6 +203,7 @@ fn place(at: u64) -> usize {
 
 impl DiskFile for MemoryFile {
     fn read_exact_at(&self, buffer: &mut [u8], at: u64) -> io::Result<()> {
+        self.incarnation.on_read()?;
         let content = self.content.lock();
         let from = content.written.get(place(at)..).unwrap_or_default();
         let wanted = from.get(..buffer.len());
@@ -223,6 +231,7 @@ impl DiskFile for MemoryFile {
     }
 
     fn len(&self) -> io::Result<u64> {
+        self.incarnation.on_read()?;
         Ok(self.content.lock().written.len() as u64)
     }
 

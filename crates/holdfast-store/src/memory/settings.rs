@@ -32,6 +32,7 @@ pub(super) struct Settings {
     pub(super) latency: Option<Latency>,
     pub(super) ignored_syncs: IgnoredSyncs,
     pub(super) fail_in: Option<u64>,
+    pub(super) fail_read_in: Option<u64>,
     pub(super) full: bool,
     pub(super) tap: Option<Tap>,
 }
@@ -48,16 +49,20 @@ impl Settings {
         if self.full {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        match self.fail_in {
-            Some(0) => {
-                self.fail_in = None;
-                Err(io::Error::other("simulated input/output error"))
-            }
-            Some(left) => {
-                self.fail_in = Some(left - 1);
-                Ok(())
-            }
-            None => Ok(()),
-        }
+        count_down(&mut self.fail_in)
     }
+
+    pub(super) fn on_read(&mut self) -> io::Result<()> {
+        count_down(&mut self.fail_read_in)
+    }
+}
+
+/// Fails once, when no operations are left to pass.
+fn count_down(left: &mut Option<u64>) -> io::Result<()> {
+    let is_due = *left == Some(0);
+    *left = left.and_then(|left| left.checked_sub(1));
+    if is_due {
+        return Err(io::Error::other("simulated input/output error"));
+    }
+    Ok(())
 }

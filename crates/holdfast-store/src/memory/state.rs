@@ -6,7 +6,7 @@
 use super::crash::{CrashKind, CrashSeed};
 use super::incarnation::Incarnation;
 use super::log::{Edit, pieces};
-use crate::disk::{Fill, Rows, StateTable, Visitor};
+use crate::disk::{Fill, Rows, StateMode, StateTable, Visitor};
 use crate::fault::failed;
 use bytes::Bytes;
 use holdfast_machine::{DiskSpace, StorageFault};
@@ -58,6 +58,7 @@ impl StateRows {
 
     /// Adds a version of a row.
     fn set(&mut self, key: Vec<u8>, row: Option<Bytes>) {
+        self.damaged.remove(&key);
         let needed = self.oldest_needed();
         let versions = self.rows.entry(key).or_default();
         versions.retain(|(number, _)| *number != self.batch);
@@ -114,6 +115,10 @@ impl StateRows {
         there && self.damaged.insert(key.to_vec())
     }
 
+    pub(super) fn has_damage(&self) -> bool {
+        !self.damaged.is_empty()
+    }
+
     /// Replaces all versions of a row.
     pub(super) fn forge(&mut self, key: &[u8], row: Option<Bytes>) {
         self.rows.insert(key.to_vec(), vec![(0, row)]);
@@ -133,20 +138,22 @@ impl StateRows {
         let lost = usize::try_from(self.batch - self.flushed).expect("batches fit in memory");
         let left = self.flushed + seed.up_to(lost) as u64;
         let rows = self.rows_at(left);
+        let is_left = |key: &&Vec<u8>| self.rows.get(*key).is_some_and(|it| at(it, left).is_some());
         Self {
             rows: rows
                 .map(|(key, row)| (key.clone(), vec![(0, Some(row.clone()))]))
                 .collect(),
-            damaged: self.damaged.clone(),
+            damaged: self.damaged.iter().filter(is_left).cloned().collect(),
             ..Self::default()
         }
     }
 
-    /// Serializes the rows: length and bytes of each key and each row.
+    /// Serializes the rows: length and bytes of each key, its row, and whether that is damaged. As with hard links, a
+    /// checkpoint has the damage of its state.
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (key, row) in self.rows_at(self.batch) {
-            for piece in [key.as_slice(), row] {
+            for piece in [key.as_slice(), row, &[u8::from(self.damaged.contains(key))]] {
                 out.extend_from_slice(&(piece.len() as u64).to_be_bytes());
                 out.extend_from_slice(piece);
             }
@@ -155,7 +162,7 @@ impl StateRows {
     }
 
     pub(super) fn decode(mut file: &[u8]) -> Option<Self> {
-        let mut rows = BTreeMap::new();
+        let (mut rows, mut damaged) = (BTreeMap::new(), BTreeSet::new());
         let mut piece = || {
             let (len, rest) = file.split_first_chunk::<8>()?;
             let len = usize::try_from(u64::from_be_bytes(*len)).ok()?;
@@ -168,9 +175,13 @@ impl StateRows {
                 key.to_vec(),
                 vec![(0, Some(Bytes::copy_from_slice(piece()?)))],
             );
+            if piece()? != [0] {
+                damaged.insert(key.to_vec());
+            }
         }
         file.is_empty().then(|| Self {
             rows,
+            damaged,
             ..Self::default()
         })
     }
@@ -186,12 +197,14 @@ fn prune(versions: &mut Versions, needed: u64) {
 pub(super) struct MemoryState {
     pub(super) incarnation: Arc<Incarnation>,
     pub(super) rows: Arc<Mutex<StateRows>>,
+    pub(super) mode: StateMode,
     /// Unflushed bytes that trigger a flush.
     pub(super) buffer_bytes: usize,
 }
 
 impl StateTable for MemoryState {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageFault> {
+        self.incarnation.on_table_read()?;
         self.rows.lock().get(key, u64::MAX)
     }
 
@@ -249,7 +262,9 @@ impl StateTable for MemoryState {
 /// RocksDB without a write-ahead log also flushes when it is closed.
 impl Drop for MemoryState {
     fn drop(&mut self) {
-        let _nothing_more_to_tell = StateTable::flush(self);
+        if self.mode != StateMode::Inspect {
+            let _nothing_more_to_tell = StateTable::flush(self);
+        }
     }
 }
 
@@ -261,10 +276,12 @@ struct Pinned {
 
 impl Rows for Pinned {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageFault> {
+        self.state.incarnation.on_table_read()?;
         self.state.rows.lock().get(key, self.batch)
     }
 
     fn walk(&self, prefix: &[u8], from: &[u8], visit: Visitor<'_>) -> Result<(), StorageFault> {
+        self.state.incarnation.on_table_read()?;
         let rows = self.state.rows.lock();
         let inside = rows.rows.range(from.max(prefix).to_vec()..);
         for (key, versions) in inside.take_while(|(key, _)| key.starts_with(prefix)) {

@@ -9,7 +9,7 @@ use super::writer::{ReceiveError, SnapshotWriter};
 use crate::disk::{Disk, Listed};
 use crate::fault::failed;
 use crate::files;
-use crate::state::Applied;
+use crate::state::{Applied, VerifyError, verify_files};
 use bytes::Bytes;
 use holdfast_machine::StorageFault;
 use parking_lot::Mutex;
@@ -65,6 +65,21 @@ impl SnapshotHandle {
         log_id.map(|log_id| Bytes::copy_from_slice(log_id))
     }
 
+    /// Whether both refer to the same files.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.ready, &other.ready)
+    }
+
+    /// Reads all rows from the files, and compares them with the header. The hashes of a transfer show only that the
+    /// receiver has what the sender read. Blocks on the disk.
+    ///
+    /// # Errors
+    /// If the snapshot is damaged or cannot be read. That is no fault of the store.
+    pub fn verify(&self) -> Result<(), VerifyError> {
+        verify_files(&self.ready.disk, self.dir(), Some(self.header()))
+    }
+
     pub(crate) fn dir(&self) -> &Path {
         &self.ready.dir
     }
@@ -83,20 +98,24 @@ impl SnapshotHandle {
 }
 
 impl SnapshotDir {
-    /// Opens the existing directory and removes everything except partial snapshots.
-    pub(crate) fn open(disk: &Arc<dyn Disk>, dir: &Path) -> io::Result<Self> {
-        for entry in disk.list(dir)? {
-            if !entry.name.starts_with(INCOMING) {
-                files::remove_tree(&**disk, &dir.join(entry.name))?;
-            }
-        }
-        Ok(Self {
+    pub(crate) fn new(disk: &Arc<dyn Disk>, dir: &Path) -> Self {
+        Self {
             disk: Arc::clone(disk),
             dir: dir.to_owned(),
             next: AtomicU64::new(1),
             current: Mutex::new(None),
             receiving: Mutex::new(BTreeSet::new()),
-        })
+        }
+    }
+
+    /// Removes what an earlier process has left, except partial snapshots. Must precede the first snapshot.
+    pub(crate) fn remove_complete(&self) -> io::Result<()> {
+        for entry in self.disk.list(&self.dir)? {
+            if !entry.name.starts_with(INCOMING) {
+                files::remove_tree(&*self.disk, &self.dir.join(entry.name))?;
+            }
+        }
+        Ok(())
     }
 
     /// The path of the next complete snapshot. It does not exist yet.
@@ -152,7 +171,7 @@ impl SnapshotDir {
         }
         let dir = snapshots.dir.join(&name);
         let prepared = snapshots.remove_abandoned(&receiving).and_then(|()| {
-            if snapshots.disk.exists(&dir) {
+            if snapshots.disk.exists(&dir)? {
                 Ok(())
             } else {
                 files::make_private_dir(&*snapshots.disk, &dir)

@@ -9,6 +9,7 @@ use crate::disk::{Access, Disk, DiskFile};
 use crate::failpoint::step;
 use crate::fault::failed;
 use crate::files;
+use crate::state::VerifyError;
 use holdfast_machine::StorageFault;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,6 +32,9 @@ pub enum ReceiveError {
     /// A file does not match its hash. It must be sent again from the start.
     #[error("a file of the snapshot does not match its hash")]
     Damaged,
+    /// The files have arrived, but their rows are wrong or cannot be read. They were discarded.
+    #[error("the snapshot failed its verification: {0}")]
+    Rows(#[from] VerifyError),
     /// Some files are missing.
     #[error("the snapshot is not complete")]
     Incomplete,
@@ -100,28 +104,30 @@ impl SnapshotWriter {
         self.complete(&file, chunk.file_hash)
     }
 
-    /// Completes the snapshot and makes it durable.
+    /// Completes the snapshot, makes it durable, and [verifies](SnapshotHandle::verify) it.
     ///
     /// # Errors
-    /// If files are missing or the disk fails.
+    /// If files are missing or damaged, or the disk fails.
     pub fn finish(self) -> Result<SnapshotHandle, ReceiveError> {
         if self.header.file(self.at.file).is_some() {
             return Err(ReceiveError::Incomplete);
         }
-        Ok(self.lock.finish(&self.dir, self.header)?)
+        let snapshot = self.lock.finish(&self.dir, self.header)?;
+        snapshot.verify()?;
+        Ok(snapshot)
     }
 
     /// Finds the first incomplete file and how much of it was received.
     fn find_place(&mut self) -> io::Result<()> {
         for file in &self.header.files {
-            if !self.lock.disk().exists(&self.dir.join(&file.name)) {
+            if !self.lock.disk().exists(&self.dir.join(&file.name))? {
                 break;
             }
             self.at.file += 1;
         }
         if let Some(file) = self.header.file(self.at.file) {
             let path = self.part_path(file);
-            if self.lock.disk().exists(&path) {
+            if self.lock.disk().exists(&path)? {
                 let (part, offset) = reopen(self.lock.disk(), &path, file.len)?;
                 self.part = Some(part);
                 self.at.offset = offset;

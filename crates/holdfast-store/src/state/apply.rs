@@ -9,7 +9,7 @@
 //! ```
 
 use super::generation::Generation;
-use crate::disk::Edits;
+use crate::disk::{Edits, StateMode, StateTable};
 use crate::failpoint::step;
 use bytes::Bytes;
 use holdfast_machine::{Batch, Command, Machine, Outcome, Position, Row, StorageFault, Table};
@@ -92,6 +92,7 @@ impl Applier {
                 let text = "the state was written by another version".to_owned();
                 return Err(StorageFault(text));
             }
+            None if generation.mode == StateMode::Inspect => {}
             None => {
                 step("write the state");
                 let fill = &mut |batch: &mut dyn Edits| batch.put(FORMAT_KEY, FORMAT);
@@ -180,10 +181,8 @@ fn load_applied(table: &impl Table, machine: &Machine) -> Result<Applied, Storag
     };
     applied.position.time_ms = machine.time_ms();
     if let Some(value) = table.get(APPLIED)? {
-        let (index, log_id) = value
-            .split_first_chunk::<8>()
-            .ok_or_else(|| StorageFault("the applied position is corrupt".to_owned()))?;
-        applied.position.index = u64::from_be_bytes(*index);
+        let (index, log_id) = split_applied(&value)?;
+        applied.position.index = index;
         applied.log_id = Some(Bytes::copy_from_slice(log_id));
     }
     if applied.position.index < machine.last_index() {
@@ -191,4 +190,17 @@ fn load_applied(table: &impl Table, machine: &Machine) -> Result<Applied, Storag
         return Err(StorageFault(text));
     }
     Ok(applied)
+}
+
+/// The index of the last applied entry, without loading the machine.
+pub(super) fn applied_index(table: &dyn StateTable) -> Result<Option<u64>, StorageFault> {
+    let value = table.get(APPLIED)?;
+    value.map(|it| Ok(split_applied(&it)?.0)).transpose()
+}
+
+fn split_applied(value: &[u8]) -> Result<(u64, &[u8]), StorageFault> {
+    let (index, log_id) = value
+        .split_first_chunk::<8>()
+        .ok_or_else(|| StorageFault("the applied position is corrupt".to_owned()))?;
+    Ok((u64::from_be_bytes(*index), log_id))
 }

@@ -5,7 +5,7 @@
 //! or at the next start.
 
 use super::cache::RowCache;
-use crate::disk::{Disk, Rows, StateTable};
+use crate::disk::{Disk, Rows, StateMode, StateTable};
 use crate::fault::failed;
 use crate::files;
 use holdfast_machine::{StorageFault, Table};
@@ -18,6 +18,7 @@ const CURRENT_FILE: &str = "current";
 
 pub(crate) struct Generation {
     pub(crate) number: u64,
+    pub(crate) mode: StateMode,
     // Fields are dropped in order: the table must be closed before its directory is removed.
     pub(crate) table: Arc<dyn StateTable>,
     pub(crate) cache: RowCache,
@@ -44,14 +45,14 @@ impl Generation {
     /// Opens the table of a generation.
     pub(crate) fn open(
         disk: &Arc<dyn Disk>,
-        root: &Path,
+        dir: PathBuf,
         number: u64,
-        create: bool,
+        mode: StateMode,
     ) -> Result<Self, StorageFault> {
-        let dir = root.join(number.to_string());
         Ok(Self {
             number,
-            table: disk.open_state(&dir, create)?,
+            mode,
+            table: disk.open_state(&dir, mode)?,
             cache: RowCache::new(),
             place: Place {
                 disk: Arc::clone(disk),
@@ -108,19 +109,20 @@ pub(crate) fn current(disk: &dyn Disk, root: &Path) -> Result<Option<u64>, Stora
     };
     let number = std::str::from_utf8(&content)
         .ok()
-        .and_then(|text| text.parse().ok());
+        .and_then(|text| text.trim_end().parse().ok());
     number
         .map(Some)
         .ok_or_else(|| StorageFault("the file `current` of the state is corrupt".to_owned()))
 }
 
+/// The generations that have a directory.
+pub(crate) fn all(disk: &dyn Disk, root: &Path) -> std::io::Result<Vec<u64>> {
+    let entries = disk.list(root)?.into_iter();
+    Ok(entries.filter_map(|it| it.name.parse().ok()).collect())
+}
+
 /// Removes all generations except `keep`.
 pub(crate) fn remove_others(disk: &dyn Disk, root: &Path, keep: u64) -> std::io::Result<()> {
-    for entry in disk.list(root)? {
-        let number = entry.name.parse::<u64>();
-        if number.is_ok_and(|number| number != keep) {
-            files::remove_tree(disk, &root.join(entry.name))?;
-        }
-    }
-    Ok(())
+    let mut others = all(disk, root)?.into_iter().filter(|it| *it != keep);
+    others.try_for_each(|number| files::remove_tree(disk, &root.join(number.to_string())))
 }

@@ -7,7 +7,8 @@
 use super::apply::Applier;
 use super::generation::{self, Generation};
 use super::store::StateStore;
-use crate::disk::Disk;
+use super::verify::compare_with_header;
+use crate::disk::{Disk, StateMode};
 use crate::failpoint::step;
 use crate::fault::failed;
 use crate::files;
@@ -36,7 +37,12 @@ impl StateStore {
         let dir = self.root.join(number.to_string());
         let installed = populate(&*self.disk, snapshot.dir(), &dir)
             .map_err(|error| failed("copying a snapshot", &error))
-            .and_then(|()| self.open_and_compare(number, snapshot));
+            .and_then(|()| {
+                step("open a snapshot");
+                Generation::open(&self.disk, dir.clone(), number, StateMode::Write)
+            })
+            .and_then(Applier::load)
+            .and_then(|fresh| compare_with_header(&fresh, header).map(|()| fresh));
         let fresh = match installed {
             Ok(fresh) => fresh,
             Err(fault) => {
@@ -51,27 +57,6 @@ impl StateStore {
         self.publish(&applier);
         self.snapshots.keep(snapshot.clone());
         Ok(())
-    }
-
-    fn open_and_compare(
-        &self,
-        number: u64,
-        snapshot: &SnapshotHandle,
-    ) -> Result<Applier, StorageFault> {
-        step("open a snapshot");
-        let opened = Generation::open(&self.disk, &self.root, number, false)?;
-        let fresh = Applier::load(opened)?;
-        let header = snapshot.header();
-        let same = fresh.applied.position.index == header.index
-            && fresh.applied.log_id.as_deref() == header.log_id.as_deref()
-            && fresh.applied.membership.as_deref() == header.membership.as_deref()
-            && fresh.machine.summary() == header.summary;
-        if same {
-            Ok(fresh)
-        } else {
-            let text = "the snapshot does not match its header".to_owned();
-            Err(StorageFault(text))
-        }
     }
 }
 

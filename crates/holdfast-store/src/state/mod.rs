@@ -15,4 +15,5 @@ pub use verify::{DigestCheck, DigestMismatch, VerifyError};
 pub use view::StateView;
 
 pub(crate) use generation::current as current_generation;
-pub(crate) use open::open_state;
+pub(crate) use open::FoundState;
+pub(crate) use verify::verify_files;

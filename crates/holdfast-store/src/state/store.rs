@@ -7,7 +7,7 @@ use super::apply::{Applied, Applier, ApplyEntry};
 use super::generation::Pinned;
 use super::view::StateView;
 use crate::delays::Delays;
-use crate::disk::Disk;
+use crate::disk::{Disk, StateMode};
 use crate::fault::{Faults, failed};
 use crate::files;
 use crate::open::RETIRED_FILE;
@@ -123,6 +123,11 @@ impl StateStore {
     pub fn erase_deleted(&self, prefixes: &[Vec<u8>]) -> Result<(), StorageFault> {
         self.faults.check()?;
         let generation = Arc::clone(&self.applier.lock().generation);
+        if generation.mode == StateMode::Salvage {
+            return Err(StorageFault(
+                "a damaged state cannot be compacted".to_owned(),
+            ));
+        }
         for prefix in prefixes {
             generation
                 .table
@@ -149,6 +154,9 @@ impl StateStore {
     pub fn reclaim(&self, space: DiskSpace) -> Result<bool, StorageFault> {
         self.faults.check()?;
         let generation = Arc::clone(&self.applier.lock().generation);
+        if generation.mode == StateMode::Salvage {
+            return Ok(false);
+        }
         let reclaimed = generation.table.reclaim(space);
         reclaimed.map_err(|fault| self.faults.raise(fault))
     }
@@ -201,6 +209,11 @@ impl StateStore {
         let file = self.root.with_file_name(RETIRED_FILE);
         files::replace_file(&*self.disk, &file, why.as_bytes())
             .map_err(|error| failed("retiring the data directory", &error))
+    }
+
+    /// Marks the data directory, so that each start reads all data until it finds no damage. Blocks on the disk.
+    pub fn suspect(&self, why: &str) {
+        self.faults.suspicion.record(&why);
     }
 
     /// Starts or resumes receiving a snapshot.

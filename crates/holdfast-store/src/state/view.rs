@@ -2,6 +2,7 @@
 
 use super::apply::Applied;
 use super::generation::Pinned;
+use crate::disk::StateMode;
 use crate::fault::Faults;
 use holdfast_machine::{Key, OutcomeIndex, Position, Row, StorageFault, View};
 use std::sync::Arc;
@@ -24,6 +25,14 @@ impl StateView {
 }
 
 impl StateView {
+    /// Damage that is already known fails only the reads that need those rows.
+    fn report(&self, fault: StorageFault) -> StorageFault {
+        match self.pinned.generation.mode {
+            StateMode::Salvage => fault,
+            StateMode::Inspect | StateMode::Create | StateMode::Write => self.faults.raise(fault),
+        }
+    }
+
     fn read<T>(
         &self,
         key: &[u8],
@@ -38,7 +47,7 @@ impl StateView {
                 row.map(|row| decode(&row)).transpose()
             })
         };
-        decoded.map_err(|fault| self.faults.raise(fault))
+        decoded.map_err(|fault| self.report(fault))
     }
 }
 
@@ -75,7 +84,7 @@ impl View for StateView {
                 found.push((key.to_vec(), Row::decode(row)?));
                 Ok(found.len() < limit)
             })
-            .map_err(|fault| self.faults.raise(fault))?;
+            .map_err(|fault| self.report(fault))?;
         Ok(found)
     }
 
@@ -98,7 +107,7 @@ impl View for StateView {
                 found.push((key.to_vec(), Row::decode(row)?));
                 Ok(found.len() < limit && size < bytes)
             })
-            .map_err(|fault| self.faults.raise(fault))?;
+            .map_err(|fault| self.report(fault))?;
         Ok(found)
     }
 
@@ -118,7 +127,7 @@ impl View for StateView {
                 found.push(key.to_vec());
                 Ok(found.len() < limit)
             })
-            .map_err(|fault| self.faults.raise(fault))?;
+            .map_err(|fault| self.report(fault))?;
         Ok(found)
     }
 }

@@ -199,8 +199,7 @@ fn mismatched_or_older_snapshot_is_not_installed() {
     while let Some(chunk) = reader.next_chunk().unwrap() {
         writer.write(&chunk).unwrap();
     }
-    let mismatched = writer.finish().unwrap();
-    assert!(target.state.install(&mismatched).is_err());
+    assert!(matches!(writer.finish(), Err(ReceiveError::Rows(_))));
     let genuine = send(&built, &target.state);
     target.state.apply(vec![put(2, b"newer")]).unwrap();
     assert!(
@@ -210,6 +209,6 @@ fn mismatched_or_older_snapshot_is_not_installed() {
     assert_eq!(target.state.applied().position.index, 2);
     target.state.apply(vec![put(3, b"continues")]).unwrap();
     target.state.verify_digest().unwrap();
-    drop((mismatched, genuine));
+    drop(genuine);
     assert_eq!(names(&there.path().join("state")), ["1", "current"]);
 }
