@@ -3,10 +3,10 @@
 //! The digest is updated with each write, so nodes that compare digests (`gossip.rs`) do not notice a row that changed
 //! on disk. The scan runs in small steps with pauses, so that it takes little from requests and ends with the node.
 
+use crate::damage;
 use crate::host;
-use crate::inner::{Inner, Warning, leadership};
-use crate::quarantine;
-use holdfast_store::{DigestMismatch, VerifyError};
+use crate::inner::Inner;
+use holdfast_store::VerifyError;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,12 +25,10 @@ pub(crate) async fn run(inner: Arc<Inner>, first_after: Duration) {
         match scan(&inner).await {
             Some(Ok(())) => {
                 inner.digest_checks.lock().matched += 1;
-                inner.set_warning(Warning::Rows, None);
                 tracing::info!("rows match the state digest");
             }
-            Some(Err(VerifyError::Mismatch(mismatch))) => on_mismatch(&inner, &mismatch),
-            // The store reports its faults itself, and the node stops.
-            Some(Err(VerifyError::Disk(_))) | None => {}
+            Some(Err(error)) => damage::found(&inner, &error).await,
+            None => {}
         }
         tokio::time::sleep(INTERVAL).await;
     }
@@ -50,18 +48,5 @@ async fn scan(inner: &Inner) -> Option<Result<(), VerifyError>> {
         progress = host::blocking(move || check.step(STEP_ROWS, STEP_BYTES))
             .await
             .ok()?;
-    }
-}
-
-fn on_mismatch(inner: &Arc<Inner>, mismatch: &DigestMismatch) {
-    inner.digest_checks.lock().mismatched += 1;
-    let index = mismatch.index;
-    let reason = format!("the rows of this node's state do not match its digest at entry {index}");
-    // No other node can take over, and the operator needs this one to read what is intact.
-    if inner.raft().is_ok_and(|raft| leadership(&raft).sole_voter) {
-        let remedy = "check its disk and memory, and restore a snapshot into a new cluster";
-        inner.set_warning(Warning::Rows, Some(format!("{reason}; {remedy}")));
-    } else {
-        quarantine::enter(inner, &reason);
     }
 }

@@ -123,8 +123,8 @@ pub(crate) enum Warning {
     Clock,
     /// State digests differ and no majority shows which one is wrong.
     Digest,
-    /// The rows of the only voter do not match its digest.
-    Rows,
+    /// The data of the only voter is damaged or unreadable.
+    Damage,
     /// A peer answers from another data directory than recorded.
     Store,
     /// This node's disk is filling up.
@@ -145,7 +145,7 @@ impl Warning {
             Self::RoundTrip => "round trip too long for heartbeat interval",
             Self::Clock => "clock skew detected",
             Self::Digest => "state digest differs from peers",
-            Self::Rows => "rows do not match the state digest",
+            Self::Damage => "stored data failed its verification",
             Self::Store => "peer changed its data directory",
             Self::Disk => "disk is filling up",
             Self::DiskStall => "disk is stalled",
@@ -160,7 +160,7 @@ impl Warning {
             Self::RoundTrip => "round-trip time is back within the limit",
             Self::Clock => "clock skew resolved",
             Self::Digest => "state digest difference resolved",
-            Self::Rows => "rows match the state digest again",
+            Self::Damage => "stored data is intact again",
             Self::Store => "peer is back on its data directory",
             Self::Disk => "disk space recovered",
             Self::DiskStall => "disk responds again",
@@ -254,6 +254,11 @@ impl Inner {
     /// See [`holdfast_machine::Replica::has_read_lease`].
     pub(crate) fn has_read_lease(&self) -> bool {
         self.link.leases.is_usable(|| self.applied.now())
+    }
+
+    /// Whether the node is neither quarantined nor stopped.
+    pub(crate) fn is_in_service(&self) -> bool {
+        matches!(&*self.phase.borrow(), Phase::Joining(_) | Phase::Running(_))
     }
 
     /// Whether nothing was ever logged, voted or applied here.

@@ -27,6 +27,7 @@ mod batcher;
 mod clock;
 mod codec;
 mod copied_keys;
+mod damage;
 mod digest_check;
 mod disk;
 mod disk_stall;

@@ -94,6 +94,8 @@ pub(crate) struct Link {
     pub(crate) durability: DurabilityReports,
     pub(crate) gate: QuorumGate,
     pub(crate) leases: Arc<Leases>,
+    /// Notified when this node cannot read its snapshot, or a peer refuses it after the transfer.
+    pub(crate) snapshot_doubted: tokio::sync::Notify,
 }
 
 impl Link {
@@ -247,6 +249,7 @@ mod tests {
             transport: MemoryNetwork::default().join(NodeId(node)),
             clock: Arc::new(SystemClock),
             known: KnownStores::default(),
+            snapshot_doubted: tokio::sync::Notify::new(),
             acknowledged: Acknowledged::default(),
             durability: DurabilityReports::starting_at(1, 0),
             gate: QuorumGate::new(Duration::ZERO, Duration::ZERO),

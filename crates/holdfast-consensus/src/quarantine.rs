@@ -26,13 +26,31 @@ pub(crate) fn with_remedy(reason: &str, node: u64) -> String {
     };
     format!(
         "{reason}; replace it: empty its data directory, run `holdfast {command}` against another node, and start this one \
-         with the command that it prints"
+         with the command that it prints. If the other nodes have no quorum, keep the directory"
     )
+}
+
+/// Quarantines the data directory permanently: after a restart, the peers that know the reason may not be reachable.
+pub(crate) fn enter(inner: &Arc<Inner>, reason: &str) {
+    // A directory that was only given to the wrong node is intact.
+    let is_permanent = reason != OTHER_STORE && inner.is_in_service();
+    enter_until_restart(inner, reason);
+    if !is_permanent {
+        return;
+    }
+    let (state, reason) = (Arc::clone(&inner.state), reason.to_owned());
+    host::spawn(async move {
+        match host::blocking(move || state.retire(&reason)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(fault)) => tracing::error!(%fault, "cannot retire the data directory"),
+            Err(lost) => tracing::error!(%lost, "cannot retire the data directory"),
+        }
+    });
 }
 
 /// Stops serving at once, hands over leadership if this node is the leader, and stops Raft. A node that is still
 /// joining will not join.
-pub(crate) fn enter(inner: &Arc<Inner>, reason: &str) {
+pub(crate) fn enter_until_restart(inner: &Arc<Inner>, reason: &str) {
     let phase = inner.phase.borrow().clone();
     if matches!(phase, Phase::Quarantined(_) | Phase::Stopped(_)) {
         return;

@@ -8,7 +8,6 @@
 //! cluster answers their pings, and nothing else, with the number of the recovery. A node that knows a lower number
 //! retires its data directory.
 
-use crate::host;
 use crate::inner::{Inner, Phase, metrics};
 use crate::log_edit;
 use crate::member::MemberInfo;
@@ -280,22 +279,9 @@ pub(crate) fn number_for(inner: &Inner, node: u64) -> u64 {
 
 /// Handles a member's answer that recovery `number` left this node behind. 0: none did.
 pub(crate) fn on_left_behind(inner: &Arc<Inner>, number: u64) {
-    let in_service = matches!(
-        &*inner.phase.borrow(),
-        Phase::Joining(_) | Phase::Running(_)
-    );
     // A node with an empty directory cannot serve the old cluster.
-    if !in_service || inner.is_pristine() || number <= inner.recovery.lock().number {
+    if !inner.is_in_service() || inner.is_pristine() || number <= inner.recovery.lock().number {
         return;
     }
     quarantine::enter(inner, LEFT_BEHIND);
-    let state = Arc::clone(&inner.state);
-    host::spawn(async move {
-        // After a restart this node may not reach the new cluster, but a majority of the old one.
-        match host::blocking(move || state.retire(LEFT_BEHIND)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(fault)) => tracing::error!(%fault, "cannot retire the data directory"),
-            Err(lost) => tracing::error!(%lost, "cannot retire the data directory"),
-        }
-    });
 }

@@ -1,4 +1,4 @@
-//! Receives a snapshot and installs it.
+//! Receives a snapshot, verifies it and installs it.
 //!
 //! The store keeps the received part of an interrupted transfer, so that the next one can resume there.
 
@@ -89,7 +89,12 @@ async fn receive(
             None => return Ok(None),
         }
     }
-    let handle = blocking(move || writer.finish()).await?;
+    // Raft stops if an installation fails, so it gets only a snapshot whose rows were read.
+    let handle = blocking(move || writer.finish())
+        .await
+        .inspect_err(|refused| {
+            tracing::warn!(peer = from, reason = refused.text, "snapshot not installed");
+        })?;
     install(&raft, vote, handle).await.map(Some)
 }
 

@@ -18,6 +18,8 @@ use std::time::Duration;
 const OPEN_WAIT: Duration = Duration::from_secs(60);
 /// Longest wait for the receiver to install the snapshot.
 const INSTALL_WAIT: Duration = Duration::from_secs(600);
+/// Time before the next transfer of a snapshot that is in doubt. Each one costs a copy of the state.
+const DOUBT_PAUSE: Duration = Duration::from_secs(2);
 
 impl From<StreamError> for LinkError {
     fn from(error: StreamError) -> Self {
@@ -53,7 +55,8 @@ pub(crate) async fn send(
     };
     let mut reader = Some(start(handle.clone(), from).await?);
     while let Some(open) = reader.take() {
-        if let Some((next, chunk)) = read(open).await? {
+        let read = read(open).await;
+        if let Some((next, chunk)) = read.inspect_err(|_| link.snapshot_doubted.notify_one())? {
             send_frame(&mut *sink, Frame::Chunk(to_chunk(chunk))).await?;
             reader = Some(next);
         }
@@ -65,7 +68,18 @@ pub(crate) async fn send(
             let _ = sink.finish().await;
             to_vote(link, &vote)
         }
-        Reply::Refusal(refusal) => Err(LinkError::Refused(refusal.text)),
+        Reply::Refusal(refusal) => {
+            if refusal.reason() == pb::refusal::Reason::Unavailable {
+                tracing::warn!(
+                    peer = target,
+                    reason = refusal.text,
+                    "peer refused the snapshot"
+                );
+                link.snapshot_doubted.notify_one();
+                tokio::time::sleep(DOUBT_PAUSE).await;
+            }
+            Err(LinkError::Refused(refusal.text))
+        }
         Reply::ResumeAt(_) => Err(unreadable()),
     }
 }

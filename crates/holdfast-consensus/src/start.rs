@@ -31,7 +31,8 @@ use crate::timing::{Preset, Snapshots, Timing, TimingError};
 use crate::trace::TraceLinks;
 use crate::unknown_peers::UnknownPeers;
 use crate::{
-    digest_check, disk_stall, duties, erasure, format, join, peer_sync, quarantine, read_index,
+    damage, digest_check, disk_stall, duties, erasure, format, join, peer_sync, quarantine,
+    read_index,
 };
 use holdfast_machine::{BoxFuture, Formats, StorageFault, Unavailable};
 use holdfast_store::Stores;
@@ -185,12 +186,20 @@ impl Consensus {
     async fn start_here(options: Options) -> Result<Self, StartError> {
         let transport = Arc::clone(&options.transport);
         let quarantine = options.stores.quarantine.clone();
+        let damage = options.stores.damage.clone();
+        let is_sole_voter =
+            damage.is_some() && StoredMembers::read(&options.stores).is_sole_voter(options.node.0);
         let (check_after, erase_every) = (options.digest_check_after, options.erase_every);
         let (inner, queues, mut tasks) = serve_peers(options);
         role_log::start(&inner, &mut tasks);
         if let Some(quarantine) = quarantine {
             let text = quarantine::with_remedy(&quarantine.to_string(), inner.node());
             inner.set_phase(Phase::Quarantined(text));
+        } else if let Some(error) = damage {
+            damage::contain(&inner, &error, is_sole_voter);
+            if is_sole_voter {
+                start_raft(&inner).await;
+            }
         } else if !inner.is_pristine() {
             start_raft(&inner).await;
         } else if inner.configured.len() == 1 {
@@ -220,6 +229,9 @@ impl Consensus {
         tasks.spawn(on_current_host(digest_check::run(
             Arc::clone(&inner),
             check_after,
+        )));
+        tasks.spawn(on_current_host(damage::check_doubted_snapshots(
+            Arc::clone(&inner),
         )));
         tasks.spawn(on_current_host(erasure::run(
             Arc::clone(&inner),
@@ -325,6 +337,7 @@ fn link(options: &Options, own_info: &MemberInfo) -> Link {
         transport: Arc::clone(&options.transport),
         clock: Arc::clone(&options.clock),
         known: KnownStores::default(),
+        snapshot_doubted: tokio::sync::Notify::new(),
         acknowledged: Acknowledged::default(),
         durability: DurabilityReports::new(&options.stores),
         gate: QuorumGate::new(timing.election_max, timing.quorum_loss_pause()),

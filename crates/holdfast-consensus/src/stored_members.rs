@@ -46,6 +46,10 @@ impl StoredMembers {
         found
     }
 
+    pub(crate) fn is_sole_voter(&self, node: u64) -> bool {
+        self.last.voter_ids().eq([node])
+    }
+
     fn add(&mut self, next: Membership) {
         let before = std::mem::replace(&mut self.last, next);
         self.removed.extend(before.nodes().map(|(id, _)| *id));

@@ -7,6 +7,7 @@ mod batches;
 mod bootstrap;
 mod cluster;
 mod consistency;
+mod damage;
 mod digest_check;
 mod disk;
 mod erasure;

@@ -157,6 +157,7 @@ async fn snapshot_from_unknown_peer_is_refused() {
         transport,
         clock: Arc::clone(&inner.clock),
         known: KnownStores::default(),
+        snapshot_doubted: tokio::sync::Notify::new(),
         acknowledged: Acknowledged::default(),
         durability: DurabilityReports::starting_at(1, 0),
         gate: QuorumGate::new(Duration::ZERO, Duration::ZERO),
