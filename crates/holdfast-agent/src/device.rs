@@ -102,7 +102,10 @@ impl Key {
     /// The key of an earlier attempt, because the cluster knows the device by it, or a new one.
     fn open(path: &Path, tpm: bool) -> Result<Self, Error> {
         let failed = || Error::io("use the TPM");
-        let known = std::fs::read(path).map(Zeroizing::new).unwrap_or_default();
+        let known = match std::fs::read(path).map(Zeroizing::new) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Zeroizing::default(),
+            read => read.map_err(Error::io(format!("read {}", path.display())))?,
+        };
         let in_tpm = TpmKey::from_pem(&known).map_err(failed())?;
         let key = match (tpm, in_tpm) {
             (true, Some(key)) => Self::tpm(key),
@@ -306,7 +309,8 @@ impl Device {
         Connection {
             addresses: addresses.map(str::to_owned).collect(),
             namespace: Some(self.text("namespace").to_owned()),
-            authority: Some(authority).filter(|path| path.exists()),
+            // After an error, reading the file fails too, and no other CA is trusted in its place.
+            authority: Some(authority).filter(|path| path.try_exists().unwrap_or(true)),
             certificate: Some(self.directory.join("certificate.pem")),
             key: Some(self.directory.join("key.pem")),
             ..Connection::default()

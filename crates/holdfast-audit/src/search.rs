@@ -120,7 +120,7 @@ impl Devices {
         let path = path.ok_or_else(|| SearchError::Io("no file device".to_owned()))?;
         let (done, found) = oneshot::channel();
         let run = move || {
-            let found = match path.exists() || has_records {
+            let found = match path.try_exists().unwrap_or(true) || has_records {
                 true => Search::new(query).run(path),
                 false => Ok(Found::default()),
             };

@@ -44,14 +44,18 @@ pub struct NeedsMigration(PathBuf);
 /// Whether a directory has data of format 0 or an unfinished migration. Changes no data. Blocks on the disk.
 ///
 /// # Errors
-/// If the directory is in use or belongs to another user.
+/// If the directory is in use, belongs to another user, or cannot be read.
 pub fn detect(dir: &Path) -> Result<Option<NeedsMigration>, OpenError> {
-    let is_needed = if dir.join(STORE_ID).exists() {
+    holdfast_store::check_owner(dir)?;
+    let is_needed = if dir.join(STORE_ID).try_exists()? {
         let _lock = holdfast_store::lock(dir)?;
-        // Opening the store reports a damaged directory, or quarantines it.
-        has_format_0(dir).unwrap_or(false)
+        match has_format_0(dir).map_err(OpenError::of) {
+            // Opening the store reports a damaged directory, or quarantines it.
+            Err(OpenError::Corrupt(_)) => false,
+            found => found?,
+        }
     } else {
-        is_half_moved(dir)
+        is_half_moved(dir)?
     };
     Ok(is_needed.then(|| NeedsMigration(dir.to_owned())))
 }
@@ -82,10 +86,14 @@ fn has_format_0(dir: &Path) -> Result<bool, StorageFault> {
     }
 }
 
-fn is_half_moved(dir: &Path) -> bool {
-    !dir.join(STORE_ID).exists()
-        && dir.join(OLD_FILES).join(STORE_ID).exists()
-        && dir.join(STAGING).join("new").join(STORE_ID).exists()
+fn is_half_moved(dir: &Path) -> std::io::Result<bool> {
+    Ok(!dir.join(STORE_ID).try_exists()?
+        && dir.join(OLD_FILES).join(STORE_ID).try_exists()?
+        && dir.join(STAGING).join("new").join(STORE_ID).try_exists()?)
+}
+
+fn exists(path: &Path) -> Result<bool, MigrateError> {
+    at(path, path.try_exists())
 }
 
 /// A locked data directory that is being migrated.
@@ -98,24 +106,26 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(crate) fn lock(path: &Path) -> Result<Self, MigrateError> {
-        let has_id = path.join(STORE_ID).try_exists();
-        if !at(path, has_id)? && !is_half_moved(path) {
+        if !exists(&path.join(STORE_ID))? && !at(path, is_half_moved(path))? {
             return Err(MigrateError::NoStore);
         }
         let lock = holdfast_store::lock(path)?;
-        let is_committed = if is_half_moved(path) {
+        let is_committed = if at(path, is_half_moved(path))? {
             true
         } else if has_format_0(path)? {
             false
-        } else if !path.join(VOTE_FLOOR_FILE).exists() {
+        } else if !exists(&path.join(VOTE_FLOOR_FILE))? {
             return Err(MigrateError::NotFormat0);
-        } else if path.join(STAGING).exists() {
+        } else if exists(&path.join(STAGING))? {
             true
         } else {
             return Err(MigrateError::AlreadyMigrated);
         };
         let old_files = path.join(OLD_FILES);
-        if !is_committed && fs::read_dir(&old_files).is_ok_and(|mut all| all.next().is_some()) {
+        if !is_committed
+            && exists(&old_files)?
+            && at(&old_files, fs::read_dir(&old_files))?.next().is_some()
+        {
             return Err(MigrateError::Occupied(old_files));
         }
         Ok(Self {
@@ -141,7 +151,7 @@ impl Directory {
         make_dir(&copy)?;
         for name in ["log", "state", "watermark", "retired", STORE_ID] {
             let part = self.path.join(name);
-            if part.exists() {
+            if exists(&part)? {
                 copy_tree(&part, &copy.join(name))?;
                 progress(Phase::Reading, 0);
             }
@@ -163,10 +173,10 @@ impl Directory {
         }
         for name in PARTS {
             // A part that is no longer staged is in its place.
-            if !new_files.join(name).exists() {
+            if !exists(&new_files.join(name))? {
                 continue;
             }
-            if self.path.join(name).exists() {
+            if exists(&self.path.join(name))? {
                 progress(Phase::Replacing, 0);
                 move_part(name, &self.path, &old_files)?;
             }
@@ -180,7 +190,7 @@ impl Directory {
 
     fn remove_staging(&self) -> Result<(), MigrateError> {
         let staging = self.path.join(STAGING);
-        if staging.exists() {
+        if exists(&staging)? {
             at(&staging, fs::remove_dir_all(&staging))?;
         }
         Ok(())
@@ -214,7 +224,7 @@ fn move_part(name: &str, from: &Path, to: &Path) -> Result<(), MigrateError> {
 }
 
 fn copy_tree(from: &Path, to: &Path) -> Result<(), MigrateError> {
-    if from.is_dir() {
+    if at(from, fs::metadata(from))?.is_dir() {
         make_dir(to)?;
         for entry in at(from, fs::read_dir(from))? {
             let name = at(from, entry)?.file_name();

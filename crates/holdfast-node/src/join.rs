@@ -84,9 +84,11 @@ impl NodeDir {
     }
 
     /// Whether this machine has begun to join a cluster and is not a member yet.
-    #[must_use]
-    pub fn is_joining(&self) -> bool {
-        self.file(JOINING_FILE).exists()
+    ///
+    /// # Errors
+    /// When the directory cannot be read.
+    pub fn is_joining(&self) -> Result<bool, SetupError> {
+        self.has(&self.file(JOINING_FILE))
     }
 
     /// Gets an identity from a cluster and writes the node's files. Without options, goes on with an earlier attempt.
@@ -97,7 +99,7 @@ impl NodeDir {
         self.prepare()?;
         let joining = match options {
             Some(options) => self.begin(options).await?,
-            None => read(&self.file(JOINING_FILE)).ok_or(SetupError::Token)?,
+            None => self.earlier_attempt()?.ok_or(SetupError::Token)?,
         };
         let invitation = invitation_id(&joining.token)?;
         let address: NodeAddress = joining
@@ -125,6 +127,11 @@ impl NodeDir {
         self.write(&node, &key)
     }
 
+    fn earlier_attempt(&self) -> Result<Option<Joining>, SetupError> {
+        let file = self.file(JOINING_FILE);
+        self.at(&file, read(&file))
+    }
+
     /// Verifies the cluster and writes `joining.json`.
     async fn begin(&self, options: JoinOptions) -> Result<Joining, SetupError> {
         check_flags(&options.tls_names)?;
@@ -146,7 +153,7 @@ impl NodeDir {
         // Before the invitation is used.
         address.check_ports()?;
         // The cluster knows a machine that asks again by its key.
-        let earlier = read(&self.file(JOINING_FILE));
+        let earlier = self.earlier_attempt()?;
         let earlier = earlier.filter(|earlier| earlier.token == *options.token);
         let key_pem = match earlier {
             Some(earlier) => earlier.key_pem,
@@ -168,9 +175,12 @@ impl NodeDir {
     }
 }
 
-fn read(file: &Path) -> Option<Joining> {
-    let text = Zeroizing::new(std::fs::read(file).ok()?);
-    serde_json::from_slice(&text).ok()
+/// `None` if the file is absent, or its erasure has begun.
+fn read(file: &Path) -> std::io::Result<Option<Joining>> {
+    match std::fs::read(file).map(Zeroizing::new) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        text => Ok(serde_json::from_slice(&text?).ok()),
+    }
 }
 
 /// The address from which this machine reaches a member.
@@ -284,7 +294,11 @@ pub(crate) async fn become_member(file: &Path, consensus: &Consensus) -> Ended {
     let mut last_failure = String::new();
     let mut is_certified = false;
     let mut refused_at = None;
-    while let Some(joining) = read(file) {
+    while let Some(joining) = read(file).transpose() {
+        let joining = match joining {
+            Ok(joining) => joining,
+            Err(error) => return Ended::Fatal(format!("cannot read {}: {error}", file.display())),
+        };
         let members = consensus.members();
         let is_member = members
             .as_ref()

@@ -145,9 +145,23 @@ impl NodeDir {
     /// When the node belongs to another user, or if there is none, the directory.
     pub fn check_owner(&self) -> Result<(), SetupError> {
         // The node itself has made its data. The rest may belong to whoever manages the machine.
-        let made = ["data", "holdfast.toml"].map(|name| self.file(name));
-        let made = made.iter().find(|path| path.exists());
-        Ok(holdfast_store::check_owner(made.unwrap_or(&self.0))?)
+        for made in ["data", "holdfast.toml"].map(|name| self.file(name)) {
+            // A user who may not look inside learns the owner of the directory.
+            match made.try_exists() {
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => break,
+                found => {
+                    if self.at(&made, found)? {
+                        return Ok(holdfast_store::check_owner(&made)?);
+                    }
+                }
+            }
+        }
+        Ok(holdfast_store::check_owner(&self.0)?)
+    }
+
+    /// An error must not count as absence: the files of a node would be replaced by those of a new one.
+    pub(crate) fn has(&self, path: &Path) -> Result<bool, SetupError> {
+        self.at(path, path.try_exists())
     }
 
     /// The node's configuration; `None` if there is no node yet.
@@ -156,7 +170,7 @@ impl NodeDir {
     /// When the configuration is invalid.
     pub fn config(&self) -> Result<Option<Config>, SetupError> {
         let file = self.file("holdfast.toml");
-        if !file.exists() {
+        if !self.has(&file)? {
             self.check_not_a_store()?;
             return Ok(None);
         }
@@ -170,7 +184,7 @@ impl NodeDir {
                 return Err(SetupError::Format0(needed));
             }
         }
-        if self.file("store-id").exists() {
+        if self.has(&self.file("store-id"))? {
             return Err(SetupError::DataDirectory(self.0.clone()));
         }
         Ok(())
@@ -256,14 +270,16 @@ impl NodeDir {
 
     /// Creates the directory, and refuses one that has data of a node.
     pub(crate) fn prepare(&self) -> Result<(), SetupError> {
-        if self.file("data/store-id").exists() {
+        if self.has(&self.file("data/store-id"))? {
             return Err(SetupError::NoConfiguration(self.0.clone()));
         }
         let elsewhere = crate::config::data_dir_from_environment().map(|dir| self.0.join(dir));
-        if let Some(dir) = elsewhere.filter(|dir| dir.join("store-id").exists()) {
+        if let Some(dir) = elsewhere
+            && self.has(&dir.join("store-id"))?
+        {
             return Err(SetupError::NoConfiguration(dir));
         }
-        if !self.0.exists() {
+        if !self.has(&self.0)? {
             self.at(&self.0, std::fs::create_dir_all(&self.0))?;
             // Clients on this machine read ca.pem. Everything else is readable only by this user.
             let mode = Permissions::from_mode(0o755);

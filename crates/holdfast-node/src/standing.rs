@@ -1,6 +1,7 @@
 //! What a node concludes from its connections to the peers: that it was removed, or that it cannot join because UDP is blocked.
 
 use crate::config::Config;
+use crate::start::StartError;
 use holdfast_transport::{PeerState, PeerStatus, replace_secret_file};
 use std::path::{Path, PathBuf};
 
@@ -23,7 +24,7 @@ pub(crate) struct Standing {
 }
 
 impl Standing {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config) -> Result<Self, StartError> {
         // The directory of a node with this file contains everything of the node.
         let files = config.cluster.members_file.as_deref();
         let dir = files.and_then(Path::parent);
@@ -32,9 +33,14 @@ impl Standing {
             dir.unwrap_or(&config.node.data_dir).display()
         );
         let marker = config.node.data_dir.join("removed");
-        let is_marked = marker.exists();
+        let is_marked = holdfast_store::check_owner(&config.node.data_dir)
+            .and_then(|()| Ok(marker.try_exists()?))
+            .map_err(|source| StartError::Store {
+                dir: config.node.data_dir.clone(),
+                source,
+            })?;
         let own = config.member();
-        Self {
+        Ok(Self {
             marker,
             is_marked,
             remedy,
@@ -42,7 +48,7 @@ impl Standing {
             refused_rounds: 0,
             own_address: own.map(|own| own.peer_addr.clone()).unwrap_or_default(),
             is_blocked: false,
-        }
+        })
     }
 
     /// What to do, if this node was removed.

@@ -206,6 +206,7 @@ async fn run_with(
     reload: Arc<Notify>,
 ) -> Result<Ended, StartError> {
     let listener = Listener::bind(listener_options(&config)).await?;
+    let standing = Standing::new(&config)?;
     let started = start_node(raft_threads, config.clone(), port).await?;
     tracing::info!(node = config.node.id, api = %listener.local_addr(), "started");
     let joining = config.joining.clone();
@@ -235,7 +236,7 @@ async fn run_with(
     let upkeep = Upkeep {
         settings: LiveSettings::new(&config, node.consensus.clone(), proxies),
         renewal: Renewal::new(&config, &node.core, &transport, tls, identity),
-        standing: Standing::new(&config),
+        standing,
         config,
         core: Arc::clone(&node.core),
         consensus: node.consensus.clone(),

@@ -22,6 +22,8 @@ mod device;
 mod durability;
 mod envoy;
 mod everything;
+#[cfg(test)]
+mod failed_start;
 mod format0;
 mod formats;
 mod gamedays;

@@ -157,7 +157,7 @@ impl Certs {
         // Check all files first, so that a refused command writes nothing.
         for node in &nodes {
             for path in [cert_file(directory, node.id), key_file(directory, node.id)] {
-                if path.exists() {
+                if path.try_exists().map_err(cannot("read", &path))? {
                     return Err(Failure::local(format!("{} already exists", path.display())));
                 }
             }
@@ -213,7 +213,9 @@ impl Certs {
     /// Loads the authority of the directory, or creates one.
     fn authority(&self) -> Result<ClusterAuthority, Failure> {
         let (cert, key) = (self.out.join("ca.pem"), self.out.join("ca.key"));
-        if cert.exists() || key.exists() {
+        if cert.try_exists().map_err(cannot("read", &cert))?
+            || key.try_exists().map_err(cannot("read", &key))?
+        {
             let (cert, key) = (input::file_text(&cert)?, input::file_text(&key)?);
             return ClusterAuthority::load(&self.name, &cert, &key)
                 .map_err(|error| Failure::caused_by("cannot use the CA in the directory", &error));

@@ -445,7 +445,11 @@ impl Config {
         }
         config.file = Some(path.to_owned());
         let joining = folder.join(JOINING_FILE);
-        config.joining = joining.exists().then_some(joining);
+        let is_joining = joining.try_exists().map_err(|source| ConfigError::Read {
+            path: joining.clone(),
+            source,
+        })?;
+        config.joining = is_joining.then_some(joining);
         config
             .check()
             .map_err(|error| environment.attribute(error))?;

@@ -53,18 +53,18 @@ async fn prepare_now(
         let token = token.map_err(|failure| anyhow::anyhow!(failure.text))?;
         if let Some(config) = known {
             // Until it is a member, the machine can join again with another address.
-            let moves = dir.is_joining() && !has_address(&config, address.as_ref());
+            let moves = dir.is_joining()? && !has_address(&config, address.as_ref());
             if dir.joined_with(&token)? && !moves {
                 return existing(dir, config, address.as_ref(), args);
             }
             ensure!(
-                dir.is_joining(),
+                dir.is_joining()?,
                 "--join: {} has node {} of a cluster. To replace it, empty the directory and run this command again",
                 args.data_dir.display(),
                 config.node.id
             );
         }
-        if dir.is_joining() {
+        if dir.is_joining()? {
             // Also completes a reset that was interrupted.
             dir.reset()?;
         }
@@ -72,7 +72,7 @@ async fn prepare_now(
     }
     match (known, address) {
         (Some(config), address) => existing(dir, config, address.as_ref(), args),
-        (None, _) if dir.is_joining() => start_over(args).await,
+        (None, _) if dir.is_joining()? => start_over(args).await,
         (None, Some(address)) => create(dir, &address, args),
         (None, None) => bail!(
             "there is no node in {}. To create a cluster, add --address with the address of this machine. To join one, run the command that `holdfast cluster invite` prints",
@@ -128,7 +128,7 @@ async fn first_start_of_service(
     address: &NodeAddress,
     args: &ServerArgs,
 ) -> anyhow::Result<Config> {
-    let mut was_interrupted = dir.is_joining();
+    let mut was_interrupted = dir.is_joining()?;
     if was_interrupted {
         // Also completes a reset that was interrupted.
         dir.reset()?;
@@ -139,7 +139,7 @@ async fn first_start_of_service(
     let mut refused = Zeroizing::new(String::new());
     loop {
         // Meanwhile, somebody can run `holdfast server --join` by hand in the same directory.
-        if dir.is_joining() && !was_interrupted {
+        if dir.is_joining()? && !was_interrupted {
             tokio::time::sleep(FILE_INTERVAL).await;
             continue;
         }
@@ -164,7 +164,7 @@ async fn first_start_of_service(
             print_stderr(&format!("{} {why}.", file.display()));
             (refused, may_create, is_waiting) = (token, false, false);
         }
-        if std::mem::take(&mut was_interrupted) && dir.is_joining() {
+        if std::mem::take(&mut was_interrupted) && dir.is_joining()? {
             return start_over(args).await;
         }
         // A first node that has lost its disk must not create a second cluster, also if the others stop later.

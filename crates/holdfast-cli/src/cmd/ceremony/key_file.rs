@@ -34,7 +34,9 @@ impl KeyFile {
         let text = decode(&bytes, LineEnds::Lf).map_err(cannot("read", path))?;
         let file = path.canonicalize().ok().filter(|file| file.is_file());
         let beside = file.as_ref().map(|at| at.with_added_extension("cluster"));
-        let more = beside.as_deref().filter(|beside| beside.exists());
+        let more = beside
+            .as_deref()
+            .filter(|beside| beside.try_exists().unwrap_or(true));
         let more = more.map(input::file_text).transpose()?.unwrap_or_default();
         let lines = text.lines().chain(more.lines());
         let clusters = lines.filter_map(|line| line.trim().strip_prefix(CLUSTER));
